@@ -159,7 +159,7 @@ impl Card {
         let properties: Vec<Option<Property>> = raw_card
             .lines
             .iter()
-            .map(|line| Property::read(&line.text, &version).filter(|_| line.problem.is_none()))
+            .map(|line| Property::read(&line.text).filter(|_| line.problem.is_none()))
             .collect();
         let labels = labels(&properties);
         let form = CardForm::Card(CardVersion::from_name(&version));

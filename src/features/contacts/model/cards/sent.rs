@@ -215,7 +215,7 @@ pub(super) fn repaired(mut card: RawCard) -> RawCard {
             let (text, _) = WINDOWS_1252.decode_without_bom_handling(bytes);
             *line = Line::new(text.into_owned());
         }
-        if Property::read(&line.text, CardVersion::V3.name()).is_none() {
+        if Property::read(&line.text).is_none() {
             *line = Line::new(format!("{UNREADABLE}:{}", escaped(&line.text)));
         }
     }

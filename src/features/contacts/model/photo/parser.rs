@@ -5,10 +5,7 @@
 
 use std::borrow::Cow;
 
-use base64::{
-    Engine as _, alphabet,
-    engine::{DecodePaddingMode, GeneralPurpose, GeneralPurposeConfig},
-};
+use base64::Engine as _;
 
 use super::image_type::{image_type, sniffed};
 use crate::{
@@ -17,7 +14,7 @@ use crate::{
     vcard::{
         lines::{Head, head},
         media_types::media_type_named,
-        text::{readable, split_unquoted, unescaped},
+        text::{TOLERANT_BASE64, readable, split_unquoted, unescaped},
     },
 };
 
@@ -28,14 +25,6 @@ const SNIFFED_CHARS: usize = 24;
 
 /// The problem of invalid base64 data.
 pub(crate) const BROKEN: &str = "the base64 data is invalid";
-
-/// Accepts base64 with and without padding, because programs write both.
-const TOLERANT: GeneralPurpose = GeneralPurpose::new(
-    &alphabet::STANDARD,
-    GeneralPurposeConfig::new()
-        .with_decode_padding_mode(DecodePaddingMode::Indifferent)
-        .with_decode_allow_trailing_bits(true),
-);
 
 /// A parsed `PHOTO`.
 #[derive(Debug, PartialEq, Eq)]
@@ -158,11 +147,11 @@ fn declared(parameter: &str) -> Option<String> {
 /// Recognizes the type of an image by its first bytes.
 fn sniffed_base64(base64: &str) -> Option<&'static str> {
     let start = base64.get(..base64.len().min(SNIFFED_CHARS))?;
-    sniffed(&TOLERANT.decode(start).ok()?)
+    sniffed(&TOLERANT_BASE64.decode(start).ok()?)
 }
 
 /// Returns the decoded size of `base64`; `None` if it is invalid. Law: the result agrees with
-/// [`TOLERANT`].
+/// [`TOLERANT_BASE64`].
 fn decoded_len(base64: &str) -> Option<usize> {
     let digits = base64.trim_end_matches('=');
     let max_padding = match digits.len() % 4 {
@@ -177,7 +166,7 @@ fn decoded_len(base64: &str) -> Option<usize> {
 
 /// Decodes `base64`; `None` if it is invalid.
 pub(crate) fn decode(base64: &str) -> Option<Vec<u8>> {
-    TOLERANT.decode(base64).ok()
+    TOLERANT_BASE64.decode(base64).ok()
 }
 
 #[cfg(test)]
@@ -190,7 +179,7 @@ mod tests {
     proptest! {
         #[test]
         fn the_computed_size_is_that_of_the_decoded_data(text in "[A-Za-z0-9+/]{0,9}={0,3}[A*]?", bytes in any::<Vec<u8>>()) {
-            let decoded = TOLERANT.decode(&text).ok().map(|bytes| bytes.len());
+            let decoded = TOLERANT_BASE64.decode(&text).ok().map(|bytes| bytes.len());
             prop_assert_eq!(decoded_len(&text), decoded, "{}", text);
             let encoded = BASE64_STANDARD.encode(&bytes);
             prop_assert_eq!(decoded_len(&encoded), Some(bytes.len()));

@@ -23,7 +23,7 @@ pub(crate) fn is_source(raw: &RawProperty) -> bool {
 
 /// Returns true if `raw` is such a line, and an import would take it for one of `addresses`.
 pub(crate) fn is_shadowed(raw: &RawProperty, addresses: &[ElementDraft]) -> bool {
-    let property = is_source(raw).then(|| Property::read(&raw.line, &raw.version));
+    let property = is_source(raw).then(|| Property::read(&raw.line));
     let property = property.flatten();
     property.is_some_and(|it| repeats(label(&it, &[]).0.as_deref(), addresses))
 }

@@ -200,15 +200,15 @@ fn text_in(raw: &RawProperty, version: CardVersion) -> String {
     };
     let written = one_line(&format!("{written}:{value}"));
     // A line whose meaning would change, such as one with invalid quoted-printable, stays as it is.
-    if is_data || reads_as(line, &raw.version) == reads_as(&written, version.name()) {
+    if is_data || reads_as(line) == reads_as(&written) {
         written
     } else {
         one_line(line)
     }
 }
 
-fn reads_as(line: &str, version: &str) -> Option<Vec<String>> {
-    Property::read(line, version).map(|property| property.components())
+fn reads_as(line: &str) -> Option<Vec<String>> {
+    Property::read(line).map(|property| property.components())
 }
 
 /// Returns the media type and the base64 data of a `data:` URI.

@@ -448,7 +448,7 @@ fn contact() -> impl Strategy<Value = Value> {
         elements(),
         elements(),
         vec(postal_address(), 0..4),
-        vec(text().prop_map(|text| single_spaces(&text)), 0..3),
+        vec(text(), 0..3),
     )
         .prop_map(|(scalars, parts, phones, emails, urls, addresses, groups)| {
             let (name, organization, title, address, note, birthday) = scalars;
@@ -470,12 +470,6 @@ fn contact() -> impl Strategy<Value = Value> {
                 "groups": groups,
             })
         })
-}
-
-/// calcard 0.3 reads several spaces in a list as one, if an escaped character is before them.
-fn single_spaces(text: &str) -> String {
-    let words: Vec<&str> = text.split(' ').filter(|word| !word.is_empty()).collect();
-    words.join(" ")
 }
 
 /// A line of a card of any version.
@@ -537,15 +531,7 @@ fn line() -> impl Strategy<Value = String> {
         Just(";a\\nb\\, c;Street 1,2nd floor;Town;;1234;".to_owned()),
         Just(";;12\\;  Square;;;;".to_owned()),
     ];
-    (prop::sample::select(heads), value).prop_map(|(head, value)| {
-        let is_list = head.starts_with("CATEGORIES");
-        let value = if is_list {
-            single_spaces(&value)
-        } else {
-            value
-        };
-        format!("{head}:{value}\r\n")
-    })
+    (prop::sample::select(heads), value).prop_map(|(head, value)| format!("{head}:{value}\r\n"))
 }
 
 proptest! {

@@ -1,7 +1,5 @@
 //! Reads and writes single properties of a card: labels, dates, addresses and names.
 
-use calcard::vcard::VCardProperty;
-
 use super::{lines::head, property::Property, text::split_unquoted, version::CardVersion};
 use crate::{
     draft::fit_label,
@@ -47,10 +45,10 @@ pub(crate) fn labels(properties: &[Option<Property>]) -> Vec<(String, String)> {
     properties
         .iter()
         .flatten()
-        .filter(|property| property.name().as_str().eq_ignore_ascii_case("X-ABLABEL"))
+        .filter(|property| property.name == "X-ABLABEL")
         .filter_map(|property| {
             let label = fit_label(&property.first()?)?;
-            Some((property.group()?.to_owned(), label))
+            Some((property.group.clone()?, label))
         })
         .collect()
 }
@@ -60,7 +58,7 @@ pub(crate) fn label(property: &Property, labels: &[(String, String)]) -> (Option
     let (types, all) = property.types();
     let types: Vec<&str> = types.iter().map(String::as_str).collect();
     let text = label_of_types(&types);
-    let own = property.group().and_then(|group| {
+    let own = property.group.as_ref().and_then(|group| {
         let mut labels = labels.iter();
         labels.find(|(name, _)| name.eq_ignore_ascii_case(group))
     });
@@ -153,7 +151,7 @@ pub(crate) fn begins(line: &str, start: &str) -> bool {
 
 /// Returns an address as older versions stored it: as one text.
 pub(crate) fn address_text(raw: &RawProperty) -> Option<String> {
-    let property = Property::read(&raw.line, &raw.version)?;
+    let property = Property::read(&raw.line)?;
 
     let parts = property.components();
     let parts = parts
@@ -186,17 +184,12 @@ pub(crate) fn name_parts(property: &Property) -> Option<NameParts> {
 
 /// Returns a name for a card without `FN`: from `N`, else from another property that identifies it.
 pub(crate) fn fallback_name(properties: &[Option<Property>]) -> Option<String> {
-    let named = |name: VCardProperty| {
+    let named = |name: &'static str| {
         let properties = properties.iter().flatten();
-        properties.filter(move |property| *property.name() == name)
+        properties.filter(move |property| property.name == name)
     };
-    let parts = named(VCardProperty::N).next().and_then(name_parts);
-    let others = [
-        VCardProperty::Org,
-        VCardProperty::Nickname,
-        VCardProperty::Email,
-        VCardProperty::Tel,
-    ];
+    let parts = named("N").next().and_then(name_parts);
+    let others = ["ORG", "NICKNAME", "EMAIL", "TEL"];
     let others = others
         .into_iter()
         .filter_map(|name| named(name).find_map(Property::first));

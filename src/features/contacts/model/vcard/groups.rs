@@ -80,7 +80,7 @@ impl Groups {
     fn find(&mut self, lines: &[Line]) {
         let uid = lines.iter().find_map(|line| {
             let (name, _) = named(line)?;
-            (name == "UID").then(|| Property::read(&line.text, "3.0")?.first())?
+            (name == "UID").then(|| Property::read(&line.text)?.first())?
         });
         let id = uid.filter(|_| !is_group(lines)).map(|uid| id_of_uid(&uid));
         if let Some(member) = id.and_then(|id| self.members.get_mut(&id)) {
@@ -168,7 +168,7 @@ pub(crate) fn group_name(lines: &[Line]) -> Option<String> {
     let named_by = |target: &str| {
         lines.iter().find_map(|line| {
             let is_it = named(line).is_some_and(|(name, _)| name == target);
-            let property = is_it.then(|| Property::read(&line.text, "3.0"))??;
+            let property = is_it.then(|| Property::read(&line.text))??;
             fit_group(&property.first()?)
         })
     };

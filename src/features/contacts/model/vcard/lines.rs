@@ -1,10 +1,7 @@
 //! Splits vCard files into cards of unfolded lines in UTF-8.
 //!
-//! `calcard` reads the properties themselves. It gets one line at a time, because it silently skips
-//! what it cannot read, and an import must report every line. This module does what has to come
-//! before: it joins folded lines, quoted-printable soft breaks and base64 data without folding,
-//! finds where cards begin and end (a card may contain another one as its `AGENT`), and decodes
-//! charsets.
+//! It joins folded lines, quoted-printable soft breaks and base64 data without folding, finds where
+//! cards begin and end (a card may contain another one as its `AGENT`), and decodes charsets.
 
 use std::{
     io::{self, BufRead},

@@ -4,8 +4,6 @@
 
 use std::collections::BTreeSet;
 
-use calcard::vcard::VCardProperty;
-
 use super::{
     RejectedProperty,
     address_label::{self, LABEL},
@@ -86,8 +84,8 @@ impl CardParser {
             });
             return;
         };
-        let name = property.name().as_str().to_ascii_uppercase();
-        if *property.name() == VCardProperty::Version {
+        let name = property.name.clone();
+        if property.name == "VERSION" {
             return; // every raw line has the version
         }
         let mapped = self.map(&line.text, property);
@@ -114,9 +112,9 @@ impl CardParser {
 
     /// Reads an address that the line has only as text. Several are joined.
     fn address_label(&mut self, line: &str, property: &Property) -> Option<FieldMapping> {
-        let text = match property.name() {
-            VCardProperty::Adr if property.is_empty() => address_label::parameter_text(line)?,
-            name if name.as_str().eq_ignore_ascii_case(LABEL) => property.components().join(";"),
+        let text = match property.name.as_str() {
+            "ADR" if property.is_empty() => address_label::parameter_text(line)?,
+            LABEL => property.components().join(";"),
             _ => return None,
         };
         let (label, _) = label(property, &[]);
@@ -161,35 +159,33 @@ impl CardParser {
     /// Writes the property to its field. Returns `None` if it has no field, or if the field has a
     /// value already.
     fn map(&mut self, line: &str, property: &Property) -> Option<FieldMapping> {
-        match property.name() {
-            VCardProperty::Fn if self.draft.name.is_empty() => self.name(line, property),
+        match property.name.as_str() {
+            "FN" if self.draft.name.is_empty() => self.name(line, property),
             // vCard 3.0 requires an `N`, even for a name without parts.
-            VCardProperty::N
-                if begins(line, WHOLE_NAME) || (property.plain && property.is_empty()) =>
-            {
+            "N" if begins(line, WHOLE_NAME) || (property.plain && property.is_empty()) => {
                 Some(FieldMapping::new("name", true))
             }
-            VCardProperty::N if self.draft.name_parts.is_none() => self.name_parts(property),
-            VCardProperty::Title => self.scalar("title", line, property),
-            VCardProperty::Note => self.scalar("note", line, property),
-            VCardProperty::Nickname => self.scalar("nickname", line, property),
-            VCardProperty::Org => self.organization(line, property),
-            VCardProperty::Bday => self.birthday(line, property),
-            VCardProperty::Adr if begins(line, WHOLE_ADDRESS) => self.whole_address(property),
-            VCardProperty::Adr => self.address(property),
-            VCardProperty::Tel => self.element(Kind::Phone, "tel:", line, property),
-            VCardProperty::Email => self.element(Kind::Email, "mailto:", line, property),
+            "N" if self.draft.name_parts.is_none() => self.name_parts(property),
+            "TITLE" => self.scalar("title", line, property),
+            "NOTE" => self.scalar("note", line, property),
+            "NICKNAME" => self.scalar("nickname", line, property),
+            "ORG" => self.organization(line, property),
+            "BDAY" => self.birthday(line, property),
+            "ADR" if begins(line, WHOLE_ADDRESS) => self.whole_address(property),
+            "ADR" => self.address(property),
+            "TEL" => self.element(Kind::Phone, "tel:", line, property),
+            "EMAIL" => self.element(Kind::Email, "mailto:", line, property),
             // Binary data is not a URL.
-            VCardProperty::Url if property.is_binary() => None,
-            VCardProperty::Url => self.element(Kind::Url, "", line, property),
-            VCardProperty::Categories => self.groups(line, property),
-            VCardProperty::Uid if self.uid.is_none() => {
+            "URL" if property.is_binary() => None,
+            "URL" => self.element(Kind::Url, "", line, property),
+            "CATEGORIES" => self.groups(line, property),
+            "UID" if self.uid.is_none() => {
                 let uid = property.first()?;
                 let canonical = parse_uuid(&uid).is_some_and(|id| id == uid);
                 self.uid = Some(uid.clone());
                 parse_uuid(&uid).map(|_| FieldMapping::new("id", canonical && property.plain))
             }
-            VCardProperty::Other(name) if name.eq_ignore_ascii_case(OWN_ID) => {
+            OWN_ID => {
                 let id = property.first()?;
                 let complete = property.plain && contact_key(&id).is_ok_and(|key| key == id);
                 self.own_id = complete.then_some(id);
@@ -351,8 +347,8 @@ impl CardParser {
 
     /// Whether the line has no information besides the text of the property.
     fn has_only_text(&self, line: &str, property: &Property) -> bool {
-        // vCard 2.1 has no escaping, so a backslash is an ordinary character there. calcard does
-        // not know this.
+        // vCard 2.1 has no escaping, so a backslash is an ordinary character there. It is read
+        // as an escape all the same, so the line must be kept.
         property.plain && !(self.version == "2.1" && line.contains('\\'))
     }
 
@@ -390,7 +386,7 @@ impl CardParser {
 
 /// Reads the raw line again, and returns the field that it becomes. `labels` are those of its card.
 pub(crate) fn reread(raw: &RawProperty, labels: &[(String, String)]) -> Option<ContactDraft> {
-    let property = Property::read(&raw.line, &raw.version)?;
+    let property = Property::read(&raw.line)?;
     let mut parser = CardParser::new(raw.version.clone(), labels.to_vec());
     parser.map_again(raw, &property)?;
     Some(parser.draft)
@@ -401,7 +397,7 @@ pub(crate) fn reread_all<'a>(raw: impl Iterator<Item = &'a RawProperty>) -> Cont
     let mut parser = CardParser::new(String::new(), Vec::new());
     for raw in raw {
         parser.version.clone_from(&raw.version);
-        if let Some(property) = Property::read(&raw.line, &raw.version) {
+        if let Some(property) = Property::read(&raw.line) {
             parser.map_again(raw, &property);
         }
     }
@@ -410,13 +406,13 @@ pub(crate) fn reread_all<'a>(raw: impl Iterator<Item = &'a RawProperty>) -> Cont
 
 /// Returns the labels of groups in the raw lines of a card.
 pub(crate) fn raw_labels(raw: &[RawProperty]) -> Vec<(String, String)> {
-    let read = |raw: &RawProperty| Property::read(&raw.line, &raw.version);
+    let read = |raw: &RawProperty| Property::read(&raw.line);
     labels(&raw.iter().map(read).collect::<Vec<_>>())
 }
 
 /// Returns the `UID` in the line `raw`, and the id that is derived from it.
 pub(crate) fn uid_and_id(raw: &RawProperty) -> Option<(String, String)> {
-    let uid = Property::read(&raw.line, &raw.version)?.first()?;
+    let uid = Property::read(&raw.line)?.first()?;
     let id = id_of_uid(&uid);
     Some((uid, id))
 }

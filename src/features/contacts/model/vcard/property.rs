@@ -1,84 +1,62 @@
-//! One property of a card, as `calcard` reads it.
+//! One property of a card: `group.NAME;PARAMETER=value:text` (RFC 6350, section 3.3).
 //!
-//! calcard decodes quoted-printable only from few charsets, and uses ISO-8859-1 if none is
-//! declared. So this module gives it an unknown charset. Then calcard returns the bytes, and this
-//! module decodes them: from the declared charset, else as UTF-8 if they are valid, else as
+//! Encoded text is read in its declared charset, else as UTF-8 if it is valid, else as
 //! Windows-1252, which programs that declare nothing use.
 
-use calcard::{
-    Entry, Parser,
-    vcard::{VCardEntry, VCardParameterName, VCardProperty, VCardValue},
-};
-use encoding_rs::{Encoding, WINDOWS_1252};
+use base64::Engine as _;
+use encoding_rs::{Encoding, UTF_8, WINDOWS_1252};
 
 use super::{
     lines::{Head, head},
-    text::{readable, split_escaped, unescaped},
+    text::{
+        TOLERANT_BASE64, from_quoted_printable, readable, split_escaped, split_unquoted, unescaped,
+        unescaped_with_returns,
+    },
 };
 
-/// A charset that calcard does not know.
-const RAW_CHARSET: &str = "X-RAW";
+/// The values of `TYPE` that RFC 6350, RFC 7852 and RFC 9554 register.
+const STANDARD_TYPES: &str = "acquaintance agent billing cell child co-resident co-worker \
+    colleague contact crush date delivery emergency fax friend home kin main-number me met muse \
+    neighbor pager parent sibling spouse sweetheart text textphone video voice work";
 
 /// A property of a card.
 #[derive(Clone, Debug)]
 pub(crate) struct Property {
-    entry: VCardEntry,
+    /// The name in upper case, without the group.
+    pub(crate) name: String,
+    /// Lines of one group belong together, such as `item1.TEL` and `item1.X-ABLabel`.
+    pub(crate) group: Option<String>,
+    parameters: String,
     head: Head,
-    /// The text after the colon; empty if the property is not structured.
+    /// The text after the colon.
     pub(crate) value: String,
     /// Whether the part before the colon is only the name.
     pub(crate) plain: bool,
-    /// Whether there are quotes before the colon. calcard drops unknown types in quotes.
-    quoted: bool,
 }
 
 impl Property {
-    /// Reads an unfolded line of a card of `version`.
-    pub(crate) fn read(line: &str, version: &str) -> Option<Self> {
-        let head_text = core::str::from_utf8(head(line.as_bytes())?).ok()?;
-        let value = &line[head_text.len() + 1..];
-        let raw = value;
-        let head = Head::read(head_text.as_bytes());
-        let line = if head.quoted_printable {
-            let parameters = head_text.split(';').filter(|parameter| {
-                let upper = parameter.trim().to_ascii_uppercase();
-                upper != "QUOTED-PRINTABLE"
-                    && !upper.starts_with("CHARSET=")
-                    && !upper.starts_with("ENCODING=")
-            });
-            // A soft line break at the end would join the next line of the card.
-            let value = value.strip_suffix('=').unwrap_or(value);
-            let rest = parameters.collect::<Vec<_>>().join(";");
-            format!("{rest};CHARSET={RAW_CHARSET};ENCODING=QUOTED-PRINTABLE:{value}")
-        } else {
-            line.to_owned()
+    /// Reads an unfolded line.
+    pub(crate) fn read(line: &str) -> Option<Self> {
+        let (head_text, value) = line.split_at(head(line.as_bytes())?.len());
+        let (name, parameters) = head_text.split_once(';').unwrap_or((head_text, ""));
+        let (group, name) = match name.split_once('.') {
+            Some((group, name)) => (Some(group.trim().to_owned()), name),
+            None => (None, name),
         };
-        let card = format!("BEGIN:VCARD\nVERSION:{version}\n{line}\nEND:VCARD\n");
-        let Entry::VCard(card) = Parser::new(&card).entry() else {
-            return None;
-        };
-        let mut entries = card.entries.into_iter().skip(1);
-        let entry = entries.next()?;
-        let is_structured = matches!(entry.name, VCardProperty::N | VCardProperty::Adr);
-        Some(Self {
-            entry,
-            head,
-            value: if is_structured { raw } else { "" }.to_owned(),
+        let name = name.trim().to_ascii_uppercase();
+        let is_property = !matches!(name.as_str(), "" | "BEGIN" | "END");
+        is_property.then(|| Self {
+            name,
+            group,
+            parameters: parameters.to_owned(),
+            head: Head::read(head_text.as_bytes()),
+            value: value[1..].to_owned(),
             plain: !head_text.contains([';', '.']),
-            quoted: head_text.contains('"'),
         })
     }
 
-    pub(crate) const fn name(&self) -> &VCardProperty {
-        &self.entry.name
-    }
-
-    pub(crate) fn group(&self) -> Option<&str> {
-        self.entry.group.as_deref()
-    }
-
     /// The parts of a structured property as trimmed texts. If a part has several values, they are
-    /// joined by commas. calcard is not used for this, because it removes spaces from such values.
+    /// joined by commas.
     pub(crate) fn parts(&self) -> Vec<String> {
         // Decode the value as an export writes it, because both must give the same result.
         let value = if self.head.quoted_printable {
@@ -97,16 +75,25 @@ impl Property {
 
     /// The values as trimmed texts, one for each component.
     pub(crate) fn components(&self) -> Vec<String> {
-        self.entry
-            .values
-            .iter()
-            .map(|value| self.text(value).trim().to_owned())
-            .collect()
+        let split = |separator| split_escaped(self.encoded_value(), separator);
+        let texts = match self.name.as_str() {
+            _ if self.head.base64 => vec![self.text(self.encoded_value())],
+            "NICKNAME" | "CATEGORIES" => split(',').map(|it| self.text(it)).collect(),
+            "ORG" => split(';').map(|it| self.text(it)).collect(),
+            "N" | "ADR" => split(';')
+                .map(|part| split_escaped(part, ',').map(|it| self.text(it)))
+                .map(|values| values.collect::<Vec<_>>().join(", "))
+                .collect(),
+            _ => vec![self.text(self.encoded_value())],
+        };
+        texts.iter().map(|text| text.trim().to_owned()).collect()
     }
 
-    /// Whether the value is binary data.
+    /// Whether the value is a `data:` URI, or encoded bytes that are not text.
     pub(crate) fn is_binary(&self) -> bool {
-        matches!(self.entry.values.first(), Some(VCardValue::Binary(_)))
+        let bytes = self.bytes(self.encoded_value());
+        let scheme = bytes.get(..5).unwrap_or_default();
+        scheme.eq_ignore_ascii_case(b"data:") || str::from_utf8(&bytes).is_err()
     }
 
     /// Whether all parts of a structured property are empty.
@@ -116,66 +103,72 @@ impl Property {
 
     /// The first value as a trimmed text, if it is not empty.
     pub(crate) fn first(&self) -> Option<String> {
-        self.components()
-            .into_iter()
-            .next()
-            .filter(|text| !text.is_empty())
+        let first = self.components().into_iter().next();
+        first.filter(|text| !text.is_empty())
     }
 
     /// The types in lower case, and whether the parameters contain nothing else.
     pub(crate) fn types(&self) -> (Vec<String>, bool) {
+        // Some programs escape the commas between types.
+        let parameters = self.parameters.to_lowercase().replace("\\,", ",");
+        let is_standard = |word: &&str| STANDARD_TYPES.split(' ').any(|it| it == *word);
         let mut types = Vec::new();
-        let mut all = self.group().is_none() && !self.quoted && self.head == Head::default();
-        for parameter in &self.entry.params {
-            match (&parameter.name, parameter.value.as_text()) {
-                (VCardParameterName::Type, Some(text)) => {
-                    let text = text.to_lowercase();
-                    // Some programs write `TYPE=HOME,TYPE=VOICE`, with a comma instead of a
-                    // semicolon.
-                    let bare = text.strip_prefix("type=");
-                    all &= bare.is_none();
-                    types.push(bare.unwrap_or(&text).to_owned());
+        let mut all =
+            self.group.is_none() && !parameters.contains('"') && self.head == Head::default();
+        for parameter in split_unquoted(&parameters, ';') {
+            let (name, values) = parameter.split_once('=').unwrap_or((parameter, ""));
+            let values = split_unquoted(values, ',').map(|it| it.trim().trim_matches('"'));
+            match (name.trim(), &values.collect::<Vec<_>>()[..]) {
+                ("" | "encoding", _) => {}
+                // vCard 2.1 writes `TEL;HOME`.
+                (words, [""]) => {
+                    let word = words.split(',').next().filter(is_standard);
+                    all &= word.is_some() && !words.contains(',');
+                    types.extend(word);
                 }
+                ("type", [list]) if list.contains(',') => {
+                    types.extend(list.split(',').filter(is_standard));
+                }
+                ("type", words) => types.extend(words),
                 _ => all = false,
             }
         }
-        (types, all)
+        // Some programs write `TYPE=HOME,TYPE=VOICE`, with a comma instead of a semicolon.
+        all &= !types.iter().any(|word| word.starts_with("type="));
+        let types = types.iter().map(|word| word.trim_start_matches("type="));
+        (types.map(str::to_owned).collect(), all)
     }
 
-    /// The text of a value, with `\n` as line breaks.
-    fn text(&self, value: &VCardValue) -> String {
-        match value {
-            VCardValue::Text(text) => self.decode(text.as_bytes()),
-            VCardValue::Binary(data) => self.decode(&data.data),
-            VCardValue::Component(parts) => {
-                let parts = parts.iter().map(|part| self.decode(part.as_bytes()));
-                parts.collect::<Vec<_>>().join(", ")
-            }
-            VCardValue::Integer(_)
-            | VCardValue::Float(_)
-            | VCardValue::Boolean(_)
-            | VCardValue::PartialDateTime(_)
-            | VCardValue::Sex(_)
-            | VCardValue::GramGender(_)
-            | VCardValue::Kind(_) => String::new(),
-        }
+    /// The value without a soft line break at its end.
+    fn encoded_value(&self) -> &str {
+        let unfinished = self.value.strip_suffix('=');
+        unfinished
+            .filter(|_| self.head.quoted_printable)
+            .unwrap_or(&self.value)
     }
 
-    fn decode(&self, bytes: &[u8]) -> String {
-        let declared = self
-            .head
-            .charset
-            .as_deref()
-            .filter(|_| self.head.quoted_printable);
-        let declared = declared.and_then(|label| Encoding::for_label(label.as_bytes()));
-        let text = match (declared, core::str::from_utf8(bytes)) {
-            (Some(encoding), _) => encoding.decode_without_bom_handling(bytes).0.into_owned(),
-            (None, Ok(text)) => text.to_owned(),
-            (None, Err(_)) => WINDOWS_1252
-                .decode_without_bom_handling(bytes)
-                .0
-                .into_owned(),
+    /// Decodes one component. It stays as it is if it is not encoded as declared.
+    fn bytes(&self, component: &str) -> Vec<u8> {
+        let text = unescaped_with_returns(component);
+        let decoded = if self.head.quoted_printable {
+            from_quoted_printable(&text)
+        } else if self.head.base64 {
+            TOLERANT_BASE64.decode(text.replace([' ', '\t'], "")).ok()
+        } else {
+            None
         };
+        decoded.unwrap_or_else(|| text.into_bytes())
+    }
+
+    /// The text of one component, with `\n` as line breaks.
+    fn text(&self, component: &str) -> String {
+        let bytes = self.bytes(component);
+        let is_encoded = self.head.quoted_printable || self.head.base64;
+        let declared = self.head.charset.as_deref().filter(|_| is_encoded);
+        let declared = declared.and_then(|label| Encoding::for_label(label.as_bytes()));
+        let guessed = str::from_utf8(&bytes).map_or(WINDOWS_1252, |_| UTF_8);
+        let encoding = declared.unwrap_or(guessed);
+        let (text, _) = encoding.decode_without_bom_handling(&bytes);
         text.replace("\r\n", "\n").replace('\r', "\n")
     }
 }
@@ -185,7 +178,7 @@ mod tests {
     use super::*;
 
     fn first(line: &str) -> Option<String> {
-        Property::read(line, "2.1").and_then(|property| property.first())
+        Property::read(line).and_then(|property| property.first())
     }
 
     #[test]
@@ -218,13 +211,35 @@ mod tests {
     #[test]
     fn components_keep_their_positions() {
         let line = "N;ENCODING=QUOTED-PRINTABLE;CHARSET=ISO-8859-1:N=FA=F1ez;Ana;;;";
-        let property = Property::read(line, "2.1").expect("the line is a property");
+        let property = Property::read(line).expect("the line is a property");
         assert_eq!(property.components()[..2], ["N\u{fa}\u{f1}ez", "Ana"]);
     }
 
     #[test]
+    fn text_that_is_not_encoded_as_declared_stays_as_it_is() {
+        assert_eq!(first("NOTE;ENCODING=b:w5E").as_deref(), Some("\u{d1}"));
+        assert_eq!(first("NOTE;ENCODING=b:a-b").as_deref(), Some("a-b"));
+        let sum = first("NOTE;QUOTED-PRINTABLE:1+1=2, =41");
+        assert_eq!(sum.as_deref(), Some("1+1=2, =41"));
+    }
+
+    #[test]
+    fn only_standard_types_count_without_their_name_or_in_a_quoted_list() {
+        for (head, types, is_all) in [
+            ("TEL;HOME;type=Boat,cell", "home boat cell", true),
+            ("TEL;HOME;BOAT", "home", false),
+            ("TEL;TYPE=\"boat,cell\"", "cell", false),
+            ("TEL;TYPE=HOME,TYPE=VOICE", "home voice", false),
+        ] {
+            let property = Property::read(&format!("{head}:1")).expect("the line is a property");
+            let (found, all) = property.types();
+            assert_eq!((found.join(" ").as_str(), all), (types, is_all), "{head}");
+        }
+    }
+
+    #[test]
     fn lines_without_a_colon_are_not_properties() {
-        assert!(Property::read("hello", "3.0").is_none());
-        assert!(Property::read("", "3.0").is_none());
+        assert!(Property::read("hello").is_none());
+        assert!(Property::read("").is_none());
     }
 }

@@ -2,7 +2,6 @@
 
 use std::{fs, path::Path};
 
-use calcard::vcard::VCardProperty;
 use proptest::{collection::vec, prelude::*};
 
 use super::*;
@@ -23,9 +22,8 @@ fn check_account(bytes: &[u8]) -> usize {
             .expect("there is a card");
         let Ok(card) = card else { continue };
         let is_version = |line: &&Line| {
-            let property = Property::read(&line.text, "3.0");
-            line.problem.is_none()
-                && property.is_some_and(|it| *it.name() == VCardProperty::Version)
+            let property = Property::read(&line.text);
+            line.problem.is_none() && property.is_some_and(|it| it.name == "VERSION")
         };
         let versions = raw_card.lines.iter().filter(is_version).count();
         let only_raw = card.raw.iter().filter(|raw| raw.field.is_none());

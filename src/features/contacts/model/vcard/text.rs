@@ -1,10 +1,22 @@
 //! The text of content lines: escaping, folding and line breaks (RFC 6350, sections 3.2 and 3.4;
 //! the same in RFC 2426), and quoted-printable values of old cards.
 
+use base64::{
+    alphabet,
+    engine::{DecodePaddingMode, GeneralPurpose, GeneralPurposeConfig},
+};
 use encoding_rs::{Encoding, UTF_8, WINDOWS_1252};
 
 /// Maximum number of bytes of a line without its line break. Longer lines are folded.
 const MAX_LINE_BYTES: usize = 75;
+
+/// Accepts base64 with and without padding, because programs write both.
+pub(crate) const TOLERANT_BASE64: GeneralPurpose = GeneralPurpose::new(
+    &alphabet::STANDARD,
+    GeneralPurposeConfig::new()
+        .with_decode_padding_mode(DecodePaddingMode::Indifferent)
+        .with_decode_allow_trailing_bits(true),
+);
 
 /// Escapes `text` as the value of a text property, or as a component of one.
 pub(crate) fn escaped(text: &str) -> String {
@@ -30,6 +42,15 @@ pub(crate) fn structured(parts: &[Option<&str>]) -> String {
 
 /// Undoes [`escaped`].
 pub(crate) fn unescaped(value: &str) -> String {
+    unescape(value, 'r')
+}
+
+/// Like [`unescaped`], but `\r` is a carriage return. No standard says so, but programs write it.
+pub(crate) fn unescaped_with_returns(value: &str) -> String {
+    unescape(value, '\r')
+}
+
+fn unescape(value: &str, escaped_r: char) -> String {
     let mut text = String::with_capacity(value.len());
     let mut characters = value.chars();
     while let Some(c) = characters.next() {
@@ -39,6 +60,7 @@ pub(crate) fn unescaped(value: &str) -> String {
         }
         match characters.next() {
             Some('n' | 'N') => text.push('\n'),
+            Some('r') => text.push(escaped_r),
             Some(c) => text.push(c),
             None => text.push('\\'),
         }
@@ -93,6 +115,18 @@ pub(crate) fn split_unquoted(text: &str, separator: char) -> impl Iterator<Item 
         quoted ^= c == '"';
         c == separator && !quoted
     })
+}
+
+/// Decodes quoted-printable text; `None` if a `=` is not followed by two hexadecimal digits.
+pub(crate) fn from_quoted_printable(text: &str) -> Option<Vec<u8>> {
+    let mut pieces = text.split('=');
+    let mut bytes = pieces.next()?.as_bytes().to_vec();
+    for piece in pieces {
+        let (digits, rest) = piece.split_at_checked(2)?;
+        bytes.push(u8::from_str_radix(digits, 16).ok()?);
+        bytes.extend_from_slice(rest.as_bytes());
+    }
+    Some(bytes)
 }
 
 /// Decodes a quoted-printable value. Encoded characters are text, so a `;` among them is escaped. A
