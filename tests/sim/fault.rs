@@ -130,7 +130,18 @@ impl Fault {
         )
     }
 
+    /// A release build cannot switch a rule off.
+    #[cfg(not(debug_assertions))]
+    pub(crate) fn rules(fault: Option<Self>) -> Rules {
+        assert!(
+            fault.is_none(),
+            "use `--profile simulation`, not `--release`"
+        );
+        Rules::default()
+    }
+
     /// The rules that engines follow under this fault.
+    #[cfg(debug_assertions)]
     pub(crate) fn rules(fault: Option<Self>) -> Rules {
         Rules {
             covers_reports: fault != Some(Self::CollectsWhatAllHave),

@@ -27,8 +27,8 @@ pub struct BatchWriter<'a, 'w> {
 }
 
 impl BatchWriter<'_, '_> {
-    /// Lets `write` use `write_batch` as `replica`, without a writer thread.
-    #[cfg(feature = "testing")]
+    /// Lets `write` use `write_batch` as `replica`, without a writer thread. Only tests call it.
+    #[doc(hidden)]
     pub fn scope<T>(
         write_batch: &mut WriteBatch<'_, Snapshot>,
         replica: grapevine_crdt::ReplicaId,

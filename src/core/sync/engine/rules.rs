@@ -55,10 +55,11 @@ macro_rules! rules {
     };
 }
 
-// Only tests can switch a rule off.
-#[cfg(feature = "testing")]
+// A release build cannot switch a rule off. A Cargo feature could ensure that too, but then the
+// tests would compile this crate again, and all crates above it.
+#[cfg(debug_assertions)]
 rules!(pub);
-#[cfg(not(feature = "testing"))]
+#[cfg(not(debug_assertions))]
 rules!(pub(crate));
 
 impl Default for Rules {
