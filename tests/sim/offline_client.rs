@@ -12,7 +12,7 @@ use grapevine_model::{
     Collection, Direction, EditOutcome, EntityId, EntityVersion, MergeContext, Moment, OfflineEdit,
     Origin, Since,
 };
-use grapevine_service::{PositionError, Positions, read_since};
+use grapevine_positions::{PositionError, Positions, read_since};
 use grapevine_store::DeltaBudget;
 use rand::RngExt;
 use serde_json::{Value, json};

@@ -7,7 +7,7 @@ use grapevine_model::{
     Checkpoint, CheckpointKey, CheckpointRetention, Cut, EntityId, Horizon, Moment, Origin,
     PartitionId, Position,
 };
-use grapevine_service::{Activity, PositionError, PrunePlan, cut_at, horizon};
+use grapevine_positions::{Activity, PositionError, PrunePlan, cut_at, horizon};
 use grapevine_store::read_entity;
 use grapevine_sync::engine::Event;
 use rand::RngExt;

@@ -7,7 +7,7 @@ use grapevine_model::{Collection, EntityId, Grant, Limit, Role};
 use grapevine_util::clock::WallClock;
 
 use super::{RequestSource, ServiceError, WriteTracker, audit};
-use crate::access::{Guard, Principal};
+use crate::access::{AccessEnded, Guard, Principal};
 
 /// A client that was admitted, with its rights. Every operation of the service checks them.
 #[derive(Clone)]
@@ -21,11 +21,6 @@ pub struct Caller {
     /// The write concern and the writes so far. Without it, one replica is enough.
     pub(super) tracker: Option<WriteTracker>,
 }
-
-/// The token was revoked or expired after the request began, or the cluster got its first token.
-#[derive(Clone, Copy, Debug, thiserror::Error)]
-#[error("the token of this request was revoked or has expired")]
-pub struct AccessEnded;
 
 impl Caller {
     /// Returns how the client was admitted.

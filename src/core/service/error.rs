@@ -14,7 +14,7 @@ use grapevine_model::{
 use grapevine_store::{StoreError, WriteError, is_no_space};
 use serde::{Deserialize, Serialize};
 
-use super::{AccessEnded, PositionError, preconditions::Tag};
+use super::{AccessEnded, PositionError, Tag};
 
 /// The name of the idempotency key in errors.
 pub const IDEMPOTENCY_KEY: &str = "Idempotency-Key";

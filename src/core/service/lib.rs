@@ -3,8 +3,6 @@
 //! A protocol parses a request, calls the service and formats the result. Nothing here knows HTTP
 //! or a status code.
 
-pub mod access;
-mod activity;
 mod address_book;
 mod audit;
 mod bundles;
@@ -37,11 +35,12 @@ mod session;
 mod sets;
 mod sharding;
 mod to_api;
+mod tag;
 mod tokens;
 mod topics;
 mod written;
 
-pub use activity::Activity;
+pub use access::AccessEnded;
 pub use address_book::card_reading::{CardEvent, Cards, CardsRequest, RenderCard};
 pub use address_book::cards::{AddressBook, CardWritten};
 pub use address_book::export::Export;
@@ -50,7 +49,7 @@ pub use address_book::lists::ContactsRequest;
 pub use address_book::served_card::ServedCard;
 pub use address_book::trash::TrashSelection;
 pub use bundles::BundleImport;
-pub use caller::{AccessEnded, Caller};
+pub use caller::Caller;
 pub use cluster::{Convergence, HealthCheck};
 pub use commands::{
     CardCommand, Command, ContactCommand, ContactStep, CounterCommand, ExpiryCondition,
@@ -60,22 +59,21 @@ pub use commands::{
 };
 pub use concern::WriteTracker;
 pub use error::{IDEMPOTENCY_KEY, ServiceError};
+pub use grapevine_access as access;
+pub use grapevine_positions::{
+    ChangesRead, Checkpoints, CutView, PositionError, Positions, TombstoneRetention,
+};
 pub use hints::{HintFileError, Hints};
 pub use leases::{LeaseEvent, LeaseListener, MAX_LEASE_WAIT};
-pub use live::checkpoint_rows::{PrunePlan, cut_at, holds, horizon, knows};
-pub use live::checkpoints::{Checkpoints, TombstoneRetention};
 pub use live::events::{ChangeItem, Changes, Event};
 pub use live::feed::Feed;
 pub use live::filter::Filter;
 pub use live::listener::Listener;
-pub use live::positions::Positions;
-pub use live::reading::{ChangesRead, PositionError, read_since};
 pub use live::subscribers::{Subject, SubscriberGuard, Subscribers};
-pub use live::view::CutView;
 pub use maps::no_field;
 pub use page::{MAX_PAGE_LIMIT, Page, PageRequest};
 pub(crate) use page::{MAX_SCANNED_PER_PAGE, PageBuilder};
-pub use preconditions::{ListedTag, Preconditions, Tag, Tags};
+pub use preconditions::{ListedTag, Preconditions, Tags};
 pub use reader::Reader;
 pub use reader::long_read;
 pub use recovery::Recovery;
@@ -83,5 +81,6 @@ pub use request::{ClientAddress, RequestId, RequestSource};
 pub use service::{Service, ServiceOptions};
 pub use session::Session;
 pub use sets::SetCleanUp;
+pub use tag::Tag;
 
 pub use written::{WriteReceipt, Writes};

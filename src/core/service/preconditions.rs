@@ -1,47 +1,15 @@
 //! Preconditions: a write takes effect only if the entity is as its writer last saw it.
 
-use core::fmt;
-
 use grapevine_crdt::Fence;
 use serde::{Deserialize, Serialize};
 
-use super::ServiceError;
-
-const TAG_HEX_CHARS: usize = 32;
-
-/// The tag of what an entity shows. Two nodes that show the same have the same tag.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Tag(String);
+use super::{ServiceError, Tag};
 
 impl Tag {
     /// The tag of a value, computed from its JSON.
     pub fn from_json(value: &impl Serialize) -> Result<Self, ServiceError> {
         let bytes = serde_json::to_vec(value).map_err(ServiceError::internal)?;
         Ok(Self::from_content(&bytes))
-    }
-
-    /// The tag of the JSON `bytes`.
-    #[must_use]
-    pub fn from_content(bytes: &[u8]) -> Self {
-        Self(blake3::hash(bytes).to_hex()[..TAG_HEX_CHARS].to_owned())
-    }
-
-    /// The tag with this text: visible ASCII without quotes.
-    #[must_use]
-    pub const fn new(text: String) -> Self {
-        Self(text)
-    }
-
-    /// The text of the tag, without quotes.
-    #[must_use]
-    pub fn text(&self) -> &str {
-        &self.0
-    }
-}
-
-impl fmt::Display for Tag {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "\"{}\"", self.0)
     }
 }
 
@@ -69,9 +37,9 @@ impl Tags {
         match (self, current) {
             (_, None) => false,
             (Self::Any, Some(_)) => true,
-            (Self::Listed(tags), Some(Tag(current))) => {
-                tags.iter().any(|tag| !tag.is_weak && tag.text == *current)
-            }
+            (Self::Listed(tags), Some(current)) => tags
+                .iter()
+                .any(|tag| !tag.is_weak && tag.text == current.text()),
         }
     }
 
@@ -80,7 +48,9 @@ impl Tags {
         match (self, current) {
             (_, None) => false,
             (Self::Any, Some(_)) => true,
-            (Self::Listed(tags), Some(Tag(current))) => tags.iter().any(|tag| tag.text == *current),
+            (Self::Listed(tags), Some(current)) => {
+                tags.iter().any(|tag| tag.text == current.text())
+            }
         }
     }
 }
@@ -99,7 +69,7 @@ pub struct Preconditions {
 impl Preconditions {
     /// The precondition that the entity has `tag`.
     pub(crate) fn matching(tag: &Tag) -> Self {
-        let (is_weak, text) = (false, tag.0.clone());
+        let (is_weak, text) = (false, tag.text().to_owned());
         Self {
             if_match: Some(Tags::Listed(vec![ListedTag { is_weak, text }])),
             ..Self::default()

@@ -1,6 +1,6 @@
 //! The changes that a client has not seen yet. The client can ask any node for them.
 
-use std::{sync::Arc, time::Duration};
+use std::sync::Arc;
 
 use futures_util::future::BoxFuture;
 use grapevine_api::{Change, ChangesPage};
@@ -10,12 +10,12 @@ use grapevine_model::{
     Collection, EntityId, EntityVersion, MessageDraft, Origin, PartitionSet, Position, Retention,
     Role, Since, TopicEntity, kv::MAX_VALUE_BYTES, kv_json, read_topic_key, set::Member,
 };
+use grapevine_positions::{LOST_AFTER, loss_count_of};
 use grapevine_store::{DeltaBudget, Snapshot};
 use serde_json::json;
 
 use crate::{
     Caller, ChangesRead, CutView, Filter, PositionError, Positions, Service, ServiceError, Session,
-    live::positions::loss_count_of,
     long_read,
     maps::map_entry,
     session::{behind, missing_writes},
@@ -25,8 +25,6 @@ use crate::{
 
 /// A page ends after the entity with which it reaches this size.
 const PAGE_BYTES: usize = 8 * 1_024 * 1_024;
-/// A member that was silent for this long may be lost, with its last writes.
-pub(super) const LOST_AFTER: Duration = Duration::from_secs(5 * 60);
 
 impl Service {
     /// Returns a page of at most `limit` changes that pass `filter`, since a position. Messages are

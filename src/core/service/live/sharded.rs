@@ -10,16 +10,12 @@ use grapevine_crdt::ReplicaId;
 use grapevine_model::{
     Collection, Cut, EntityId, Moment, Origin, PageCursor, PartitionSet, Position, Since,
 };
+use grapevine_positions::{LOST_AFTER, begin_page, last_position, loss_count_of};
 use grapevine_store::DeltaBudget;
 use tokio::time::{Instant, sleep_until};
 
 use crate::{
     Caller, ChangesRead, CutView, PositionError, Positions, Service, ServiceError,
-    live::{
-        changes::LOST_AFTER,
-        positions::loss_count_of,
-        reading::{begin_page, last_position},
-    },
     sharding::{ChangeRange, PageStart, Selection},
 };
 

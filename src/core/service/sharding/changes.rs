@@ -13,16 +13,14 @@ use std::{
 use futures_util::future::join_all;
 use grapevine_crdt::Entity;
 use grapevine_model::{Collection, Cut, EntityId, Horizon, LogCursor, PartitionId, PartitionSet};
+use grapevine_positions::{PositionError, RequiredWrites, base_hash, retains_deletions_in};
 use grapevine_store::{ChangesCursor, DeltaBudget, Snapshot, State, read_changes};
 use serde::{Deserialize, Serialize};
 use tokio::{sync::Semaphore, task::spawn_blocking, time::Instant};
 use uuid::Uuid;
 
-use super::{Attempts, Call, CallFailure, CallKind, RequiredWrites};
-use crate::{
-    PositionError, Service, ServiceError,
-    live::{checkpoint_rows::retains_deletions_in, reading::base_hash},
-};
+use super::{Attempts, Call, CallFailure, CallKind, needs::require_writes};
+use crate::{Service, ServiceError};
 
 /// Each further round of calls for one page covers this many times more writes.
 const ROUND_GROWTH: u64 = 4;
@@ -164,7 +162,7 @@ impl Changes {
         horizon: &Horizon,
         store: Uuid,
     ) -> Result<ChangesResponse, ServiceError> {
-        self.needs.require(snapshot, self.partitions)?;
+        require_writes(snapshot, self.partitions, &self.needs)?;
         let base = self.base.as_ref().map(RequiredWrites::to_cut);
         let base = base.as_ref();
         // `read_changes` skips the other partitions, because they are empty here.

@@ -5,17 +5,28 @@
 
 use std::{collections::BTreeMap, future::pending, time::Duration};
 
-use futures_util::future::join_all;
+use futures_util::future::{BoxFuture, join_all};
 use grapevine_model::{PartitionId, PartitionSet};
+use grapevine_positions::{CutRefresher, LOWER_AFTER};
 use tokio::time::sleep;
 use uuid::Uuid;
 
-use super::{known_cut::LOWER_AFTER, router::Routes};
+use super::router::Routes;
 use crate::Service;
 
 /// The pause between two attempts doubles from the first value to the second.
 const MIN_RETRY_DELAY: Duration = Duration::from_millis(50);
 const MAX_RETRY_DELAY: Duration = Duration::from_secs(1);
+
+impl CutRefresher for Service {
+    fn is_closing(&self) -> bool {
+        self.closing.is_cancelled()
+    }
+
+    fn refresh_all(&self) -> BoxFuture<'_, bool> {
+        Box::pin(async { self.refresh(PartitionSet::USER).await.is_empty() })
+    }
+}
 
 impl Service {
     /// Runs until the driver stops.

@@ -11,9 +11,9 @@ use std::{collections::BTreeSet, time::Duration};
 use futures_util::future::BoxFuture;
 use grapevine_crdt::{Dot, Origin};
 use grapevine_model::{PartitionId, PartitionSet, SessionToken};
+use grapevine_positions::{LOWER_AFTER, RequiredWrites};
 use tokio::time::{Instant, sleep};
 
-use super::{RequiredWrites, known_cut::LOWER_AFTER};
 use crate::{Caller, Service};
 
 /// Maximum time for which a new holder waits until the known cut has dropped lost writes.

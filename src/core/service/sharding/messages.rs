@@ -3,15 +3,13 @@
 use bytes::Bytes;
 use grapevine_crdt::{Dot, VersionVector};
 use grapevine_model::{Collection, EntityId, PartitionId, PartitionSet, Topic};
+use grapevine_positions::{PositionError, RequiredWrites, retains_deletions_in};
 use serde::{Deserialize, Serialize};
 
-use super::{Call, CallFailure, CallKind, RequiredWrites, changes::change_read};
+use super::{Call, CallFailure, CallKind, changes::change_read, needs::require_writes};
 use crate::{
-    ChangeItem, PositionError, Service, ServiceError,
-    live::{
-        checkpoint_rows::retains_deletions_in,
-        messages::{MessageRange, first_page, scan_page},
-    },
+    ChangeItem, Service, ServiceError,
+    live::messages::{MessageRange, first_page, scan_page},
 };
 
 /// Asks for one page of messages, in the order of their ids.
@@ -68,7 +66,7 @@ impl Call for Messages {
         let needs = RequiredWrites::from_vectors(partitions, |_| &self.upto);
         service.wait_for_needs(partitions, &needs).await?;
         let snapshot = service.store.snapshot();
-        needs.require(&snapshot, partitions)?;
+        require_writes(&snapshot, partitions, &needs)?;
         let positions = service.checkpoints.positions().clone();
         change_read(move || {
             let range = MessageRange {

@@ -6,7 +6,7 @@
 //! has checked the rights, and never forwards a call. `rows` reads data, and `commands::forward`
 //! writes it.
 //!
-//! Positions and sessions refer to the `known_cut`, which `vectors` and `cut_worker` maintain.
+//! Positions and sessions refer to the known cut, which `vectors` and `cut_worker` maintain.
 //! `changes` and `messages` read what a client has missed.
 
 mod attempts;
@@ -16,7 +16,6 @@ mod capacity;
 mod changes;
 mod cut_worker;
 mod handover;
-mod known_cut;
 mod layout_status;
 mod messages;
 mod needs;
@@ -31,9 +30,7 @@ pub(crate) use call::{Call, CallFailure, CallKind};
 #[cfg(test)]
 pub(crate) use call::{decode, encode};
 pub(crate) use changes::{ChangeRange, PageStart, Selection};
-pub(crate) use known_cut::KnownCut;
+pub(crate) use grapevine_positions::RequiredWrites;
 pub(crate) use messages::Messages;
-pub(crate) use needs::RequiredWrites;
 pub(crate) use router::{Router, Routes};
 pub(crate) use rows::{ClusterRows, DataView, ViewSource};
-pub(crate) use vectors::Stale;

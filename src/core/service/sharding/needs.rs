@@ -1,93 +1,15 @@
-//! The writes that a replica must have before it runs a call, and how a coordinator finds those of
-//! a session.
+//! The writes that a replica must have before it runs a call: a coordinator finds those of a
+//! session, and the replica waits for them.
 
-use std::collections::BTreeMap;
-
-use grapevine_crdt::VersionVector;
-use grapevine_model::{Cut, Moment, PartitionId, PartitionSet, SessionToken};
-use grapevine_store::{Snapshot, State};
-use serde::{Deserialize, Serialize};
+use grapevine_model::{Moment, PartitionSet, SessionToken};
+use grapevine_positions::RequiredWrites;
+use grapevine_store::Snapshot;
 use uuid::Uuid;
 
 use crate::{
     Caller, CutView, Service, ServiceError, Session, WriteReceipt,
     session::{MAX_CHARS_LACKING, behind, missing_writes},
 };
-
-/// The writes that a replica must have before it runs a call, for each partition.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct RequiredWrites(pub(crate) BTreeMap<PartitionId, VersionVector>);
-
-impl RequiredWrites {
-    /// Collects the vectors of `partitions`.
-    pub(crate) fn from_vectors<'a>(
-        partitions: PartitionSet,
-        vector: impl Fn(PartitionId) -> &'a VersionVector,
-    ) -> Self {
-        let vectors = partitions.iter().map(|id| (id, vector(id)));
-        let vectors = vectors.filter(|(_, vector)| !vector.is_empty());
-        Self(vectors.map(|(id, vector)| (id, vector.clone())).collect())
-    }
-
-    /// Adds writes to one partition.
-    pub(crate) fn insert(&mut self, partition: PartitionId, vector: &VersionVector) {
-        if !vector.is_empty() {
-            self.0.entry(partition).or_default().join(vector);
-        }
-    }
-
-    pub(crate) fn to_cut(&self) -> Cut {
-        Cut::from_vectors(self.0.iter().map(|(id, vector)| (*id, vector)))
-    }
-
-    /// Returns the part that concerns `partitions`.
-    pub(crate) fn within(&self, partitions: PartitionSet) -> Self {
-        let entries = self.0.iter().filter(|(id, _)| partitions.contains(**id));
-        Self(entries.map(|(id, vector)| (*id, vector.clone())).collect())
-    }
-
-    /// Returns all writes that `snapshot` has in `partitions`. Each partition gets an entry.
-    pub(crate) fn from_snapshot(snapshot: &Snapshot, partitions: PartitionSet) -> Self {
-        let vector = |id| (id, snapshot.state().partition(id).vector.clone());
-        Self(partitions.iter().map(vector).collect())
-    }
-
-    /// Returns the partitions that have an entry.
-    pub(crate) fn partitions(&self) -> PartitionSet {
-        self.0.keys().copied().collect()
-    }
-
-    /// Adds the writes of `other`.
-    pub(crate) fn join(&mut self, other: &Self) {
-        for (partition, vector) in &other.0 {
-            self.0.entry(*partition).or_default().join(vector);
-        }
-    }
-
-    /// Refuses a snapshot that lacks one of `partitions` or one of the writes.
-    pub(super) fn require(
-        &self,
-        snapshot: &Snapshot,
-        partitions: PartitionSet,
-    ) -> Result<(), ServiceError> {
-        snapshot.require(partitions)?;
-        match self.lacking(snapshot) {
-            0 => Ok(()),
-            missing => Err(behind(missing_writes(missing))),
-        }
-    }
-
-    /// Counts the writes that are missing in `snapshot`.
-    pub(crate) fn lacking(&self, snapshot: &Snapshot) -> u64 {
-        self.lacking_in(snapshot.state())
-    }
-
-    /// Counts the writes that the vectors of `state` do not cover.
-    pub(crate) fn lacking_in(&self, state: &State) -> u64 {
-        let lag = |(id, vector): (&PartitionId, _)| state.partition(*id).vector.lag_behind(vector);
-        self.0.iter().map(lag).fold(0, u64::saturating_add)
-    }
-}
 
 impl Service {
     /// On a coordinator: returns the writes of `session` to `partitions`. Also makes sure that the
@@ -185,5 +107,18 @@ impl Service {
         }
         let lacking = |snapshot: &Snapshot| needs.lacking(snapshot);
         self.wait_until(&self.admit_owner(), lacking).await
+    }
+}
+
+/// Refuses a snapshot that lacks one of `partitions`, or one of the writes in `needs`.
+pub(super) fn require_writes(
+    snapshot: &Snapshot,
+    partitions: PartitionSet,
+    needs: &RequiredWrites,
+) -> Result<(), ServiceError> {
+    snapshot.require(partitions)?;
+    match needs.lacking(snapshot) {
+        0 => Ok(()),
+        missing => Err(behind(missing_writes(missing))),
     }
 }

@@ -13,11 +13,11 @@ use grapevine_cluster::{
     driver::Driver,
 };
 use grapevine_model::{PartitionId, PartitionSet};
+use grapevine_positions::KnownCut;
 use tokio::sync::watch;
 use uuid::Uuid;
 
 use super::{
-    KnownCut,
     attempts::{MapChange, Suspects},
     call_counts::CallCounts,
 };

@@ -27,10 +27,8 @@ impl Service {
         stopping: CancellationToken,
     ) -> impl Future<Output = ()> + Send + 'static {
         self.router.service.get_or_init(|| Arc::downgrade(&self));
-        self.router
-            .known
-            .service
-            .get_or_init(|| Arc::downgrade(&self));
+        self.checkpoints
+            .set_refresher(Arc::<Self>::downgrade(&self));
         let driver = self.cluster.driver();
         let incoming = driver.and_then(|driver| driver.call_links(Channel::Replicas));
         async move {

@@ -13,11 +13,10 @@ use grapevine_store::{
     ChangesCursor, ChangesPage, DeltaBudget, Rows, State, StoreError, read_changes,
 };
 
-use crate::live::checkpoint_rows::covered_moment;
+use crate::checkpoint_rows::covered_moment;
 
 /// The reason why a position cannot be used. Nothing was changed.
 #[derive(Debug, thiserror::Error)]
-#[non_exhaustive]
 pub enum PositionError {
     /// The position is too old, or its incarnation is lost together with writes that no other node
     /// has.
@@ -86,7 +85,7 @@ pub fn read_since<R: Rows + ?Sized>(
 }
 
 /// Returns the cursor of the page after `begins`. Its `upto` is a moment whose writes `state` has.
-pub(super) fn begin_page<R: Rows + ?Sized>(
+pub fn begin_page<R: Rows + ?Sized>(
     rows: &R,
     (state, position): (&State, Position),
     begins: Option<Since>,
@@ -110,7 +109,8 @@ pub(super) fn begin_page<R: Rows + ?Sized>(
 }
 
 /// Returns the position after the last page of `reading`.
-pub(super) fn last_position(reading: &PageCursor) -> Since {
+#[must_use]
+pub fn last_position(reading: &PageCursor) -> Since {
     let PageCursor { upto, newest, .. } = *reading;
     if upto == newest.moment {
         Since::Position(newest)
@@ -121,7 +121,8 @@ pub(super) fn last_position(reading: &PageCursor) -> Since {
 
 /// Hashes the vector of one partition. One moment can resolve to different vectors: from memory,
 /// from a checkpoint, or from an earlier checkpoint after that one is deleted.
-pub(crate) fn base_hash(base: Option<&Cut>, partition: PartitionId) -> [u8; 8] {
+#[must_use]
+pub fn base_hash(base: Option<&Cut>, partition: PartitionId) -> [u8; 8] {
     let entries = base
         .into_iter()
         .flat_map(|base| base.vector(partition).iter());

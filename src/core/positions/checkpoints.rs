@@ -23,7 +23,7 @@ mod pruning;
 
 use std::{
     convert::Infallible,
-    sync::{Arc, PoisonError},
+    sync::{Arc, OnceLock, PoisonError, Weak},
     time::Duration,
 };
 
@@ -41,12 +41,7 @@ use tokio::{
     time::timeout,
 };
 
-pub use self::pruning::TombstoneRetention;
-use crate::{
-    activity::Activity,
-    live::{positions::Positions, view::CutView},
-    sharding::Stale,
-};
+use crate::{Activity, CutView, Positions, TombstoneRetention};
 
 /// A checkpoint lists an incarnation in full if its writes arrived within this time, because more
 /// of them may be on the way.
@@ -64,6 +59,15 @@ const MIN_PAUSE: Duration = Duration::from_millis(100);
 const MAX_PAUSE: Duration = Duration::from_secs(1);
 /// How long a read waits for the checkpoint of its position. The position is valid without it.
 const MAX_CHECKPOINT_WAIT: Duration = Duration::from_millis(100);
+
+/// Asks the replicas for their vectors, and adds them to the known cut.
+pub trait CutRefresher: Send + Sync {
+    /// Returns true if the node is shutting down, and calls no replica any more.
+    fn is_closing(&self) -> bool;
+
+    /// Refreshes all partitions of user data. Returns true if that succeeded for each of them.
+    fn refresh_all(&self) -> BoxFuture<'_, bool>;
+}
 
 /// The last checkpoint that this node wrote.
 #[derive(Debug, Default)]
@@ -88,8 +92,8 @@ struct LastCheckpoint {
 impl LastCheckpoint {
     /// Returns true if the cut has the last writes of the incarnations that `snapshot` does not
     /// list as members. A hash of fewer writes would match on no node.
-    fn knows_ended_incarnations(&self, snapshot: &Snapshot, is_sharded: bool) -> bool {
-        !is_sharded || self.refreshed_steps == Some(member_list_steps(snapshot))
+    fn knows_ended_incarnations(&self, snapshot: &Snapshot, view: &CutView) -> bool {
+        !view.is_sharded() || self.refreshed_steps == Some(member_list_steps(snapshot))
     }
 }
 
@@ -107,6 +111,7 @@ pub struct Checkpoints {
     /// The newest moment that a session token names, with its state.
     in_token: std::sync::Mutex<Option<(Moment, State)>>,
     requested: Notify,
+    refresher: OnceLock<Weak<dyn CutRefresher>>,
 }
 
 impl Checkpoints {
@@ -125,12 +130,18 @@ impl Checkpoints {
             published: Mutex::default(),
             in_token: std::sync::Mutex::default(),
             requested: Notify::new(),
+            refresher: OnceLock::new(),
         }
     }
 
     /// Makes the checkpoints record the known cut once `driver` announces a layout.
     pub fn set_driver(&self, driver: &Driver) {
         self.positions.known().set_driver(driver);
+    }
+
+    /// Lets checkpoints refresh the known cut before they record it. Later calls change nothing.
+    pub fn set_refresher(&self, refresher: Weak<dyn CutRefresher>) {
+        self.refresher.get_or_init(|| refresher);
     }
 
     /// With a layout, returns the number of partitions that this node has not heard of yet.
@@ -217,7 +228,7 @@ impl Checkpoints {
         if is_ours && is_stored && !(has_changed && is_due(&published, &view)) {
             return Ok(());
         }
-        if !published.knows_ended_incarnations(&view.snapshot, view.is_sharded()) {
+        if !published.knows_ended_incarnations(&view.snapshot, &view) {
             self.refresh_known_cut(&mut published).await;
             view = self.positions.view();
         }
@@ -225,20 +236,20 @@ impl Checkpoints {
     }
 
     async fn refresh_known_cut(&self, last: &mut LastCheckpoint) {
-        let Some(service) = self.positions.known().service() else {
+        let refresher = self.refresher.get().and_then(Weak::upgrade);
+        let Some(refresher) = refresher.filter(|it| !it.is_closing()) else {
             return;
         };
         let steps = member_list_steps(&self.store.snapshot());
         last.refreshed_ms = self.clock.unix_ms();
-        let stale = timeout(MAX_REFRESH_WAIT, service.refresh(PartitionSet::USER)).await;
-        if stale.is_ok_and(Stale::is_empty) {
+        if timeout(MAX_REFRESH_WAIT, refresher.refresh_all()).await == Ok(true) {
             last.refreshed_steps = Some(steps);
         }
     }
 
     /// Lowers the known vectors of `partitions` to those of their replicas, in a new incarnation
     /// (invariant 23). Does nothing if the store cannot begin one yet.
-    pub(crate) async fn lower_known_cut(&self, partitions: PartitionSet) -> Result<(), StoreError> {
+    pub async fn lower_known_cut(&self, partitions: PartitionSet) -> Result<(), StoreError> {
         // Without a checkpoint, the new incarnation gives no moment.
         let mut last = self.published.lock().await;
         if let Some(ending) = self.positions.incarnation() {
@@ -290,8 +301,7 @@ impl Checkpoints {
             published.attempted_ms = now_ms;
             published.activity.note(&view.state, now_ms, ACTIVE_FOR_MS);
             let members = MemberList::new(self.store.clone()).read()?.incarnations();
-            let can_hash =
-                published.knows_ended_incarnations(&self.store.snapshot(), view.is_sharded());
+            let can_hash = published.knows_ended_incarnations(&self.store.snapshot(), view);
             let is_active = |replica| {
                 !can_hash || members.contains(&replica) || published.activity.includes(replica)
             };
@@ -362,7 +372,7 @@ impl Checkpoints {
 
     /// Replaces all writes in `token` that the current cut covers by one moment of this
     /// incarnation. A checkpoint follows soon, which tells other nodes what that moment covers.
-    pub(crate) fn shorten(&self, token: &mut SessionToken) {
+    pub fn shorten(&self, token: &mut SessionToken) {
         let mut in_token = self.in_token();
         let view = self.positions.view();
         let Some(position) = self.positions.at(&view) else {
@@ -388,7 +398,7 @@ impl Checkpoints {
 
     /// The positions that refer to these checkpoints.
     #[must_use]
-    pub(crate) const fn positions(&self) -> &Arc<Positions> {
+    pub const fn positions(&self) -> &Arc<Positions> {
         &self.positions
     }
 

@@ -8,15 +8,12 @@
 //! Invariants: a secret is never stored, logged or shown after its creation. Once requests need a
 //! token, this never ends.
 //!
-//! This module must not know HTTP: it gets the text of a token and the address of a client.
+//! This crate must not know HTTP: it gets the text of a token and the address of a client.
 
 mod attempts;
 mod grants;
 mod guard;
 mod tickets;
 
-#[cfg(test)]
-pub(crate) use attempts::ATTEMPTS_BURST;
-pub use grants::{GrantError, Grants, random_token};
-pub(crate) use guard::Guard;
-pub use guard::{Principal, Refusal};
+pub use grants::{AccessEnded, GrantError, Grants, random_token};
+pub use guard::{Guard, Principal, Refusal};

@@ -9,7 +9,10 @@
 //! Invariant: a client continues at its position or earlier, never later. If deletions since its
 //! position may have been garbage-collected, the client must start again.
 
-use std::sync::{Arc, Mutex, MutexGuard, Once};
+use std::{
+    sync::{Arc, Mutex, MutexGuard, Once},
+    time::Duration,
+};
 
 use grapevine_cluster::MemberList;
 use grapevine_crdt::ReplicaId;
@@ -18,17 +21,18 @@ use grapevine_model::{
 };
 use grapevine_store::{DeltaBudget, Rows, Snapshot, State, Store, StoreError};
 
-use crate::live::{
+use crate::{
+    ChangesRead, CutView, KnownCut, PositionError, RequiredWrites,
     checkpoint_rows::{
         covered_moment, cut_after, cut_at, holds, horizon, knows, pruned_incarnation,
         retains_deletions,
     },
     moment_cache::MomentCache,
-    reading::{ChangesRead, PositionError, read_since},
-    view::CutView,
+    read_since,
 };
-use crate::sharding::{KnownCut, RequiredWrites};
 
+/// A member that was silent for this long may be lost, with its last writes.
+pub const LOST_AFTER: Duration = Duration::from_secs(5 * 60);
 /// This bit of `Position::own_writes` says that the other bits are a loss count. So a position
 /// from before the first layout stays valid.
 const LOSS_COUNT_FLAG: u64 = 1 << 47;
@@ -68,12 +72,13 @@ impl Positions {
         }
     }
 
-    pub(crate) const fn known(&self) -> &Arc<KnownCut> {
+    /// Returns the known cut. It is used only with a layout.
+    pub const fn known(&self) -> &Arc<KnownCut> {
         &self.known
     }
 
     /// Returns the current cut: that of the store, or with a layout the known cut.
-    pub(crate) fn view(&self) -> CutView {
+    pub fn view(&self) -> CutView {
         let snapshot = self.store.snapshot();
         if !self.known.is_used() && snapshot.state().present() == PartitionSet::ALL {
             return CutView::local(snapshot);
@@ -93,7 +98,7 @@ impl Positions {
     }
 
     /// Returns the incarnation for which positions are given, if it has a checkpoint.
-    pub(crate) fn incarnation(&self) -> Option<ReplicaId> {
+    pub fn incarnation(&self) -> Option<ReplicaId> {
         self.moments().incarnation.map(|(replica, _)| replica)
     }
 
@@ -122,7 +127,7 @@ impl Positions {
 
     /// Returns the position of a client that has read everything in `view`. `None` while this
     /// incarnation has no checkpoint.
-    pub(crate) fn at(&self, view: &CutView) -> Option<Position> {
+    pub fn at(&self, view: &CutView) -> Option<Position> {
         let mut moments = self.moments();
         let (replica, first) = moments.incarnation?;
         let group = view.number;
@@ -212,7 +217,7 @@ impl Positions {
     }
 
     /// Returns what was held at a moment, or a little earlier. Blocks while it reads.
-    pub(crate) fn cut(&self, view: &CutView, moment: Moment) -> Result<Cut, PositionError> {
+    pub fn cut(&self, view: &CutView, moment: Moment) -> Result<Cut, PositionError> {
         let (snapshot, state) = (&*view.snapshot, &view.state);
         let horizon = self.horizon(snapshot)?;
         let cut = match self.remembered(moment, PartitionSet::ALL) {
@@ -224,16 +229,12 @@ impl Positions {
 
     /// Returns true if `snapshot`, which has no layout, has all writes of a moment. Blocks while it
     /// reads.
-    pub(crate) fn is_stored(
-        &self,
-        snapshot: &Snapshot,
-        moment: Moment,
-    ) -> Result<bool, StoreError> {
+    pub fn is_stored(&self, snapshot: &Snapshot, moment: Moment) -> Result<bool, StoreError> {
         self.covers(snapshot, snapshot.state(), moment)
     }
 
     /// Returns true if `view` has all writes of a moment. Blocks while it reads.
-    pub(crate) fn holds(&self, view: &CutView, moment: Moment) -> Result<bool, StoreError> {
+    pub fn holds(&self, view: &CutView, moment: Moment) -> Result<bool, StoreError> {
         self.covers(&view.snapshot, &view.state, moment)
     }
 
@@ -269,7 +270,7 @@ impl Positions {
 
     /// Returns writes to `partitions` that include those of a moment. `None` if this node cannot
     /// tell yet. Blocks while it reads.
-    pub(crate) fn writes_at(
+    pub fn writes_at(
         &self,
         view: &CutView,
         moment: Moment,
@@ -289,12 +290,12 @@ impl Positions {
     }
 
     /// Returns true if the cut of a moment is in memory.
-    pub(crate) fn remembers(&self, moment: Moment) -> bool {
+    pub fn remembers(&self, moment: Moment) -> bool {
         self.is_ours(moment) && self.moments().states.contains(moment.group)
     }
 
     /// Returns what every valid position covers. Deletions beyond it are still remembered.
-    pub(crate) fn horizon(&self, snapshot: &Snapshot) -> Result<Arc<Horizon>, StoreError> {
+    pub fn horizon(&self, snapshot: &Snapshot) -> Result<Arc<Horizon>, StoreError> {
         let steps = snapshot.state().partition(PartitionId::checkpoints()).steps;
         let mut known = self.horizon.lock().expect(NOT_POISONED);
         if let Some((at, horizon)) = &*known
@@ -309,7 +310,7 @@ impl Positions {
 
     /// Returns the next page of changes after `begins`, with the entities that `includes` accepts.
     /// `position` is the position of `view`, which has no layout. Blocks while it reads.
-    pub(crate) fn read(
+    pub fn read(
         &self,
         view: &CutView,
         position: Position,
@@ -342,7 +343,8 @@ impl Positions {
 }
 
 /// Returns the loss count of a position; `None` if a node without a layout gave it.
-pub(super) fn loss_count_of(position: &Position) -> Option<u64> {
+#[must_use]
+pub fn loss_count_of(position: &Position) -> Option<u64> {
     position.own_writes.checked_sub(LOSS_COUNT_FLAG)
 }
 

@@ -9,36 +9,10 @@ use grapevine_model::{
 use grapevine_store::{Edit, Snapshot, State, StoreError};
 
 use super::{Checkpoints, store_error};
-use crate::live::{
-    checkpoint_rows::{PrunePlan, horizons},
-    view::CutView,
-};
+use crate::{CutView, PrunePlan, TombstoneRetention, checkpoint_rows::horizons};
 
 /// The maximum number of checkpoints that one commit deletes.
 const MAX_REMOVALS: usize = 256;
-
-/// The limits of time and space for remembered deletions.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct TombstoneRetention {
-    /// The time for which positions are valid and checkpoints are kept.
-    pub keeping: CheckpointRetention,
-    /// The maximum size in bytes of remembered deletions. Above this limit, the oldest are
-    /// forgotten sooner.
-    pub max_bytes: u64,
-}
-
-impl Default for TombstoneRetention {
-    /// 30 days, 1 GiB.
-    fn default() -> Self {
-        Self {
-            keeping: CheckpointRetention {
-                good_for_ms: 30 * 24 * 60 * 60 * 1_000,
-                period_ms: 10_000,
-            },
-            max_bytes: 1_024 * 1_024 * 1_024,
-        }
-    }
-}
 
 impl Checkpoints {
     /// Deletes the checkpoints that are no longer needed, and raises the horizon. The checkpoints
@@ -77,7 +51,7 @@ impl Checkpoints {
     /// How long a position is valid, and how long a repeated offline edit is recognized, in
     /// milliseconds.
     #[must_use]
-    pub(crate) const fn good_for_ms(&self) -> u64 {
+    pub const fn good_for_ms(&self) -> u64 {
         self.tombstone_retention.keeping.good_for_ms
     }
 
@@ -88,7 +62,7 @@ impl Checkpoints {
 
     /// Returns how long to keep deletions: as long as the settings say, or shorter if they take too
     /// much space.
-    pub(crate) fn keeping(&self, state: &State) -> CheckpointRetention {
+    pub fn keeping(&self, state: &State) -> CheckpointRetention {
         let TombstoneRetention { keeping, max_bytes } = self.tombstone_retention;
         let bytes = state
             .partitions()

@@ -4,11 +4,11 @@
 //! added. For each partition, it also names the *source*: the replica that has the known vector.
 //! Requests try the source first, so clients without a session read their own writes.
 //!
-//! Invariant 23: a known vector falls only in [`KnownCut::lower`], between two incarnations.
+//! Invariant 23: a known vector falls only in `KnownCut::lower`, between two incarnations.
 
 use std::{
     fmt,
-    sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError, Weak},
+    sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError},
     time::Duration,
 };
 
@@ -19,17 +19,13 @@ use grapevine_store::State;
 use tokio::{sync::watch, time::Instant};
 use uuid::Uuid;
 
-use crate::Service;
-
 /// A known vector is lowered when no reachable replica has included it for this time.
-pub(crate) const LOWER_AFTER: Duration = Duration::from_secs(5);
+pub const LOWER_AFTER: Duration = Duration::from_secs(5);
 
 /// The vectors of all partitions, as this node has heard them.
-pub(crate) struct KnownCut {
+pub struct KnownCut {
     shards: OnceLock<watch::Receiver<Option<Arc<ShardMap>>>>,
-    /// The service that calls the replicas, once the node serves calls.
-    pub(super) service: OnceLock<Weak<Service>>,
-    inner: Mutex<Inner>,
+    inner: Mutex<KnownState>,
     /// Changes with the vectors.
     advanced: watch::Sender<()>,
     /// The same for each partition, so that a write wakes only the listeners of its own.
@@ -38,16 +34,16 @@ pub(crate) struct KnownCut {
     rerouted: watch::Sender<()>,
 }
 
-struct Inner {
+struct KnownState {
     /// The vectors, digests and sizes of remembered deletions of the user partitions.
     state: State,
     /// Rises with every change of a vector. A moment names a cut by this number.
     number: u64,
-    entries: Vec<Entry>,
+    entries: Vec<PartitionEntry>,
 }
 
 #[derive(Clone, Default)]
-struct Entry {
+struct PartitionEntry {
     /// The state that a replica reported last.
     reported: Arc<PartitionState>,
     /// `None` until this node has heard of the partition.
@@ -59,17 +55,16 @@ struct Entry {
 }
 
 /// Makes the known cut follow some partitions continuously, until it is dropped.
-pub(crate) struct FollowGuard(Arc<KnownCut>, PartitionSet);
+pub struct FollowGuard(Arc<KnownCut>, PartitionSet);
 
 impl Default for KnownCut {
     fn default() -> Self {
         Self {
             shards: OnceLock::new(),
-            service: OnceLock::new(),
-            inner: Mutex::new(Inner {
+            inner: Mutex::new(KnownState {
                 state: State::default(),
                 number: 0,
-                entries: vec![Entry::default(); PartitionSet::USER.len()],
+                entries: vec![PartitionEntry::default(); PartitionSet::USER.len()],
             }),
             advanced: watch::Sender::new(()),
             advanced_in: PartitionId::all().map(|_| watch::Sender::new(())).collect(),
@@ -80,7 +75,7 @@ impl Default for KnownCut {
 
 impl KnownCut {
     /// Sets the driver that announces the layout. Later calls change nothing.
-    pub(crate) fn set_driver(&self, driver: &Driver) {
+    pub fn set_driver(&self, driver: &Driver) {
         self.shards.get_or_init(|| driver.shards());
     }
 
@@ -95,14 +90,8 @@ impl KnownCut {
         map.map_or(1, |map| map.nodes.len() as u64)
     }
 
-    /// Returns the service that calls the replicas, unless it is closing.
-    pub(crate) fn service(&self) -> Option<Arc<Service>> {
-        let service = self.service.get()?.upgrade();
-        service.filter(|service| !service.closing.is_cancelled())
-    }
-
     /// Returns the state of the user partitions, with its number.
-    pub(crate) fn state(&self) -> (State, u64) {
+    pub fn state(&self) -> (State, u64) {
         let inner = self.inner();
         (inner.state.clone(), inner.number)
     }
@@ -118,7 +107,7 @@ impl KnownCut {
     }
 
     /// Adds writes that some replica has.
-    pub(crate) fn join(&self, partition: PartitionId, vector: &VersionVector) {
+    pub fn join(&self, partition: PartitionId, vector: &VersionVector) {
         if self.inner().join(partition, vector) {
             self.announce(partition);
         }
@@ -130,12 +119,7 @@ impl KnownCut {
     }
 
     /// Adds the dots of a write that `replica` has made. It becomes the source.
-    pub(super) fn note(
-        &self,
-        replica: Uuid,
-        partition: PartitionId,
-        dots: impl IntoIterator<Item = Dot>,
-    ) {
+    pub fn note(&self, replica: Uuid, partition: PartitionId, dots: impl IntoIterator<Item = Dot>) {
         let mut inner = self.inner();
         let Some(entry) = inner.entries.get_mut(partition.index()) else {
             return;
@@ -154,7 +138,7 @@ impl KnownCut {
     }
 
     /// Returns the states that replicas reported last, for `partitions` in ascending order.
-    pub(super) fn reported(&self, partitions: PartitionSet) -> Vec<Arc<PartitionState>> {
+    pub fn reported(&self, partitions: PartitionSet) -> Vec<Arc<PartitionState>> {
         let inner = self.inner();
         let reported = |id: PartitionId| Arc::clone(&inner.entries[id.index()].reported);
         partitions.iter().map(reported).collect()
@@ -162,7 +146,7 @@ impl KnownCut {
 
     /// Takes the state that `replica` has reported. `required` is the known vector at the time of
     /// the request. Returns false, and keeps the known vector, if the replica lacks writes of it.
-    pub(super) fn observe(
+    pub fn observe(
         &self,
         replica: Uuid,
         partition: PartitionId,
@@ -207,12 +191,12 @@ impl KnownCut {
     }
 
     /// Returns the partitions whose replicas have lacked known writes for at least `lasted`.
-    pub(crate) fn lagging(&self, lasted: Duration) -> PartitionSet {
+    pub fn lagging(&self, lasted: Duration) -> PartitionSet {
         self.select(|entry| entry.lagging_since.is_some_and(|it| it.elapsed() >= lasted))
     }
 
     /// Stops the wait for the replicas of `partitions`, because none of them can be reached.
-    pub(super) fn reset_lag(&self, partitions: PartitionSet) {
+    pub fn reset_lag(&self, partitions: PartitionSet) {
         let mut inner = self.inner();
         for partition in partitions.iter() {
             inner.entries[partition.index()].lagging_since = None;
@@ -234,7 +218,7 @@ impl KnownCut {
     }
 
     /// Returns the replica that has the known vector of a partition, as far as this node knows.
-    pub(super) fn source(&self, partition: PartitionId) -> Option<Uuid> {
+    pub fn source(&self, partition: PartitionId) -> Option<Uuid> {
         self.inner().entries.get(partition.index())?.source
     }
 
@@ -244,18 +228,18 @@ impl KnownCut {
     }
 
     /// Follows `partitions` until the guard is dropped.
-    pub(crate) fn follow(self: &Arc<Self>, partitions: PartitionSet) -> FollowGuard {
+    pub fn follow(self: &Arc<Self>, partitions: PartitionSet) -> FollowGuard {
         self.count_followers(partitions, 1);
         FollowGuard(Arc::clone(self), partitions)
     }
 
     /// Returns the partitions that are followed continuously.
-    pub(super) fn followed(&self) -> PartitionSet {
+    pub fn followed(&self) -> PartitionSet {
         self.select(|entry| entry.followers > 0)
     }
 
     /// Returns a channel that changes with the known vectors of `partitions`, and maybe others.
-    pub(crate) fn advances(&self, partitions: PartitionSet) -> watch::Receiver<()> {
+    pub fn advances(&self, partitions: PartitionSet) -> watch::Receiver<()> {
         match partitions.iter().next().filter(|_| partitions.len() == 1) {
             Some(partition) => self.advanced_in[partition.index()].subscribe(),
             None => self.advanced.subscribe(),
@@ -263,7 +247,7 @@ impl KnownCut {
     }
 
     /// Returns a channel that changes when a source changes or lags, and with [`Self::followed`].
-    pub(super) fn reroutings(&self) -> watch::Receiver<()> {
+    pub fn reroutings(&self) -> watch::Receiver<()> {
         self.rerouted.subscribe()
     }
 
@@ -280,19 +264,19 @@ impl KnownCut {
         }
     }
 
-    fn select(&self, includes: impl Fn(&Entry) -> bool) -> PartitionSet {
+    fn select(&self, includes: impl Fn(&PartitionEntry) -> bool) -> PartitionSet {
         let inner = self.inner();
         let entries = PartitionId::user_partitions().zip(&inner.entries);
         let selected = entries.filter(|(_, entry)| includes(entry));
         selected.map(|(id, _)| id).collect()
     }
 
-    fn inner(&self) -> MutexGuard<'_, Inner> {
+    fn inner(&self) -> MutexGuard<'_, KnownState> {
         self.inner.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
-impl Inner {
+impl KnownState {
     /// Returns true if the known vector has risen.
     fn join(&mut self, partition: PartitionId, vector: &VersionVector) -> bool {
         let known = self.state.partition(partition);

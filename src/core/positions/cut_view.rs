@@ -10,17 +10,19 @@ use grapevine_store::{Snapshot, State};
 #[derive(Clone, Debug)]
 pub struct CutView {
     /// The rows of this node. With a layout, only those of the system belong to `state`.
-    pub(crate) snapshot: Arc<Snapshot>,
-    pub(crate) state: State,
+    pub snapshot: Arc<Snapshot>,
+    /// The version vectors of all partitions.
+    pub state: State,
     /// The number that a moment has for this cut.
-    pub(crate) number: u64,
+    pub number: u64,
     /// The loss count; `None` without a layout.
-    pub(crate) losses: Option<u64>,
+    pub losses: Option<u64>,
 }
 
 impl CutView {
     /// Returns the view of a node without a layout.
-    pub(crate) fn local(snapshot: Arc<Snapshot>) -> Self {
+    #[must_use]
+    pub fn local(snapshot: Arc<Snapshot>) -> Self {
         Self {
             state: snapshot.state().clone(),
             number: snapshot.changed(),
@@ -44,7 +46,8 @@ impl CutView {
     }
 
     /// Returns true if this is a view of the known cut.
-    pub(crate) const fn is_sharded(&self) -> bool {
+    #[must_use]
+    pub const fn is_sharded(&self) -> bool {
         self.losses.is_some()
     }
 }

@@ -19,7 +19,7 @@ use grapevine_model::{Bearer, Grant, GrantId, PartitionId, PartitionState, close
 use grapevine_secret::Keyring;
 use grapevine_store::{Snapshot, Store, StoreError};
 
-use super::{
+use crate::{
     attempts::Attempts,
     grants::find,
     tickets::{TICKET_VALID_FOR_MS, Tickets},
@@ -84,7 +84,7 @@ struct CachedGrant {
 }
 
 /// Decides which requests are let in.
-pub(crate) struct Guard {
+pub struct Guard {
     store: Store,
     partition: PartitionId,
     /// Whether requests need no token until the first one is created.
@@ -102,7 +102,7 @@ impl Guard {
     /// Creates the guard of a node. With `open_until_first_token`, requests need no token until the
     /// first one is created.
     #[must_use]
-    pub(crate) fn new(store: Store, open_until_first_token: bool) -> Self {
+    pub fn new(store: Store, open_until_first_token: bool) -> Self {
         let partition = PartitionId::tokens();
         // Any value except the current stamp, so that the first request reads the store.
         let open_at = AtomicU64::new(!Stamp::new(&store.snapshot(), partition).0);
@@ -120,7 +120,7 @@ impl Guard {
 
     /// Signs tickets with the cluster secrets, so that all nodes accept them.
     #[must_use]
-    pub(crate) fn with_secrets(self, keyring: Keyring) -> Self {
+    pub fn with_secrets(self, keyring: Keyring) -> Self {
         Self {
             tickets: Tickets::new(keyring),
             ..self
@@ -129,7 +129,7 @@ impl Guard {
 
     /// Checks a request from `client` with the token `token`, at the time `now_ms` (milliseconds
     /// since 1970).
-    pub(crate) fn admit(
+    pub fn admit(
         &self,
         token: Option<&str>,
         client: IpAddr,
@@ -151,7 +151,7 @@ impl Guard {
 
     /// Returns a ticket for a client, and the time at which it expires (milliseconds since 1970).
     #[must_use]
-    pub(crate) fn ticket(&self, principal: &Principal, now_ms: u64) -> (String, u64) {
+    pub fn ticket(&self, principal: &Principal, now_ms: u64) -> (String, u64) {
         let id = match principal {
             // While access is open, nobody checks tickets.
             Principal::Open | Principal::Owner => GrantId::default(),
@@ -163,7 +163,7 @@ impl Guard {
 
     /// Checks a request from `client` with a ticket, at the time `now_ms` (milliseconds since
     /// 1970).
-    pub(crate) fn admit_ticket(
+    pub fn admit_ticket(
         &self,
         ticket: &str,
         client: IpAddr,
@@ -187,7 +187,7 @@ impl Guard {
     /// Returns true if the same request would still be let in at `now_ms`. Event streams and other
     /// long responses ask this again and again.
     #[must_use]
-    pub(crate) fn still_admits(&self, principal: &Principal, now_ms: u64) -> bool {
+    pub fn still_admits(&self, principal: &Principal, now_ms: u64) -> bool {
         match principal {
             Principal::Owner => true,
             Principal::Open => self.open_until_first_token && matches!(self.is_closed(), Ok(false)),
@@ -294,10 +294,8 @@ mod tests {
     use grapevine_util::clock::SystemClock;
     use tempfile::TempDir;
 
-    use super::{
-        super::{ATTEMPTS_BURST, GrantError, Grants},
-        *,
-    };
+    use super::*;
+    use crate::{GrantError, Grants, attempts::ATTEMPTS_BURST};
 
     const HERE: IpAddr = IpAddr::V4(Ipv4Addr::LOCALHOST);
     const ELSEWHERE: IpAddr = IpAddr::V4(Ipv4Addr::new(192, 0, 2, 1));

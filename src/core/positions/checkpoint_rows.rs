@@ -45,8 +45,9 @@ pub(super) fn retains_deletions(state: &State, horizon: &Horizon, cut: &Cut) -> 
     partitions.all(|(id, partition)| retains_deletions_in(id, partition, horizon, cut))
 }
 
-/// Like [`retains_deletions`], for one partition.
-pub(crate) fn retains_deletions_in(
+/// Returns true if one partition still has all deletions that `cut` lacks.
+#[must_use]
+pub fn retains_deletions_in(
     id: PartitionId,
     partition: &PartitionState,
     horizon: &Horizon,
@@ -100,7 +101,7 @@ pub(super) fn covered_moment<R: Rows + ?Sized>(
 }
 
 /// Returns true if there is a checkpoint for a moment or for an earlier one.
-pub fn knows<R: Rows + ?Sized>(rows: &R, moment: Moment) -> Result<bool, StoreError> {
+pub(crate) fn knows<R: Rows + ?Sized>(rows: &R, moment: Moment) -> Result<bool, StoreError> {
     let [from, to] = Checkpoint::keys_upto(moment);
     Ok(!stored_ids(rows, &from, &to)?.is_empty())
 }
@@ -123,7 +124,7 @@ pub(super) fn pruned_incarnation<R: Rows + ?Sized>(
 /// Returns true if this node holds everything that an incarnation held at a moment. Each later
 /// checkpoint of that incarnation covers the moment too. The newest is checked first, because it
 /// differs least from the present state of the other incarnations.
-pub fn holds<R: Rows + ?Sized>(
+pub(crate) fn holds<R: Rows + ?Sized>(
     rows: &R,
     state: &State,
     moment: Moment,

@@ -12,8 +12,6 @@ use grapevine_secret::Keyring;
 use grapevine_store::{BatchWriter, Edit, Listing, Snapshot, Store, StoreError, WriteError};
 use rand::{TryRng as _, rngs::SysRng};
 
-use crate::caller::AccessEnded;
-
 /// The maximum number of grants of a cluster, with expired and without suspended ones.
 /// Concurrent requests may slightly exceed it.
 pub(crate) const MAX_GRANTS: usize = 10_000;
@@ -25,9 +23,13 @@ const SECRET_HELP: &str = "make a cluster secret with `grapevine secret new --ou
 /// The name of the admin token that replaces all others.
 const REPLACEMENT_NAME: &str = "admin";
 
+/// The token was revoked or expired after the request began, or the cluster got its first token.
+#[derive(Clone, Copy, Debug, thiserror::Error)]
+#[error("the token of this request was revoked or has expired")]
+pub struct AccessEnded;
+
 /// Why a grant was not created or revoked. No state changed, unless the store says otherwise.
 #[derive(Debug, thiserror::Error)]
-#[non_exhaustive]
 pub enum GrantError {
     /// The draft is not valid.
     #[error("{0}")]
@@ -94,7 +96,7 @@ impl Grants {
     /// Returns the grants in the store of a running node, whose peers must have a secret of
     /// `peers`. If peers need no secret, the first token is refused.
     #[must_use]
-    pub(crate) const fn for_node(store: Store, peers: Keyring) -> Self {
+    pub const fn for_node(store: Store, peers: Keyring) -> Self {
         Self {
             store,
             peers: Some(peers),
@@ -104,7 +106,8 @@ impl Grants {
 
     /// Returns the grants for a request with the grant `requester`. Without this check, a request
     /// in progress could create a token just after all tokens were revoked.
-    pub(crate) fn for_request(&self, requester: Option<&Grant>) -> Self {
+    #[must_use]
+    pub fn for_request(&self, requester: Option<&Grant>) -> Self {
         Self {
             requester: requester.cloned(),
             ..self.clone()
@@ -169,7 +172,7 @@ impl Grants {
     }
 
     /// Makes a suspended grant valid in the current epoch, and returns it.
-    pub(crate) async fn confirm(&self, id: GrantId) -> Result<Grant, GrantError> {
+    pub async fn confirm(&self, id: GrantId) -> Result<Grant, GrantError> {
         self.write(move |writer, _| confirm(writer, id)).await
     }
 
@@ -222,17 +225,17 @@ impl Grants {
     }
 
     /// Returns the grant `id`, suspended or not; `None` if it does not exist or was revoked.
-    pub(crate) fn find(&self, id: GrantId) -> Result<Option<Grant>, StoreError> {
+    pub fn find(&self, id: GrantId) -> Result<Option<Grant>, StoreError> {
         stored(&self.store.snapshot(), id)
     }
 
     /// Returns the current epoch.
-    pub(crate) fn epoch(&self) -> Result<TokenEpoch, StoreError> {
+    pub fn epoch(&self) -> Result<TokenEpoch, StoreError> {
         epoch(&self.store.snapshot())
     }
 
     /// Revokes a grant. Returns false if it did not exist.
-    pub(crate) async fn revoke(&self, id: GrantId) -> Result<bool, GrantError> {
+    pub async fn revoke(&self, id: GrantId) -> Result<bool, GrantError> {
         self.write(move |writer, _| {
             Ok(writer.write(&id.entity_id(), |edit| {
                 let cells = Grant::revoke(edit.entity, edit.dot, edit.time);
