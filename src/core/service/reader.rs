@@ -1,86 +1,20 @@
 //! Reads: what a client can see of the data that this node holds at one moment.
 
-use std::{
-    cell::RefCell,
-    sync::{Arc, LazyLock},
-    thread::available_parallelism,
-    time::Duration,
-};
+use std::time::Duration;
 
 use grapevine_api::{Counter, Tally};
 use grapevine_crdt::{Entity, PnCounter};
-use grapevine_model::{
-    Collection, EntityId, PartitionId, PartitionSet, Role, kv::KeyValue, set::SetKey,
-};
+use grapevine_model::{Collection, EntityId, PartitionId, PartitionSet, kv::KeyValue, set::SetKey};
 use grapevine_store::Listing;
-use tokio::{
-    runtime::Handle,
-    sync::{OwnedSemaphorePermit, Semaphore},
-    task::spawn_blocking,
-    time::{Instant, timeout_at},
-};
+use tokio::time::{Instant, timeout_at};
 
 use super::{
-    Caller, Page, PageBuilder, PageRequest, Service, ServiceError, Session,
-    sets::read_set,
-    sharding::{DataView, RequiredWrites},
-    to_api,
+    Caller, DataView, Page, PageBuilder, PageRequest, Service, ServiceError, Session, long_read,
+    sets::read_set, to_api,
 };
 
 /// The number of rows that a page fetches in advance beside those of its items.
 const EXTRA_ROWS: usize = 32;
-
-/// Long reads run a few at a time. One core stays free for writes, peers and short requests,
-/// however many lists are requested at once.
-static LONG_READS: LazyLock<Arc<Semaphore>> = LazyLock::new(|| {
-    let processors = available_parallelism().map_or(1, usize::from);
-    Arc::new(Semaphore::new(processors.saturating_sub(1).max(1)))
-});
-
-/// Long reads that wait for other nodes use no core, so many more of them can run.
-static REMOTE_READS: LazyLock<Arc<Semaphore>> = LazyLock::new(|| Arc::new(Semaphore::new(32)));
-
-thread_local! {
-    /// The permit of the long read that runs on this thread.
-    static PERMIT: RefCell<Option<OwnedSemaphorePermit>> = const { RefCell::new(None) };
-}
-
-/// Releases the permit of this thread when it is dropped, also after a panic.
-struct PermitGuard;
-
-impl Drop for PermitGuard {
-    fn drop(&mut self) {
-        PERMIT.take();
-    }
-}
-
-/// Prepares the long read on this thread to wait for other nodes. Fails on any other thread, which
-/// must not block.
-pub(crate) fn begin_remote_read(runtime: &Handle) -> Result<(), ServiceError> {
-    PERMIT.with_borrow_mut(|permit| {
-        let outside = || ServiceError::internal("a row of another node was not fetched in advance");
-        let permit = permit.as_mut().ok_or_else(outside)?;
-        if Arc::ptr_eq(permit.semaphore(), &LONG_READS) {
-            let remote = runtime.block_on(Arc::clone(&REMOTE_READS).acquire_owned());
-            *permit = remote.map_err(ServiceError::internal)?;
-        }
-        Ok(())
-    })
-}
-
-/// Runs `read`, which may block, once it has a permit, and returns its result.
-pub async fn long_read<T: Send + 'static>(
-    read: impl FnOnce() -> Result<T, ServiceError> + Send + 'static,
-) -> Result<T, ServiceError> {
-    let permit = Arc::clone(&LONG_READS).acquire_owned().await;
-    let permit = permit.map_err(ServiceError::internal)?;
-    let read = spawn_blocking(move || {
-        PERMIT.set(Some(permit));
-        let _released = PermitGuard;
-        read()
-    });
-    read.await.map_err(ServiceError::internal)?
-}
 
 /// The data that a client may see. Without a layout, it is one snapshot of this node.
 #[derive(Clone)]
@@ -145,23 +79,6 @@ impl Service {
         })
     }
 
-    /// Waits until this node has the writes of the session. With a layout, it returns those to
-    /// `partitions` instead, and their replicas wait.
-    pub(crate) async fn begin_reading(
-        &self,
-        caller: &Caller,
-        session: &Session,
-        partitions: PartitionSet,
-    ) -> Result<Option<RequiredWrites>, ServiceError> {
-        caller.require(Role::Read)?;
-        if self.router.is_sharded() {
-            return Box::pin(self.needs(caller, session, partitions))
-                .await
-                .map(Some);
-        }
-        self.wait_for_session(caller, session).await.map(|()| None)
-    }
-
     /// Returns the data of this node now. With a layout, that includes only some partitions.
     pub(super) fn reader(&self, caller: &Caller) -> Reader {
         Reader {
@@ -170,9 +87,7 @@ impl Service {
             now_ms: self.clock.unix_ms(),
         }
     }
-}
 
-impl Service {
     /// Waits until a counter stands at `least` or higher, at most for `wait`, and returns it.
     pub async fn wait_for_counter(
         &self,

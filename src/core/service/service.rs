@@ -4,7 +4,7 @@ use std::{
     future::Future,
     net::{Ipv4Addr, SocketAddr},
     path::PathBuf,
-    sync::{Arc, Mutex, OnceLock},
+    sync::{Arc, Mutex, OnceLock, Weak},
     time::Duration,
 };
 
@@ -23,8 +23,8 @@ use tokio_util::sync::CancellationToken;
 use super::{
     Caller, Checkpoints, Feed, Hints, RequestSource, ServiceError, TombstoneRetention,
     address_book::import::MAX_IMPORTS, audit, commands::SharedCommits, concern::Confirmations,
-    fair_semaphore::FairSemaphore, lease_sessions::StoredData, session::SessionWaiters,
-    sharding::Router,
+    fair_semaphore::FairSemaphore, lease_sessions::StoredData, sharding::Router,
+    waiters::SessionWaiters,
 };
 use crate::{
     Subscribers,
@@ -162,6 +162,8 @@ pub struct Service {
     pub(super) writing: RwLock<()>,
     /// Cancelled when waiting requests must end.
     pub(crate) closing: CancellationToken,
+    /// This service, for work that outlives a request. It is set when the node serves calls.
+    pub(crate) this: OnceLock<Weak<Self>>,
 }
 
 impl Service {
@@ -228,6 +230,7 @@ impl Service {
             backups: Arc::new(Semaphore::new(1)),
             writing: RwLock::new(()),
             closing: CancellationToken::new(),
+            this: OnceLock::new(),
         }
     }
 

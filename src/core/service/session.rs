@@ -11,66 +11,19 @@
 //!
 //! With a layout, the replicas wait instead of this node: see `sharding::needs`.
 
-use std::{
-    collections::BTreeSet,
-    sync::Mutex,
-    time::{Duration, Instant},
-};
+use std::collections::BTreeSet;
 
-use grapevine_cluster::ClusterView;
 use grapevine_model::{Moment, PartitionId, SessionToken};
 use grapevine_store::Snapshot;
-use tokio::time::sleep_until;
+use tokio::time::{Instant, sleep_until};
 
-use super::{
-    Caller, Service, ServiceError, Writes,
-    fair_semaphore::{FairPermit, FairSemaphore},
-};
+use super::{Caller, Service, ServiceError, Writes, waiters::SYNC_REQUEST_PERIOD};
 
 /// The name of the session token in errors.
 const FIELD: &str = "Grapevine-Token";
 /// The maximum number of characters that a token may use for writes that this node lacks. The rest
 /// is space for the moment that stands for everything else.
 pub(crate) const MAX_CHARS_LACKING: usize = 440;
-/// The maximum number of requests that may wait at once for writes of their sessions.
-const MAX_WAITING_REQUESTS: usize = 512;
-/// The time between two questions to the peers while requests wait.
-const SYNC_REQUEST_PERIOD: Duration = Duration::from_millis(50);
-
-/// The requests that wait for writes from other nodes.
-#[derive(Debug)]
-pub(super) struct SessionWaiters {
-    permits: FairSemaphore,
-    last_request: Mutex<Option<Instant>>,
-}
-
-impl Default for SessionWaiters {
-    fn default() -> Self {
-        Self {
-            permits: FairSemaphore::new(MAX_WAITING_REQUESTS),
-            last_request: Mutex::default(),
-        }
-    }
-}
-
-impl SessionWaiters {
-    /// Returns a permit to wait, unless too many requests do.
-    pub(crate) fn try_acquire(&self, caller: &Caller) -> Option<FairPermit> {
-        self.permits.try_acquire(caller)
-    }
-
-    /// Asks the peers for new writes, once for all waiting requests.
-    pub(super) fn request_sync(&self, cluster: &dyn ClusterView) {
-        let mut last_request = self
-            .last_request
-            .lock()
-            .expect("no holder of the lock panics");
-        if last_request.is_none_or(|last_request| last_request.elapsed() >= SYNC_REQUEST_PERIOD) {
-            *last_request = Some(Instant::now());
-            cluster.probe_peers();
-        }
-    }
-}
 
 /// The session that a request belongs to.
 #[derive(Debug, Default)]
@@ -113,7 +66,7 @@ impl Service {
             let detail = "too many requests wait for writes from other nodes; try again";
             return Err(behind(detail.to_owned()));
         };
-        let deadline = tokio::time::Instant::now() + self.token_wait;
+        let deadline = Instant::now() + self.token_wait;
         let mut commits = self.store.changes();
         loop {
             commits.borrow_and_update();
@@ -121,7 +74,7 @@ impl Service {
             if missing == 0 {
                 return Ok(());
             }
-            let now = tokio::time::Instant::now();
+            let now = Instant::now();
             if now >= deadline {
                 return Err(behind(missing_writes(missing)));
             }

@@ -16,7 +16,7 @@ use crate::{
     Caller, ChangesRead, Filter, Positions, ServedCard, Service, ServiceError, Session,
     address_book::{cards::card_id, group_cards::contact_id},
     long_read,
-    reader::begin_remote_read,
+    long_read::begin_remote_read,
     search::next_group,
     sharding::{DataView, Selection, ViewSource},
 };
@@ -67,6 +67,7 @@ pub enum CardsRequest {
 /// The changes since a position.
 struct Changes {
     positions: Arc<Positions>,
+    service: std::sync::Weak<Service>,
     runtime: Handle,
     selection: Selection,
     /// The position that a node without a layout gives.
@@ -92,7 +93,7 @@ impl Changes {
             let includes = |id: &EntityId| self.selection.matches(id) && caller.may_see(id);
             return Ok((self.positions).read(&view, self.position, since, budget, &includes)?);
         }
-        let service = self.positions.known().service();
+        let service = self.service.upgrade();
         let service = service.ok_or_else(ServiceError::closing)?;
         begin_remote_read(&self.runtime)?;
         self.runtime.block_on(async {
@@ -394,6 +395,7 @@ impl Service {
                 let (_, position) = self.checkpoints.now().await?;
                 Source::Changed(Changes {
                     positions: Arc::clone(self.checkpoints.positions()),
+                    service: self.this.get().cloned().unwrap_or_default(),
                     runtime: Handle::current(),
                     selection,
                     position,

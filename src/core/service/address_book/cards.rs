@@ -54,7 +54,8 @@ impl Service {
         caller.narrow(Collection::Contacts, "")?;
         // With a layout, the vectors and the name arrive in one round of calls.
         let id = book_id();
-        let current = self.require_current(PartitionSet::USER);
+        let all = crate::Filter::default().selection(caller, false);
+        let current = self.prepare_changes(caller, None, (PartitionSet::USER, &all));
         let ((), (_, book)) = tokio::try_join!(current, self.view_entity(&id))?;
         let (view, position) = self.checkpoints.now().await?;
         let digests = PartitionId::user_partitions().map(|id| view.state.partition(id).digest);

@@ -3,12 +3,13 @@
 use std::time::Duration;
 
 use grapevine_model::PartitionSet;
+use grapevine_positions::RequiredWrites;
 use serde::{Deserialize, Serialize};
 use tokio::time::{Instant, interval_at};
 
 use crate::{
     Service, ServiceError,
-    sharding::{Call, CallKind, RequiredWrites},
+    sharding::{Call, CallKind},
 };
 
 /// Writes arrive by push. After this time without them, the replica asks its peers.
@@ -16,13 +17,13 @@ const PROBE_PERIOD: Duration = Duration::from_millis(200);
 
 /// Waits until the replica has `needs`. It has no time limit: it ends when its caller gives up.
 #[derive(Debug, Serialize, Deserialize)]
-pub(crate) struct Confirm {
+pub(crate) struct ConfirmCall {
     pub(super) needs: RequiredWrites,
     /// The partitions whose version vectors the response has.
     pub(super) read: PartitionSet,
 }
 
-impl Call for Confirm {
+impl Call for ConfirmCall {
     const KIND: CallKind = CallKind::Confirm;
     type Response = RequiredWrites;
 

@@ -1,17 +1,18 @@
 //! Write concern: a response waits until several stores have made the write durable.
 //!
 //! A [`WriteTracker`] in the caller records what the commits of a request have changed. After the
-//! request, `wait` sends `Confirm` to the replicas and counts their stores.
+//! request, `wait` sends `ConfirmCall` to the replicas and counts their stores.
 //!
 //! Invariants: a store confirms the whole version vector that the deciding replica had in the
 //! partition, not only the new dots. So a request that changes nothing, such as a retry, waits for
 //! the earlier write that made it unnecessary. A write that is not confirmed is never undone.
 
 mod confirm;
+mod confirmations;
 mod replicas;
 mod tracker;
 mod wait;
 
-pub(crate) use confirm::Confirm;
+pub(crate) use confirm::ConfirmCall;
+pub(crate) use confirmations::Confirmations;
 pub use tracker::WriteTracker;
-pub(crate) use wait::Confirmations;

@@ -12,7 +12,7 @@ use grapevine_store::Store;
 use tokio::time::Instant;
 use uuid::Uuid;
 
-use crate::{Service, ServiceError};
+use crate::ServiceError;
 
 /// A store whose call has failed gets no further call for this time.
 pub(super) const RETRY_AFTER: Duration = Duration::from_millis(100);
@@ -58,7 +58,7 @@ pub(super) struct ReplicaCache {
 }
 
 impl ReplicaCache {
-    fn members(&self, store: &Store) -> Result<Arc<BTreeSet<Uuid>>, ServiceError> {
+    pub(super) fn members(&self, store: &Store) -> Result<Arc<BTreeSet<Uuid>>, ServiceError> {
         let snapshot = store.snapshot();
         let steps = snapshot.state().partition(PartitionId::member_list()).steps;
         let mut cached = lock(&self.members);
@@ -84,16 +84,6 @@ impl ReplicaCache {
     pub(super) fn is_paused(&self, store: Uuid) -> bool {
         let until = lock(&self.paused).get(&store).copied();
         until.is_some_and(|until| until > Instant::now())
-    }
-}
-
-impl Service {
-    pub(super) fn confirming_replicas(&self) -> Result<Replicas, ServiceError> {
-        let members = || self.confirmations.replicas.members(&self.store);
-        match self.router.map() {
-            Some(map) => Ok(Replicas::Shards(map)),
-            None => members().map(Replicas::Members),
-        }
     }
 }
 

@@ -4,34 +4,35 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use grapevine_api::WriteConcern;
 use grapevine_model::PartitionSet;
+use grapevine_positions::RequiredWrites;
 
-use crate::{WriteReceipt, sharding::RequiredWrites};
+use crate::WriteReceipt;
 
 /// The write concern of a client, and its writes so far. Clones share them.
 #[derive(Clone, Debug)]
 pub struct WriteTracker {
     concern: WriteConcern,
-    state: Arc<Mutex<State>>,
+    state: Arc<Mutex<TrackerState>>,
 }
 
 #[derive(Debug, Default)]
-struct State {
+struct TrackerState {
     /// The writes since the last confirmation.
-    recent: Tracked,
+    recent: TrackedWrites,
     /// All writes before it, with the number of stores that have confirmed each of them.
-    earlier: Option<(Tracked, usize)>,
+    earlier: Option<(TrackedWrites, usize)>,
 }
 
 /// The writes that replicas must confirm.
 #[derive(Debug, Default)]
-pub(super) struct Tracked {
+pub(super) struct TrackedWrites {
     /// The writes that are known by their dots.
     pub(super) needs: RequiredWrites,
     /// The partitions whose version vectors must still be read, and added to `needs`.
     pub(super) unread: PartitionSet,
 }
 
-impl Tracked {
+impl TrackedWrites {
     fn join(&mut self, other: &Self) {
         self.needs.join(&other.needs);
         self.unread = self.unread.union(other.unread);
@@ -86,12 +87,12 @@ impl WriteTracker {
     }
 
     /// Takes the writes since the last confirmation.
-    pub(super) fn take_recent(&self) -> Tracked {
+    pub(super) fn take_recent(&self) -> TrackedWrites {
         std::mem::take(&mut self.state().recent)
     }
 
     /// Takes the writes that fewer than `required` stores have confirmed.
-    pub(super) fn take_below(&self, required: usize) -> Tracked {
+    pub(super) fn take_below(&self, required: usize) -> TrackedWrites {
         let mut state = self.state();
         let mut tracked = std::mem::take(&mut state.recent);
         if let Some((earlier, _)) = state.earlier.take_if(|(_, stores)| *stores < required) {
@@ -101,9 +102,11 @@ impl WriteTracker {
     }
 
     /// Records that `stores` have confirmed `tracked`.
-    pub(super) fn put_back(&self, tracked: &Tracked, stores: usize) {
+    pub(super) fn put_back(&self, tracked: &TrackedWrites, stores: usize) {
         let mut state = self.state();
-        let (earlier, fewest) = state.earlier.get_or_insert((Tracked::default(), stores));
+        let (earlier, fewest) = state
+            .earlier
+            .get_or_insert((TrackedWrites::default(), stores));
         earlier.join(tracked);
         *fewest = stores.min(*fewest);
     }
@@ -113,7 +116,7 @@ impl WriteTracker {
         self.state().earlier.as_ref().map(|(_, stores)| *stores)
     }
 
-    fn state(&self) -> MutexGuard<'_, State> {
+    fn state(&self) -> MutexGuard<'_, TrackerState> {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }

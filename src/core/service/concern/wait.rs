@@ -2,7 +2,7 @@
 
 use std::{
     collections::{BTreeMap, BTreeSet},
-    sync::atomic::{AtomicU64, Ordering},
+    sync::atomic::Ordering,
     time::Duration,
 };
 
@@ -14,56 +14,16 @@ use futures_util::{
 use grapevine_api::WriteConcern;
 use grapevine_crdt::VersionVector;
 use grapevine_model::{PartitionId, PartitionSet};
-use grapevine_telemetry::metrics::Exposition;
-use prometheus_client::metrics::histogram::{Histogram, exponential_buckets};
+use grapevine_positions::RequiredWrites;
 use tokio::time::{Instant, sleep_until, timeout_at};
 use uuid::Uuid;
 
 use super::{
-    Confirm, WriteTracker,
-    replicas::{RETRY_AFTER, ReplicaCache},
-    tracker::Tracked,
+    ConfirmCall, WriteTracker,
+    replicas::{RETRY_AFTER, Replicas},
+    tracker::TrackedWrites,
 };
-use crate::{
-    Caller, Service, ServiceError,
-    sharding::{Call as _, RequiredWrites},
-};
-
-/// The settings of write concern, and its metrics.
-#[derive(Debug)]
-pub(crate) struct Confirmations {
-    default: WriteConcern,
-    timeout: Duration,
-    pub(super) replicas: ReplicaCache,
-    seconds: Histogram,
-    unconfirmed: AtomicU64,
-    refused: AtomicU64,
-}
-
-impl Confirmations {
-    pub(crate) fn new(default: WriteConcern, timeout: Duration) -> Self {
-        Self {
-            default,
-            timeout,
-            replicas: ReplicaCache::default(),
-            // 14 buckets from 0.1 ms to 15 s, each 2.5 times the one before.
-            seconds: Histogram::new(exponential_buckets(0.000_1, 2.5, 14)),
-            unconfirmed: AtomicU64::default(),
-            refused: AtomicU64::default(),
-        }
-    }
-
-    pub(crate) fn measure(&self, out: &mut Exposition) {
-        let help = "Time that requests waited for replicas to confirm their writes";
-        out.histogram("grapevine_write_concern_wait_seconds", help, &self.seconds);
-        let help = "Requests whose writes too few replicas confirmed in time";
-        let unconfirmed = self.unconfirmed.load(Ordering::Relaxed);
-        out.count("grapevine_write_concern_unconfirmed", help, unconfirmed);
-        let help = "Requests that were refused, because the cluster has too few replicas for them";
-        let refused = self.refused.load(Ordering::Relaxed);
-        out.count("grapevine_write_concern_refused", help, refused);
-    }
-}
+use crate::{Caller, Service, ServiceError, sharding::Call as _};
 
 impl Service {
     /// Returns the write concern of requests that name none.
@@ -78,6 +38,15 @@ impl Service {
     pub fn write_tracker(&self, concern: Option<WriteConcern>) -> Option<WriteTracker> {
         let concern = concern.unwrap_or(self.confirmations.default);
         (concern != WriteConcern::ONE).then(|| WriteTracker::new(concern))
+    }
+
+    /// Chooses the stores that confirm writes: all members, or with a layout the replicas.
+    fn confirming_replicas(&self) -> Result<Replicas, ServiceError> {
+        let members = || self.confirmations.replicas.members(&self.store);
+        match self.router.map() {
+            Some(map) => Ok(Replicas::Shards(map)),
+            None => members().map(Replicas::Members),
+        }
     }
 
     /// Refuses a write whose concern the cluster cannot meet, even with all members up.
@@ -174,7 +143,7 @@ impl Service {
     /// the lowest number of stores that a partition has then, or at `deadline`.
     fn count_stores<'a>(
         &'a self,
-        writes: &'a mut Tracked,
+        writes: &'a mut TrackedWrites,
         required: usize,
         deadline: Instant,
     ) -> BoxFuture<'a, usize> {
@@ -185,16 +154,16 @@ impl Service {
                     return 0;
                 }
             }
-            let mut tally = Tally::new(writes.needs.partitions());
+            let mut count = ConfirmationCount::new(writes.needs.partitions());
             let (mut calls, mut called) = (FuturesUnordered::new(), BTreeSet::new());
             loop {
-                let lacking = tally.below(required);
+                let lacking = count.below(required);
                 if lacking.is_empty() {
-                    return tally.fewest();
+                    return count.fewest();
                 }
                 let replicas = self.confirming_replicas();
                 for (store, partitions) in replicas.iter().flat_map(|it| it.by_store(lacking)) {
-                    let partitions = partitions.difference(tally.confirmed_by(store));
+                    let partitions = partitions.difference(count.confirmed_by(store));
                     let is_paused = || self.confirmations.replicas.is_paused(store);
                     if !partitions.is_empty() && !is_paused() && called.insert(store) {
                         let needs = writes.needs.within(partitions);
@@ -205,16 +174,16 @@ impl Service {
                     biased;
                     Some((store, confirmed)) = calls.next() => {
                         called.remove(&store);
-                        tally.add(store, confirmed);
+                        count.add(store, confirmed);
                     }
                     () = sleep_until(deadline.min(Instant::now() + RETRY_AFTER)) => {}
                 }
                 if Instant::now() >= deadline {
                     // On a busy node, confirmations may be ready and not counted yet.
                     while let Some(Some((store, confirmed))) = calls.next().now_or_never() {
-                        tally.add(store, confirmed);
+                        count.add(store, confirmed);
                     }
-                    return tally.fewest();
+                    return count.fewest();
                 }
             }
         })
@@ -224,7 +193,7 @@ impl Service {
     /// those of the replicas to which it routes.
     async fn read_vectors(
         &self,
-        writes: &mut Tracked,
+        writes: &mut TrackedWrites,
         deadline: Instant,
     ) -> Result<(), ServiceError> {
         let snapshot = self.store.snapshot();
@@ -233,12 +202,12 @@ impl Service {
             .needs
             .join(&RequiredWrites::from_snapshot(&snapshot, local));
         drop(snapshot);
-        if self.router.is_sharded() || local != writes.unread {
+        if self.is_sharded() || local != writes.unread {
             let routes = self.router.route(writes.unread, &[])?;
             let calls = routes.into_iter().map(|(store, read)| async move {
                 let needs = RequiredWrites::default();
                 let within = deadline.saturating_duration_since(Instant::now());
-                self.call(store, &Confirm { needs, read }, within).await
+                self.call(store, &ConfirmCall { needs, read }, within).await
             });
             for vectors in try_join_all(calls).await? {
                 writes.needs.join(&vectors);
@@ -256,7 +225,7 @@ impl Service {
         deadline: Instant,
     ) -> (Uuid, PartitionSet) {
         let (partitions, read) = (needs.partitions(), PartitionSet::EMPTY);
-        let call = Confirm { needs, read };
+        let call = ConfirmCall { needs, read };
         let is_confirmed = if store == self.store.identity().store_id {
             matches!(timeout_at(deadline, call.run(self)).await, Ok(Ok(_)))
         } else {
@@ -274,12 +243,12 @@ impl Service {
 }
 
 /// The confirmations so far. A store counts once, however often it restarts or responds.
-struct Tally {
+struct ConfirmationCount {
     partitions: PartitionSet,
     confirmed: BTreeMap<Uuid, PartitionSet>,
 }
 
-impl Tally {
+impl ConfirmationCount {
     const fn new(partitions: PartitionSet) -> Self {
         Self {
             partitions,
@@ -324,12 +293,12 @@ mod tests {
     fn a_store_counts_once_and_only_for_the_partitions_that_it_has_confirmed() {
         let [one, two] = [1, 2].map(|number| PartitionSet::from(PartitionId::new(number)));
         let [ann, bob] = [1, 2].map(Uuid::from_u128);
-        let mut tally = Tally::new(one.union(two));
-        tally.add(ann, one.union(two));
-        tally.add(ann, two);
-        tally.add(bob, one);
-        assert_eq!((tally.fewest(), tally.below(2)), (1, two));
-        tally.add(bob, two);
-        assert_eq!((tally.fewest(), tally.below(2)), (2, PartitionSet::EMPTY));
+        let mut count = ConfirmationCount::new(one.union(two));
+        count.add(ann, one.union(two));
+        count.add(ann, two);
+        count.add(bob, one);
+        assert_eq!((count.fewest(), count.below(2)), (1, two));
+        count.add(bob, two);
+        assert_eq!((count.fewest(), count.below(2)), (2, PartitionSet::EMPTY));
     }
 }

@@ -11,7 +11,7 @@ use grapevine_model::{EditOutcome, PartitionSet};
 use tokio::time::sleep;
 use tokio_util::sync::CancellationToken;
 
-use super::{HintedWrite, file::StoredHint, hint::HintId};
+use super::{HintedWrite, file::StoredHint, id::HintId};
 use crate::{
     Caller, Reply, Service, ServiceError, Write,
     commands::{Commits, EditSource},
@@ -112,7 +112,7 @@ impl Service {
     /// Sends hints to their replicas, each in the name of the client that wrote it.
     async fn deliver(
         &self,
-        hints: Vec<StoredHint>,
+        hints: Vec<StoredHint<HintedWrite>>,
     ) -> Result<Vec<(HintId, Delivery)>, ServiceError> {
         let mut by_client: BTreeMap<_, (Caller, Vec<HintId>, Vec<_>)> = BTreeMap::new();
         let (mut results, window) = (Vec::new(), self.offline_window()?);

@@ -6,9 +6,10 @@ use std::{collections::BTreeMap, fs::File, ops::Bound, path::Path};
 
 use grapevine_model::{EntityId, PartitionId, PartitionSet};
 use redb::{Database, ReadableDatabase as _, ReadableTable as _, TableDefinition};
+use serde::de::DeserializeOwned;
 use uuid::Uuid;
 
-use super::hint::{HintId, HintedWrite};
+use super::id::HintId;
 
 /// For each id: the partition, the entity, and the write as CBOR.
 const HINTS: TableDefinition<'static, u128, (u8, &str, &[u8])> = TableDefinition::new("hints_v1");
@@ -61,13 +62,13 @@ impl Totals {
     }
 }
 
-/// A hint as it was read.
+/// A hint as it was read. `W` is the type of its write.
 #[derive(Debug)]
-pub(super) struct StoredHint {
+pub(super) struct StoredHint<W> {
     pub(super) id: HintId,
     pub(super) partition: PartitionId,
     /// `None` if it is damaged, or another version wrote it.
-    pub(super) write: Option<HintedWrite>,
+    pub(super) write: Option<W>,
     pub(super) bytes: u64,
     pub(super) refusal: Option<String>,
 }
@@ -135,11 +136,11 @@ impl HintFile {
     }
 
     /// Returns the next hints of `partitions` that follow `after`, the oldest first.
-    pub(super) fn read(
+    pub(super) fn read<W: DeserializeOwned>(
         &self,
         after: Option<HintId>,
         partitions: PartitionSet,
-    ) -> Result<Vec<StoredHint>, HintFileError> {
+    ) -> Result<Vec<StoredHint<W>>, HintFileError> {
         let transaction = self.database.begin_read()?;
         let refusals = transaction.open_table(REFUSALS)?;
         let from = after.map_or(Bound::Unbounded, |id| Bound::Excluded(id.0.as_u128()));
@@ -251,7 +252,9 @@ mod tests {
         // The clock was set back, and the fifth hint does not fit.
         let mut file = HintFile::open(&path).expect("it opens");
         assert_eq!(times(&mut file, &["a", "c"], 10), [Some(53), None]);
-        let stored = file.read(None, PartitionSet::USER).expect("it is read");
+        let stored = file
+            .read::<()>(None, PartitionSet::USER)
+            .expect("it is read");
         let ids: Vec<HintId> = stored.iter().map(|hint| hint.id).collect();
         assert_eq!(file.update(&ids, &[]).expect("it is written"), 4);
         assert_eq!((file.totals.bytes, file.totals.range), (0, None));

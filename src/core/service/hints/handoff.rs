@@ -8,7 +8,7 @@ use grapevine_model::{PartitionSet, Role, rfc3339};
 use tokio::time::{Instant, sleep_until, timeout_at};
 use uuid::Uuid;
 
-use super::{HintedWrite, file::StoredHint, hint::HintId};
+use super::{HintedWrite, file::StoredHint, id::HintId};
 use crate::{Caller, Page, PageRequest, Replies, Reply, Service, ServiceError, Write};
 
 /// The longest wait for the time of a new hint to pass.
@@ -169,7 +169,7 @@ fn no_space() -> ServiceError {
     ServiceError::NoSpace(detail.to_owned())
 }
 
-fn describe(hint: StoredHint) -> Hint {
+fn describe(hint: StoredHint<HintedWrite>) -> Hint {
     let write = hint.write.as_ref();
     let text = |part: fn(&HintedWrite) -> String| write.map(part).unwrap_or_default();
     Hint {

@@ -7,25 +7,9 @@ use grapevine_model::{
 };
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
-use uuid::{Builder, Uuid};
 
+use super::id::HintId;
 use crate::{Command, ContactCommand, KvCommand, Preconditions, Write, commands::Origin};
-
-/// The id of a hint and of its offline edit: a UUID v7 with the time of the write. So hints are
-/// ordered by their times.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-pub(super) struct HintId(pub(super) Uuid);
-
-impl HintId {
-    pub(super) fn new(unix_ms: u64) -> Self {
-        Self(Builder::from_unix_timestamp_millis(unix_ms, &rand::random()).into_uuid())
-    }
-
-    /// Returns the time of the write, in milliseconds since 1970.
-    pub(super) const fn unix_ms(self) -> u64 {
-        self.0.as_u64_pair().0 >> u16::BITS
-    }
-}
 
 /// A write that is safe as an offline edit without a version.
 #[derive(Clone, Debug, Serialize, Deserialize)]

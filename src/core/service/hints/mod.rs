@@ -12,6 +12,7 @@ mod delivery;
 mod file;
 mod handoff;
 mod hint;
+mod id;
 mod store;
 
 pub use file::HintFileError;

@@ -1,7 +1,10 @@
 //! The changes that a client has not seen yet. The client can ask any node for them.
+//!
+//! This file chooses between the store of this node and the replicas for every reading of changes.
 
 use std::sync::Arc;
 
+use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use grapevine_api::{Change, ChangesPage};
 use grapevine_contacts::read_contact;
@@ -15,16 +18,21 @@ use grapevine_store::{DeltaBudget, Snapshot};
 use serde_json::json;
 
 use crate::{
-    Caller, ChangesRead, CutView, Filter, PositionError, Positions, Service, ServiceError, Session,
+    Caller, ChangeItem, ChangesRead, CutView, Filter, PositionError, Positions, Service,
+    ServiceError, Session,
+    live::filter::Selection,
     long_read,
     maps::map_entry,
     session::{behind, missing_writes},
-    sharding::Selection,
     to_api,
 };
 
 /// A page ends after the entity with which it reaches this size.
 const PAGE_BYTES: usize = 8 * 1_024 * 1_024;
+/// The largest key-value that is sent with its bytes.
+const MAX_INLINE_BYTES: usize = 65_536;
+/// A larger change is sent without its value.
+const MAX_CHANGE_BYTES: usize = 1_048_576;
 
 impl Service {
     /// Returns a page of at most `limit` changes that pass `filter`, since a position. Messages are
@@ -103,40 +111,37 @@ impl Service {
         (partitions, selection): (PartitionSet, &'a Selection),
     ) -> BoxFuture<'a, Result<(), ServiceError>> {
         Box::pin(async move {
-            if let Some(since) = since.filter(|_| !self.router.is_sharded()) {
+            if let Some(since) = since {
                 self.wait_for_position(caller, since).await?;
             }
-            if !self.router.is_sharded() {
-                return Ok(());
+            if self.is_sharded() {
+                self.prepare_known_cut(caller, since, (partitions, selection))
+                    .await?;
             }
-            self.require_current(partitions).await?;
-            match since {
-                Some(since) => {
-                    self.wait_for_base(caller, since, (partitions, selection))
-                        .await
-                }
-                None => Ok(()),
-            }
+            Ok(())
         })
     }
 
     /// Waits until this node holds what the client has already seen, or has a layout. Otherwise the
     /// client would get older data, and would never learn that something it saw was lost.
     async fn wait_for_position(&self, caller: &Caller, since: &Since) -> Result<(), ServiceError> {
-        if loss_count_of(since.newest()).is_some() {
-            let has_no_layout = |_: &Snapshot| u64::from(!self.router.is_sharded());
-            return self.wait_until(caller, has_no_layout).await;
-        }
-        let newest = *since.newest();
+        let is_from_layout = loss_count_of(since.newest()).is_some();
         let ours = self.store.replica().map(Origin::from);
         let lacking = |snapshot: &Snapshot| {
+            // The first layout may arrive during the wait.
+            if self.is_sharded() {
+                return 0;
+            }
+            if is_from_layout {
+                return 1;
+            }
             let is_known =
                 Positions::knows(since, snapshot, snapshot.state(), ours).unwrap_or(false);
-            let missing = Positions::lacking(&newest, snapshot.state()) + u64::from(!is_known);
-            if self.router.is_sharded() { 0 } else { missing }
+            Positions::lacking(since.newest(), snapshot.state()) + u64::from(!is_known)
         };
-        let Err(behind) = self.wait_until(caller, lacking).await else {
-            return Ok(());
+        let behind = match self.wait_until(caller, lacking).await {
+            Err(behind) if !is_from_layout => behind,
+            result => return result,
         };
         let snapshot = self.store.snapshot();
         let Some(origin) = Positions::awaited_origin(since, &*snapshot, snapshot.state(), ours)?
@@ -199,4 +204,23 @@ pub(crate) fn change(
         }
     };
     Some(Change::new(id.collection().name(), id.key(), value))
+}
+
+/// Returns a change as watching clients get it, with the entity as it is in `snapshot`. Returns
+/// `None` if the entity is not for users, or if it cannot be read.
+pub(super) fn change_item(snapshot: &Snapshot, id: &EntityId, now_ms: u64) -> Option<ChangeItem> {
+    let entity = snapshot.entity(id).ok()?.unwrap_or_default();
+    let json = render_change(id, &entity, now_ms)?;
+    Some(ChangeItem::local(id.clone(), json, snapshot.group()))
+}
+
+/// Returns the JSON of a change as watching clients get it; `None` if the entity is not for users.
+pub(crate) fn render_change(id: &EntityId, entity: &Entity, now_ms: u64) -> Option<Bytes> {
+    let mut change = change(id, entity, now_ms, MAX_INLINE_BYTES)?;
+    let mut json = serde_json::to_vec(&change).ok()?;
+    if json.len() > MAX_CHANGE_BYTES {
+        change.value = None;
+        json = serde_json::to_vec(&change).ok()?;
+    }
+    Some(json.into())
 }

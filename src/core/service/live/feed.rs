@@ -6,8 +6,8 @@
 //! number of events. A listener that reads too slowly is told so and disconnected; nobody waits for
 //! it.
 //!
-//! With a layout, the commits of this node are only a part. A `follower` for each subject then
-//! reads the changes from the replicas, and the task sends only heartbeats.
+//! With a layout, the commits of this node are only a part. A `sharding::Follower` for each
+//! subject then reads the changes from the replicas, and the task sends only heartbeats.
 //!
 //! Invariant: a listener that subscribes first and takes a snapshot afterwards misses nothing,
 //! because every later change comes through the channel. If the task cannot keep up with the store,
@@ -24,37 +24,18 @@ use std::{
     time::Duration,
 };
 
-use bytes::Bytes;
-use grapevine_crdt::Entity;
-use grapevine_model::{EntityId, Topic};
-use grapevine_store::Snapshot;
+use grapevine_model::{Collection, PartitionSet, Topic};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, broadcast};
 use tokio_util::sync::CancellationToken;
 
-use self::task::Task;
 use crate::{
-    Caller, CutView, Service, ServiceError,
+    Caller, ServiceError,
     fair_semaphore::FairSemaphore,
-    live::{
-        changes::change,
-        events::{ChangeItem, Changes, Event, WaitingEvent, WaitingEvents},
-        follower::{Follower, FollowerStart, Source},
-    },
-    topics::listed_message,
+    live::events::{Changes, Event, WaitingEvent, WaitingEvents},
 };
 
-/// The maximum number of commits that wait for the task.
-const MAX_WAITING_COMMITS: usize = 4_096;
-/// The maximum number of events that wait for a client that watches everything.
-const WATCH_EVENTS: usize = 1_024;
-/// The maximum number of events that wait for a listener of a topic.
-const TOPIC_EVENTS: usize = 256;
 /// How often watching clients get a new position, while data changes.
-pub(super) const POSITION_PERIOD: Duration = Duration::from_secs(1);
-/// The largest key-value that is sent with its bytes.
-const MAX_INLINE_BYTES: usize = 65_536;
-/// A larger change is sent without its value.
-const MAX_CHANGE_BYTES: usize = 1_048_576;
+pub(crate) const POSITION_PERIOD: Duration = Duration::from_secs(1);
 /// The maximum number of listeners that hold a large page of missed changes.
 const MAX_CATCHING_UP: usize = 128;
 /// One of so many permits is kept for clients other than public web pages.
@@ -64,10 +45,27 @@ const RESERVED_PERMIT_RATIO: usize = 10;
 pub(crate) type Events = broadcast::Receiver<Arc<WaitingEvent>>;
 
 /// The sender of the events for the listeners of one subject.
-pub(super) type Sender = broadcast::Sender<Arc<WaitingEvent>>;
+pub(crate) type Sender = broadcast::Sender<Arc<WaitingEvent>>;
 
 /// The permit of one listener.
 pub(crate) type ListenerPermit = OwnedSemaphorePermit;
+
+/// The changes that the listeners of one channel get.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum FeedSubject {
+    /// All changes of a collection, or of all collections.
+    Changes(Option<Collection>),
+    Messages(Topic),
+}
+
+impl FeedSubject {
+    pub(crate) fn partitions(&self) -> PartitionSet {
+        match self {
+            Self::Changes(_) => PartitionSet::USER,
+            Self::Messages(topic) => topic.settings_id().partition().into(),
+        }
+    }
+}
 
 /// The channels of the running task.
 #[derive(Debug)]
@@ -75,7 +73,7 @@ struct Channels {
     watchers: Sender,
     topics: BTreeMap<Topic, Sender>,
     /// With a layout, these channels replace the others. Each has a follower.
-    followers: Option<BTreeMap<Source, Sender>>,
+    followers: Option<BTreeMap<FeedSubject, Sender>>,
 }
 
 /// Locks the channels. A panic of the task leaves them valid.
@@ -140,48 +138,8 @@ impl Feed {
         })
     }
 
-    /// Subscribes to the changes of `source` from now on. The events may have other collections
-    /// too.
-    pub(super) fn subscribe(&self, service: &Arc<Service>, source: Source) -> Events {
-        self.with_channels(service, |channels| {
-            match (&mut channels.followers, source) {
-                (None, Source::Changes(_)) => channels.watchers.subscribe(),
-                (None, Source::Messages(topic)) => {
-                    let channel = channels.topics.entry(topic);
-                    channel
-                        .or_insert_with(|| Sender::new(TOPIC_EVENTS))
-                        .subscribe()
-                }
-                (Some(followers), source) => {
-                    if let Some(channel) = followers.get(&source) {
-                        return channel.subscribe();
-                    }
-                    let (sender, events) = broadcast::channel(match source {
-                        Source::Changes(_) => WATCH_EVENTS,
-                        Source::Messages(_) => TOPIC_EVENTS,
-                    });
-                    let CutView {
-                        state,
-                        number,
-                        losses,
-                        ..
-                    } = service.checkpoints.positions().view();
-                    let losses = losses.unwrap_or(0);
-                    let start = FollowerStart {
-                        state,
-                        number,
-                        losses,
-                    };
-                    followers.insert(source.clone(), sender.clone());
-                    Follower::spawn(Arc::clone(service), source, sender, &start);
-                    events
-                }
-            }
-        })
-    }
-
     /// Sends the changes of a follower. Listeners that began at `group` or later skip them.
-    pub(super) fn send(&self, listeners: &Sender, group: u64, changes: Changes) {
+    pub(crate) fn send(&self, listeners: &Sender, group: u64, changes: Changes) {
         let mut waiting = self.followed.lock().unwrap_or_else(PoisonError::into_inner);
         let event = waiting.keep(group, Event::Changes(Arc::new(changes)));
         drop(waiting);
@@ -190,43 +148,19 @@ impl Feed {
 
     /// Removes the channel of a follower. Returns false if it stays, because `if_unused` is true
     /// and it has listeners.
-    pub(super) fn remove_follower(&self, source: &Source, if_unused: bool) -> bool {
+    pub(crate) fn remove_follower(&self, subject: &FeedSubject, if_unused: bool) -> bool {
         let mut channels = lock(&self.channels);
         let Some(followers) = channels.as_mut().and_then(|it| it.followers.as_mut()) else {
             return true;
         };
         let stays = if_unused
             && followers
-                .get(source)
+                .get(subject)
                 .is_some_and(|it| it.receiver_count() > 0);
         if !stays {
-            followers.remove(source);
+            followers.remove(subject);
         }
         !stays
-    }
-
-    /// Starts the task if it does not run.
-    fn with_channels<T>(&self, service: &Arc<Service>, take: impl FnOnce(&mut Channels) -> T) -> T {
-        let mut channels = lock(&self.channels);
-        let channels = channels.get_or_insert_with(|| {
-            let commits = service.store.watch(MAX_WAITING_COMMITS);
-            let task = Task::new(self, service);
-            let followers = service.router.is_sharded().then(BTreeMap::new);
-            let running = tokio::spawn(task.run(commits, self.heartbeat, self.closing.clone()));
-            let channels = self.channels.clone();
-            tokio::spawn(async move {
-                let _panicked = running.await;
-                // The listeners now find their channels closed. The next listener starts a new
-                // task.
-                lock(&channels).take();
-            });
-            Channels {
-                watchers: broadcast::Sender::new(WATCH_EVENTS),
-                topics: BTreeMap::new(),
-                followers,
-            }
-        });
-        take(channels)
     }
 }
 
@@ -234,32 +168,4 @@ impl Drop for Feed {
     fn drop(&mut self) {
         self.closing.cancel();
     }
-}
-
-/// Returns a message as the listeners of its topic get it. Returns `None` if there is none, or if
-/// it cannot be read.
-pub(crate) fn message_item(snapshot: &Snapshot, id: &EntityId) -> Option<ChangeItem> {
-    let entity = snapshot.entity(id).ok()??;
-    let message = listed_message(snapshot, id, &entity).ok()??;
-    let json = serde_json::to_vec(&message).ok()?;
-    Some(ChangeItem::local(id.clone(), json.into(), snapshot.group()))
-}
-
-/// Returns a change as watching clients get it, with the entity as it is in `snapshot`. Returns
-/// `None` if the entity is not for users, or if it cannot be read.
-fn change_item(snapshot: &Snapshot, id: &EntityId, now_ms: u64) -> Option<ChangeItem> {
-    let entity = snapshot.entity(id).ok()?.unwrap_or_default();
-    let json = render_change(id, &entity, now_ms)?;
-    Some(ChangeItem::local(id.clone(), json, snapshot.group()))
-}
-
-/// Returns the JSON of a change as watching clients get it; `None` if the entity is not for users.
-pub(super) fn render_change(id: &EntityId, entity: &Entity, now_ms: u64) -> Option<Bytes> {
-    let mut change = change(id, entity, now_ms, MAX_INLINE_BYTES)?;
-    let mut json = serde_json::to_vec(&change).ok()?;
-    if json.len() > MAX_CHANGE_BYTES {
-        change.value = None;
-        json = serde_json::to_vec(&change).ok()?;
-    }
-    Some(json.into())
 }

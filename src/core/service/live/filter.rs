@@ -1,8 +1,9 @@
 //! The part of the changes that a client asks for.
 
 use grapevine_model::{Collection, EntityId};
+use serde::{Deserialize, Serialize};
 
-use crate::{Caller, ServiceError, sharding::Selection};
+use crate::{Caller, ServiceError};
 
 /// The changes that a client watches.
 #[derive(Clone, Debug, Default)]
@@ -40,5 +41,26 @@ impl Filter {
             prefix: narrower.unwrap_or(&self.prefix).to_owned(),
             has_messages,
         }
+    }
+}
+
+/// The entities that a reading of changes looks at. The rights of the client are checked later.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(crate) struct Selection {
+    /// `None` for all collections of users.
+    pub(crate) collection: Option<Collection>,
+    pub(crate) prefix: String,
+    pub(crate) has_messages: bool,
+}
+
+impl Selection {
+    pub(crate) fn matches(&self, id: &EntityId) -> bool {
+        let collection = id.collection();
+        collection.is_of_users()
+            && (self.has_messages || collection != Collection::Topics)
+            && self
+                .collection
+                .is_none_or(|selected| selected == collection)
+            && id.key().starts_with(&self.prefix)
     }
 }

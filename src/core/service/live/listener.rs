@@ -6,38 +6,39 @@
 //! stopped. A change may be sent twice, but is never left out. A listener that is too slow for the
 //! feed is told so and disconnected.
 
-mod backlog;
+use std::{mem, sync::Arc};
 
-use std::sync::Arc;
-
+use futures_util::future::BoxFuture;
 use grapevine_crdt::{Timestamp, VersionVector};
 use grapevine_model::{Collection, MessageId, PartitionSet, Position, Role, Since, Topic};
-use grapevine_store::{DeltaBudget, State};
+use grapevine_store::State;
 use tokio::sync::broadcast::error::RecvError;
 
-use self::backlog::{Backlog, messages_from, missed_messages};
-use crate::{
-    Caller, CutView, Filter, Service, ServiceError, fair_semaphore,
-    live::{
-        events::{ChangeItem, Changes, Event},
-        feed::{Events, ListenerPermit},
-        follower::Source,
-        sharded::require_base,
-    },
-    long_read,
-    sharding::Selection,
+use super::{
+    changes::render_change,
+    events::{ChangeItem, Changes, Event},
+    feed::{Events, FeedSubject, ListenerPermit},
+    filter::Selection,
+    message_backlog::{BacklogStart, MessageBacklog},
+    messages::PAGE,
 };
-
-/// The size of a page of missed changes.
-pub(crate) const PAGE: DeltaBudget = DeltaBudget {
-    entities: 256,
-    bytes: 1_048_576,
+use crate::{
+    Caller, ChangesRead, CutView, Filter, PositionError, Service, ServiceError, fair_semaphore,
+    long_read,
 };
 
 /// The subject of a listener.
-enum Subject {
+enum ListenerSubject {
     AllChanges(Filter),
     Messages(Topic),
+}
+
+/// The missed changes that are still to be sent.
+enum Backlog {
+    /// All changes since a position.
+    Changes(Since),
+    Messages(MessageBacklog),
+    Nothing,
 }
 
 /// The commit up to which a listener has everything. A snapshot would keep old pages and memtables
@@ -52,20 +53,21 @@ struct SendCursor {
 }
 
 impl SendCursor {
-    fn at(view: &CutView, subject: &Subject, service: &Service) -> Self {
+    fn at(view: &CutView, subject: &ListenerSubject, service: &Service) -> Self {
+        let (group, known) = if view.is_sharded() {
+            (view.number, Some(&view.state))
+        } else {
+            (view.snapshot.group(), None)
+        };
         let (vector, known) = match subject {
-            Subject::AllChanges(_) => {
-                let known = view.is_sharded().then(|| view.state.clone());
-                (VersionVector::default(), known)
+            ListenerSubject::AllChanges(_) => (VersionVector::default(), known.cloned()),
+            ListenerSubject::Messages(topic) => {
+                let partition = topic.settings_id().partition();
+                (view.state.partition(partition).vector.clone(), None)
             }
-            Subject::Messages(topic) => (vector_of(view, topic), None),
         };
         Self {
-            group: if view.is_sharded() {
-                view.number
-            } else {
-                view.snapshot.group()
-            },
+            group,
             position: service.checkpoints.positions().at(view),
             vector,
             known,
@@ -83,16 +85,11 @@ impl SendCursor {
     }
 }
 
-fn vector_of(view: &CutView, topic: &Topic) -> VersionVector {
-    let partition = topic.settings_id().partition();
-    view.state.partition(partition).vector.clone()
-}
-
 /// A client that listens to changes. Its rights are checked again while it listens.
 pub struct Listener {
     service: Arc<Service>,
     caller: Caller,
-    subject: Subject,
+    subject: ListenerSubject,
     events: Events,
     sent: SendCursor,
     /// Whether a change from the feed was sent already. Until then, skipped events can be read from
@@ -122,9 +119,9 @@ impl Service {
         let permit = self.feed.try_acquire(&caller)?;
         let events = self
             .feed
-            .subscribe(&self, Source::Changes(selection.collection));
+            .subscribe(&self, FeedSubject::Changes(selection.collection));
         let (sent, _) = self.checkpoints.now().await?;
-        let subject = Subject::AllChanges(filter);
+        let subject = ListenerSubject::AllChanges(filter);
         let mut listener = Listener {
             sent: SendCursor::at(&sent, &subject, &self),
             subject,
@@ -164,30 +161,29 @@ impl Service {
         self.prepare_changes(&caller, since.as_ref(), (partitions, &selection))
             .await?;
         let permit = self.feed.try_acquire(&caller)?;
-        let events = self.feed.subscribe(&self, Source::Messages(topic.clone()));
+        let events = self
+            .feed
+            .subscribe(&self, FeedSubject::Messages(topic.clone()));
         let (sent, _) = self.checkpoints.now().await?;
         let missed = match (since, from) {
             (Some(since), _) => {
                 let (view, topic) = (sent.clone(), topic.clone());
                 let positions = Arc::clone(self.checkpoints.positions());
                 let moment = since.upto();
-                let read = move || {
-                    let seen = positions.cut(&view, moment)?;
-                    if view.is_sharded() {
-                        require_base(&view, &seen, partitions)?;
-                    }
-                    let seen = seen.vector(topic.settings_id().partition()).clone();
-                    Ok(missed_messages(&view, &topic, seen)?)
+                let find = move || {
+                    let start = BacklogStart::Position(positions.cut(&view, moment)?);
+                    MessageBacklog::new(&view, &topic, start)
                 };
-                long_read(read).await?
+                Backlog::Messages(long_read(find).await?)
             }
             (None, Some(from)) => {
                 let first = topic.message_id(&MessageId::first_at(from));
-                messages_from(&sent, &topic, first.key().to_owned())
+                let start = BacklogStart::Key(first.key().to_owned());
+                Backlog::Messages(MessageBacklog::new(&sent, &topic, start)?)
             }
             (None, None) => Backlog::Nothing,
         };
-        let subject = Subject::Messages(topic);
+        let subject = ListenerSubject::Messages(topic);
         let mut listener = Listener {
             sent: SendCursor::at(&sent, &subject, &self),
             subject,
@@ -202,7 +198,10 @@ impl Service {
         };
         if matches!(listener.missed, Backlog::Nothing) {
             listener.first = Some(listener.up_to_here(Vec::new()));
-        } else if matches!(listener.missed, Backlog::Remote(_)) {
+        } else if matches!(
+            listener.missed,
+            Backlog::Messages(MessageBacklog::Remote(_))
+        ) {
             // Only the replica knows whether the position is too old.
             listener.first = listener.read_missed().await?;
         }
@@ -265,11 +264,92 @@ impl Listener {
         }
     }
 
+    /// Treats everything since the last sent snapshot as missed.
+    async fn read_again(&mut self) -> Result<(), ServiceError> {
+        let now = self.service.checkpoints.positions().view();
+        self.missed = match &self.subject {
+            ListenerSubject::AllChanges(_) => {
+                let position = self.sent.position.ok_or(PositionError::Gone)?;
+                Backlog::Changes(Since::Position(position))
+            }
+            ListenerSubject::Messages(topic) => {
+                let seen = self.sent.vector.clone();
+                let (view, topic) = (now.clone(), topic.clone());
+                let find = move || MessageBacklog::new(&view, &topic, BacklogStart::Sent(seen));
+                Backlog::Messages(long_read(find).await?)
+            }
+        };
+        self.sent = SendCursor::at(&now, &self.subject, &self.service);
+        Ok(())
+    }
+
+    /// Reads the next page of missed changes, if any are left.
+    fn read_missed(&mut self) -> BoxFuture<'_, Result<Option<Changes>, ServiceError>> {
+        Box::pin(async move {
+            let page = match mem::replace(&mut self.missed, Backlog::Nothing) {
+                Backlog::Nothing => {
+                    self.catching_up = None;
+                    return Ok(None);
+                }
+                Backlog::Changes(since) => self.read_changes(since).await?,
+                Backlog::Messages(backlog) => self.read_messages(backlog).await?,
+            };
+            if page.are_large() && self.catching_up.is_none() {
+                let detail = "too many listeners read missed changes at the moment; try again";
+                let permit = self.service.feed.catching_up.try_acquire(&self.caller);
+                self.catching_up =
+                    Some(permit.ok_or_else(|| ServiceError::Overloaded(detail.to_owned()))?);
+            }
+            Ok(Some(page))
+        })
+    }
+
+    async fn read_changes(&mut self, since: Since) -> Result<Changes, ServiceError> {
+        let (view, position) = self.service.checkpoints.now().await?;
+        let selection = match &self.subject {
+            ListenerSubject::AllChanges(filter) => filter.selection(&self.caller, true),
+            ListenerSubject::Messages(_) => Filter::default().selection(&self.caller, true),
+        };
+        let (now_ms, group) = (self.service.clock.unix_ms(), view.snapshot.group());
+        let render = move |page: ChangesRead| {
+            let items = page.entities.into_iter().filter_map(|(id, entity)| {
+                let json = render_change(&id, &entity, now_ms)?;
+                Some(ChangeItem::local(id, json, group))
+            });
+            (items.collect(), page.since)
+        };
+        let (now, selected) = ((view.clone(), position), (selection, &self.caller));
+        let page = self
+            .service
+            .read_page(now, Some(since), PAGE, selected, render);
+        let (items, since) = page.await?;
+        match since {
+            // The next read has the changes that arrived in the meantime.
+            Since::Page(_) | Since::Completed { .. } => self.missed = Backlog::Changes(since),
+            Since::Position(_) => {
+                self.sent = SendCursor::at(&view, &self.subject, &self.service);
+            }
+        }
+        Ok(Changes::new(items, Some(since.to_text())))
+    }
+
+    async fn read_messages(&mut self, backlog: MessageBacklog) -> Result<Changes, ServiceError> {
+        let ListenerSubject::Messages(topic) = &self.subject else {
+            return Ok(Changes::default());
+        };
+        let (items, rest) = backlog.read_page(&self.service, topic.clone()).await?;
+        let Some(rest) = rest else {
+            return Ok(self.up_to_here(items));
+        };
+        self.missed = Backlog::Messages(rest);
+        Ok(Changes::new(items, None))
+    }
+
     /// Returns the changes that the listener asked for and may see.
     fn filtered(&self, changes: Arc<Changes>) -> Option<Arc<Changes>> {
         let (matches, position) = match &self.subject {
-            Subject::AllChanges(filter) => (Some(filter.predicate(&self.caller)), None),
-            Subject::Messages(_) => (None, changes.position.as_ref()),
+            ListenerSubject::AllChanges(filter) => (Some(filter.predicate(&self.caller)), None),
+            ListenerSubject::Messages(_) => (None, changes.position.as_ref()),
         };
         let includes = |item: &ChangeItem| {
             self.sent.lacks(item) && matches.as_ref().is_none_or(|matches| matches(&item.id))

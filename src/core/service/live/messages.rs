@@ -6,8 +6,13 @@ use grapevine_crdt::{Dot, Entity, VersionVector};
 use grapevine_model::{Collection, EntityId, Topic};
 use grapevine_store::{DeltaBudget, Range, Snapshot, StoreError, list_range};
 
-use crate::live::{events::ChangeItem, feed::message_item, listener::PAGE};
+use crate::{ChangeItem, topics::listed_message};
 
+/// The size of a page of missed changes or messages.
+pub(crate) const PAGE: DeltaBudget = DeltaBudget {
+    entities: 256,
+    bytes: 1_048_576,
+};
 /// The maximum number of missed messages that are looked up one by one. If there are more, the
 /// whole topic is scanned.
 const MAX_MESSAGE_LOOKUPS: usize = 10_000;
@@ -120,4 +125,13 @@ pub(crate) fn scan_page(
         ControlFlow::Break(())
     })?;
     failed.map(|()| (items, next))
+}
+
+/// Returns a message as the listeners of its topic get it. Returns `None` if there is none, or if
+/// it cannot be read.
+pub(crate) fn message_item(snapshot: &Snapshot, id: &EntityId) -> Option<ChangeItem> {
+    let entity = snapshot.entity(id).ok()??;
+    let message = listed_message(snapshot, id, &entity).ok()??;
+    let json = serde_json::to_vec(&message).ok()?;
+    Some(ChangeItem::local(id.clone(), json.into(), snapshot.group()))
 }

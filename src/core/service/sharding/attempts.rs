@@ -1,65 +1,20 @@
 //! The choice of replicas during one request, as some of them refuse it or do not respond.
 
-use std::{
-    collections::BTreeMap,
-    sync::{Arc, Mutex, PoisonError},
-    time::Duration,
-};
+use std::{collections::BTreeMap, time::Duration};
 
-use grapevine_cluster::ShardMap;
 use grapevine_model::{PartitionId, PartitionSet};
 use tokio::time::{Instant, sleep};
 use uuid::Uuid;
 
-use super::{Router, router::Routes};
+use super::{Router, Routes, failures::RECONNECT_WITHIN};
 use crate::ServiceError;
 
 /// The time for which a request tries replicas again that have refused it. While a partition moves,
 /// the shard map is out of date for a moment.
 const RETRY_FOR: Duration = Duration::from_secs(1);
 const RETRY_PAUSE: Duration = Duration::from_millis(50);
-/// The time for which requests wait for an owner after the shard map has changed. A node that
-/// begins a new incarnation drops its links, and opens them again at once.
-const RECONNECT_WITHIN: Duration = Duration::from_secs(2);
 /// A node whose call failed only after this time may be cut off.
 const SLOW_FAILURE_AFTER: Duration = Duration::from_secs(1);
-/// The time for which requests prefer other replicas to such a node. After it, the shard map shows
-/// whether the node is down.
-const AVOID_FOR: Duration = Duration::from_secs(15);
-
-/// The nodes that did not respond lately, each with the time of its failure.
-#[derive(Debug, Default)]
-pub(crate) struct Suspects(Mutex<BTreeMap<Uuid, Instant>>);
-
-impl Suspects {
-    fn current(&self) -> Vec<Uuid> {
-        let mut suspects = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        suspects.retain(|_, since| since.elapsed() < AVOID_FOR);
-        suspects.keys().copied().collect()
-    }
-
-    fn insert(&self, store: Uuid) {
-        let mut suspects = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        suspects.insert(store, Instant::now());
-    }
-}
-
-/// The newest shard map in which a request found no replica, and the time of the first such
-/// request.
-#[derive(Debug, Default)]
-pub(crate) struct MapChange(Mutex<Option<(Arc<ShardMap>, Instant)>>);
-
-impl MapChange {
-    fn is_recent(&self, router: &Router) -> bool {
-        let mut last = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        let map = router.map();
-        if last.as_ref().map(|(last, _)| last) != map.as_ref() {
-            *last = map.map(|map| (map, Instant::now()));
-        }
-        last.as_ref()
-            .is_some_and(|(_, since)| since.elapsed() < RECONNECT_WITHIN)
-    }
-}
 
 /// The replicas that one request has tried in vain.
 pub(crate) struct Attempts<'a> {
@@ -103,7 +58,7 @@ impl<'a> Attempts<'a> {
         }
         let deadline = Instant::now() + RECONNECT_WITHIN;
         while !plan.1.is_empty()
-            && self.router.map_change.is_recent(self.router)
+            && self.router.map_change.is_recent(|| self.router.map())
             && Instant::now() < deadline
         {
             sleep(RETRY_PAUSE).await;

@@ -124,7 +124,7 @@ impl Service {
 
     /// Returns the service for work that outlives a request; `None` unless the node serves calls.
     pub(crate) fn shared(&self) -> Option<Arc<Self>> {
-        self.router.service.get()?.upgrade()
+        self.this.get()?.upgrade()
     }
 
     /// Moves the clock of this node forward to that of another node, so that later writes here get

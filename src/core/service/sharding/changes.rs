@@ -12,7 +12,7 @@ use std::{
 
 use futures_util::future::join_all;
 use grapevine_crdt::Entity;
-use grapevine_model::{Collection, Cut, EntityId, Horizon, LogCursor, PartitionId, PartitionSet};
+use grapevine_model::{Cut, EntityId, Horizon, LogCursor, PartitionId, PartitionSet};
 use grapevine_positions::{PositionError, RequiredWrites, base_hash, retains_deletions_in};
 use grapevine_store::{ChangesCursor, DeltaBudget, Snapshot, State, read_changes};
 use serde::{Deserialize, Serialize};
@@ -20,7 +20,7 @@ use tokio::{sync::Semaphore, task::spawn_blocking, time::Instant};
 use uuid::Uuid;
 
 use super::{Attempts, Call, CallFailure, CallKind, needs::require_writes};
-use crate::{Service, ServiceError};
+use crate::{Service, ServiceError, live::filter::Selection};
 
 /// Each further round of calls for one page covers this many times more writes.
 const ROUND_GROWTH: u64 = 4;
@@ -33,24 +33,15 @@ static CHANGE_READS: LazyLock<Arc<Semaphore>> =
 
 /// The start of a page: the part of a `PageCursor` that concerns the log.
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
-pub(crate) struct PageStart {
-    pub(crate) partition: PartitionId,
-    pub(crate) after: Option<LogCursor>,
-    pub(crate) base_hash: Option<[u8; 8]>,
-}
-
-/// The entities that a replica returns. The coordinator checks the rights of its client.
-#[derive(Clone, Debug, Serialize, Deserialize)]
-pub(crate) struct Selection {
-    /// `None` for all collections of users.
-    pub(crate) collection: Option<Collection>,
-    pub(crate) prefix: String,
-    pub(crate) has_messages: bool,
+pub(super) struct PageStart {
+    pub(super) partition: PartitionId,
+    pub(super) after: Option<LogCursor>,
+    pub(super) base_hash: Option<[u8; 8]>,
 }
 
 /// Asks for one page of the changes in some partitions.
 #[derive(Debug, Serialize, Deserialize)]
-pub(crate) struct Changes {
+pub(super) struct ChangesCall {
     partitions: PartitionSet,
     /// The writes that the client has; `None` in a first reading.
     base: Option<RequiredWrites>,
@@ -64,39 +55,27 @@ pub(crate) struct Changes {
 
 /// One page of changes.
 #[derive(Debug, Default, Serialize, Deserialize)]
-pub(crate) struct ChangesResponse {
+pub(super) struct ChangesResponse {
     /// The current entities, in the order of their partitions.
-    pub(crate) entities: Vec<(EntityId, Entity)>,
+    pub(super) entities: Vec<(EntityId, Entity)>,
     /// `None` after the last page.
-    pub(crate) next: Option<PageStart>,
+    pub(super) next: Option<PageStart>,
     /// The entries in which the vectors of the replica are above `needs`.
-    pub(crate) ahead: RequiredWrites,
+    pub(super) ahead: RequiredWrites,
 }
 
 /// The changes that a reading covers.
 #[derive(Clone, Copy)]
-pub(crate) struct ChangeRange<'a> {
+pub(super) struct ChangeRange<'a> {
     /// The writes that the client has; `None` in a first reading.
-    pub(crate) base: Option<&'a Cut>,
+    pub(super) base: Option<&'a Cut>,
     /// The known cut. It must include `base`.
-    pub(crate) known: &'a State,
-    pub(crate) selection: &'a Selection,
-}
-
-impl Selection {
-    pub(crate) fn matches(&self, id: &EntityId) -> bool {
-        let collection = id.collection();
-        collection.is_of_users()
-            && (self.has_messages || collection != Collection::Topics)
-            && self
-                .collection
-                .is_none_or(|selected| selected == collection)
-            && id.key().starts_with(&self.prefix)
-    }
+    pub(super) known: &'a State,
+    pub(super) selection: &'a Selection,
 }
 
 impl PageStart {
-    pub(crate) const fn at(partition: PartitionId) -> Self {
+    pub(super) const fn at(partition: PartitionId) -> Self {
         Self {
             partition,
             after: None,
@@ -107,7 +86,7 @@ impl PageStart {
 
 impl ChangeRange<'_> {
     /// Counts the known writes to a partition that the base lacks.
-    pub(crate) fn lag(&self, partition: PartitionId) -> u64 {
+    pub(super) fn lag(&self, partition: PartitionId) -> u64 {
         let known = &self.known.partition(partition).vector;
         match self.base {
             Some(base) => base.vector(partition).lag_behind(known),
@@ -118,18 +97,18 @@ impl ChangeRange<'_> {
     }
 
     /// Returns the partitions whose base lacks known writes.
-    pub(crate) fn changed(&self) -> PartitionSet {
+    pub(super) fn changed(&self) -> PartitionSet {
         let partitions = PartitionId::user_partitions();
         partitions.filter(|it| self.lag(*it) > 0).collect()
     }
 
-    pub(crate) fn call(
+    pub(super) fn call(
         &self,
         partitions: PartitionSet,
         start: PageStart,
         budget: DeltaBudget,
-    ) -> Changes {
-        Changes {
+    ) -> ChangesCall {
+        ChangesCall {
             partitions,
             base: (self.base)
                 .map(|base| RequiredWrites::from_vectors(partitions, |id| base.vector(id))),
@@ -142,7 +121,7 @@ impl ChangeRange<'_> {
     }
 }
 
-impl Call for Changes {
+impl Call for ChangesCall {
     const KIND: CallKind = CallKind::Changes;
     type Response = ChangesResponse;
 
@@ -155,7 +134,7 @@ impl Call for Changes {
     }
 }
 
-impl Changes {
+impl ChangesCall {
     fn read(
         &self,
         snapshot: &Snapshot,
@@ -224,7 +203,7 @@ type PartitionPage = (Vec<(EntityId, Entity)>, Option<PageStart>);
 impl Service {
     /// Returns the page of `range` that begins at `start`, with the entities that `includes`
     /// accepts. Each round calls the replicas of as many partitions as may fill the page.
-    pub(crate) async fn gather_changes(
+    pub(super) async fn gather_changes(
         &self,
         range: ChangeRange<'_>,
         mut start: PageStart,
@@ -325,7 +304,7 @@ impl Service {
         Ok(pages)
     }
 
-    pub(crate) async fn read_changes_on<C: Call>(
+    pub(super) async fn read_changes_on<C: Call>(
         &self,
         replica: Uuid,
         call: C,

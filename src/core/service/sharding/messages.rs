@@ -14,7 +14,7 @@ use crate::{
 
 /// Asks for one page of messages, in the order of their ids.
 #[derive(Clone, Debug, Serialize, Deserialize)]
-pub(crate) struct Messages {
+pub(crate) struct MessagesCall {
     /// The name of the topic.
     topic: String,
     /// The writes that the listener has.
@@ -34,7 +34,7 @@ pub(crate) struct MessagesResponse {
     next: Option<String>,
 }
 
-impl Messages {
+impl MessagesCall {
     pub(crate) fn new(
         topic: &Topic,
         seen: VersionVector,
@@ -56,7 +56,7 @@ impl Messages {
     }
 }
 
-impl Call for Messages {
+impl Call for MessagesCall {
     const KIND: CallKind = CallKind::Messages;
     type Response = MessagesResponse;
 
@@ -97,8 +97,8 @@ impl Service {
     /// Returns a page of messages from a replica, and the call for the next page.
     pub(crate) async fn read_messages(
         &self,
-        call: Messages,
-    ) -> Result<(Vec<ChangeItem>, Option<Messages>), ServiceError> {
+        call: MessagesCall,
+    ) -> Result<(Vec<ChangeItem>, Option<MessagesCall>), ServiceError> {
         let (_, partition) = call.topic()?;
         let mut error = self.router.no_replica(partition);
         for replica in self.router.candidates(partition) {
@@ -117,7 +117,7 @@ impl Service {
                     let id = EntityId::new(Collection::Topics, key).ok()?;
                     Some(ChangeItem::remote(id, json, dots))
                 });
-            let next = response.next.map(|key| Messages {
+            let next = response.next.map(|key| MessagesCall {
                 from: Some((key, true)),
                 ..call
             });

@@ -7,7 +7,8 @@
 //! writes it.
 //!
 //! Positions and sessions refer to the known cut, which `vectors` and `cut_worker` maintain.
-//! `changes` and `messages` read what a client has missed.
+//! `positions` waits for it. `changes` and `messages` read what a client has missed, and a
+//! `follower` reads new changes for listeners.
 
 mod attempts;
 mod call;
@@ -15,10 +16,13 @@ mod call_counts;
 mod capacity;
 mod changes;
 mod cut_worker;
+mod failures;
+mod follower;
 mod handover;
 mod layout_status;
 mod messages;
 mod needs;
+mod positions;
 mod rebalance;
 mod router;
 mod rows;
@@ -29,8 +33,11 @@ pub(crate) use attempts::Attempts;
 pub(crate) use call::{Call, CallFailure, CallKind};
 #[cfg(test)]
 pub(crate) use call::{decode, encode};
-pub(crate) use changes::{ChangeRange, PageStart, Selection};
+pub(crate) use follower::{Follower, FollowerStart};
 pub(crate) use grapevine_positions::RequiredWrites;
-pub(crate) use messages::Messages;
+pub(crate) use messages::MessagesCall;
+pub(crate) use positions::require_base;
 pub(crate) use router::{Router, Routes};
-pub(crate) use rows::{ClusterRows, DataView, ViewSource};
+pub(crate) use rows::ClusterRows;
+
+pub(crate) use crate::{DataView, ViewSource, live::filter::Selection};

@@ -1,10 +1,6 @@
 //! Chooses the replica that serves a partition for this coordinator.
 
-use std::{
-    collections::BTreeMap,
-    sync::{Arc, OnceLock, Weak},
-    time::Duration,
-};
+use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use bytes::Bytes;
 use grapevine_cluster::{
@@ -18,10 +14,10 @@ use tokio::sync::watch;
 use uuid::Uuid;
 
 use super::{
-    attempts::{MapChange, Suspects},
     call_counts::CallCounts,
+    failures::{MapChange, Suspects},
 };
-use crate::{Service, ServiceError};
+use crate::ServiceError;
 
 /// The replicas that serve the partitions of a request, each with its partitions.
 pub(crate) type Routes = BTreeMap<Uuid, PartitionSet>;
@@ -34,7 +30,6 @@ pub(crate) struct Router {
     pub(super) suspects: Suspects,
     pub(super) map_change: MapChange,
     pub(crate) counts: CallCounts,
-    pub(super) service: OnceLock<Weak<Service>>,
 }
 
 impl Router {
@@ -50,7 +45,6 @@ impl Router {
             suspects: Suspects::default(),
             map_change: MapChange::default(),
             counts: CallCounts::default(),
-            service: OnceLock::new(),
         }
     }
 

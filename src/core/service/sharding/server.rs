@@ -7,12 +7,13 @@ use grapevine_cluster::calls::{CallHandler, Channel, serve};
 use tokio_util::sync::CancellationToken;
 
 use super::{
-    CallKind, Messages, capacity::CapacityCall, changes::Changes, rows::RowsCall, vectors::Vectors,
+    CallKind, MessagesCall, capacity::CapacityCall, changes::ChangesCall, rows::RowsCall,
+    vectors::VectorsCall,
 };
 use crate::{
     Service,
     commands::{CountKeys, WriteCall},
-    concern::Confirm,
+    concern::ConfirmCall,
     live::subscribers::SubscribersCall,
 };
 
@@ -26,7 +27,7 @@ impl Service {
         self: Arc<Self>,
         stopping: CancellationToken,
     ) -> impl Future<Output = ()> + Send + 'static {
-        self.router.service.get_or_init(|| Arc::downgrade(&self));
+        self.this.get_or_init(|| Arc::downgrade(&self));
         self.checkpoints
             .set_refresher(Arc::<Self>::downgrade(&self));
         let driver = self.cluster.driver();
@@ -65,16 +66,16 @@ impl CallHandler for Service {
             return self.respond::<RowsCall>(request).await;
         }
         if is(CallKind::Confirm) {
-            return self.respond::<Confirm>(request).await;
+            return self.respond::<ConfirmCall>(request).await;
         }
         if is(CallKind::Vectors) {
-            return self.respond::<Vectors>(request).await;
+            return self.respond::<VectorsCall>(request).await;
         }
         if is(CallKind::Changes) {
-            return self.respond::<Changes>(request).await;
+            return self.respond::<ChangesCall>(request).await;
         }
         if is(CallKind::Messages) {
-            return self.respond::<Messages>(request).await;
+            return self.respond::<MessagesCall>(request).await;
         }
         if is(CallKind::Subscribers) {
             return self.respond::<SubscribersCall>(request).await;

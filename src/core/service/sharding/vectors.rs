@@ -24,7 +24,7 @@ const MAX_CHANGE_WAIT: Duration = LONG_POLL.saturating_mul(5);
 
 /// Asks for the partitions that have changed.
 #[derive(Debug, Serialize, Deserialize)]
-pub(super) struct Vectors {
+pub(super) struct VectorsCall {
     partitions: PartitionSet,
     /// One for each partition, in ascending order.
     fingerprints: Vec<u64>,
@@ -34,14 +34,14 @@ pub(super) struct Vectors {
 
 #[derive(Debug, Serialize, Deserialize)]
 pub(super) struct VectorsResponse {
-    changed: BTreeMap<PartitionId, Report>,
+    changed: BTreeMap<PartitionId, PartitionReport>,
     /// The partitions of the request that the node does not have.
     absent: PartitionSet,
 }
 
 /// The part of a [`PartitionState`] that a coordinator needs.
 #[derive(Debug, Serialize, Deserialize)]
-struct Report {
+struct PartitionReport {
     vector: VersionVector,
     vector_hash: u128,
     digest: u128,
@@ -50,14 +50,14 @@ struct Report {
 
 /// The partitions that a refresh could not update.
 #[derive(Clone, Copy, Debug, Default)]
-pub(crate) struct Stale {
+pub(crate) struct StalePartitions {
     /// No replica responded.
     pub(crate) unreachable: PartitionSet,
     /// All replicas that responded lack known writes.
     pub(crate) lagging: PartitionSet,
 }
 
-impl Call for Vectors {
+impl Call for VectorsCall {
     const KIND: CallKind = CallKind::Vectors;
     type Response = VectorsResponse;
 
@@ -78,14 +78,14 @@ impl Call for Vectors {
     }
 }
 
-impl Vectors {
+impl VectorsCall {
     fn compare(&self, state: &State) -> VectorsResponse {
         let absent = self.partitions.difference(state.present());
         let requested = self.partitions.iter().zip(&self.fingerprints);
         let changed = requested.filter_map(|(id, theirs)| {
             let ours = state.partition(id);
             let differs = !absent.contains(id) && fingerprint(ours) != *theirs;
-            differs.then(|| (id, Report::from(&**ours)))
+            differs.then(|| (id, PartitionReport::from(&**ours)))
         });
         VectorsResponse {
             changed: changed.collect(),
@@ -94,7 +94,7 @@ impl Vectors {
     }
 }
 
-impl From<&PartitionState> for Report {
+impl From<&PartitionState> for PartitionReport {
     fn from(state: &PartitionState) -> Self {
         Self {
             vector: state.vector.clone(),
@@ -105,8 +105,8 @@ impl From<&PartitionState> for Report {
     }
 }
 
-impl From<Report> for PartitionState {
-    fn from(report: Report) -> Self {
+impl From<PartitionReport> for PartitionState {
+    fn from(report: PartitionReport) -> Self {
         Self {
             vector: report.vector,
             vector_hash: report.vector_hash,
@@ -117,13 +117,13 @@ impl From<Report> for PartitionState {
     }
 }
 
-/// Returns 64 bits that change with every field of a [`Report`].
+/// Returns 64 bits that change with every field of a [`PartitionReport`].
 fn fingerprint(state: &PartitionState) -> u64 {
     let hash = (state.vector_hash ^ state.digest) >> 64;
     u64::try_from(hash).expect("64 bits are left") ^ state.remembered_bytes
 }
 
-impl Stale {
+impl StalePartitions {
     pub(crate) fn is_empty(self) -> bool {
         self.unreachable.is_empty() && self.lagging.is_empty()
     }
@@ -134,7 +134,7 @@ type ReportedStates = Vec<(PartitionId, Arc<PartitionState>)>;
 impl Service {
     /// Updates the known vectors of `partitions`, each from the first replica that includes it.
     /// That is one round of calls while the sources respond.
-    pub(crate) fn refresh(&self, partitions: PartitionSet) -> BoxFuture<'_, Stale> {
+    pub(crate) fn refresh(&self, partitions: PartitionSet) -> BoxFuture<'_, StalePartitions> {
         let candidates = partitions.iter().map(|id| (id, self.router.candidates(id)));
         Box::pin(self.refresh_from(candidates.collect()))
     }
@@ -143,7 +143,7 @@ impl Service {
     pub(super) async fn refresh_from(
         &self,
         mut pending: BTreeMap<PartitionId, Vec<Uuid>>,
-    ) -> Stale {
+    ) -> StalePartitions {
         let mut responded = PartitionSet::EMPTY;
         for attempt in 0.. {
             let mut routes = Routes::new();
@@ -169,7 +169,7 @@ impl Service {
         }
         let stale: PartitionSet = pending.into_keys().collect();
         self.router.known.reset_lag(stale.difference(responded));
-        Stale {
+        StalePartitions {
             unreachable: stale.difference(responded),
             lagging: stale.intersection(responded),
         }
@@ -182,9 +182,9 @@ impl Service {
         replica: Uuid,
         partitions: PartitionSet,
         waits: bool,
-    ) -> Stale {
+    ) -> StalePartitions {
         let (required, _) = self.router.known.state();
-        let mut stale = Stale {
+        let mut stale = StalePartitions {
             unreachable: partitions,
             lagging: PartitionSet::EMPTY,
         };
@@ -236,7 +236,7 @@ impl Service {
     ) -> BoxFuture<'_, Result<ReportedStates, CallFailure>> {
         Box::pin(async move {
             let earlier = self.router.known.reported(partitions);
-            let call = Vectors {
+            let call = VectorsCall {
                 partitions,
                 fingerprints: earlier.iter().map(|state| fingerprint(state)).collect(),
                 waits,

@@ -1,4 +1,6 @@
 //! The task of the feed: turns the commits of this node into events, and sends heartbeats.
+//!
+//! This file chooses between those commits and followers for every listener.
 
 use std::{
     collections::BTreeMap,
@@ -13,26 +15,89 @@ use grapevine_model::{Collection, Since, Topic, TopicEntity, read_topic_key};
 use grapevine_store::{Commit, Snapshot, State};
 use grapevine_util::clock::WallClock;
 use tokio::{
-    sync::mpsc,
+    sync::{broadcast, mpsc},
     time::{Instant, MissedTickBehavior, interval, sleep_until},
 };
 use tokio_util::sync::CancellationToken;
 
-use super::{Channels, Feed, POSITION_PERIOD, Sender, change_item, lock, message_item};
+use super::{Channels, Events, Feed, FeedSubject, POSITION_PERIOD, Sender, lock};
 use crate::{
     CutView, Positions, Service,
     fair_semaphore::pause_for,
     live::{
+        changes::change_item,
         events::{ChangeItem, Changes, Event, WaitingEvents},
-        follower::{Follower, FollowerStart, Source},
+        messages::message_item,
     },
+    sharding::{Follower, FollowerStart},
 };
 
+/// The maximum number of commits that wait for the task.
+const MAX_WAITING_COMMITS: usize = 4_096;
+/// The maximum number of events that wait for a client that watches everything.
+const WATCH_EVENTS: usize = 1_024;
+/// The maximum number of events that wait for a listener of a topic.
+const TOPIC_EVENTS: usize = 256;
 /// Changes that wait for the end of a pause are sent once they have this size.
 const MAX_UNSENT_BYTES: usize = 1_048_576;
 
+impl Feed {
+    /// Subscribes to the changes of `subject` from now on. The events may have other collections
+    /// too.
+    pub(crate) fn subscribe(&self, service: &Arc<Service>, subject: FeedSubject) -> Events {
+        self.with_channels(service, |channels| {
+            match (&mut channels.followers, subject) {
+                (None, FeedSubject::Changes(_)) => channels.watchers.subscribe(),
+                (None, FeedSubject::Messages(topic)) => {
+                    let channel = channels.topics.entry(topic);
+                    channel
+                        .or_insert_with(|| Sender::new(TOPIC_EVENTS))
+                        .subscribe()
+                }
+                (Some(followers), subject) => {
+                    if let Some(channel) = followers.get(&subject) {
+                        return channel.subscribe();
+                    }
+                    let (sender, events) = broadcast::channel(match subject {
+                        FeedSubject::Changes(_) => WATCH_EVENTS,
+                        FeedSubject::Messages(_) => TOPIC_EVENTS,
+                    });
+                    let start = FollowerStart::from(service.checkpoints.positions().view());
+                    followers.insert(subject.clone(), sender.clone());
+                    Follower::spawn(Arc::clone(service), subject, sender, &start);
+                    events
+                }
+            }
+        })
+    }
+
+    /// Starts the task if it does not run.
+    fn with_channels<T>(&self, service: &Arc<Service>, take: impl FnOnce(&mut Channels) -> T) -> T {
+        let mut channels = lock(&self.channels);
+        let channels = channels.get_or_insert_with(|| {
+            let commits = service.store.watch(MAX_WAITING_COMMITS);
+            let task = FeedTask::new(self, service);
+            let followers = service.is_sharded().then(BTreeMap::new);
+            let running = tokio::spawn(task.run(commits, self.heartbeat, self.closing.clone()));
+            let channels = self.channels.clone();
+            tokio::spawn(async move {
+                let _panicked = running.await;
+                // The listeners now find their channels closed. The next listener starts a new
+                // task.
+                lock(&channels).take();
+            });
+            Channels {
+                watchers: broadcast::Sender::new(WATCH_EVENTS),
+                topics: BTreeMap::new(),
+                followers,
+            }
+        });
+        take(channels)
+    }
+}
+
 /// The task that receives commits and sends events.
-pub(super) struct Task {
+struct FeedTask {
     channels: Arc<Mutex<Option<Channels>>>,
     waiting: WaitingEvents,
     service: Weak<Service>,
@@ -51,8 +116,8 @@ pub(super) struct Task {
     extra_beats: u8,
 }
 
-impl Task {
-    pub(super) fn new(feed: &Feed, service: &Arc<Service>) -> Self {
+impl FeedTask {
+    fn new(feed: &Feed, service: &Arc<Service>) -> Self {
         Self {
             channels: feed.channels.clone(),
             waiting: WaitingEvents::default(),
@@ -69,7 +134,7 @@ impl Task {
         }
     }
 
-    pub(super) async fn run(
+    async fn run(
         mut self,
         mut commits: mpsc::Receiver<Commit>,
         heartbeat: Duration,
@@ -127,17 +192,22 @@ impl Task {
         let watchers = std::mem::replace(&mut channels.watchers, Sender::new(1));
         let topics = std::mem::take(&mut channels.topics).into_iter();
         let mut followers: BTreeMap<_, _> = topics
-            .map(|(topic, it)| (Source::Messages(topic), it))
+            .map(|(topic, it)| (FeedSubject::Messages(topic), it))
             .collect();
-        followers.insert(Source::Changes(None), watchers);
+        followers.insert(FeedSubject::Changes(None), watchers);
         followers.retain(|_, sender| sender.receiver_count() > 0);
         let start = FollowerStart {
             state: std::mem::take(&mut self.reached),
             number: 0,
             losses: 0,
         };
-        for (source, sender) in &followers {
-            Follower::spawn(Arc::clone(&service), source.clone(), sender.clone(), &start);
+        for (subject, sender) in &followers {
+            Follower::spawn(
+                Arc::clone(&service),
+                subject.clone(),
+                sender.clone(),
+                &start,
+            );
         }
         channels.followers = Some(followers);
     }

@@ -3,7 +3,7 @@
 use std::convert::Infallible;
 
 use grapevine_crdt::{FieldKey, Value, VersionVector};
-use grapevine_model::{Claim, Op, register_cell};
+use grapevine_model::{Claim, Collection, Op, register_cell};
 use grapevine_store::{Edit, Store, StoreOptions};
 use grapevine_util::clock::SystemClock;
 use tempfile::TempDir;

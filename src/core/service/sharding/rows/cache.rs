@@ -5,7 +5,7 @@ use std::{collections::BTreeMap, ops::Bound, sync::Arc};
 use bytes::Bytes;
 use grapevine_store::Table;
 
-use super::fetch::{Query, Row, RowPage, Source};
+use super::fetch::{Row, RowPage, RowQuery, RowSource};
 
 /// The approximate memory of an entry without its key and value.
 const ENTRY_BYTES: usize = 96;
@@ -46,22 +46,22 @@ pub(super) enum Coverage {
 pub(super) struct RowCache {
     rows: BTreeMap<(Table, Bytes), Option<Bytes>>,
     /// The segments of each source, by their first keys.
-    segments: BTreeMap<Source, BTreeMap<Bytes, Arc<Segment>>>,
+    segments: BTreeMap<RowSource, BTreeMap<Bytes, Arc<Segment>>>,
     pub(super) bytes: usize,
 }
 
 impl RowCache {
     /// Adds the response to `query`: one page of each replica.
-    pub(super) fn insert(&mut self, query: Query, pages: Vec<RowPage>) {
+    pub(super) fn insert(&mut self, query: RowQuery, pages: Vec<RowPage>) {
         let size = |(key, value): &Row| ENTRY_BYTES + key.len() + value.len();
         self.bytes += ENTRY_BYTES;
         match query {
-            Query::Get(table, key) => {
+            RowQuery::Get(table, key) => {
                 let row = pages.into_iter().flat_map(|page| page.rows).next();
                 self.bytes += key.len() + row.as_ref().map_or(0, size);
                 self.rows.insert((table, key), row.map(|(_, value)| value));
             }
-            Query::Scan {
+            RowQuery::Scan {
                 source,
                 from,
                 to,
@@ -90,7 +90,7 @@ impl RowCache {
         self.rows.remove(&(table, key));
     }
 
-    pub(super) fn coverage(&self, source: &Source, key: &[u8]) -> Coverage {
+    pub(super) fn coverage(&self, source: &RowSource, key: &[u8]) -> Coverage {
         let segments = self.segments.get(source);
         let until_key = (Bound::Unbounded, Bound::Included(key));
         match segments.and_then(|it| it.range::<[u8], _>(until_key).next_back()) {

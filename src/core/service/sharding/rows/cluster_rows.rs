@@ -1,7 +1,7 @@
 //! The rows of the whole cluster, for one request.
 //!
 //! A read of a row that is not in the cache blocks until a replica has sent it. That is allowed
-//! only in a [`long_read`](crate::long_read). Other code *speculates*: it runs as if such rows did
+//! only in a [`long_read`](crate::long_read()). Other code *speculates*: it runs as if such rows did
 //! not exist, fetches all that it missed in one round of calls, and runs again.
 
 use std::{
@@ -20,11 +20,11 @@ use uuid::Uuid;
 use super::{
     RowsCall,
     cache::{Coverage, RowCache, Segment},
-    fetch::{Query, RowPage, RowPages, Source, restored},
+    fetch::{RowPage, RowPages, RowQuery, RowSource, restored},
 };
 use crate::{
     Service, ServiceError,
-    reader::begin_remote_read,
+    long_read::begin_remote_read,
     sharding::{Attempts, Call, CallFailure, RequiredWrites, router::Routes},
 };
 
@@ -53,14 +53,14 @@ pub(crate) struct ClusterRows {
     /// For a write, the replicas that its coordinator has chosen. Such rows always speculate,
     /// because the writer thread reads them. Partitions without a replica count as empty.
     coordinator_routes: Option<Routes>,
-    state: Mutex<State>,
+    state: Mutex<FetchState>,
 }
 
 #[derive(Default)]
-struct State {
+struct FetchState {
     cache: RowCache,
     /// The rows that were missed, in their order; `None` unless a read speculates.
-    misses: Option<Vec<Query>>,
+    misses: Option<Vec<RowQuery>>,
     /// The partitions that were read as empty.
     unreachable: PartitionSet,
     /// The first error of a read that blocked.
@@ -86,7 +86,7 @@ impl ClusterRows {
         rows
     }
 
-    fn state(&self) -> MutexGuard<'_, State> {
+    fn state(&self) -> MutexGuard<'_, FetchState> {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
@@ -111,25 +111,25 @@ impl ClusterRows {
     }
 
     /// Returns an error if some read has failed.
-    pub(super) fn check(&self) -> Result<(), ServiceError> {
+    pub(crate) fn check(&self) -> Result<(), ServiceError> {
         self.state().failure.clone().map_or(Ok(()), Err)
     }
 
     /// Drops an entity from the cache, because it has changed.
-    pub(super) fn forget(&self, id: &EntityId) {
+    pub(crate) fn forget(&self, id: &EntityId) {
         let cache = std::mem::take(&mut self.state().cache);
         let (_, misses) = self.speculate(|| read_entity(self, id));
         let mut state = self.state();
         state.cache = cache;
         for miss in misses {
-            if let Query::Get(table, key) = miss {
+            if let RowQuery::Get(table, key) = miss {
                 state.cache.remove(table, key);
             }
         }
     }
 
     /// Runs `read` until it misses no row, and returns its last result.
-    pub(super) async fn resolve<T>(&self, read: impl Fn() -> T) -> Result<T, ServiceError> {
+    pub(crate) async fn resolve<T>(&self, read: impl Fn() -> T) -> Result<T, ServiceError> {
         for round in 0..MAX_ROUNDS {
             let misses = match self.speculate(&read) {
                 (result, misses) if misses.is_empty() => return Ok(result),
@@ -146,7 +146,7 @@ impl ClusterRows {
 
     /// Fetches rows that `read` will need: at most `first` in the first round, and twice as many in
     /// each further one. Returns the result of `read` if it missed no row in the end.
-    pub(super) async fn read_ahead<T>(
+    pub(crate) async fn read_ahead<T>(
         &self,
         first: usize,
         read: impl Fn() -> T,
@@ -166,7 +166,7 @@ impl ClusterRows {
     }
 
     /// Waits for `future` on the thread of a long read.
-    pub(super) fn block_on<T>(
+    pub(crate) fn block_on<T>(
         &self,
         future: impl Future<Output = Result<T, ServiceError>>,
     ) -> Result<T, ServiceError> {
@@ -176,11 +176,11 @@ impl ClusterRows {
         })
     }
 
-    pub(super) fn is_speculating(&self) -> bool {
+    pub(crate) fn is_speculating(&self) -> bool {
         self.state().misses.is_some()
     }
 
-    fn speculate<T>(&self, read: impl FnOnce() -> T) -> (T, Vec<Query>) {
+    fn speculate<T>(&self, read: impl FnOnce() -> T) -> (T, Vec<RowQuery>) {
         self.state().misses = Some(Vec::new());
         let result = read();
         (result, self.state().misses.take().unwrap_or_default())
@@ -202,7 +202,7 @@ impl ClusterRows {
 
     /// Fetches the rows of `query` and returns true. While a read speculates, it only notes the
     /// query and returns false.
-    fn miss(&self, query: Query) -> Result<bool, StoreError> {
+    fn miss(&self, query: RowQuery) -> Result<bool, StoreError> {
         if let Some(misses) = &mut self.state().misses {
             misses.push(query);
             return Ok(false);
@@ -216,19 +216,19 @@ impl ClusterRows {
     /// Returns the segment that covers `from`; `None` if a read speculates and misses it.
     fn segment(
         &self,
-        source: &Source,
+        source: &RowSource,
         (from, to): (&[u8], &[u8]),
     ) -> Result<Option<Arc<Segment>>, StoreError> {
         loop {
             let coverage = self.state().cache.coverage(source, from);
-            let is_small = *source == Source::Table(Table::Entities) && self.is_speculating();
+            let is_small = *source == RowSource::Table(Table::Entities) && self.is_speculating();
             let limit = match coverage {
                 Coverage::Covered(segment) => return Ok(Some(segment)),
                 Coverage::Adjacent(limit) => (4 * limit).clamp(FIRST_PAGE_ROWS, MAX_PAGE_ROWS),
                 Coverage::Missing if is_small => SPECULATIVE_PAGE_ROWS,
                 Coverage::Missing => FIRST_PAGE_ROWS,
             };
-            let query = Query::Scan {
+            let query = RowQuery::Scan {
                 source: source.clone(),
                 from: Bytes::copy_from_slice(from),
                 to: Bytes::copy_from_slice(to),
@@ -243,7 +243,7 @@ impl ClusterRows {
     /// Calls `visit` for the rows of `source` with `from <= key < to`, until it breaks.
     pub(super) fn walk(
         &self,
-        source: &Source,
+        source: &RowSource,
         (from, to): (&[u8], &[u8]),
         visit: &mut Visit<'_>,
     ) -> Result<(), StoreError> {
@@ -270,13 +270,13 @@ impl ClusterRows {
     /// replica fails. At least the first one is in the cache afterwards.
     fn fetch(
         &self,
-        mut queries: Vec<Query>,
+        mut queries: Vec<RowQuery>,
         max_queries: usize,
     ) -> BoxFuture<'_, Result<(), ServiceError>> {
         Box::pin(async move {
             let mut seen = BTreeSet::new();
             queries.retain(|query| seen.len() < max_queries.max(1) && seen.insert(query.clone()));
-            let partitions = queries.iter().map(Query::partitions);
+            let partitions = queries.iter().map(RowQuery::partitions);
             let partitions = partitions.fold(PartitionSet::EMPTY, PartitionSet::union);
             let mut attempts = match &self.coordinator_routes {
                 Some(routes) => Attempts::preferring(&self.service.router, routes),
@@ -314,13 +314,13 @@ impl ClusterRows {
     /// if one had no room for it. Returns `None` as a whole if a replica failed.
     async fn scatter(
         &self,
-        queries: &[Query],
+        queries: &[RowQuery],
         routes: Routes,
         attempts: &mut Attempts<'_>,
     ) -> Result<Option<Vec<Option<Vec<RowPage>>>>, ServiceError> {
         let calls = routes.into_iter().map(|(store, partitions)| async move {
             let is_relevant =
-                |(_, it): &(usize, &Query)| !it.partitions().intersection(partitions).is_empty();
+                |(_, it): &(usize, &RowQuery)| !it.partitions().intersection(partitions).is_empty();
             let own = queries.iter().enumerate().filter(is_relevant);
             let (indexes, queries): (Vec<_>, _) =
                 own.map(|(index, it)| (index, it.clone())).unzip();
@@ -385,7 +385,7 @@ impl Rows for ClusterRows {
             if let Some(row) = self.state().cache.get(&key) {
                 return Ok(row.clone());
             }
-            if !self.miss(Query::Get(table, key.1.clone()))? {
+            if !self.miss(RowQuery::Get(table, key.1.clone()))? {
                 return Ok(None);
             }
         }
@@ -401,7 +401,7 @@ impl Rows for ClusterRows {
         visit: &mut Visit<'_>,
     ) -> Result<(), StoreError> {
         let from = [from, &[0][..usize::from(exclusive)]].concat();
-        self.walk(&Source::Table(table), (&from, to), visit)
+        self.walk(&RowSource::Table(table), (&from, to), visit)
     }
 
     fn scan_reversed(
@@ -413,7 +413,7 @@ impl Rows for ClusterRows {
         visit: &mut Visit<'_>,
     ) -> Result<(), StoreError> {
         let from = [from, &[0][..usize::from(exclusive)]].concat();
-        let source = Source::Reversed(table, from.into(), Bytes::copy_from_slice(to));
+        let source = RowSource::Reversed(table, from.into(), Bytes::copy_from_slice(to));
         self.walk(&source, (&[], &[]), &mut |key, value| {
             restored(key).map_or(ControlFlow::Continue(()), |key| visit(&key, value))
         })

@@ -33,7 +33,7 @@ pub(super) type Row = (Bytes, Bytes);
 
 /// Rows in the order of their keys.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-pub(super) enum Source {
+pub(super) enum RowSource {
     /// The rows of a table.
     Table(Table),
     /// The rows of a table from the first key to the second, exclusive, in descending order. Their
@@ -55,29 +55,31 @@ pub(super) enum Source {
 
 /// The rows that a request lacks.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-pub(super) enum Query {
+pub(super) enum RowQuery {
     /// One row of a table whose keys begin with their partition.
     Get(Table, Bytes),
     /// At most `limit` rows with `from <= key < to`. An empty `to` means no upper bound.
     Scan {
-        source: Source,
+        source: RowSource,
         from: Bytes,
         to: Bytes,
         limit: usize,
     },
 }
 
-impl Query {
+impl RowQuery {
     /// Returns the partitions that have its rows.
     pub(super) fn partitions(&self) -> PartitionSet {
         let key = match self {
             Self::Get(_, key) => key,
             Self::Scan { source, from, .. } => match source {
-                Source::Table(Table::Search) | Source::Entities { .. } | Source::Groups { .. } => {
+                RowSource::Table(Table::Search)
+                | RowSource::Entities { .. }
+                | RowSource::Groups { .. } => {
                     return PartitionSet::USER;
                 }
-                Source::Table(_) => from,
-                Source::Reversed(_, from, _) => from,
+                RowSource::Table(_) => from,
+                RowSource::Reversed(_, from, _) => from,
             },
         };
         PartitionId::new(key.first().copied().unwrap_or_default()).into()
@@ -97,7 +99,7 @@ pub(super) struct RowPage {
 pub(crate) struct RowsCall {
     pub(super) partitions: PartitionSet,
     pub(super) needs: RequiredWrites,
-    pub(super) queries: Vec<Query>,
+    pub(super) queries: Vec<RowQuery>,
 }
 
 /// The pages for the first queries of a call: for at least one, and for all unless they are large.
@@ -110,7 +112,7 @@ impl Call for RowsCall {
 
     async fn run(self, service: &Service) -> Result<RowPages, ServiceError> {
         service.wait_for_needs(self.partitions, &self.needs).await?;
-        let is_get = |query: &Query| matches!(query, Query::Get(..));
+        let is_get = |query: &RowQuery| matches!(query, RowQuery::Get(..));
         if self.queries.len() <= MAX_INLINE_ROWS && self.queries.iter().all(is_get) {
             return Ok(self.read(&service.store.snapshot())?);
         }
@@ -134,13 +136,13 @@ impl RowsCall {
             }
             let mut page = RowPageBuilder::new(self.partitions, query);
             match query {
-                Query::Get(table, key) => {
+                RowQuery::Get(table, key) => {
                     if let Some(value) = snapshot.get(*table, key)? {
                         page.bytes = value.len();
                         page.page.rows.push((Bytes::new(), value));
                     }
                 }
-                Query::Scan {
+                RowQuery::Scan {
                     source, from, to, ..
                 } => page.scan(snapshot, source, (from, to))?,
             }
@@ -161,12 +163,12 @@ struct RowPageBuilder {
 }
 
 impl RowPageBuilder {
-    fn new(partitions: PartitionSet, query: &Query) -> Self {
+    fn new(partitions: PartitionSet, query: &RowQuery) -> Self {
         Self {
             partitions,
             limit: match query {
-                Query::Get(..) => 1,
-                Query::Scan { limit, .. } => (*limit).max(1),
+                RowQuery::Get(..) => 1,
+                RowQuery::Scan { limit, .. } => (*limit).max(1),
             },
             page: RowPage::default(),
             bytes: 0,
@@ -199,21 +201,21 @@ impl RowPageBuilder {
     fn scan(
         &mut self,
         snapshot: &Snapshot,
-        source: &Source,
+        source: &RowSource,
         (from, to): (&[u8], &[u8]),
     ) -> Result<(), StoreError> {
         let partition = |key: &[u8]| key.first().copied().map(PartitionId::new);
         match source {
-            Source::Table(Table::Search) => {
+            RowSource::Table(Table::Search) => {
                 snapshot.scan(Table::Search, from, false, to, &mut |key, value| {
                     let entity = SCHEMA.indexed_entity(key);
                     self.add(entity.map(|id| id.partition()), key, value)
                 })
             }
-            Source::Table(table) => snapshot.scan(*table, from, false, to, &mut |key, value| {
+            RowSource::Table(table) => snapshot.scan(*table, from, false, to, &mut |key, value| {
                 self.add(partition(key), key, value)
             }),
-            Source::Reversed(table, first, end) => {
+            RowSource::Reversed(table, first, end) => {
                 // The key `from` is included, so the end is just after it.
                 let resumed = restored(from).map(|key| [&key[..], &[0]].concat());
                 let end = resumed.as_deref().unwrap_or(end);
@@ -221,12 +223,12 @@ impl RowPageBuilder {
                     self.add(partition(key), &inverted(key), value)
                 })
             }
-            Source::Entities {
+            RowSource::Entities {
                 collection,
                 prefix,
                 only_conflicting,
             } => self.list(snapshot, (*collection, prefix), from, *only_conflicting),
-            Source::Groups { collection, prefix } => {
+            RowSource::Groups { collection, prefix } => {
                 let Partitioning::Groups { separator, .. } = collection.rules().partitioning else {
                     return Ok(());
                 };

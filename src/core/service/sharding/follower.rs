@@ -9,35 +9,33 @@ use std::{future::pending, sync::Arc, time::Duration};
 use futures_util::future::join_all;
 use grapevine_crdt::Dot;
 use grapevine_model::{Collection, Cut, PartitionId, PartitionSet, Since, Topic};
+use grapevine_positions::{CutView, PositionError, RequiredWrites};
 use grapevine_store::{State, Store};
 use tokio::time::{Instant, sleep, sleep_until};
 use uuid::Uuid;
 
+use super::{
+    MessagesCall,
+    changes::{ChangeRange, PageStart},
+};
 use crate::{
-    ChangeItem, Changes, CutView, PositionError, Service, ServiceError,
+    ChangeItem, Changes, Service, ServiceError,
     fair_semaphore::pause_for,
     live::{
-        feed::{POSITION_PERIOD, Sender, render_change},
-        listener::PAGE,
+        changes::render_change,
+        feed::{FeedSubject, POSITION_PERIOD, Sender},
+        filter::Selection,
+        messages::PAGE,
     },
-    sharding::{ChangeRange, Messages, PageStart, RequiredWrites, Selection},
 };
 
 /// The pause after a replica has failed.
 const RETRY_DELAY: Duration = Duration::from_millis(200);
 
-/// The changes that one follower reads.
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) enum Source {
-    /// All changes of a collection, or of all collections.
-    Changes(Option<Collection>),
-    Messages(Topic),
-}
-
-/// Reads the changes of one source, and sends them to its listeners.
-pub(super) struct Follower {
+/// Reads the changes of one subject, and sends them to its listeners.
+pub(crate) struct Follower {
     service: Arc<Service>,
-    source: Source,
+    subject: FeedSubject,
     listeners: Sender,
     /// The writes that were sent.
     sent: RequiredWrites,
@@ -48,35 +46,36 @@ pub(super) struct Follower {
 }
 
 /// The cut after which a follower begins.
-pub(super) struct FollowerStart {
-    pub(super) state: State,
-    pub(super) number: u64,
-    pub(super) losses: u64,
+pub(crate) struct FollowerStart {
+    pub(crate) state: State,
+    pub(crate) number: u64,
+    pub(crate) losses: u64,
 }
 
-impl Source {
-    fn partitions(&self) -> PartitionSet {
-        match self {
-            Self::Changes(_) => PartitionSet::USER,
-            Self::Messages(topic) => topic.settings_id().partition().into(),
+impl From<CutView> for FollowerStart {
+    fn from(view: CutView) -> Self {
+        Self {
+            state: view.state,
+            number: view.number,
+            losses: view.losses.unwrap_or(0),
         }
     }
 }
 
 impl Follower {
     /// Starts a follower that sends the changes after `start`. It runs until it has no listeners.
-    pub(super) fn spawn(
+    pub(crate) fn spawn(
         service: Arc<Service>,
-        source: Source,
+        subject: FeedSubject,
         listeners: Sender,
         start: &FollowerStart,
     ) {
-        let sent = RequiredWrites::from_vectors(source.partitions(), |id| {
+        let sent = RequiredWrites::from_vectors(subject.partitions(), |id| {
             &start.state.partition(id).vector
         });
         let follower = Self {
             service,
-            source,
+            subject,
             listeners,
             sent,
             losses: start.losses,
@@ -87,12 +86,12 @@ impl Follower {
 
     async fn run(mut self) {
         let (service, listeners) = (Arc::clone(&self.service), self.listeners.clone());
-        let source = self.source.clone();
-        let _following = service.router.known.follow(source.partitions());
+        let subject = self.subject.clone();
+        let _following = service.router.known.follow(subject.partitions());
         let unused = async {
             loop {
                 listeners.closed().await;
-                if service.feed.remove_follower(&source, true) {
+                if service.feed.remove_follower(&subject, true) {
                     return;
                 }
             }
@@ -103,7 +102,7 @@ impl Follower {
             error = self.follow() => {
                 tracing::debug!(%error, "a live stream ends");
                 // The listeners find the channel closed, and continue from their positions.
-                service.feed.remove_follower(&source, false);
+                service.feed.remove_follower(&subject, false);
             }
         }
     }
@@ -111,9 +110,9 @@ impl Follower {
     /// Returns only if the listeners must begin again.
     async fn follow(&mut self) -> ServiceError {
         let service = Arc::clone(&self.service);
-        let mut advances = service.router.known.advances(self.source.partitions());
+        let mut advances = service.router.known.advances(self.subject.partitions());
         let counts_losses =
-            matches!(self.source, Source::Changes(it) if it != Some(Collection::Topics));
+            matches!(self.subject, FeedSubject::Changes(it) if it != Some(Collection::Topics));
         loop {
             advances.mark_unchanged();
             let _no_positions = service.checkpoints.begin().await;
@@ -152,9 +151,9 @@ impl Follower {
                 *sent = sent.meet(known);
             }
         }
-        match self.source.clone() {
-            Source::Changes(collection) => self.send_entities(view, collection).await,
-            Source::Messages(topic) => self.send_messages(view, &topic).await,
+        match self.subject.clone() {
+            FeedSubject::Changes(collection) => self.send_entities(view, collection).await,
+            FeedSubject::Messages(topic) => self.send_messages(view, &topic).await,
         }
     }
 
@@ -258,7 +257,8 @@ impl Follower {
         let partition = topic.settings_id().partition();
         let known = &view.state.partition(partition).vector;
         let seen = self.sent.0.get(&partition).cloned().unwrap_or_default();
-        let mut next = (seen != *known).then(|| Messages::new(topic, seen, known.clone(), None));
+        let mut next =
+            (seen != *known).then(|| MessagesCall::new(topic, seen, known.clone(), None));
         while let Some(call) = next {
             let items;
             (items, next) = self.service.read_messages(call).await?;
@@ -272,7 +272,7 @@ impl Follower {
     /// Sends the position of `view` to watching clients. Returns false if it is too early for that.
     fn send_position(&mut self, view: &CutView) -> bool {
         let (number, earliest) = self.position;
-        if view.number == number || matches!(self.source, Source::Messages(_)) {
+        if view.number == number || matches!(self.subject, FeedSubject::Messages(_)) {
             return true;
         }
         if Instant::now() < earliest {

@@ -1,4 +1,6 @@
 //! The data of users as one request reads it: a local snapshot, or the rows of the whole cluster.
+//!
+//! This file chooses between the two for every read of keys and lists.
 
 use std::{
     ops::ControlFlow,
@@ -7,15 +9,14 @@ use std::{
 
 use bytes::Bytes;
 use grapevine_crdt::Entity;
-use grapevine_model::{Collection, EntityId, PartitionId, PartitionSet, Partitioning};
+use grapevine_model::{Collection, EntityId, PartitionId, PartitionSet, Role};
+use grapevine_positions::RequiredWrites;
 use grapevine_store::{
     Listing, Rows, Snapshot, Store, StoreError, Table, Visit, list_groups, read_entity,
 };
-use grapevine_util::codec;
 use tokio::runtime::Handle;
 
-use super::{ClusterRows, fetch::Source};
-use crate::{Service, ServiceError, sharding::RequiredWrites};
+use crate::{Caller, Service, ServiceError, Session, sharding::ClusterRows};
 
 type VisitEntity<'a> = dyn FnMut(EntityId, Entity) -> ControlFlow<()> + 'a;
 
@@ -38,19 +39,44 @@ pub(crate) struct ViewSource {
 }
 
 impl Service {
+    /// Waits until this node has the writes of the session. With a layout, it returns those to
+    /// `partitions` instead, and their replicas wait.
+    pub(crate) async fn begin_reading(
+        &self,
+        caller: &Caller,
+        session: &Session,
+        partitions: PartitionSet,
+    ) -> Result<Option<RequiredWrites>, ServiceError> {
+        caller.require(Role::Read)?;
+        if self.is_sharded() {
+            return Box::pin(self.needs(caller, session, partitions))
+                .await
+                .map(Some);
+        }
+        self.wait_for_session(caller, session).await.map(|()| None)
+    }
+
     /// Returns the data now. A replica serves it once it has the writes in `needs`.
     pub(crate) fn view_with(
         &self,
         needs: Option<RequiredWrites>,
     ) -> Result<DataView, ServiceError> {
+        self.choose_view(|service| {
+            ClusterRows::new(service, Handle::current(), needs.unwrap_or_default().into())
+        })
+    }
+
+    /// Returns a snapshot of this node. With a layout, it returns the result of `cluster_rows`.
+    fn choose_view(
+        &self,
+        cluster_rows: impl FnOnce(Arc<Self>) -> ClusterRows,
+    ) -> Result<DataView, ServiceError> {
         let snapshot = self.store.snapshot();
-        if !self.router.is_sharded() {
-            snapshot.require(PartitionSet::ALL)?;
-            return Ok(DataView::Local(snapshot));
+        if !self.is_sharded() {
+            return DataView::from_complete(snapshot);
         }
         let service = self.shared().ok_or_else(ServiceError::closing)?;
-        let rows = ClusterRows::new(service, Handle::current(), needs.unwrap_or_default().into());
-        Ok(DataView::Cluster(Arc::new(rows)))
+        Ok(DataView::Cluster(Arc::new(cluster_rows(service))))
     }
 
     /// Returns the data now, for a request without a session.
@@ -71,7 +97,7 @@ impl Service {
     pub(crate) fn view_source(&self, needs: Option<RequiredWrites>) -> ViewSource {
         ViewSource {
             store: self.store.clone(),
-            service: self.router.service.get().cloned().unwrap_or_default(),
+            service: self.this.get().cloned().unwrap_or_default(),
             runtime: Handle::current(),
             needs: needs.unwrap_or_default().into(),
         }
@@ -81,17 +107,22 @@ impl Service {
 impl ViewSource {
     /// Returns the data now.
     pub(crate) fn view(&self) -> Result<DataView, ServiceError> {
-        let snapshot = self.store.snapshot();
-        let Some(service) = self.service.upgrade().filter(|it| it.router.is_sharded()) else {
-            snapshot.require(PartitionSet::ALL)?;
-            return Ok(DataView::Local(snapshot));
+        let Some(service) = self.service.upgrade() else {
+            return DataView::from_complete(self.store.snapshot());
         };
-        let rows = ClusterRows::new(service, self.runtime.clone(), Arc::clone(&self.needs));
-        Ok(DataView::Cluster(Arc::new(rows)))
+        service.choose_view(|service| {
+            ClusterRows::new(service, self.runtime.clone(), Arc::clone(&self.needs))
+        })
     }
 }
 
 impl DataView {
+    /// Refuses a snapshot that lacks a partition, because a first layout has just moved it.
+    fn from_complete(snapshot: Arc<Snapshot>) -> Result<Self, ServiceError> {
+        snapshot.require(PartitionSet::ALL)?;
+        Ok(Self::Local(snapshot))
+    }
+
     /// Returns the stored cells of an entity, hidden or not; `None` if there are none.
     pub(crate) fn entity(&self, id: &EntityId) -> Result<Option<Entity>, StoreError> {
         match self {
@@ -170,7 +201,7 @@ impl DataView {
     ) -> Result<(), StoreError> {
         match self {
             Self::Local(snapshot) => snapshot.list(listing, visit),
-            Self::Cluster(rows) => list_entities(rows, listing, false, visit),
+            Self::Cluster(rows) => rows.list_entities(listing, false, visit),
         }
     }
 
@@ -188,7 +219,7 @@ impl DataView {
         };
         match self {
             Self::Local(snapshot) => snapshot.list_conflicting(collection, after, visit),
-            Self::Cluster(rows) => list_entities(rows, &listing, true, visit),
+            Self::Cluster(rows) => rows.list_entities(&listing, true, visit),
         }
     }
 
@@ -199,23 +230,10 @@ impl DataView {
         visit: &mut dyn FnMut(&str, PartitionId) -> ControlFlow<()>,
     ) -> Result<(), StoreError> {
         let (collection, prefix, after) = (listing.collection, listing.prefix, listing.after);
-        let rows = match self {
-            Self::Local(rows) => return list_groups(&**rows, collection, prefix, after, visit),
-            Self::Cluster(rows) => rows,
-        };
-        let Partitioning::Groups { separator, .. } = collection.rules().partitioning else {
-            return Ok(());
-        };
-        let from = after.map_or_else(String::new, |name| format!("{name}{separator}\0"));
-        let prefix = prefix.to_owned();
-        let source = Source::Groups { collection, prefix };
-        rows.walk(&source, (from.as_bytes(), &[]), &mut |key, value| {
-            let key = String::from_utf8_lossy(key);
-            match (key.strip_suffix(separator), value) {
-                (Some(name), [partition]) => visit(name, PartitionId::new(*partition)),
-                _ => ControlFlow::Continue(()),
-            }
-        })
+        match self {
+            Self::Local(snapshot) => list_groups(&**snapshot, collection, prefix, after, visit),
+            Self::Cluster(rows) => rows.list_groups(listing, visit),
+        }
     }
 
     fn rows(&self) -> &dyn Rows {
@@ -224,33 +242,6 @@ impl DataView {
             Self::Cluster(rows) => &**rows,
         }
     }
-}
-
-fn list_entities(
-    rows: &ClusterRows,
-    listing: &Listing<'_>,
-    only_conflicting: bool,
-    visit: &mut VisitEntity<'_>,
-) -> Result<(), StoreError> {
-    let source = Source::Entities {
-        collection: listing.collection,
-        prefix: listing.prefix.to_owned(),
-        only_conflicting,
-    };
-    let from = listing
-        .after
-        .map_or_else(String::new, |key| format!("{key}\0"));
-    let mut result = Ok(());
-    rows.walk(&source, (from.as_bytes(), &[]), &mut |key, value| {
-        let id = EntityId::new(listing.collection, String::from_utf8_lossy(key));
-        result = match (id, codec::decode(value)) {
-            (Ok(id), Ok(entity)) => return visit(id, entity),
-            (Err(_), _) => Err(StoreError::Key(Table::Entities.name())),
-            (_, Err(error)) => Err(error.into()),
-        };
-        ControlFlow::Break(())
-    })?;
-    result
 }
 
 impl Rows for DataView {

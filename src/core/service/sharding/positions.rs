@@ -14,9 +14,10 @@ use grapevine_positions::{LOST_AFTER, begin_page, last_position, loss_count_of};
 use grapevine_store::DeltaBudget;
 use tokio::time::{Instant, sleep_until};
 
+use super::changes::{ChangeRange, PageStart};
 use crate::{
     Caller, ChangesRead, CutView, PositionError, Positions, Service, ServiceError,
-    sharding::{ChangeRange, PageStart, Selection},
+    live::filter::Selection,
 };
 
 /// The time between two refreshes while a request waits for the known cut.
@@ -63,15 +64,27 @@ impl Service {
         }
     }
 
-    /// With a layout, makes the known vectors of `partitions` current. Fails if a partition has no
-    /// reachable replica that includes its known vector, after a limited wait for those that lag.
-    pub(crate) async fn require_current(
+    /// Makes the known cut current in `partitions`, and waits until it includes what the client
+    /// has already seen.
+    pub(crate) async fn prepare_known_cut(
         &self,
-        partitions: PartitionSet,
+        caller: &Caller,
+        since: Option<&Since>,
+        (partitions, selection): (PartitionSet, &Selection),
     ) -> Result<(), ServiceError> {
-        if !self.router.is_sharded() {
-            return Ok(());
+        self.refresh_or_fail(partitions).await?;
+        match since {
+            Some(since) => {
+                self.wait_for_base(caller, since, (partitions, selection))
+                    .await
+            }
+            None => Ok(()),
         }
+    }
+
+    /// Makes the known vectors of `partitions` current. Fails if a partition has no reachable
+    /// replica that includes its known vector, after a limited wait for those that lag.
+    async fn refresh_or_fail(&self, partitions: PartitionSet) -> Result<(), ServiceError> {
         let began = Instant::now();
         let mut stale = self.refresh(partitions).await;
         while !stale.is_empty() {
@@ -97,7 +110,7 @@ impl Service {
 
     /// Waits until the known cut includes, in `partitions`, what the client has seen. `selection`
     /// names what it reads.
-    pub(super) async fn wait_for_base(
+    async fn wait_for_base(
         &self,
         caller: &Caller,
         since: &Since,
@@ -241,7 +254,7 @@ impl Service {
 }
 
 /// Refuses a base with writes to `partitions` that the known cut lacks.
-pub(super) fn require_base(
+pub(crate) fn require_base(
     view: &CutView,
     base: &Cut,
     partitions: PartitionSet,

@@ -1,0 +1,48 @@
+//! The settings of write concern, and its metrics.
+
+use std::{
+    sync::atomic::{AtomicU64, Ordering},
+    time::Duration,
+};
+
+use grapevine_api::WriteConcern;
+use grapevine_telemetry::metrics::Exposition;
+use prometheus_client::metrics::histogram::{Histogram, exponential_buckets};
+
+use super::replicas::ReplicaCache;
+
+/// What all confirmations of one node share.
+#[derive(Debug)]
+pub(crate) struct Confirmations {
+    pub(super) default: WriteConcern,
+    pub(super) timeout: Duration,
+    pub(super) replicas: ReplicaCache,
+    pub(super) seconds: Histogram,
+    pub(super) unconfirmed: AtomicU64,
+    pub(super) refused: AtomicU64,
+}
+
+impl Confirmations {
+    pub(crate) fn new(default: WriteConcern, timeout: Duration) -> Self {
+        Self {
+            default,
+            timeout,
+            replicas: ReplicaCache::default(),
+            // 14 buckets from 0.1 ms to 15 s, each 2.5 times the one before.
+            seconds: Histogram::new(exponential_buckets(0.000_1, 2.5, 14)),
+            unconfirmed: AtomicU64::default(),
+            refused: AtomicU64::default(),
+        }
+    }
+
+    pub(crate) fn measure(&self, out: &mut Exposition) {
+        let help = "Time that requests waited for replicas to confirm their writes";
+        out.histogram("grapevine_write_concern_wait_seconds", help, &self.seconds);
+        let help = "Requests whose writes too few replicas confirmed in time";
+        let unconfirmed = self.unconfirmed.load(Ordering::Relaxed);
+        out.count("grapevine_write_concern_unconfirmed", help, unconfirmed);
+        let help = "Requests that were refused, because the cluster has too few replicas for them";
+        let refused = self.refused.load(Ordering::Relaxed);
+        out.count("grapevine_write_concern_refused", help, refused);
+    }
+}

@@ -1,0 +1,144 @@
+//! The messages of a topic that a listener has missed. It reads them page by page, before the live
+//! ones.
+//!
+//! This file chooses between the store of this node and a replica for these pages.
+
+use std::collections::VecDeque;
+
+use grapevine_crdt::VersionVector;
+use grapevine_model::{Cut, EntityId, Topic};
+use grapevine_store::Snapshot;
+
+use super::messages::{MessageRange, PAGE, first_key, message_item, missed_ids, scan_page};
+use crate::{
+    ChangeItem, CutView, Service, ServiceError, long_read,
+    sharding::{MessagesCall, require_base},
+};
+
+/// The point from which a listener needs the messages of its topic.
+pub(super) enum BacklogStart {
+    /// After the position that the client has sent.
+    Position(Cut),
+    /// After the writes that this node has sent to it.
+    Sent(VersionVector),
+    /// At this key.
+    Key(String),
+}
+
+/// The missed messages that are still to be sent.
+pub(super) enum MessageBacklog {
+    /// These messages.
+    Ids(VecDeque<EntityId>),
+    /// The messages from a key on, without the writes in `seen`.
+    Scan {
+        seen: VersionVector,
+        from: String,
+        exclusive: bool,
+    },
+    /// The messages that a replica returns for this call.
+    Remote(Box<MessagesCall>),
+}
+
+/// A page of messages, and the rest of the backlog; `None` after the last page.
+type BacklogPage = (Vec<ChangeItem>, Option<MessageBacklog>);
+
+impl MessageBacklog {
+    /// Finds the messages in `view` from `start` on. Blocks, unless `start` is a key.
+    pub(super) fn new(
+        view: &CutView,
+        topic: &Topic,
+        start: BacklogStart,
+    ) -> Result<Self, ServiceError> {
+        let partition = topic.settings_id().partition();
+        let (seen, from, base) = match start {
+            BacklogStart::Position(cut) => (cut.vector(partition).clone(), None, Some(cut)),
+            BacklogStart::Sent(seen) => (seen, None, None),
+            BacklogStart::Key(key) => (VersionVector::default(), Some(key), None),
+        };
+        if view.is_sharded() {
+            if let Some(base) = &base {
+                require_base(view, base, partition.into())?;
+            }
+            let upto = view.state.partition(partition).vector.clone();
+            let call = MessagesCall::new(topic, seen, upto, from);
+            return Ok(Self::Remote(Box::new(call)));
+        }
+        let range = MessageRange {
+            topic,
+            seen: &seen,
+            upto: None,
+        };
+        if from.is_none()
+            && let Some(ids) = missed_ids(&view.snapshot, range)?
+        {
+            return Ok(Self::Ids(ids));
+        }
+        Ok(Self::Scan {
+            seen,
+            from: from.unwrap_or_else(|| first_key(topic)),
+            exclusive: false,
+        })
+    }
+
+    /// Reads the next page.
+    pub(super) async fn read_page(
+        self,
+        service: &Service,
+        topic: Topic,
+    ) -> Result<BacklogPage, ServiceError> {
+        // A first layout may have moved the topic since the last page.
+        let snapshot_with_topic = || {
+            let snapshot = service.store.snapshot();
+            let partition = topic.settings_id().partition();
+            snapshot.require(partition.into()).map(|()| snapshot)
+        };
+        match self {
+            Self::Ids(ids) => {
+                let snapshot = snapshot_with_topic()?;
+                long_read(move || Ok(look_up(&snapshot, ids))).await
+            }
+            Self::Scan {
+                seen,
+                from,
+                exclusive,
+            } => {
+                let snapshot = snapshot_with_topic()?;
+                long_read(move || {
+                    let range = MessageRange {
+                        topic: &topic,
+                        seen: &seen,
+                        upto: None,
+                    };
+                    let (items, next) = scan_page(&snapshot, range, &from, exclusive)?;
+                    let rest = next.map(|from| Self::Scan {
+                        seen,
+                        from,
+                        exclusive: true,
+                    });
+                    Ok((items, rest))
+                })
+                .await
+            }
+            Self::Remote(call) => {
+                let (items, next) = service.read_messages(*call).await?;
+                Ok((items, next.map(Box::new).map(Self::Remote)))
+            }
+        }
+    }
+}
+
+/// Reads as many of the first `ids` as fit on a page.
+fn look_up(snapshot: &Snapshot, mut ids: VecDeque<EntityId>) -> BacklogPage {
+    let (mut items, mut bytes, mut lookups) = (Vec::new(), 0, 0);
+    while lookups < PAGE.entities
+        && bytes < PAGE.bytes
+        && let Some(id) = ids.pop_front()
+    {
+        lookups += 1;
+        if let Some(item) = message_item(snapshot, &id) {
+            bytes += item.json.len();
+            items.push(item);
+        }
+    }
+    (items, (!ids.is_empty()).then_some(MessageBacklog::Ids(ids)))
+}

@@ -1,0 +1,67 @@
+//! Long reads: lists and other reads that block. Each has a thread, and only a few run at once.
+
+use std::{
+    cell::RefCell,
+    sync::{Arc, LazyLock},
+    thread::available_parallelism,
+};
+
+use tokio::{
+    runtime::Handle,
+    sync::{OwnedSemaphorePermit, Semaphore},
+    task::spawn_blocking,
+};
+
+use crate::ServiceError;
+
+/// Long reads run a few at a time. One core stays free for writes, peers and short requests,
+/// however many lists are requested at once.
+static LONG_READS: LazyLock<Arc<Semaphore>> = LazyLock::new(|| {
+    let processors = available_parallelism().map_or(1, usize::from);
+    Arc::new(Semaphore::new(processors.saturating_sub(1).max(1)))
+});
+
+/// Long reads that wait for other nodes use no core, so many more of them can run.
+static REMOTE_READS: LazyLock<Arc<Semaphore>> = LazyLock::new(|| Arc::new(Semaphore::new(32)));
+
+thread_local! {
+    /// The permit of the long read that runs on this thread.
+    static PERMIT: RefCell<Option<OwnedSemaphorePermit>> = const { RefCell::new(None) };
+}
+
+/// Releases the permit of this thread when it is dropped, also after a panic.
+struct PermitGuard;
+
+impl Drop for PermitGuard {
+    fn drop(&mut self) {
+        PERMIT.take();
+    }
+}
+
+/// Prepares the long read on this thread to wait for other nodes. Fails on any other thread, which
+/// must not block.
+pub(crate) fn begin_remote_read(runtime: &Handle) -> Result<(), ServiceError> {
+    PERMIT.with_borrow_mut(|permit| {
+        let outside = || ServiceError::internal("a row of another node was not fetched in advance");
+        let permit = permit.as_mut().ok_or_else(outside)?;
+        if Arc::ptr_eq(permit.semaphore(), &LONG_READS) {
+            let remote = runtime.block_on(Arc::clone(&REMOTE_READS).acquire_owned());
+            *permit = remote.map_err(ServiceError::internal)?;
+        }
+        Ok(())
+    })
+}
+
+/// Runs `read`, which may block, once it has a permit, and returns its result.
+pub async fn long_read<T: Send + 'static>(
+    read: impl FnOnce() -> Result<T, ServiceError> + Send + 'static,
+) -> Result<T, ServiceError> {
+    let permit = Arc::clone(&LONG_READS).acquire_owned().await;
+    let permit = permit.map_err(ServiceError::internal)?;
+    let read = spawn_blocking(move || {
+        PERMIT.set(Some(permit));
+        let _released = PermitGuard;
+        read()
+    });
+    read.await.map_err(ServiceError::internal)?
+}
