@@ -365,6 +365,12 @@ fn status_text(status: &ClusterStatus) -> String {
             text.extend([" for ", &duration(lasted_ms)]);
         }
     };
+    for member in &status.members {
+        if !member.missing_features.is_empty() {
+            let missing = format!("it lacks {}", member.missing_features.join(", "));
+            warn("has fewer features", &member.name, Some(&missing), None);
+        }
+    }
     for member in status.members.iter().filter(|member| member.stalled) {
         let why = "it is alive, but the backlog does not shrink";
         warn("sync is stalled", &member.name, Some(why), None);

@@ -458,6 +458,7 @@ fn local_peer(config: &NodeConfig, advertiser: &Advertiser) -> LocalPeer {
         metered,
         zone: config.zone.clone().unwrap_or_default(),
         weight: config.weight,
+        features: config.features,
     }
 }
 

@@ -3,7 +3,7 @@
 //!
 //! One live replica is chosen for each entity, so that not every node writes the same. If the
 //! nodes disagree about which members are alive, an entity may be trimmed by more than one node, or
-//! by none until the next round.
+//! by none until the next round. For the entities of a feature, only nodes with the feature are chosen.
 
 use std::{ops::ControlFlow, sync::Arc, time::Duration};
 
@@ -48,11 +48,17 @@ impl Worker for TrimWorker {
 
     /// Checks every entity that may have conflicts, and trims those for which this node is chosen.
     async fn round(&self) -> Result<(), StoreError> {
-        let Some(share) = WorkShare::new(&self.store, &*self.cluster).await else {
-            return Ok(());
-        };
         let collections = Collection::ALL.into_iter();
         for collection in collections.filter(|it| it.rules().keeps_conflicts) {
+            let share = match collection.feature() {
+                Some(feature) => {
+                    WorkShare::with_feature(&self.store, &*self.cluster, feature).await
+                }
+                None => WorkShare::new(&self.store, &*self.cluster).await,
+            };
+            let Some(share) = share else {
+                continue;
+            };
             let mut after = None;
             loop {
                 let found = self.step(collection, after, share.clone()).await?;
@@ -123,7 +129,7 @@ impl TrimWorker {
 #[cfg(test)]
 mod tests {
     use grapevine_crdt::{CausalContext, LwwMap, ReplicaId};
-    use grapevine_model::{Claim, EntityCells, MAX_CONFLICTS_PER_FIELD, Op, Schema};
+    use grapevine_model::{Claim, EntityCells, FeatureSet, MAX_CONFLICTS_PER_FIELD, Op, Schema};
     use grapevine_store::StoreOptions;
     use grapevine_util::clock::SystemClock;
 
@@ -206,7 +212,12 @@ mod tests {
         cluster.set(vec![ours, chosen_before_us]);
         trimming.round().await.expect("the round succeeds");
         assert_eq!(count(), 39);
-        cluster.set(vec![ours]);
+        cluster.set_with_features(vec![(ours, FeatureSet::NONE)]);
+        trimming.round().await.expect("the round succeeds");
+        assert_eq!(count(), 39, "a node without contacts does not trim them");
+        // The other member is no longer chosen, so its share becomes ours.
+        let slim = (chosen_before_us, FeatureSet::NONE);
+        cluster.set_with_features(vec![(ours, FeatureSet::ALL), slim]);
         trimming.round().await.expect("the round succeeds");
         assert_eq!(count(), MAX_CONFLICTS_PER_FIELD);
         let root = store.snapshot().state().root();

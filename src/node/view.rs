@@ -12,7 +12,7 @@ use grapevine_cluster::{
     driver::{Driver, LocalPeer, PeerReport},
 };
 use grapevine_crdt::ReplicaId;
-use grapevine_model::Root;
+use grapevine_model::{FeatureSet, Root};
 use grapevine_store::Store;
 use grapevine_telemetry::metrics::Exposition;
 use tokio::{
@@ -221,7 +221,8 @@ impl View {
         let mut members: BTreeMap<ReplicaId, MemberStatus> = BTreeMap::new();
         for (replica, member) in &known.member_list {
             let status = MemberStatus {
-                version: member.version.clone(),
+                version: member.version_number().to_owned(),
+                features: member.features(),
                 secret_fingerprints: member.secret_fingerprints.clone(),
                 ..silent(*replica, &member.name, &member.http, &member.peer)
             };
@@ -272,6 +273,7 @@ impl View {
             let listed = members.remove(&replica);
             let ourselves = MemberStatus {
                 version: env!("CARGO_PKG_VERSION").to_owned(),
+                features: self.local.features,
                 secret_fingerprints: listed.map(|it| it.secret_fingerprints).unwrap_or_default(),
                 alive: true,
                 agrees: true,
@@ -297,6 +299,7 @@ fn silent(replica: ReplicaId, name: &str, http: &str, peer: &str) -> MemberStatu
         http: http.to_owned(),
         peer: peer.to_owned(),
         version: String::new(),
+        features: FeatureSet::ALL,
         secret_fingerprints: Vec::new(),
         alive: false,
         agrees: false,

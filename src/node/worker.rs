@@ -5,7 +5,7 @@ use std::{convert::Infallible, sync::Arc, time::Duration};
 
 use grapevine_cluster::{ClusterView, ShardMap};
 use grapevine_crdt::{FieldCell, ReplicaId};
-use grapevine_model::{EntityId, PartitionId, short_hash};
+use grapevine_model::{EntityId, FeatureName, PartitionId, short_hash};
 use grapevine_store::{Edit, Store, StoreError, WriteError};
 use tokio::task::{JoinHandle, spawn_blocking};
 use tokio_util::sync::CancellationToken;
@@ -111,6 +111,22 @@ impl WorkShare {
         })
     }
 
+    /// Returns the share of this node in work that needs `feature`. Only members that have the
+    /// feature are chosen, so the result is `None` on a node without it.
+    pub(super) async fn with_feature(
+        store: &Store,
+        cluster: &dyn ClusterView,
+        feature: FeatureName,
+    ) -> Option<Self> {
+        let mut share = Self::new(store, cluster).await?;
+        for member in cluster.members().await {
+            if !member.features.contains(feature) {
+                share.alive.retain(|replica| *replica != member.replica);
+            }
+        }
+        share.alive.contains(&share.ours).then_some(share)
+    }
+
     /// Returns true if this node is responsible for `key`, which is in `partition`.
     pub(super) fn includes(&self, partition: PartitionId, key: &str) -> bool {
         let Some(map) = &self.shards else {
@@ -146,7 +162,7 @@ pub(super) mod tests {
 
     use grapevine_cluster::{ForgetError, Health, MemberStatus, NodeStatus, ShardNode};
     use grapevine_crdt::{Dot, Seq, Timestamp};
-    use grapevine_model::{Layout, LayoutId, LayoutMember, PartitionSet, Root};
+    use grapevine_model::{FeatureSet, Layout, LayoutId, LayoutMember, PartitionSet, Root};
 
     use super::*;
 
@@ -232,10 +248,14 @@ pub(super) mod tests {
 
     /// A cluster with the given live members.
     #[derive(Default)]
-    pub(crate) struct Alive(Mutex<Vec<ReplicaId>>);
+    pub(crate) struct Alive(Mutex<Vec<(ReplicaId, FeatureSet)>>);
 
     impl Alive {
         pub(crate) fn set(&self, alive: Vec<ReplicaId>) {
+            self.set_with_features(alive.into_iter().map(|it| (it, FeatureSet::ALL)).collect());
+        }
+
+        pub(crate) fn set_with_features(&self, alive: Vec<(ReplicaId, FeatureSet)>) {
             *self.0.lock().expect("no holder of the lock panics") = alive;
         }
     }
@@ -266,12 +286,13 @@ pub(super) mod tests {
 
         async fn members(&self) -> Vec<MemberStatus> {
             let alive = self.0.lock().expect("no holder of the lock panics").clone();
-            let member = |replica| MemberStatus {
+            let member = |(replica, features)| MemberStatus {
                 name: String::new(),
                 replica,
                 http: String::new(),
                 peer: String::new(),
                 version: String::new(),
+                features,
                 secret_fingerprints: Vec::new(),
                 alive: true,
                 agrees: true,

@@ -5,7 +5,7 @@ use grapevine_cluster::{
     TransferStatus,
 };
 use grapevine_crdt::ReplicaId;
-use grapevine_model::PartitionId;
+use grapevine_model::{FeatureSet, PartitionId};
 use serde_json::json;
 
 use crate::support::{
@@ -20,6 +20,7 @@ fn member(name: &str, agrees: bool) -> MemberStatus {
         http: "127.0.0.1:1".to_owned(),
         peer: "127.0.0.1:2".to_owned(),
         version: "1.2.3".to_owned(),
+        features: FeatureSet::ALL,
         secret_fingerprints: vec!["8447fcd5".to_owned()],
         alive: true,
         agrees,
@@ -62,7 +63,7 @@ async fn the_cluster_has_the_promised_shape() {
         "peer": "127.0.0.1:2", "alive": true, "agrees": true, "lag": null, "last_heard_ms": 40,
         "clock_offset_ms": -12, "route": "direct", "via": [], "received_bytes": 0, "sent_bytes": 0,
         "missing": null, "remaining_ms": null, "stalled": false,
-        "version": "1.2.3", "secret_fingerprints": ["8447fcd5"],
+        "version": "1.2.3", "missing_features": [], "secret_fingerprints": ["8447fcd5"],
     });
     assert_eq!(cluster["members"][0], alpha);
     let beta = json!({
@@ -70,7 +71,7 @@ async fn the_cluster_has_the_promised_shape() {
         "peer": "127.0.0.1:2", "alive": true, "agrees": false, "lag": 3, "last_heard_ms": null,
         "clock_offset_ms": null, "route": "relayed", "via": ["home", "port"], "received_bytes": 10,
         "sent_bytes": 20, "missing": 30, "remaining_ms": 4_000, "stalled": true,
-        "version": "1.2.3", "secret_fingerprints": ["8447fcd5"],
+        "version": "1.2.3", "missing_features": [], "secret_fingerprints": ["8447fcd5"],
     });
     assert_eq!(cluster["members"][1], beta);
 }

@@ -15,6 +15,7 @@ use grapevine_cluster::{
     transport::MemoryNetwork,
 };
 use grapevine_contacts::SCHEMA;
+use grapevine_model::FeatureSet;
 use grapevine_store::{Store, StoreOptions};
 use grapevine_util::clock::SystemClock;
 
@@ -64,6 +65,7 @@ impl Pair {
                 metered: false,
                 zone: String::new(),
                 weight: 100,
+                features: FeatureSet::ALL,
             };
             Driver::start(
                 DriverConfig::new(local, 60_000),

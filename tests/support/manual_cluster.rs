@@ -7,7 +7,7 @@ use grapevine_cluster::{Member, MemberList, MemberStatus};
 use grapevine_contacts::SCHEMA;
 use grapevine_crdt::Timestamp;
 use grapevine_http::{HttpLimits, HttpState};
-use grapevine_model::{Claim, Op, PartitionId};
+use grapevine_model::{Claim, FeatureSet, Op, PartitionId};
 use grapevine_service::{Checkpoints, Service, ServiceOptions, TombstoneRetention};
 use grapevine_store::{DeltaBudget, Store, StoreOptions, Table, indexed};
 use grapevine_util::codec;
@@ -134,6 +134,7 @@ impl ManualCluster {
             http: member.http,
             peer: member.peer,
             version: String::new(),
+            features: FeatureSet::ALL,
             secret_fingerprints: Vec::new(),
             alive: true,
             agrees: true,

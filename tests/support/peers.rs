@@ -8,7 +8,7 @@ use grapevine_cluster::{
     transport::{Connection, Connector, MemoryNetwork},
 };
 use grapevine_contacts::SCHEMA;
-use grapevine_model::Root;
+use grapevine_model::{FeatureSet, Root};
 use grapevine_store::{Store, StoreOptions};
 use grapevine_util::clock::SystemClock;
 use tokio::io::{copy_bidirectional, duplex, join, split};
@@ -56,6 +56,7 @@ impl Peer {
             metered: false,
             zone: String::new(),
             weight: 100,
+            features: FeatureSet::ALL,
         };
         let mut config = DriverConfig {
             min_redial_period: Duration::from_millis(1),

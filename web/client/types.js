@@ -157,7 +157,7 @@
  *   via: string[],
  *   received_bytes: number, sent_bytes: number, missing: number | null,
  *   remaining_ms: number | null, stalled: boolean, version: string,
- *   secret_fingerprints: string[] }} Member
+ *   missing_features: string[], secret_fingerprints: string[] }} Member
  */
 /**
  * @typedef {{ replication_factor: number, moving: number, under_replicated: number,

@@ -69,6 +69,10 @@ pub struct Member {
     pub peer: String,
     /// The version of its program; empty if it is not on the member list yet.
     pub version: String,
+    /// The features that its program lacks: `contacts`, `carddav`, `redis`, `lease` or `web`.
+    #[serde(default)]
+    #[schema(required)]
+    pub missing_features: Vec<String>,
     /// The fingerprints of its cluster secrets, as it last reported them. It sends with the first.
     /// `none` stands for no secret.
     pub secret_fingerprints: Vec<String>,

@@ -22,14 +22,14 @@ use std::{
 };
 
 use grapevine_crdt::{Dot, Entity, Field, FieldCell, FieldKey, ReplicaId, Value, VersionVector};
-use grapevine_model::{Collection, EntityId, Layout, PartitionId, register_cell};
+use grapevine_model::{Collection, EntityId, FeatureSet, Layout, PartitionId, register_cell};
 use grapevine_store::{Edit, Listing, Snapshot, Store, StoreError, WriteError};
 use grapevine_sync::engine::{EvictionId, KnownEvictions};
 use grapevine_util::codec::{self, CodecError};
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
-use super::{copy::COPY_KEY, driver::LocalPeer, losses};
+use super::{build_version, copy::COPY_KEY, driver::LocalPeer, losses};
 
 /// Maximum number of members that are read. If there are more, those with the lowest replica ids
 /// are read.
@@ -67,7 +67,7 @@ pub struct Member {
     pub weight: u16,
     /// The id of its store. All incarnations share it.
     pub store_id: Uuid,
-    /// The version of its program.
+    /// The version of its program, with the features that it lacks: see [`Self::features`].
     pub version: String,
     /// The fingerprints of its cluster secrets. It sends with the first; `none` is no secret.
     pub secret_fingerprints: Vec<String>,
@@ -85,9 +85,21 @@ impl Member {
             zone: local.zone.clone(),
             weight: local.weight,
             store_id,
-            version: env!("CARGO_PKG_VERSION").to_owned(),
+            version: build_version::encode(local.features),
             secret_fingerprints: Vec::new(),
         }
+    }
+
+    /// Returns the version of its program, such as `0.3.0`.
+    #[must_use]
+    pub fn version_number(&self) -> &str {
+        build_version::decode(&self.version).0
+    }
+
+    /// Returns the features that the node has.
+    #[must_use]
+    pub fn features(&self) -> FeatureSet {
+        build_version::decode(&self.version).1
     }
 
     /// Reads an entry from its entity. Returns `None` if it was removed or cannot be read.

@@ -6,7 +6,7 @@ use std::{
 };
 
 use grapevine_crdt::ReplicaId;
-use grapevine_model::Root;
+use grapevine_model::{FeatureSet, Root};
 use grapevine_telemetry::metrics::Exposition;
 
 use super::driver::{Driver, Health};
@@ -43,6 +43,8 @@ pub struct MemberStatus {
     pub peer: String,
     /// The version of its program; empty if it is not on the member list yet.
     pub version: String,
+    /// Its features; all of them if it is not on the member list yet.
+    pub features: FeatureSet,
     /// The fingerprints of its cluster secrets, as it last reported them. It sends with the first.
     /// `none` stands for no secret.
     pub secret_fingerprints: Vec<String>,

@@ -5,7 +5,7 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use grapevine_model::{Retention, WriteConcern};
+use grapevine_model::{FeatureSet, Retention, WriteConcern};
 use grapevine_secret::Secrets;
 use ipnet::IpNet;
 use serde::{Serialize, Serializer};
@@ -228,6 +228,10 @@ settings! {
     /// setting, because a flag or a settings file must not contain them.
     #[serde(skip)]
     cluster_secrets: Secrets;
+    /// The features that the node uses, if the program was built with them. They are no setting:
+    /// the program `grapevine` always uses all that it has.
+    #[serde(skip)]
+    features: FeatureSet;
 }
 
 impl NodeConfig {

@@ -20,20 +20,20 @@ macro_rules! settings {
             $key:ident $(as $flag:literal)?: $type:ident $(<$item:ident>)? $(= $default:literal)?,
             $value_name:literal, $parser:expr;
         )*)*
-        $([no settings] $(#[$other_attribute:meta])* $other:ident: $other_type:ty;)?
+        $([no settings] $($(#[$other_attribute:meta])* $other:ident: $other_type:ty;)*)?
     ) => {
         $(#[$attribute])*
         #[derive(Clone, Debug, PartialEq, Eq)]
         pub struct $config {
             $($($(#[doc = $doc])* $(#[serde $serde])? pub $key: $type $(<$item>)?,)*)*
-            $($(#[$other_attribute])* pub $other: $other_type,)?
+            $($($(#[$other_attribute])* pub $other: $other_type,)*)?
         }
 
         impl Default for $config {
             fn default() -> Self {
                 Self {
                     $($($key: settings!(@default $parser $(, $default)?),)*)*
-                    $($other: Default::default(),)?
+                    $($($other: Default::default(),)*)?
                 }
             }
         }

@@ -10,6 +10,7 @@ mod channel;
 mod collection;
 pub mod counter;
 mod expiry_index;
+mod feature_set;
 mod garbage_kind;
 mod grant;
 mod grant_id;
@@ -46,6 +47,7 @@ pub use channel::{Channel, InvalidChannel};
 pub use collection::{Collection, CollectionRules, Deletions, GROUP_SEPARATOR, Partitioning};
 pub use counter::{CountKey, Direction};
 pub use expiry_index::ExpiryRow;
+pub use feature_set::{FeatureName, FeatureSet};
 pub use garbage_kind::GarbageKind;
 pub use grant::{
     FIRST_TOKEN_NAME, Grant, GrantDraft, InvalidGrant, Limit, Role, closed_id, closing, is_closed,

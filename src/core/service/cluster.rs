@@ -272,6 +272,7 @@ fn member(member: MemberStatus) -> Member {
         http: member.http,
         peer: member.peer,
         version: member.version,
+        missing_features: member.features.missing().names(),
         secret_fingerprints: member.secret_fingerprints,
         alive: member.alive,
         agrees: member.agrees,

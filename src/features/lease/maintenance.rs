@@ -9,6 +9,7 @@ use tokio::time::{sleep, timeout};
 use super::{
     Leasing,
     group::{Groups, Voter},
+    members::stores_without_leases,
     messages::{Command, Reply},
 };
 
@@ -35,7 +36,12 @@ impl Leasing {
         let (mut record, mut peers) = (self.0.participant.changes(), self.0.driver.up_changes());
         let mut pause = MIN_RETRY_PAUSE;
         loop {
-            let (groups, connected) = (self.0.participant.groups(), self.connected().await);
+            let (groups, mut connected) = (self.0.participant.groups(), self.connected().await);
+            if groups.current().is_some() {
+                let without_leases =
+                    stores_without_leases(&self.listed().await.unwrap_or_default());
+                connected.retain(|_, member| !without_leases.contains(&member.store));
+            }
             notified.retain(|replica, known| connected.contains_key(replica) && *known == groups);
             let mut exchanges = Vec::new();
             for (replica, member) in &connected {

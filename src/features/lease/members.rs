@@ -1,10 +1,17 @@
 //! Decides which members this node talks to about leases, and calls them.
+//!
+//! A member whose program lacks the feature `lease` is not called and counts in no majority, unless
+//! it was a voter before. Then it counts like a voter that is down.
 
-use std::{collections::BTreeMap, time::Duration};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    time::Duration,
+};
 
 use futures_util::future::{BoxFuture, join_all};
 use grapevine_cluster::Member;
 use grapevine_crdt::ReplicaId;
+use grapevine_model::FeatureName;
 use tokio::task::spawn_blocking;
 use uuid::Uuid;
 
@@ -52,14 +59,8 @@ impl Leasing {
     /// Returns the members of the cluster by their stores, this node included. Nobody dials a
     /// metered member, so it only counts if it was named as a voter.
     pub(super) async fn members(&self, listed: Vec<Member>) -> BTreeMap<Uuid, Voter> {
-        let groups = self.0.participant.groups();
-        let is_voter = |store| {
-            let all = groups.current().into_iter().chain(groups.former());
-            all.flat_map(VoterGroup::all_voters)
-                .any(|(_, it)| it.store == store)
-        };
         let listed = listed.into_iter();
-        let listed = listed.filter(|member| !member.metered || is_voter(member.store_id));
+        let listed = listed.filter(|member| !member.metered || self.is_voter(member.store_id));
         // A later incarnation of a store replaces an earlier one.
         let listed = listed.map(|member| Voter {
             name: member.name,
@@ -73,16 +74,29 @@ impl Leasing {
         all.map(|member| (member.store, member)).collect()
     }
 
-    /// Returns the other members from which writes can arrive directly, now or in a moment.
+    /// Returns true if the current group or a former one names the node with this store.
+    pub(super) fn is_voter(&self, store: Uuid) -> bool {
+        let groups = self.0.participant.groups();
+        let all = groups.current().into_iter().chain(groups.former());
+        let mut voters = all.flat_map(VoterGroup::all_voters);
+        voters.any(|(_, voter)| voter.store == store)
+    }
+
+    /// Returns the other members from which writes can arrive directly, now or in a moment. Members
+    /// without leases are left out, because they respond to no call.
     #[must_use = "futures do nothing unless they are awaited"]
     pub fn neighbours(&self) -> BoxFuture<'_, Vec<Voter>> {
         Box::pin(async move {
-            let connected = self.connected().await;
+            let listed = self.listed().await.unwrap_or_default();
+            let without_leases = stores_without_leases(&listed);
+            let mut connected = self.connected().await;
+            connected.retain(|_, peer| !without_leases.contains(&peer.store));
             let is_new = self.0.started.elapsed() < CONNECTED_WITHIN;
             // A metered node keeps only one connection.
             let is_connecting = connected.is_empty() || (is_new && !self.0.peers.is_metered());
             let refused = self.0.driver.refused();
-            let mut members = self.members(self.listed().await.unwrap_or_default()).await;
+            let mut members = self.members(listed).await;
+            members.retain(|store, _| !without_leases.contains(store));
             members.remove(&self.0.ours.store);
             members.retain(|store, member| {
                 let may_connect = (is_connecting || self.0.peers.is_open(*store))
@@ -152,4 +166,13 @@ impl Leasing {
         }
         self.0.peers.call(node, call, within).await
     }
+}
+
+/// Returns the stores of the members that lack the feature `lease`.
+pub(super) fn stores_without_leases(listed: &[Member]) -> BTreeSet<Uuid> {
+    // A later incarnation of a store replaces an earlier one.
+    let newest: BTreeMap<Uuid, &Member> = listed.iter().map(|it| (it.store_id, it)).collect();
+    let members = newest.into_values();
+    let without_leases = members.filter(|it| !it.features().contains(FeatureName::Lease));
+    without_leases.map(|member| member.store_id).collect()
 }

@@ -15,6 +15,7 @@ use super::{
     data::Fences,
     group::{Groups, VOTER_COUNTS, Voter},
     leases::{FENCE_LIMIT, Token},
+    members::stores_without_leases,
     messages::{Call, Command, Reply, Report, Response},
 };
 
@@ -133,8 +134,12 @@ impl Leasing {
             // A seed may have become metered since this node reached it.
             let is_seed = |it: &Member| it.metered && self.0.seeds.contains(&it.peer);
             let has_metered_seed = listed.iter().any(is_seed);
-            let members = self.members(listed).await;
-            let voters = named(&members, names).map_err(LeaseError::Refused)?;
+            let without_leases = stores_without_leases(&listed);
+            let all_members = self.members(listed).await;
+            let voters = named(&all_members, names).map_err(LeaseError::Refused)?;
+            check_features(&voters, &without_leases)?;
+            let mut members = all_members.clone();
+            members.retain(|store, _| !without_leases.contains(store) || self.is_voter(*store));
             let request = Request {
                 voters: voters.into_iter().map(|it| (Uuid::now_v7(), it)).collect(),
                 uuid: Uuid::now_v7(),
@@ -155,7 +160,7 @@ impl Leasing {
                 }
                 Plan::Propose(proposal) => {
                     if proposal.former().next().is_none() && !has_metered_seed {
-                        self.check_seeds(&members).await?;
+                        self.check_seeds(&all_members).await?;
                     }
                     self.propose(&proposal, &survey.members, &responders)
                         .await?;
@@ -248,6 +253,16 @@ impl Leasing {
 
 fn interrupted(error: &LeaseError) -> LeaseError {
     LeaseError::Interrupted(error.to_string())
+}
+
+fn check_features(voters: &[Voter], without_leases: &BTreeSet<Uuid>) -> Result<(), LeaseError> {
+    match voters.iter().find(|it| without_leases.contains(&it.store)) {
+        Some(voter) => Err(LeaseError::Refused(format!(
+            "{:?} lacks the feature `lease` and cannot vote; name another member",
+            voter.name
+        ))),
+        None => Ok(()),
+    }
 }
 
 /// Finds the members with these names.

@@ -1,7 +1,7 @@
 use grapevine_cluster::MemberStatus;
 use grapevine_contacts::{ContactDraft, WriteStamp, edits};
 use grapevine_crdt::{Dot, Entity, FieldCell, ReplicaId, Seq, Timestamp};
-use grapevine_model::{Collection, EntityId};
+use grapevine_model::{Collection, EntityId, FeatureSet};
 use serde_json::{Value, json};
 
 use crate::support::{
@@ -86,6 +86,7 @@ async fn a_lost_value_is_listed_with_its_writer_its_time_and_the_shown_value() {
             http: String::new(),
             peer: String::new(),
             version: String::new(),
+            features: FeatureSet::ALL,
             secret_fingerprints: Vec::new(),
             alive: false,
             agrees: false,

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use futures_util::future::join_all;
 use grapevine_cluster::{MemberStatus, Route, TransferStatus};
-use grapevine_model::{Origin, SessionToken};
+use grapevine_model::{FeatureSet, Origin, SessionToken};
 use serde_json::{Value, json};
 
 use super::sites::{NAMES, Response, Site, Sites};
@@ -70,6 +70,7 @@ fn count_as_alive(node: &Site, member: &Site) {
         http: String::new(),
         peer: String::new(),
         version: String::new(),
+        features: FeatureSet::ALL,
         secret_fingerprints: Vec::new(),
         alive: true,
         agrees: false,

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use grapevine_model::FeatureSet;
 use grapevine_secret::Keyring;
 use grapevine_sync::{VersionRange, engine::EngineConfig};
 
@@ -24,6 +25,8 @@ pub struct LocalPeer {
     pub zone: String,
     /// Its share of the data in the next layout, from 0 to 1,000.
     pub weight: u16,
+    /// The features that it has.
+    pub features: FeatureSet,
 }
 
 /// The settings of a driver.

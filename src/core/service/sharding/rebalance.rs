@@ -9,7 +9,7 @@ use futures_util::future::{BoxFuture, join_all};
 use grapevine_api::{MemberMoves, RebalanceBody, RebalancePlan};
 use grapevine_cluster::{Member, MemberList, Route};
 use grapevine_model::{
-    Layout, LayoutMember, PartitionId, PartitionSet, PlacementError, Role, StoredLayout,
+    FeatureSet, Layout, LayoutMember, PartitionId, PartitionSet, PlacementError, Role, StoredLayout,
 };
 use tokio::time::{Instant, sleep, timeout, timeout_at};
 use uuid::Uuid;
@@ -96,6 +96,9 @@ impl Service {
         leaving: Option<Uuid>,
     ) -> Result<RebalancePlan, ServiceError> {
         let mut survey = self.survey_under_layout().await?;
+        let mut staying = self.member_entries().await?;
+        staying.retain(|store, _| Some(*store) != leaving);
+        check_features(&staying)?;
         let mut lost = lost_partitions(&survey);
         if !lost.is_empty() {
             // A partition may have moved between two responses. Its new owner shows it now.
@@ -216,6 +219,26 @@ pub(super) fn layout_member(entry: Member) -> LayoutMember {
 
 pub(super) fn numbers(partitions: PartitionSet) -> Vec<u8> {
     partitions.iter().map(PartitionId::get).collect()
+}
+
+/// Refuses an owner that lacks a feature of another member, because that member would send it
+/// requests that it cannot serve.
+fn check_features(members: &BTreeMap<Uuid, Member>) -> Result<(), ServiceError> {
+    for owner in members.values().filter(|member| member.weight > 0) {
+        let lacking = owner.features().missing();
+        for other in members.values() {
+            let missing = other.features().intersection(lacking);
+            if missing != FeatureSet::NONE {
+                return Err(refusal(format!(
+                    "the member {} cannot own partitions, because it lacks features that the \
+                     member {} has: {missing}; start it with `--weight 0`, or give both the same \
+                     features",
+                    owner.name, other.name
+                )));
+            }
+        }
+    }
+    Ok(())
 }
 
 fn check_link(entry: &Member, route: Option<&Route>) -> Result<(), ServiceError> {

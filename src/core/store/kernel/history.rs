@@ -56,12 +56,7 @@ impl<R: Rows + ?Sized> WriteBatch<'_, R> {
         id: &EntityId,
         replaced: &[u8],
     ) -> Result<(), StoreError> {
-        let [from, end] = layout::history_range(partition, id);
-        let mut versions = Vec::new();
-        self.scan(Table::History, &from, false, &end, &mut |key, value| {
-            versions.push((Bytes::copy_from_slice(key), layout::history_time(value)));
-            ControlFlow::Continue(())
-        })?;
+        let versions = self.versions(partition, id)?;
         let last = versions.last();
         let number = last.map_or(0, |(key, _)| layout::history_number(key)) + 1;
         let surplus = (versions.len() + 1).saturating_sub(self.history.versions);
@@ -71,6 +66,35 @@ impl<R: Rows + ?Sized> WriteBatch<'_, R> {
         let key = layout::history_key(partition, id, number);
         self.put(Table::History, key, Some(layout::version_value(replaced)));
         self.sweep_history()
+    }
+
+    /// Deletes all versions of an entity that has changed on a node without the feature of its
+    /// collection. That node cannot record the change. If it later runs with the feature again, an
+    /// undo would otherwise take an earlier change for the last one.
+    pub(super) fn forget_history(
+        &mut self,
+        partition: PartitionId,
+        id: &EntityId,
+    ) -> Result<(), StoreError> {
+        for (key, time) in self.versions(partition, id)? {
+            self.forget_version(key, time);
+        }
+        Ok(())
+    }
+
+    /// Returns the keys and times of the versions of an entity, the oldest first.
+    fn versions(
+        &self,
+        partition: PartitionId,
+        id: &EntityId,
+    ) -> Result<Vec<(Bytes, Timestamp)>, StoreError> {
+        let [from, end] = layout::history_range(partition, id);
+        let mut versions = Vec::new();
+        self.scan(Table::History, &from, false, &end, &mut |key, value| {
+            versions.push((Bytes::copy_from_slice(key), layout::history_time(value)));
+            ControlFlow::Continue(())
+        })?;
+        Ok(versions)
     }
 
     /// Returns the last change of an entity, including the changes of this batch; `None` if it is

@@ -138,6 +138,8 @@ impl<R: Rows + ?Sized> WriteBatch<'_, R> {
             && let Some(replaced) = replaced(&before, &entity)?
         {
             self.remember(partition, id, &replaced)?;
+        } else if history.is_none() && id.collection().feature().is_some() {
+            self.forget_history(partition, id)?;
         }
         let limit = self.source.max_bytes();
         // A write that adds no bytes of values is always allowed, because a deletion or a shorter

@@ -1,7 +1,7 @@
 //! The history of contacts: its limits, and its replay after a crash.
 
 use grapevine_crdt::LwwMap;
-use grapevine_model::{Attributes, Collection, EntityId};
+use grapevine_model::{Attributes, Collection, EntityId, Schema};
 use tempfile::tempdir;
 
 use super::fixture::{SetClock, TestResult, copy_files, open, options, rows};
@@ -119,5 +119,23 @@ async fn a_limit_of_zero_versions_turns_the_history_off() -> TestResult {
     name(&store, "ada", "Ada").await?;
     name(&store, "ada", "Ada Lovelace").await?;
     assert_eq!(count(&*store.snapshot(), Table::History), 0);
+    Ok(())
+}
+
+#[tokio::test]
+async fn a_change_that_the_schema_cannot_record_ends_the_history_of_that_entity() -> TestResult {
+    let directory = tempdir()?;
+    let store = open(options(directory.path()))?;
+    for key in ["ada", "bob"] {
+        name(&store, key, "once").await?;
+        name(&store, key, "twice").await?;
+    }
+    store.close().await;
+    let store = open(StoreOptions::new(directory.path(), Schema::CORE))?;
+    name(&store, "ada", "three times").await?;
+    let snapshot = store.snapshot();
+    assert_eq!(snapshot.history::<Attributes>(&contact("ada"))?.len(), 0);
+    assert_eq!(snapshot.history::<Attributes>(&contact("bob"))?.len(), 1);
+    assert_eq!(count(&*snapshot, Table::HistoryTimes), 1);
     Ok(())
 }
