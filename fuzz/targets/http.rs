@@ -87,12 +87,18 @@ fn server() -> &'static Server {
         };
         let service = Service::new(store, Arc::new(SingleNodeCluster), options);
         let state = HttpState::new(Arc::new(service), limits).spooling_in(directory.path().into());
+        let routes = vec![
+            grapevine_http::contacts::routes(Arc::clone(&state.service)),
+            grapevine_http::carddav::routes(Arc::clone(&state.service)),
+            grapevine_http::leases::routes(Arc::clone(&state.service)),
+            grapevine_http::page::routes(),
+        ];
         Server {
             runtime: tokio::runtime::Builder::new_current_thread()
                 .enable_all()
                 .build()
                 .expect("the runtime starts"),
-            router: router(state),
+            router: router(state, routes),
             _directory: directory,
         }
     })

@@ -157,7 +157,7 @@ impl Servers {
             };
             running.push(redis_runtime().spawn(redis::serve(listener, state, stopping.clone())));
         }
-        let state = HttpState::new(service, HttpLimits::from(&config))
+        let state = HttpState::new(Arc::clone(&service), HttpLimits::from(&config))
             .allowing(config.cors_origins)
             .trusting(config.trusted_proxies)
             .spooling_in(config.data);
@@ -165,7 +165,18 @@ impl Servers {
             Some(tls) => state.with_tls(tls),
             None => state,
         };
-        running.push(tokio::spawn(http::serve(http, state, stopping.clone())));
+        let routes = vec![
+            http::contacts::routes(Arc::clone(&service)),
+            http::carddav::routes(Arc::clone(&service)),
+            http::leases::routes(service),
+            http::page::routes(),
+        ];
+        running.push(tokio::spawn(http::serve(
+            http,
+            state,
+            routes,
+            stopping.clone(),
+        )));
         Self { stopping, running }
     }
 

@@ -1,7 +1,7 @@
 //! The API description against running nodes: every documented operation exists and no other, and
 //! every example works and gets a documented response.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use grapevine_config::{LogConfig, logging::Logging};
 use grapevine_node::Node;
@@ -532,4 +532,51 @@ async fn the_documentation_page_works_without_a_network() {
     }
     assert!(files.contains(r#""url": "/openapi.json""#));
     here.shutdown().await;
+}
+
+async fn description_of_new_node() -> Value {
+    let directory = tempfile::tempdir().expect("a directory");
+    let here = node(directory.path(), "here", &[]).await;
+    let description = described(&Client::new(), &url(&here)).await;
+    here.shutdown().await;
+    description
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_description_has_no_null_outside_of_examples() {
+    fn nulls(value: &Value, at: &str, found: &mut Vec<String>) {
+        match value {
+            Value::Null => found.push(at.to_owned()),
+            Value::Object(members) => {
+                for (name, value) in members.iter().filter(|(name, _)| *name != "example") {
+                    nulls(value, &format!("{at}/{name}"), found);
+                }
+            }
+            Value::Array(items) => items.iter().for_each(|item| nulls(item, at, found)),
+            Value::Bool(_) | Value::Number(_) | Value::String(_) => {}
+        }
+    }
+
+    let mut found = Vec::new();
+    nulls(&description_of_new_node().await, "", &mut found);
+    assert_eq!(found, [""; 0]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn every_operation_has_its_own_name_a_summary_and_tags() {
+    let description = description_of_new_node().await;
+    let mut names = BTreeSet::new();
+    for operation in operations(&description) {
+        let name = operation.name();
+        assert!(
+            names.insert(name.to_owned()),
+            "two operations are named {name}"
+        );
+        for member in ["summary", "tags"] {
+            assert!(
+                !operation.documented[member].is_null(),
+                "{name} has no {member}"
+            );
+        }
+    }
 }

@@ -62,7 +62,13 @@ impl HttpSide {
         let listener = TcpListener::bind("127.0.0.1:0").await.expect("a free port");
         let address = listener.local_addr().expect("a bound listener");
         let stop = CancellationToken::new();
-        let served = tokio::spawn(serve(listener, state, stop.clone()));
+        let routes = vec![
+            grapevine_http::contacts::routes(Arc::clone(&state.service)),
+            grapevine_http::carddav::routes(Arc::clone(&state.service)),
+            grapevine_http::leases::routes(Arc::clone(&state.service)),
+            grapevine_http::page::routes(),
+        ];
+        let served = tokio::spawn(serve(listener, state, routes, stop.clone()));
         let client = reqwest::Client::builder().no_proxy().build();
         Self {
             address,

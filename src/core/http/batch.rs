@@ -7,21 +7,17 @@
 use axum::http::StatusCode;
 use base64::{Engine as _, engine::general_purpose::STANDARD};
 use grapevine_api::{BatchBody, BatchResults, InvalidField, MessageBody, WriteBody, WriteResult};
-use grapevine_contacts::ContactDraft;
 use grapevine_model::{
     Collection, Direction, EntityId, MessageDraft, Topic, kv::DEFAULT_CONTENT_TYPE, set::SetKey,
 };
 use grapevine_service::{
-    Command, ContactCommand, CounterCommand, KvCommand, MapCommand, Preconditions, Reply,
-    ServiceError, SetCommand, Write,
+    Command, CounterCommand, KvCommand, MapCommand, Preconditions, Reply, ServiceError, SetCommand,
+    Write,
 };
 use serde::de::DeserializeOwned;
 use serde_json::Value;
-use uuid::Uuid;
 
 use super::{
-    HttpState,
-    contacts::contact::{contact_id, entity_id},
     counters::counter_id,
     kv::kv_id,
     maps::map_id,
@@ -31,9 +27,9 @@ use super::{
         api_request::{ApiRequest, ApiResult},
         body::{json, with_token},
         conditions, idempotency,
-        outcome::Outcome,
     },
     sets::read_members,
+    state::{HttpState, MissingFeature},
 };
 
 /// The maximum number of writes in a batch.
@@ -100,7 +96,8 @@ pub(super) async fn post(mut request: ApiRequest) -> ApiResult {
         .state
         .write_all(&request.caller, request.session, writes.collect());
     let (replies, token) = writes.await?;
-    let results = replies.into_iter().map(result).collect::<Result<_, _>>()?;
+    let results = replies.into_iter().map(|it| result(&request.state, it));
+    let results = results.collect::<Result<_, _>>()?;
     let response = json(StatusCode::OK, &BatchResults { results })?;
     Ok(with_token(response, &token))
 }
@@ -145,29 +142,6 @@ fn read_write(
         std::mem::take(&mut body.op),
     );
     let (id, command) = match (&*collection, &*op) {
-        ("contacts", "create") => {
-            let contact = required("contact", body.contact.take())?;
-            let request = key.map(|_| blake3::hash(contact.to_string().as_bytes()).into());
-            let draft = Box::new(ContactDraft::new(None, read(contact)?)?);
-            let id = key.map_or_else(Uuid::now_v7, |key| {
-                idempotency::derived_id(Collection::Contacts, key)
-            });
-            let command = ContactCommand::Create { draft, request };
-            (entity_id(id.hyphenated().to_string())?, command.into())
-        }
-        ("contacts", "put" | "patch" | "delete") => {
-            let id = contact_id(&required("key", body.key.take())?)?;
-            let command = match &*op {
-                "put" => {
-                    let contact = required("contact", body.contact.take())?;
-                    let draft = ContactDraft::new(Some(id.key()), read(contact)?)?;
-                    ContactCommand::Put(Box::new(draft))
-                }
-                "patch" => ContactCommand::Patch(required("patch", body.patch.take())?),
-                _ => ContactCommand::Delete,
-            };
-            (id, command.into())
-        }
         ("counters", "increment" | "decrement" | "reset" | "delete") => {
             let id = counter_id(required("key", body.key.take())?)?;
             let mut count = |direction| CounterCommand::Count {
@@ -202,7 +176,7 @@ fn read_write(
             let post = state.post_message(&topic, message, request)?;
             (post.id, post.command)
         }
-        _ => return Err(unknown(&collection, &op)),
+        _ => feature_write(state, &collection, &op, &mut body, key)?,
     };
     let is_guarded = !matches!(
         &*op,
@@ -219,6 +193,23 @@ fn read_write(
         command,
         preconditions,
     })
+}
+
+fn feature_write(
+    state: &HttpState,
+    collection: &str,
+    op: &str,
+    body: &mut WriteBody,
+    key: Option<&str>,
+) -> Result<(EntityId, Command), ServiceError> {
+    for hooks in &state.write_hooks {
+        if let Some(write) = (hooks.parse)(collection, op, body, key)? {
+            return Ok(write);
+        }
+    }
+    let mut missing = state.missing_features.iter();
+    let missing = missing.find(|feature| feature.name == collection);
+    Err(missing.map_or_else(|| unknown(collection, op), MissingFeature::refusal))
 }
 
 fn key_value(
@@ -305,16 +296,21 @@ fn check_all_used(rest: &WriteBody) -> Result<(), ServiceError> {
     }
 }
 
-fn required<T>(name: &str, value: Option<T>) -> Result<T, ServiceError> {
+/// Returns the field `name` of a write, or an error if it is missing.
+pub fn required<T>(name: &str, value: Option<T>) -> Result<T, ServiceError> {
     value.ok_or_else(|| ServiceError::invalid(name, format!("{name} is missing")))
 }
 
-fn read<T: DeserializeOwned>(value: Value) -> Result<T, ServiceError> {
+/// Parses a field of a write. An error names the part that is wrong.
+pub fn read<T: DeserializeOwned>(value: Value) -> Result<T, ServiceError> {
     let read = serde_path_to_error::deserialize(value);
     Ok(read.map_err(InvalidField::from)?)
 }
 
-fn result(reply: Result<Reply, ServiceError>) -> Result<WriteResult, ServiceError> {
+fn result(
+    state: &HttpState,
+    reply: Result<Reply, ServiceError>,
+) -> Result<WriteResult, ServiceError> {
     let reply = match reply {
         Ok(reply) => reply,
         Err(error) => {
@@ -327,15 +323,11 @@ fn result(reply: Result<Reply, ServiceError>) -> Result<WriteResult, ServiceErro
             });
         }
     };
-    let outcome = Outcome::from_reply(&reply)?;
-    let value = match &reply {
-        Reply::Counter(counter) => Ok(Some(counter.to_json())),
-        _ => outcome.value.map(serde_json::to_value).transpose(),
-    };
+    let outcome = state.outcome(&reply)?;
     Ok(WriteResult {
         status: outcome.status.as_u16(),
-        etag: outcome.tag.map(|tag| tag.to_string()),
-        value: value.map_err(ServiceError::internal)?,
+        etag: outcome.tag.as_ref().map(ToString::to_string),
+        value: outcome.to_value()?,
         problem: None,
     })
 }

@@ -1,17 +1,24 @@
 //! `/v1/leases` and `/v1/cluster/voters`: leases with one holder at a time, and the members that
 //! keep them.
 
-use axum::http::StatusCode;
+use std::sync::Arc;
+
+use axum::http::{Method, StatusCode};
 use grapevine_api::{AcquireBody, Lease, LeaseState, Page, TokenBody, Voters, VotersBody};
 use grapevine_lease::Token;
-use grapevine_service::{LeaseEvent, LeaseListener};
+use grapevine_service::{LeaseEvent, LeaseListener, MAX_LEASE_WAIT, Service};
 use serde_json::json;
 use utoipa::IntoParams;
 use uuid::Uuid;
 
-use super::{
-    live::events::{self, Next, Step},
-    openapi::describe::{IdempotencyKeyHeader, SessionTokenHeader},
+use crate::{
+    PathRules, Routes,
+    live::events::{self, Chunk, NextChunk},
+    openapi::{
+        DescriptionOptions, OperationTag,
+        describe::{IdempotencyKeyHeader, SessionTokenHeader},
+    },
+    operations,
     problem::Problem,
     request::{
         api_request::{ApiRequest, ApiResult, PathOf},
@@ -22,6 +29,32 @@ use super::{
     },
 };
 
+/// Returns the routes of `/v1/leases` and `/v1/cluster/voters`.
+pub fn routes(service: Arc<Service>) -> Routes {
+    let operations = operations![
+        self::{voters, set_voters, list, get, acquire, renew, release, stream},
+    ];
+    let options = DescriptionOptions {
+        tags: &[OperationTag {
+            name: "leases",
+            description: "Leases: one holder at a time in the whole cluster, with fencing tokens",
+            before: "cluster",
+        }],
+        // Leases have a session too, but their own majority.
+        has_write_concern: false,
+        ..DescriptionOptions::default()
+    };
+    Routes::described(service, operations, options).with_path_rules(path_rules)
+}
+
+fn path_rules(method: &Method, path: &str) -> Option<PathRules> {
+    let may_wait = path == "/v1/cluster/voters" || path.starts_with("/v1/leases/");
+    may_wait.then(|| PathRules {
+        extra_time: MAX_LEASE_WAIT,
+        ..PathRules::new(method)
+    })
+}
+
 /// List the leases that are held
 #[utoipa::path(
     get, path = "/v1/leases", tag = "leases", operation_id = "listLeases",
@@ -31,8 +64,8 @@ use super::{
         (status = 409, description = "Nobody has named voters yet")
     )
 )]
-pub(super) async fn list(request: ApiRequest<PrefixQuery>) -> ApiResult {
-    let kind = ListKind::Leases;
+async fn list(request: ApiRequest<PrefixQuery>) -> ApiResult {
+    let kind = ListKind::Feature(0xf8);
     let page_request = request.query.page(kind)?;
     let leases = request.state.leases(&request.caller, page_request, to_json);
     page(kind, leases.await?)
@@ -51,7 +84,7 @@ pub(super) async fn list(request: ApiRequest<PrefixQuery>) -> ApiResult {
         (status = 409, description = "Nobody has named voters yet")
     )
 )]
-pub(super) async fn get(PathOf(name): PathOf<String>, request: ApiRequest) -> ApiResult {
+async fn get(PathOf(name): PathOf<String>, request: ApiRequest) -> ApiResult {
     let lease = request.state.find_lease(&request.caller, name).await?;
     let lease = lease.ok_or_else(|| Problem::not_found("nobody holds this lease"))?;
     json(StatusCode::OK, &lease)
@@ -80,10 +113,10 @@ pub(super) async fn get(PathOf(name): PathOf<String>, request: ApiRequest) -> Ap
         (status = 409, description = "`lease` says who holds it. Or nobody has named voters yet")
     )
 )]
-pub(super) async fn acquire(PathOf(name): PathOf<String>, mut request: ApiRequest) -> ApiResult {
+async fn acquire(PathOf(name): PathOf<String>, mut request: ApiRequest) -> ApiResult {
     let key = request.idempotency_key()?;
-    let id = key.map(|key| idempotency::lease_request(&name, key));
-    let id = id.unwrap_or_else(|| Uuid::now_v7().as_u128());
+    let id = key.map(|key| idempotency::digest("grapevine 2026 lease request", &[&name, key]));
+    let id = id.map_or_else(|| Uuid::now_v7().as_u128(), u128::from_be_bytes);
     let body: AcquireBody = request.json().await?;
     let acquired = request
         .state
@@ -107,7 +140,7 @@ pub(super) async fn acquire(PathOf(name): PathOf<String>, mut request: ApiReques
         )
     )
 )]
-pub(super) async fn renew(PathOf(name): PathOf<String>, mut request: ApiRequest) -> ApiResult {
+async fn renew(PathOf(name): PathOf<String>, mut request: ApiRequest) -> ApiResult {
     let TokenBody { token } = request.json().await?;
     let renewed = request
         .state
@@ -128,7 +161,7 @@ pub(super) async fn renew(PathOf(name): PathOf<String>, mut request: ApiRequest)
         (status = 409, description = "Nobody has named voters yet")
     )
 )]
-pub(super) async fn release(PathOf(name): PathOf<String>, mut request: ApiRequest) -> ApiResult {
+async fn release(PathOf(name): PathOf<String>, mut request: ApiRequest) -> ApiResult {
     let TokenBody { token } = request.json().await?;
     let released =
         request
@@ -150,21 +183,21 @@ pub(super) async fn release(PathOf(name): PathOf<String>, mut request: ApiReques
         body = String, content_type = "text/event-stream"
     ))
 )]
-pub(super) async fn stream(PathOf(name): PathOf<String>, request: ApiRequest) -> ApiResult {
+async fn stream(PathOf(name): PathOf<String>, request: ApiRequest) -> ApiResult {
     let service = request.state.service.clone();
     let listener = service.watch_lease(request.caller, name)?;
     Ok(events::stream(next(listener)))
 }
 
 /// Returns the next bytes of the stream.
-fn next(mut listener: LeaseListener) -> Next {
+fn next(mut listener: LeaseListener) -> NextChunk {
     Box::pin(async move {
         let bytes = match listener.next().await {
             LeaseEvent::Changed(state) => encode(&state).into(),
             LeaseEvent::Heartbeat => events::HEARTBEAT,
-            LeaseEvent::End => return Step::end(),
+            LeaseEvent::End => return Chunk::end(),
         };
-        Step::more(bytes, next(listener))
+        Chunk::more(bytes, next(listener))
     })
 }
 
@@ -182,7 +215,7 @@ fn encode(state: &LeaseState) -> String {
         status = 200, description = "The voters. Empty until somebody names them", body = Voters
     ))
 )]
-pub(super) async fn voters(request: ApiRequest) -> ApiResult {
+async fn voters(request: ApiRequest) -> ApiResult {
     json(
         StatusCode::OK,
         &request.state.voters(&request.caller).await?,
@@ -201,7 +234,7 @@ pub(super) async fn voters(request: ApiRequest) -> ApiResult {
         (status = 409, description = "`detail` says what is missing, and whether something was changed")
     )
 )]
-pub(super) async fn set_voters(mut request: ApiRequest) -> ApiResult {
+async fn set_voters(mut request: ApiRequest) -> ApiResult {
     let body: VotersBody = request.json().await?;
     let voters = request.state.set_voters(&request.caller, &body).await?;
     json(StatusCode::OK, &voters)

@@ -1,30 +1,35 @@
 //! The HTTP API, version 1: one file per resource, on top of the service.
 //!
-//! [`router`] is the whole API. [`serve`] runs it on a listener. Each handler carries its own API
+//! [`router()`] is the whole API. [`serve`] runs it on a listener. Each handler carries its own API
 //! description (see `describe`); `openapi` and `docs` serve it. Every error is an RFC 9457 problem,
 //! made in `problem`. The service checks conditions (`If-Match`, `If-None-Match`) together with the
 //! write that they guard, in one atomic step. Reads use snapshots and never wait for writes.
 //!
+//! A feature adds its paths by [`Routes`]. Its handlers use [`request`] and [`problem`].
+//!
 //! This crate must not know about peers, about how the store keeps data, or about how cells merge.
 
-mod batch;
+pub mod batch;
 mod bundle;
-mod carddav;
+pub mod carddav;
 mod cluster;
-mod contacts;
+pub mod contacts;
 mod counters;
-mod dav;
+mod docs;
 mod kv;
-mod leases;
-mod live;
+pub mod leases;
+pub mod live;
 mod maps;
 mod offline;
-mod openapi;
-mod page;
-mod problem;
+pub mod openapi;
+mod operation;
+pub mod page;
+mod path_rules;
+pub mod problem;
 mod recovery;
-mod request;
+pub mod request;
 mod router;
+mod routes;
 mod server;
 mod sets;
 mod state;
@@ -33,6 +38,11 @@ mod tokens;
 mod topic_settings;
 mod topics;
 
+pub use operation::Operation;
+#[doc(hidden)]
+pub use pastey::paste;
+pub use path_rules::{FindPathRules, PathRules};
 pub use router::router;
-pub use server::serve;
-pub use state::{HttpLimits, HttpState};
+pub use routes::{FeatureState, Routes};
+pub use server::{body_file::spool, serve};
+pub use state::{HttpLimits, HttpState, MissingFeature, ParseWrite, WriteHooks};

@@ -3,23 +3,20 @@
 //! Each handler describes only what is specific to it. This module adds the rest: the problems of
 //! the operation, the headers of its responses, and status 304 where a read can be conditional.
 
-pub(super) mod describe;
-pub(super) mod docs;
+pub mod describe;
 mod write_concern;
 
-use std::sync::LazyLock;
-
-use axum::{
-    body::{Body, Bytes},
-    http::{HeaderValue, header},
-    response::Response,
-};
+use axum::http::Method;
 use serde_json::{Map, Value, json};
 use utoipa::{OpenApi, PartialSchema as _};
+pub use write_concern::describe_hinted;
 
-use super::{problem::ProblemKind, router, server::authorization::OPEN};
+use crate::{
+    operation::Describe,
+    path_rules::{FindPathRules, PathRules},
+    problem::ProblemKind,
+};
 
-const JSON: HeaderValue = HeaderValue::from_static("application/json");
 /// Operations that change no data, but use POST.
 const READS_BY_POST: [&str; 2] = ["exportBundleSince", "createTicket"];
 const PROBLEM: &str = "#/components/schemas/Problem";
@@ -35,11 +32,6 @@ const PROBLEM: &str = "#/components/schemas/Problem";
     ),
     servers((url = "/", description = "This node; every other node takes the same requests")),
     tags(
-        (name = "contacts", description = "The address book"),
-        (
-            name = "conflicts",
-            description = "Conflicting values of contacts, and how to resolve them"
-        ),
         (name = "counters", description = "Counters that every node can change at any time"),
         (name = "key-values", description = "Values of any content type under keys"),
         (name = "maps", description = "JSON objects whose fields merge one by one"),
@@ -56,10 +48,6 @@ const PROBLEM: &str = "#/components/schemas/Problem";
             description = "Files that carry data between nodes without a network, and backups"
         ),
         (
-            name = "leases",
-            description = "Leases: one holder at a time in the whole cluster, with fencing tokens"
-        ),
-        (
             name = "cluster",
             description = "Members of the cluster, and whether they hold the same data"
         ),
@@ -68,30 +56,57 @@ const PROBLEM: &str = "#/components/schemas/Problem";
         (name = "description", description = "The description of this API")
     )
 )]
-pub(super) struct Description;
+struct Introduction;
 
-/// The response, made once because it is built from all routes.
-static BODY: LazyLock<Bytes> = LazyLock::new(|| Bytes::from(description().to_string()));
+/// A group of operations in the description.
+#[derive(Clone, Copy, Debug)]
+pub struct OperationTag {
+    /// The `tag` of `#[utoipa::path]`.
+    pub name: &'static str,
+    /// One line about the group.
+    pub description: &'static str,
+    /// The tag of the core before which it is listed.
+    pub before: &'static str,
+}
 
-/// Get this API description
-///
-/// In `OpenAPI` 3.1.
-#[utoipa::path(
-    get, path = "/openapi.json", tag = "description", operation_id = "getDescription",
-    responses((status = 200, description = "The API description", body = Object))
-)]
-#[allow(clippy::unused_async, reason = "handlers are async")]
-pub(super) async fn get() -> Response {
-    let mut response = Response::new(Body::from(BODY.clone()));
-    response.headers_mut().insert(header::CONTENT_TYPE, JSON);
-    response
+/// What the description of a feature needs besides the `#[utoipa::path]` of its handlers.
+#[derive(Clone, Copy, Debug)]
+pub struct DescriptionOptions {
+    /// The tags that the operations use.
+    pub tags: &'static [OperationTag],
+    /// Changes the JSON of each operation of the feature. It also gets all schemas by name.
+    pub amend: fn(&mut Value, &Value),
+    /// Whether the writes of a session take `Grapevine-Write-Concern`.
+    pub has_write_concern: bool,
+}
+
+impl Default for DescriptionOptions {
+    fn default() -> Self {
+        Self {
+            tags: &[],
+            amend: |_, _| {},
+            has_write_concern: true,
+        }
+    }
+}
+
+/// The part of the description that the core or one feature gives.
+pub(crate) struct Description {
+    pub(crate) describers: Vec<Describe>,
+    pub(crate) options: DescriptionOptions,
 }
 
 /// Returns the whole description as JSON.
-pub(super) fn description() -> Value {
-    let described = router::routes().into_openapi();
-    let mut description = serde_json::to_value(described)
-        .expect("a description has only text keys, so it can be written as JSON");
+pub(crate) fn description(parts: &[Description], path_rules: &[FindPathRules]) -> Value {
+    let mut described = Introduction::openapi();
+    let mut paths_by_part = Vec::new();
+    for part in parts {
+        for describe in &part.describers {
+            describe(&mut described);
+        }
+        paths_by_part.push(json!(std::mem::take(&mut described.paths)));
+    }
+    let mut description = json!(described);
     let schemas = &mut description["components"]["schemas"];
     schemas["Problem"] = json!(describe::Problem::schema());
     schemas["Problem"]["properties"]["type"]["enum"] =
@@ -104,21 +119,27 @@ pub(super) fn description() -> Value {
         "scheme": "bearer",
         "description": "An access token, created with `/v1/tokens`. Requests need one as soon as the cluster has one.",
     });
-    if let Some(paths) = description["paths"].as_object_mut() {
-        *paths = std::mem::take(paths)
-            .into_iter()
-            // axum writes a parameter for the rest of a path as `{*name}`, OpenAPI as `{name}`.
-            .map(|(path, item)| (path.replace("{*", "{"), item))
-            .collect();
-        for (path, method, operation) in operations(paths) {
+    for (Description { options, .. }, mut paths) in parts.iter().zip(paths_by_part) {
+        add_tags(&mut description["tags"], options.tags);
+        for (path, method, operation) in operations(&mut paths) {
             forget_null(operation);
-            if operation["operationId"] == "patchContact" {
-                describe_contact_patch(operation, &schemas);
-            }
-            complete(path, method, operation);
+            (options.amend)(operation, &schemas);
+            let guarded = !PathRules::find(path_rules, &Method::GET, path).is_open;
+            complete(path, method, operation, guarded, options);
+            // axum writes a parameter for the rest of a path as `{*name}`, OpenAPI as `{name}`.
+            description["paths"][path.replace("{*", "{")][method] = operation.take();
         }
     }
     description
+}
+
+fn add_tags(listed: &mut Value, tags: &[OperationTag]) {
+    let listed = listed.as_array_mut().expect("the core has tags");
+    for tag in tags {
+        let index = listed.iter().position(|it| it["name"] == tag.before);
+        let tag = json!({"name": tag.name, "description": tag.description});
+        listed.insert(index.unwrap_or(listed.len()), tag);
+    }
 }
 
 /// Replaces the schemas of the items in pages by references, because utoipa writes these schemas
@@ -135,9 +156,11 @@ fn name_items(schemas: &mut Value) {
 }
 
 /// Iterates over all operations, with their path and method.
-fn operations(paths: &mut Map<String, Value>) -> impl Iterator<Item = (&str, &str, &mut Value)> {
+fn operations(paths: &mut Value) -> impl Iterator<Item = (&str, &str, &mut Value)> {
     let items = paths
-        .iter_mut()
+        .as_object_mut()
+        .into_iter()
+        .flatten()
         .filter_map(|(path, item)| item.as_object_mut().map(|item| (path.as_str(), item)));
     items.flat_map(|(path, item)| {
         item.iter_mut()
@@ -170,34 +193,14 @@ fn forget_null(operation: &mut Value) {
     }
 }
 
-/// Describes the patch of a contact: each list of entries may also be an object of patches by id.
-fn describe_contact_patch(operation: &mut Value, schemas: &Value) {
-    let mut schema = schemas["ContactBody"].clone();
-    for (list, entry) in [
-        ("phones", "PhoneBody"),
-        ("emails", "EmailBody"),
-        ("urls", "UrlBody"),
-        ("addresses", "AddressBody"),
-    ] {
-        let by_id = json!({
-            "type": "object",
-            "description": "Patches by entry id. A new id adds an entry, and null removes one.",
-            "additionalProperties": {
-                "type": ["object", "null"],
-                "properties": schemas[entry]["properties"],
-            },
-        });
-        let property = &mut schema["properties"][list];
-        *property = json!({"oneOf": [property.take(), by_id]});
-    }
-    let contents = operation["requestBody"]["content"].as_object_mut();
-    for content in contents.into_iter().flat_map(Map::values_mut) {
-        content["schema"] = schema.clone();
-    }
-}
-
 /// Adds what follows from the path, the method and the parameters of an operation.
-fn complete(path: &str, method: &str, operation: &mut Value) {
+fn complete(
+    path: &str,
+    method: &str,
+    operation: &mut Value,
+    guarded: bool,
+    options: &DescriptionOptions,
+) {
     let has_parameter = |name: &str| {
         let parameters = operation["parameters"].as_array();
         parameters.is_some_and(|all| all.iter().any(|parameter| parameter["name"] == name))
@@ -210,9 +213,7 @@ fn complete(path: &str, method: &str, operation: &mut Value) {
     let fenced = has_parameter("Grapevine-Lease");
     let body = &operation["requestBody"]["content"];
     let (has_body, has_json) = (body.is_object(), body["application/json"].is_object());
-    let guarded = !OPEN.contains(&path);
-    // Leases have a session too, but their own majority.
-    if in_session && !reads && !path.starts_with("/v1/leases") {
+    if in_session && !reads && options.has_write_concern {
         write_concern::describe(operation);
     }
     operation["security"] = if guarded {
@@ -312,63 +313,6 @@ mod tests {
     use std::collections::BTreeSet;
 
     use super::*;
-
-    #[test]
-    fn every_route_is_registered_with_its_description() {
-        let mut source = include_str!("router.rs").to_owned();
-        // The web page and CardDAV are not parts of this API.
-        for other in [".merge(page::routes())", ".merge(dav::routes())"] {
-            source = source.replace(other, "");
-        }
-        for other in [".route(", ".route_service(", ".nest(", ".merge("] {
-            assert!(!source.contains(other), "use routes! in place of {other}");
-        }
-    }
-
-    #[test]
-    fn the_description_has_no_null_outside_of_examples() {
-        // Null is allowed only in examples.
-        fn nulls(value: &Value, at: &str, found: &mut Vec<String>) {
-            match value {
-                Value::Null => found.push(at.to_owned()),
-                Value::Object(members) => {
-                    for (name, value) in members.iter().filter(|(name, _)| *name != "example") {
-                        nulls(value, &format!("{at}/{name}"), found);
-                    }
-                }
-                Value::Array(items) => items.iter().for_each(|item| nulls(item, at, found)),
-                Value::Bool(_) | Value::Number(_) | Value::String(_) => {}
-            }
-        }
-        let mut found = Vec::new();
-        nulls(&description(), "", &mut found);
-        assert_eq!(found, [""; 0]);
-    }
-
-    #[test]
-    fn every_operation_has_its_own_name_a_summary_and_tags() {
-        let mut description = description();
-        let paths = description["paths"]
-            .as_object_mut()
-            .expect("the description has paths");
-        let mut names = BTreeSet::new();
-        for (_, method, operation) in operations(paths) {
-            let name = operation["operationId"]
-                .as_str()
-                .expect("every operation has an id")
-                .to_owned();
-            assert!(
-                names.insert(name.clone()),
-                "two operations are named {name}"
-            );
-            for member in ["summary", "tags"] {
-                assert!(
-                    !operation[member].is_null(),
-                    "{method} {name} has no {member}"
-                );
-            }
-        }
-    }
 
     #[test]
     fn the_docs_and_the_api_description_list_the_same_problems() {

@@ -14,7 +14,7 @@ use axum::{
     Router,
     body::{Body, Bytes},
     extract::Path,
-    http::{HeaderMap, HeaderValue, header},
+    http::{HeaderMap, HeaderValue, Method, header},
     response::Response,
     routing::get,
 };
@@ -22,9 +22,8 @@ use flate2::{Compression, write::GzEncoder};
 use grapevine_service::Tag;
 use grapevine_web::{ClientFiles, PageFiles};
 
-use super::{
-    HttpState,
-    openapi::docs,
+use crate::{
+    PathRules, Routes,
     problem::Problem,
     request::{api_request::ApiResult, conditions},
 };
@@ -62,18 +61,14 @@ const GZIP: HeaderValue = HeaderValue::from_static("gzip");
 const ACCEPT_ENCODING: HeaderValue = HeaderValue::from_static("Accept-Encoding");
 
 /// The routes of the page. They are not part of the API, so its description does not have them.
-pub(super) fn routes() -> Router<Arc<HttpState>> {
+pub fn routes() -> Routes {
     let file = |name: &'static str| {
         get(move |headers: HeaderMap| async move { respond(name, &headers, None) })
     };
-    Router::new()
+    let router = Router::new()
         .route("/", file(PAGE))
         .route("/client.js", file(CLIENT))
         .route("/service-worker.js", file(SERVICE_WORKER))
-        .route(
-            "/docs/{name}",
-            get(|Path(name): Path<String>| async move { docs::file(&name) }),
-        )
         .route(
             "/web/{version}/{*name}",
             get(
@@ -81,14 +76,13 @@ pub(super) fn routes() -> Router<Arc<HttpState>> {
                     respond(&name, &headers, Some(&requested))
                 },
             ),
-        )
+        );
+    Routes::undescribed(Arc::new(()), router, &[]).with_path_rules(path_rules)
 }
 
-/// Returns true if `path` belongs to the page, or to the viewer of the API description.
-pub(super) fn has(path: &str) -> bool {
-    ["/", "/client.js", "/service-worker.js"].contains(&path)
-        || path.starts_with(FOLDER)
-        || path.starts_with(docs::FOLDER)
+fn path_rules(_: &Method, path: &str) -> Option<PathRules> {
+    let is_own = ["/", "/client.js", "/service-worker.js"].contains(&path);
+    (is_own || path.starts_with(FOLDER)).then_some(PathRules::OPEN)
 }
 
 /// Answers with a file, of the version `requested` if there is one.

@@ -15,7 +15,7 @@ use serde_json::{Map, Value, json};
 
 use crate::server::request_id::RequestIdExt as _;
 
-pub(super) use grapevine_api::ProblemKind;
+pub use grapevine_api::ProblemKind;
 
 const MEDIA_TYPE: HeaderValue = HeaderValue::from_static("application/problem+json");
 /// The seconds after which a client should retry after a 503.
@@ -27,7 +27,8 @@ const INSUFFICIENT_SCOPE: HeaderValue =
 
 /// An error response.
 #[derive(Debug)]
-pub(super) struct Problem {
+#[must_use]
+pub struct Problem {
     kind: ProblemKind,
     detail: String,
     field: Option<String>,
@@ -36,7 +37,8 @@ pub(super) struct Problem {
 }
 
 impl Problem {
-    pub(super) fn new(kind: ProblemKind, detail: impl Into<String>) -> Self {
+    /// `detail` says what happened this time.
+    pub fn new(kind: ProblemKind, detail: impl Into<String>) -> Self {
         Self {
             kind,
             detail: detail.into(),
@@ -47,29 +49,32 @@ impl Problem {
     }
 
     /// 400, because of `field`.
-    pub(super) fn malformed(field: &str, detail: impl Into<String>) -> Self {
+    pub fn malformed(field: &str, detail: impl Into<String>) -> Self {
         Self::new(ProblemKind::MalformedRequest, detail).about(field)
     }
 
     /// 422, because of `field`.
-    pub(super) fn invalid(field: &str, detail: impl Into<String>) -> Self {
+    pub fn invalid(field: &str, detail: impl Into<String>) -> Self {
         Self::new(ProblemKind::InvalidField, detail).about(field)
     }
 
-    pub(super) fn not_found(detail: impl Into<String>) -> Self {
+    /// 404.
+    pub fn not_found(detail: impl Into<String>) -> Self {
         Self::new(ProblemKind::NotFound, detail)
     }
 
-    pub(super) fn too_large(detail: impl Into<String>) -> Self {
+    /// 413.
+    pub fn too_large(detail: impl Into<String>) -> Self {
         Self::new(ProblemKind::TooLarge, detail)
     }
 
     #[cfg(test)]
-    pub(super) const fn status(&self) -> StatusCode {
+    pub(crate) const fn status(&self) -> StatusCode {
         self.kind.status()
     }
 
-    pub(super) fn internal(error: &dyn std::fmt::Display) -> Self {
+    /// 500. The error goes to the log, and not to the client.
+    pub fn internal(error: &dyn std::fmt::Display) -> Self {
         tracing::error!(request_id = RequestId::current_text(), %error, "a request failed");
         Self::new(
             ProblemKind::Internal,
@@ -78,13 +83,13 @@ impl Problem {
     }
 
     /// Adds to the detail what the request had already done.
-    pub(super) fn after(mut self, so_far: &str) -> Self {
+    pub fn after(mut self, so_far: &str) -> Self {
         self.detail = format!("{}; {so_far}", self.detail);
         self
     }
 
     /// Names the part of the request that is wrong.
-    pub(super) fn about(mut self, field: &str) -> Self {
+    pub fn about(mut self, field: &str) -> Self {
         self.field = Some(field.to_owned());
         self
     }
@@ -96,13 +101,13 @@ impl Problem {
     }
 
     /// Adds a member to the JSON.
-    pub(super) fn with(mut self, name: &str, value: Value) -> Self {
+    pub fn with(mut self, name: &str, value: Value) -> Self {
         self.more.insert(name.to_owned(), value);
         self
     }
 
     /// Sets a header of the response.
-    pub(super) fn with_header(mut self, name: HeaderName, value: HeaderValue) -> Self {
+    pub fn with_header(mut self, name: HeaderName, value: HeaderValue) -> Self {
         self.headers.retain(|(existing, _)| *existing != name);
         self.headers.push((name, value));
         self
@@ -111,7 +116,8 @@ impl Problem {
 
 impl Problem {
     /// Returns the status and the JSON.
-    pub(super) fn into_parts(self) -> (StatusCode, Value) {
+    #[must_use]
+    pub fn into_parts(self) -> (StatusCode, Value) {
         let (status, title) = (self.kind.status(), self.kind.title());
         let request_id = RequestId::current_text();
         tracing::debug!(request_id, %status, detail = self.detail, field = self.field, "a problem is answered");

@@ -1,161 +1,130 @@
-//! The route of each path. There is no middleware, because each layer would cost every request an
-//! allocation.
+//! The routes of the core, joined with those of the features. There is no middleware, because each
+//! layer would cost every request an allocation.
 //!
 //! A handler's `#[utoipa::path]` gives the method, the path and their description; this file only
-//! lists the handlers. Handlers of one path go into one `routes!`.
+//! lists the handlers.
 
-use std::sync::{Arc, LazyLock};
+use std::sync::Arc;
 
 use axum::{
     Router,
     http::{Method, Uri},
+    routing::get,
 };
-use utoipa::OpenApi as _;
-use utoipa_axum::{router::OpenApiRouter, routes};
+use grapevine_model::Role;
 
-use super::{
-    HttpState, batch, bundle,
-    cluster::{health, hints, layout, log_level, members, metrics},
-    contacts::{
-        card_data, conflicts, contact, duplicates, export, history, import, list, merge, photo,
-        summary, trash,
+use crate::{
+    batch,
+    bundle::{self, MAX_IMPORT_TIME},
+    cluster::{
+        health, hints, layout, log_level,
+        members::{self, MAX_CONVERGENCE_WAIT, MAX_LEAVE_WAIT},
+        metrics,
     },
-    counters, dav, kv, leases,
+    counters::{self, MAX_COUNTER_WAIT},
+    docs, kv,
     live::{changes, watch},
     maps, offline,
-    openapi::{self, docs},
-    page,
+    openapi::DescriptionOptions,
+    operations,
+    path_rules::PathRules,
     problem::{Problem, ProblemKind},
-    recovery, sets, tallies, tokens, topic_settings, topics,
+    recovery,
+    routes::Routes,
+    server::meter::Meter,
+    sets,
+    state::HttpState,
+    tallies, tokens, topic_settings, topics,
 };
 
-/// The whole API, without authorization: [`serve`](super::serve) adds that.
-pub fn router(state: HttpState) -> Router {
-    let (router, _description) = routes().split_for_parts();
-    router
-        .merge(page::routes())
-        .merge(dav::routes())
-        .fallback(unknown)
+/// The whole API, without authorization: [`serve`](crate::serve) adds that.
+pub fn router(state: HttpState, features: Vec<Routes>) -> Router {
+    assemble(state, features).1
+}
+
+/// Returns the router, and its state, which now knows the features.
+pub(crate) fn assemble(mut state: HttpState, features: Vec<Routes>) -> (Arc<HttpState>, Router) {
+    let (mut routers, mut patterns, mut descriptions) = (Vec::new(), Vec::new(), Vec::new());
+    for routes in [core_routes()].into_iter().chain(features) {
+        routers.push(routes.router);
+        patterns.extend(routes.patterns);
+        descriptions.extend(routes.description);
+        state.path_rules.extend(routes.path_rules);
+        state.write_hooks.extend(routes.write_hooks);
+    }
+    state.meter = Arc::new(Meter::new(patterns));
+    state.descriptions = descriptions;
+    let state = Arc::new(state);
+    let mut router = Router::new().route(docs::FILES, get(docs::get_file));
+    for with_state in routers {
+        router = router.merge(with_state(Arc::clone(&state)));
+    }
+    let shared = Arc::clone(&state);
+    let router = router
+        .fallback(async move |uri: Uri| unknown(&shared, uri.path()))
         .method_not_allowed_fallback(not_allowed)
-        .with_state(Arc::new(state))
+        .with_state(());
+    (state, router)
 }
 
-/// The patterns of all paths.
-pub(super) fn patterns() -> &'static [String] {
-    static PATTERNS: LazyLock<Vec<String>> = LazyLock::new(|| {
-        let routes = routes().into_openapi();
-        let described = routes.paths.paths.into_keys();
-        described.chain(dav::PATTERNS.map(str::to_owned)).collect()
-    });
-    &PATTERNS
+fn core_routes() -> Routes {
+    let operations = operations![
+        kv::{get, put, add, delete, list},
+        maps::{list, get, put, patch, delete, conflicts, get_field, put_field, delete_field, add},
+        sets::{list, get, delete, members, member, add, remove},
+        counters::{list, get, delete, increment, decrement, reset},
+        tallies::{list, get, put},
+        topics::{list, post, get, delete},
+        topic_settings::{list, get, put},
+        watch::{stream, watch},
+        changes::{get},
+        batch::{post},
+        offline::{post},
+        bundle::{get, post, post_export, token, backup},
+        recovery::{post},
+        members::{get, forget, convergence, leave},
+        layout::{get, rebalance},
+        hints::{list, delete},
+        tokens::{list, create, create_first, revoke_all, confirm},
+        tokens::{get_own, create_ticket, get, revoke},
+        log_level::{get, put},
+        metrics::{get},
+        health::{ping, live, ready},
+        docs::{get_description, get},
+    ];
+    Routes::from_operations(operations, DescriptionOptions::default(), |state| state)
+        .with_path_rules(path_rules)
 }
 
-/// All routes, with their descriptions.
-pub(super) fn routes() -> OpenApiRouter<Arc<HttpState>> {
-    maps_and_sets(OpenApiRouter::with_openapi(openapi::Description::openapi()))
-        .routes(routes!(kv::get, kv::put, kv::add, kv::delete))
-        .routes(routes!(kv::list))
-        .routes(routes!(list::list, contact::create))
-        .routes(routes!(import::import))
-        .routes(routes!(export::get))
-        .routes(routes!(duplicates::list))
-        .routes(routes!(summary::get))
-        .routes(routes!(
-            contact::get,
-            contact::put,
-            contact::patch,
-            contact::delete
-        ))
-        .routes(routes!(photo::get, photo::put, photo::delete))
-        .routes(routes!(card_data::get, card_data::put))
-        .routes(routes!(history::history))
-        .routes(routes!(history::undo))
-        .routes(routes!(history::restore))
-        .routes(routes!(trash::list))
-        .routes(routes!(trash::restore))
-        .routes(routes!(conflicts::list_all))
-        .routes(routes!(merge::post, merge::delete))
-        .routes(routes!(merge::preview))
-        .routes(routes!(conflicts::list))
-        .routes(routes!(conflicts::choose))
-        .routes(routes!(conflicts::dismiss))
-        .routes(routes!(counters::list))
-        .routes(routes!(counters::get, counters::delete))
-        .routes(routes!(counters::increment))
-        .routes(routes!(counters::decrement))
-        .routes(routes!(counters::reset))
-        .routes(routes!(bundle::get, bundle::post))
-        .routes(routes!(bundle::post_export))
-        .routes(routes!(bundle::token))
-        .routes(routes!(bundle::backup))
-        .routes(routes!(recovery::post))
-        .routes(routes!(log_level::get, log_level::put))
-        .routes(routes!(metrics::get))
-        .routes(routes!(tallies::list))
-        .routes(routes!(tallies::get, tallies::put))
-        .routes(routes!(topic_settings::list))
-        .routes(routes!(topic_settings::get, topic_settings::put))
-        .routes(routes!(topics::list, topics::post))
-        .routes(routes!(topics::get, topics::delete))
-        .routes(routes!(watch::stream))
-        .routes(routes!(watch::watch))
-        .routes(routes!(batch::post))
-        .routes(routes!(changes::get))
-        .routes(routes!(offline::post))
-        .routes(routes!(members::get))
-        .routes(routes!(members::forget))
-        .routes(routes!(members::convergence))
-        .routes(routes!(members::leave))
-        .routes(routes!(layout::get))
-        .routes(routes!(layout::rebalance))
-        .routes(routes!(hints::list))
-        .routes(routes!(hints::delete))
-        .routes(routes!(leases::voters, leases::set_voters))
-        .routes(routes!(leases::list))
-        .routes(routes!(leases::get))
-        .routes(routes!(leases::acquire))
-        .routes(routes!(leases::renew))
-        .routes(routes!(leases::release))
-        .routes(routes!(leases::stream))
-        .routes(routes!(tokens::list, tokens::create))
-        .routes(routes!(tokens::create_first))
-        .routes(routes!(tokens::revoke_all))
-        .routes(routes!(tokens::confirm))
-        .routes(routes!(tokens::get_own))
-        .routes(routes!(tokens::create_ticket))
-        .routes(routes!(tokens::get, tokens::revoke))
-        .routes(routes!(health::ping))
-        .routes(routes!(health::live))
-        .routes(routes!(health::ready))
-        .routes(routes!(openapi::get))
-        .routes(routes!(docs::get))
+fn path_rules(method: &Method, path: &str) -> Option<PathRules> {
+    let mut rules = PathRules::new(method);
+    match path {
+        "/openapi.json" | "/docs" | "/ping" | "/healthz" | "/readyz" => rules.is_open = true,
+        // These change no data, but use POST: one has an input that is too long for a URL, and the
+        // response of the other must not be cached.
+        "/v1/bundle/export" | "/v1/tickets" => rules.role = Role::Read,
+        "/v1/bundle" | "/v1/recover" => {
+            rules.extra_time = MAX_IMPORT_TIME;
+            rules.is_spooled = true;
+        }
+        "/v1/cluster/convergence" => rules.extra_time = MAX_CONVERGENCE_WAIT,
+        "/v1/cluster/leave" => rules.extra_time = MAX_LEAVE_WAIT,
+        _ if path.starts_with("/v1/counters/") && method == Method::GET => {
+            rules.extra_time = MAX_COUNTER_WAIT;
+        }
+        _ if path.starts_with(docs::FOLDER) => rules.is_open = true,
+        _ => return None,
+    }
+    Some(rules)
 }
 
-fn maps_and_sets(router: OpenApiRouter<Arc<HttpState>>) -> OpenApiRouter<Arc<HttpState>> {
-    router
-        .routes(routes!(maps::list))
-        .routes(routes!(maps::get, maps::put, maps::patch, maps::delete))
-        .routes(routes!(maps::conflicts))
-        .routes(routes!(
-            maps::get_field,
-            maps::put_field,
-            maps::delete_field
-        ))
-        .routes(routes!(maps::add))
-        .routes(routes!(sets::list))
-        .routes(routes!(sets::get, sets::delete))
-        .routes(routes!(sets::members))
-        .routes(routes!(sets::member))
-        .routes(routes!(sets::add))
-        .routes(routes!(sets::remove))
-}
-
-#[allow(clippy::unused_async, reason = "handlers are async")]
-async fn unknown(uri: Uri) -> Problem {
-    Problem::not_found(format!(
-        "{} is not a path of this API; see /docs",
-        uri.path()
-    ))
+/// Returns the problem of a path that has no route.
+fn unknown(state: &HttpState, path: &str) -> Problem {
+    let mut missing = state.missing_features.iter();
+    match missing.find(|feature| feature.has_path(path)) {
+        Some(feature) => feature.refusal().into(),
+        None => Problem::not_found(format!("{path} is not a path of this API; see /docs")),
+    }
 }
 
 #[allow(clippy::unused_async, reason = "handlers are async")]
@@ -165,4 +134,27 @@ async fn not_allowed(method: Method, uri: Uri) -> Problem {
         uri.path()
     );
     Problem::new(ProblemKind::MethodNotAllowed, detail)
+}
+
+#[cfg(test)]
+mod tests {
+    #[test]
+    fn every_route_is_registered_with_its_description() {
+        let source = include_str!("router.rs");
+        let mut source = source
+            .split("#[cfg(test)]")
+            .next()
+            .unwrap_or_default()
+            .to_owned();
+        // The files of Swagger UI are not a part of this API, and features register their own.
+        for other in [".route(docs::FILES", ".merge(with_state("] {
+            source = source.replace(other, "");
+        }
+        for other in [".route(", ".route_service(", ".nest(", ".merge("] {
+            assert!(
+                !source.contains(other),
+                "use operations! in place of {other}"
+            );
+        }
+    }
 }

@@ -32,14 +32,14 @@ use std::{
 use axum::{
     Router,
     body::{Body, HttpBody},
-    http::{HeaderValue, Method, Request, Response, StatusCode, Version, header},
+    http::{HeaderValue, Request, Response, StatusCode, Version, header},
     response::IntoResponse,
 };
 use grapevine_server::{
     ArrivalDeadline, ConnectionPermit, IncomingConnection, NegotiatedStream, RequestMemory,
     ResponseMemory, Server,
 };
-use grapevine_service::{Caller, MAX_LEASE_WAIT};
+use grapevine_service::Caller;
 use grapevine_telemetry::traces::RequestSpan;
 use grapevine_util::future::BoxFuture;
 use hyper::{body::Incoming, server::conn::http1, service::service_fn};
@@ -53,56 +53,51 @@ use tokio_util::sync::CancellationToken;
 use tower::Service;
 
 use super::{
-    HttpState,
-    bundle::MAX_IMPORT_TIME,
-    cluster::members::{MAX_CONVERGENCE_WAIT, MAX_LEAVE_WAIT},
-    contacts::import::MAX_CONTACTS_IMPORT_TIME,
-    counters::MAX_COUNTER_WAIT,
     live::events::{self, is_live},
+    path_rules::PathRules,
     problem::{Problem, ProblemKind},
-    router,
+    router::assemble,
+    routes::Routes,
     server::{
         authorization::Authorization,
         authorized_body::AuthorizedBody,
         departure::WatchedStream,
-        headers::dress,
+        headers::{MAX_HEADER_BYTES, add_security_headers},
         metered_body::meter,
         metered_response::{is_small, reserve_memory},
         request_deadline::RequestDeadline,
         request_id::CURRENT,
     },
+    state::HttpState,
 };
 
-/// The maximum size in bytes of the request line and headers together. hyper also allows at most
-/// 100 headers.
-const MAX_HEADER_BYTES: usize = 32 * 1_024;
 /// The maximum number of bytes that a connection buffers in each direction.
 const MAX_BUFFER_BYTES: usize = 128 * 1_024;
 
-const CONVERGENCE: &str = "/v1/cluster/convergence";
-const LEAVE: &str = "/v1/cluster/leave";
-const BUNDLE: &str = "/v1/bundle";
-const RECOVER: &str = "/v1/recover";
 /// The paths that a TLS port also serves without TLS. They need no token, and the health checks of
 /// containers know neither the certificate nor its name.
 const PROBES: [&str; 2] = ["/healthz", "/readyz"];
-const CONTACTS_IMPORT: &str = "/v1/contacts/import";
-const COUNTERS: &str = "/v1/counters/";
-const LEASES: &str = "/v1/leases/";
-const VOTERS: &str = "/v1/cluster/voters";
 
-/// Serves the API until `shutdown` is cancelled. While the node drains, `/readyz` says that it is
-/// shutting down, and each connection is closed after its next response.
+/// Serves the API, with the routes of `features`, until `shutdown` is cancelled. While the node
+/// drains, `/readyz` says that it is shutting down, and each connection is closed after its next
+/// response.
 #[must_use]
 pub fn serve(
     listener: TcpListener,
     state: HttpState,
+    features: Vec<Routes>,
     shutdown: CancellationToken,
 ) -> BoxFuture<'static, ()> {
-    Box::pin(accept_until(listener, state, shutdown))
+    let (state, router) = assemble(state, features);
+    Box::pin(accept_until(listener, state, router, shutdown))
 }
 
-async fn accept_until(listener: TcpListener, state: HttpState, shutdown: CancellationToken) {
+async fn accept_until(
+    listener: TcpListener,
+    state: Arc<HttpState>,
+    router: Router,
+    shutdown: CancellationToken,
+) {
     let headers_within = state.limits.headers_within;
     let service = state.service.clone();
     let meter = state.meter.clone();
@@ -113,8 +108,7 @@ async fn accept_until(listener: TcpListener, state: HttpState, shutdown: Cancell
         draining: state.draining.clone(),
         closing: state.closing(),
     };
-    let authorization = Arc::new(Authorization::new(state.clone()));
-    let router = router(state);
+    let authorization = Arc::new(Authorization::new(state));
     let request_memory = RequestMemory::default();
     let (response_memory, anonymous_response_memory) =
         (ResponseMemory::default(), ResponseMemory::for_anonymous());
@@ -264,10 +258,11 @@ async fn handle_request(
     } else {
         let allowed = state.cors.allowed(request.headers());
         let id = authorization.id(&request);
-        let passed = authorization.pass(&mut request, &id, context.client);
+        let rules = PathRules::find(&state.path_rules, request.method(), request.uri().path());
+        let passed = authorization.pass(&mut request, rules, &id, context.client);
         let response_future = pin!(async {
             let (mut response, caller) = match passed {
-                Ok(caller) => (context.route(request, caller.as_ref()).await, caller),
+                Ok(caller) => (context.route(request, rules, caller.as_ref()).await, caller),
                 Err(problem) => (problem.into_response(), None),
             };
             if let Some(caller) = caller.as_ref().filter(|it| it.tracker().is_some()) {
@@ -283,7 +278,7 @@ async fn handle_request(
         if id.is_given() {
             id.put(headers);
         }
-        dress(headers, state.tls.is_some());
+        add_security_headers(headers, state.tls.is_some());
         state.cors.put(allowed, headers);
     }
     timing.end(response.status());
@@ -306,13 +301,15 @@ async fn handle_request(
 impl ConnectionContext {
     /// Lets the handler of the path answer a request within its time limit. A write that times out
     /// may still happen.
-    async fn route(&self, request: Request<Incoming>, caller: Option<&Caller>) -> Response<Body> {
-        let (method, path) = (request.method(), request.uri().path());
+    async fn route(
+        &self,
+        request: Request<Incoming>,
+        rules: PathRules,
+        caller: Option<&Caller>,
+    ) -> Response<Body> {
         let silence = self.authorization.state.limits.request_timeout;
-        let limit = silence + extra_time(method, path);
-        let is_safe = method.is_safe();
-        // A spooled body goes to a file, not to memory.
-        let is_spooled = [BUNDLE, RECOVER, CONTACTS_IMPORT].contains(&path);
+        let limit = silence + rules.extra_time;
+        let is_safe = request.method().is_safe();
         let mut reservation = None;
         let mut deadline = RequestDeadline::Fixed(Instant::now() + limit);
         let request = request.map(|body| {
@@ -324,7 +321,7 @@ impl ConnectionContext {
             let arrival = ArrivalDeadline::new(silence, is_public);
             let (moving, body) = RequestDeadline::with_body(body, arrival, limit);
             deadline = moving;
-            if is_spooled {
+            if rules.is_spooled {
                 return Body::new(body);
             }
             let (body, reserved) = meter(self.request_memory.reservation(is_public), body);
@@ -381,19 +378,6 @@ impl ConnectionContext {
             };
             Problem::new(kind, error.to_string()).into_response()
         })
-    }
-}
-
-/// Returns how much longer than others a request may take after its body has arrived.
-fn extra_time(method: &Method, path: &str) -> Duration {
-    match path {
-        CONVERGENCE => MAX_CONVERGENCE_WAIT,
-        BUNDLE | RECOVER => MAX_IMPORT_TIME,
-        CONTACTS_IMPORT => MAX_CONTACTS_IMPORT_TIME,
-        LEAVE => MAX_LEAVE_WAIT,
-        _ if path.starts_with(COUNTERS) && method == Method::GET => MAX_COUNTER_WAIT,
-        _ if path == VOTERS || path.starts_with(LEASES) => MAX_LEASE_WAIT,
-        _ => Duration::ZERO,
     }
 }
 

@@ -5,23 +5,31 @@ use std::{
     net::{Ipv4Addr, SocketAddr},
     ops::Deref,
     path::PathBuf,
-    sync::Arc,
+    sync::{Arc, OnceLock},
     time::Duration,
 };
 
+use axum::{body::Bytes, response::Response};
+use grapevine_api::WriteBody;
 use grapevine_config::NodeConfig;
+use grapevine_model::EntityId;
 use grapevine_server::{DrainTimes, Tls};
-use grapevine_service::Service;
+use grapevine_service::{Command, Reply, Service, ServiceError};
 use ipnet::IpNet;
 use tokio_util::sync::CancellationToken;
 
 use super::{
-    contacts::import::MAX_IMPORT_BYTES,
+    openapi::Description,
+    path_rules::FindPathRules,
+    problem::Problem,
+    request::outcome::{Outcome, RenderReply},
     server::{client_address::TrustedProxies, cors::Cors, meter::Meter},
 };
 
 /// The maximum time for the headers of a request. It also limits the pause between two requests.
 const HEADER_READ_TIMEOUT: Duration = Duration::from_secs(60);
+/// The maximum size of an import: 1 GiB.
+const MAX_IMPORT_BYTES: u64 = 1_024 * 1_024 * 1_024;
 
 /// The configurable limits.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -33,7 +41,7 @@ pub struct HttpLimits {
     /// The maximum time for the headers of a request, and for the pause between two requests. Not a
     /// setting: 60 s.
     pub headers_within: Duration,
-    /// The maximum size in bytes of one import of contacts.
+    /// The maximum size in bytes of a file that a feature imports.
     pub max_import_bytes: u64,
     /// How the server shuts down.
     pub drain: DrainTimes,
@@ -59,15 +67,57 @@ impl From<&NodeConfig> for HttpLimits {
     }
 }
 
-/// The service, and what only HTTP needs. Cheap to clone.
-#[derive(Clone)]
+/// Parses a write of a batch from its collection, its operation, its other fields and its
+/// idempotency key. It takes the fields that it uses out of the body. Returns `None` for an
+/// operation that it does not know.
+pub type ParseWrite = fn(
+    &str,
+    &str,
+    &mut WriteBody,
+    Option<&str>,
+) -> Result<Option<(EntityId, Command)>, ServiceError>;
+
+/// How the server parses and answers the writes of a feature.
+#[derive(Clone, Copy, Debug)]
+pub struct WriteHooks {
+    /// For the writes of a batch.
+    pub parse: ParseWrite,
+    /// For batches and for single writes.
+    pub render: RenderReply,
+}
+
+/// A feature that this node was built without.
+#[derive(Clone, Copy, Debug)]
+pub struct MissingFeature {
+    /// The name of the Cargo feature. Writes of a batch to a collection of this name are refused.
+    pub name: &'static str,
+    /// Requests for these paths, and for all paths below them, are refused.
+    pub paths: &'static [&'static str],
+}
+
+impl MissingFeature {
+    pub(crate) fn has_path(&self, path: &str) -> bool {
+        let mut rests = self.paths.iter().filter_map(|own| path.strip_prefix(own));
+        rests.any(|rest| rest.is_empty() || rest.starts_with('/'))
+    }
+
+    /// Not "not found", because a client would conclude that its data is deleted.
+    pub(crate) fn refusal(&self) -> ServiceError {
+        ServiceError::Unavailable(format!(
+            "this node was built without the feature `{}`; use a node that has it",
+            self.name
+        ))
+    }
+}
+
+/// The service, and what only HTTP needs.
 pub struct HttpState {
     /// Everything that clients can ask for.
-    pub(super) service: Arc<Service>,
+    pub service: Arc<Service>,
     /// The limits.
-    pub(crate) limits: HttpLimits,
+    pub limits: HttpLimits,
     /// The directory for request bodies that are written to files.
-    pub(super) spool: PathBuf,
+    pub spool: PathBuf,
     /// The web pages that may use the API.
     pub(super) cors: Arc<Cors>,
     /// The request metrics.
@@ -78,6 +128,13 @@ pub struct HttpState {
     pub(super) proxies: TrustedProxies,
     /// TLS, if HTTP uses it.
     pub(super) tls: Option<Arc<Tls>>,
+    pub(super) path_rules: Vec<FindPathRules>,
+    pub(super) write_hooks: Vec<WriteHooks>,
+    pub(super) missing_features: Vec<MissingFeature>,
+    /// The parts of the API description.
+    pub(super) descriptions: Vec<Description>,
+    /// The API description, made for the first client that asks for it.
+    pub(super) description_json: OnceLock<Bytes>,
 }
 
 impl Deref for HttpState {
@@ -99,9 +156,21 @@ impl HttpState {
             limits,
             spool: env::temp_dir(),
             cors: Arc::default(),
-            meter: Arc::default(),
+            meter: Arc::new(Meter::new(Vec::new())),
             draining: CancellationToken::new(),
+            path_rules: Vec::new(),
+            write_hooks: Vec::new(),
+            missing_features: Vec::new(),
+            descriptions: Vec::new(),
+            description_json: OnceLock::new(),
         }
+    }
+
+    /// Refuses the requests of `features` with a problem that names the feature.
+    #[must_use]
+    pub fn without(mut self, features: Vec<MissingFeature>) -> Self {
+        self.missing_features = features;
+        self
     }
 
     /// Lets web pages of `origins` use the API. An origin is a scheme and a host, as browsers send
@@ -132,5 +201,20 @@ impl HttpState {
     pub fn spooling_in(mut self, directory: PathBuf) -> Self {
         self.spool = directory;
         self
+    }
+
+    /// Returns the result of a write, whether the core or a feature made `reply`.
+    pub(crate) fn outcome<'a>(&self, reply: &'a Reply) -> Result<Outcome<'a>, ServiceError> {
+        for hooks in &self.write_hooks {
+            if let Some(outcome) = (hooks.render)(reply)? {
+                return Ok(outcome);
+            }
+        }
+        Outcome::from_reply(reply)
+    }
+
+    /// Answers a write. `token` is the new session token.
+    pub fn respond(&self, reply: &Reply, token: &str) -> Result<Response, Problem> {
+        Ok(self.outcome(reply)?.into_response(reply, token))
     }
 }

@@ -10,7 +10,6 @@ use super::{
         body::{page, to_json},
         conditions::read_response,
         cursor::ListKind,
-        outcome::respond,
         query::PageQuery,
     },
 };
@@ -65,5 +64,5 @@ pub(super) async fn put(PathOf(topic): PathOf<String>, mut request: ApiRequest) 
         .set_retention(&topic, retention, preconditions)?;
     let written = request.state.write(&request.caller, request.session, write);
     let (reply, token) = written.await?;
-    respond(&reply, &token)
+    request.state.respond(&reply, &token)
 }

@@ -19,7 +19,6 @@ use super::{
         conditions::tagged_response,
         cursor::ListKind,
         idempotency,
-        outcome::respond,
         query::{Cursor, Limit},
     },
 };
@@ -70,7 +69,7 @@ pub(super) async fn post(PathOf(topic): PathOf<String>, mut request: ApiRequest)
     };
     let topic = utf8_percent_encode(topic.name(), ESCAPED);
     let location = format!("/v1/topics/{topic}/messages/{}", message.id);
-    with_location(respond(&reply, &token)?, &location)
+    with_location(request.state.respond(&reply, &token)?, &location)
 }
 
 #[derive(Deserialize, IntoParams)]

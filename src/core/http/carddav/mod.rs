@@ -1,6 +1,6 @@
 //! `CardDAV` (RFC 6352): the address book for phones and for programs such as Thunderbird.
 //!
-//! [`handle`] gets a request whose client was admitted, and returns the response. It parses, calls
+//! `handle` gets a request whose client was admitted, and returns the response. It parses, calls
 //! the service and writes XML. All rules are in the service and in `contacts::cards`. `http` serves
 //! this protocol on its own port, with its authorization and limits.
 //!
@@ -15,6 +15,7 @@
 //!
 //! This module must not know the store, nor how a request arrives.
 
+mod handler;
 mod multistatus;
 mod path;
 mod properties;
@@ -23,9 +24,8 @@ mod query;
 mod report;
 mod request;
 mod response;
+mod routes;
 mod selection;
 mod xml;
 
-pub(crate) use path::{ROOT, WELL_KNOWN};
-pub(crate) use request::{Request, handle, is_read};
-pub(crate) use response::Content;
+pub use routes::routes;

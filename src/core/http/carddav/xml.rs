@@ -262,8 +262,8 @@ pub(super) fn escaped(text: &str) -> String {
 
 #[cfg(test)]
 mod tests {
+    use super::super::multistatus::NAMESPACES;
     use super::*;
-    use crate::carddav::multistatus::NAMESPACES;
 
     #[test]
     fn elements_are_read_with_their_namespaces_and_texts() {

@@ -11,9 +11,9 @@ use grapevine_service::HealthCheck;
 use serde_json::json;
 
 use crate::{
-    HttpState,
     problem::{Problem, ProblemKind},
     request::body::json,
+    state::HttpState,
 };
 
 /// Check whether the process answers

@@ -4,9 +4,9 @@ use axum::http::StatusCode;
 use grapevine_api::{CardData, Contact};
 use grapevine_service::ContactCommand;
 
-use super::contact::contact_id;
+use super::contact::{ContactPath, contact_id};
 use crate::{
-    openapi::describe::{ConditionalHeaders, ContactPath, SessionTokenHeader},
+    openapi::describe::{ConditionalHeaders, SessionTokenHeader},
     request::{
         api_request::{ApiRequest, ApiResult, PathOf},
         body::json,

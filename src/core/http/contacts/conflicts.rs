@@ -8,9 +8,9 @@ use grapevine_model::EntityId;
 use grapevine_service::ContactCommand;
 use utoipa::IntoParams;
 
-use super::contact::{change_without_body, contact_id};
+use super::contact::{ContactPath, change_without_body, contact_id};
 use crate::{
-    openapi::describe::{ConditionalHeaders, ContactPath, SessionTokenHeader},
+    openapi::describe::{ConditionalHeaders, SessionTokenHeader},
     request::{
         api_request::{ApiRequest, ApiResult, PathOf},
         body::{page, to_json},
@@ -18,6 +18,11 @@ use crate::{
         query::PageQuery,
     },
 };
+
+/// The conflicts of one contact.
+const CONTACT_CONFLICTS: ListKind = ListKind::Feature(0xf1);
+/// The conflicts of all contacts.
+const CONFLICTS: ListKind = ListKind::Feature(0xf2);
 
 /// List the conflicts of all contacts
 ///
@@ -28,7 +33,7 @@ use crate::{
     responses((status = 200, description = "A page", body = Page<Conflict>))
 )]
 pub(crate) async fn list_all(request: ApiRequest<PageQuery>) -> ApiResult {
-    respond(request, ListKind::Conflicts, None).await
+    respond(request, CONFLICTS, None).await
 }
 
 /// List the conflicts of a contact
@@ -44,7 +49,7 @@ pub(crate) async fn list_all(request: ApiRequest<PageQuery>) -> ApiResult {
 )]
 pub(crate) async fn list(PathOf(id): PathOf<String>, request: ApiRequest<PageQuery>) -> ApiResult {
     let id = contact_id(&id)?;
-    respond(request, ListKind::ContactConflicts, Some(id)).await
+    respond(request, CONTACT_CONFLICTS, Some(id)).await
 }
 
 async fn respond(

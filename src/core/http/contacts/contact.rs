@@ -5,12 +5,11 @@ use grapevine_contacts::{ContactDraft, contact_key};
 use grapevine_model::{Collection, EntityId};
 use grapevine_service::{ContactCommand, Preconditions, ServiceError};
 use serde_json::{Value, json};
+use utoipa::IntoParams;
 use uuid::Uuid;
 
 use crate::{
-    openapi::describe::{
-        ConditionalHeaders, ContactPath, IdempotencyKeyHeader, SessionTokenHeader,
-    },
+    openapi::describe::{ConditionalHeaders, IdempotencyKeyHeader, SessionTokenHeader},
     request::{
         api_request::{ApiRequest, ApiResult, PathOf},
         body::{to_json, with_location},
@@ -18,6 +17,21 @@ use crate::{
         idempotency,
     },
 };
+
+/// The contact that a path names.
+#[derive(IntoParams)]
+#[into_params(parameter_in = Path)]
+#[allow(dead_code, reason = "it describes a part of a path")]
+pub(super) struct ContactPath {
+    /// The id of the contact: a UUID, or 1 to 128 of the characters a-z, A-Z, 0-9, -, _, ., ~, @.
+    #[param(
+        example = "ada",
+        min_length = 1,
+        max_length = 128,
+        pattern = "^[a-zA-Z0-9_~@-][a-zA-Z0-9_.~@-]*$"
+    )]
+    id: String,
+}
 
 /// Create a contact
 ///

@@ -12,6 +12,9 @@ use crate::{
     },
 };
 
+/// Groups of possible duplicate contacts.
+const DUPLICATES: ListKind = ListKind::Feature(0xf5);
+
 /// List possible duplicate contacts
 ///
 /// Contacts of a group share a name, a phone number or an e-mail address. A number or an address
@@ -23,11 +26,11 @@ use crate::{
 )]
 pub(crate) async fn list(request: ApiRequest<PageQuery>) -> ApiResult {
     let query = &request.query;
-    let after = query.cursor.decode(ListKind::Duplicates)?;
+    let after = query.cursor.decode(DUPLICATES)?;
     let limit = query.limit.0;
     let (caller, session) = (&request.caller, &request.session);
     let groups = request
         .state
         .duplicates(caller, session, after, limit, to_json);
-    page(ListKind::Duplicates, groups.await?)
+    page(DUPLICATES, groups.await?)
 }

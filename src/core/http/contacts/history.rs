@@ -10,9 +10,9 @@ use grapevine_service::ContactCommand;
 use serde::Deserialize;
 use utoipa::IntoParams;
 
-use super::contact::{change_without_body, contact_id};
+use super::contact::{ContactPath, change_without_body, contact_id};
 use crate::{
-    openapi::describe::{ConditionalHeaders, ContactPath, SessionTokenHeader},
+    openapi::describe::{ConditionalHeaders, SessionTokenHeader},
     request::{
         api_request::{ApiRequest, ApiResult, PathOf},
         body::{page, to_json},
@@ -20,6 +20,9 @@ use crate::{
         query::Cursor,
     },
 };
+
+/// The history of a contact, the newest change first.
+const HISTORY: ListKind = ListKind::Feature(0xf7);
 
 #[derive(Deserialize, IntoParams)]
 #[serde(deny_unknown_fields)]
@@ -52,12 +55,12 @@ pub(crate) async fn history(
     request: ApiRequest<HistoryQuery>,
 ) -> ApiResult {
     let id = contact_id(&id)?;
-    let page_request = request.query.cursor.page(ListKind::History, usize::MAX)?;
+    let page_request = request.query.cursor.page(HISTORY, usize::MAX)?;
     let (caller, session) = (&request.caller, &request.session);
     let changes = request
         .state
         .contact_history(caller, session, id, page_request, to_json);
-    page(ListKind::History, changes.await?)
+    page(HISTORY, changes.await?)
 }
 
 /// Undo the last change of a contact

@@ -23,22 +23,19 @@ use crate::{
     problem::{Problem, ProblemKind},
     request::{
         api_request::{ApiRequest, ApiResult},
-        body::{self, with_token},
+        body::{self, JSON_LINES, with_token},
         streamed::relayed,
     },
-    server::body_file::spool,
+    spool,
 };
 
 /// The longest that an import may take after its file has arrived.
 pub(crate) const MAX_CONTACTS_IMPORT_TIME: Duration = Duration::from_secs(60 * 60);
-/// The maximum size of an import: 1 GiB.
-pub(crate) const MAX_IMPORT_BYTES: u64 = 1_024 * 1_024 * 1_024;
 /// The maximum number of cards that a report lists. The limit applies separately to rejected cards
 /// and to the others.
 const MAX_CARDS_REPORTED: usize = 20_000;
 /// The maximum number of batches of report lines that wait for the client.
 const MAX_CHUNKS_WAITING: usize = 1;
-pub(crate) const JSON_LINES: &str = "application/x-ndjson";
 
 #[derive(Deserialize, IntoParams)]
 #[serde(deny_unknown_fields)]

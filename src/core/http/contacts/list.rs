@@ -21,6 +21,9 @@ use crate::{
     },
 };
 
+/// The contacts, in the order of their names or of a search.
+const CONTACTS: ListKind = ListKind::Feature(0xf4);
+
 /// The fields of a contact in responses.
 const FIELDS: [&str; 22] = [
     "id",
@@ -111,7 +114,7 @@ pub(crate) async fn list(request: ApiRequest<ContactsQuery>) -> ApiResult {
             SortLocale::from_name,
             locales,
         )?,
-        after: query.cursor.decode(ListKind::Contacts)?,
+        after: query.cursor.decode(CONTACTS)?,
         limit: query.limit.0,
     };
     let (caller, session) = (&request.caller, &request.session);
@@ -120,7 +123,7 @@ pub(crate) async fn list(request: ApiRequest<ContactsQuery>) -> ApiResult {
         .contacts(caller, session, list_request, move |contact| {
             show(contact, fields.as_ref())
         });
-    page(ListKind::Contacts, contacts.await?)
+    page(CONTACTS, contacts.await?)
 }
 
 /// Parses a parameter, if it is given. `expected` describes the valid values for the error message.

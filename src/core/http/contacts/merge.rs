@@ -5,13 +5,12 @@ use grapevine_api::{Contact, Nothing};
 use serde::Deserialize;
 use utoipa::IntoParams;
 
-use super::contact::contact_id;
+use super::contact::{ContactPath, contact_id};
 use crate::{
-    openapi::describe::{ConditionalHeaders, ContactPath, SessionTokenHeader},
+    openapi::describe::{ConditionalHeaders, SessionTokenHeader},
     request::{
         api_request::{ApiRequest, ApiResult, PathOf},
         body::json,
-        outcome::respond,
     },
 };
 
@@ -46,7 +45,7 @@ pub(crate) async fn post(
         .state
         .merge_contacts(&request.caller, request.session, ids, preconditions);
     let (reply, token) = merged.await?;
-    respond(&reply, &token)
+    request.state.respond(&reply, &token)
 }
 
 /// Undo a merge
@@ -81,7 +80,7 @@ pub(crate) async fn delete(
             .state
             .unmerge_contacts(&request.caller, request.session, ids, preconditions);
     let (reply, token) = unmerged.await?;
-    respond(&reply, &token)
+    request.state.respond(&reply, &token)
 }
 
 #[derive(Deserialize, IntoParams)]

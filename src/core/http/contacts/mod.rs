@@ -1,14 +1,18 @@
 //! `/v1/contacts` and `/v1/conflicts`: the address book.
 
-pub(super) mod card_data;
-pub(super) mod conflicts;
-pub(super) mod contact;
-pub(super) mod duplicates;
-pub(super) mod export;
-pub(super) mod history;
-pub(super) mod import;
-pub(super) mod list;
-pub(super) mod merge;
-pub(super) mod photo;
-pub(super) mod summary;
-pub(super) mod trash;
+mod card_data;
+mod conflicts;
+mod contact;
+mod duplicates;
+mod export;
+mod history;
+mod import;
+mod list;
+mod merge;
+mod photo;
+mod routes;
+mod summary;
+mod trash;
+mod writes;
+
+pub use routes::routes;

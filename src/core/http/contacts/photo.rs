@@ -14,9 +14,9 @@ use grapevine_api::Photo;
 use grapevine_contacts::{InvalidPhoto, MAX_PHOTO_BYTES, NewPhoto, PhotoContent};
 use grapevine_service::{ContactCommand, photo_tag};
 
-use super::contact::contact_id;
+use super::contact::{ContactPath, contact_id};
 use crate::{
-    openapi::describe::{ConditionalHeaders, ContactPath, SessionTokenHeader},
+    openapi::describe::{ConditionalHeaders, SessionTokenHeader},
     problem::{Problem, ProblemKind},
     request::{
         api_request::{ApiRequest, ApiResult, PathOf},

@@ -20,6 +20,9 @@ use crate::{
     },
 };
 
+/// Deleted contacts and groups, the latest deletion first.
+const TRASH: ListKind = ListKind::Feature(0xe0);
+
 #[derive(Deserialize, IntoParams)]
 #[serde(deny_unknown_fields)]
 #[into_params(parameter_in = Query)]
@@ -56,7 +59,7 @@ pub(crate) async fn list(request: ApiRequest<TrashQuery>) -> ApiResult {
         query.q.as_deref().unwrap_or_default(),
         since.unwrap_or_default(),
     );
-    let page_request = query.cursor.page(ListKind::Trash, query.limit.0)?;
+    let page_request = query.cursor.page(TRASH, query.limit.0)?;
     let page = state.trash(
         &request.caller,
         &request.session,
@@ -65,7 +68,7 @@ pub(crate) async fn list(request: ApiRequest<TrashQuery>) -> ApiResult {
         to_json,
     );
     let retention = format!(",\"retention_s\":{}", state.trash_retention_s());
-    let body = page_json(ListKind::Trash, page.await?, &retention)?;
+    let body = page_json(TRASH, page.await?, &retention)?;
     Ok(json_bytes(StatusCode::OK, body))
 }
 
@@ -87,7 +90,7 @@ pub(crate) async fn restore(mut request: ApiRequest) -> ApiResult {
     let state = &request.state;
     let restored = state.restore_from_trash(&request.caller, request.session, selection);
     let (mut result, token) = restored.await?;
-    result.next = (result.next).map(|next| cursor::write(ListKind::Trash, next.as_bytes()));
+    result.next = (result.next).map(|next| cursor::write(TRASH, next.as_bytes()));
     Ok(with_token(json(StatusCode::OK, &result)?, &token))
 }
 
@@ -99,7 +102,7 @@ fn selection(body: RestoreBody) -> Result<TrashSelection, Problem> {
         }
         (None, Some(since), cursor) => Ok(TrashSelection::Since {
             since: read_since(&since)?,
-            after: Cursor(cursor).page(ListKind::Trash, 0)?.after,
+            after: Cursor(cursor).page(TRASH, 0)?.after,
         }),
         _ => Err(Problem::malformed("body", "give either ids or since")),
     }

@@ -60,8 +60,9 @@ pub(super) fn respond(listener: Listener, name: &'static str) -> Response {
     stream(next(listener, name))
 }
 
-/// Builds the response that sends the bytes of `first`, and of each step after it.
-pub(crate) fn stream(first: Next) -> Response {
+/// Builds the response that sends the bytes of `first`, and of each chunk after it.
+#[must_use]
+pub fn stream(first: NextChunk) -> Response {
     let mut response = Response::new(Body::new(Events(Some(first))));
     set_headers(response.headers_mut());
     response
@@ -80,16 +81,18 @@ pub(crate) fn is_live(response: &Response) -> bool {
 }
 
 /// Waits for the next bytes of a stream.
-pub(crate) type Next = Pin<Box<dyn Future<Output = Step> + Send>>;
+pub type NextChunk = Pin<Box<dyn Future<Output = Chunk> + Send>>;
 
 /// The next bytes of a stream, and what comes after them.
-pub(crate) struct Step {
+pub struct Chunk {
     bytes: Bytes,
-    next: Option<Next>,
+    next: Option<NextChunk>,
 }
 
-impl Step {
-    pub(crate) const fn more(bytes: Bytes, next: Next) -> Self {
+impl Chunk {
+    /// `bytes`, and then those of `next`.
+    #[must_use]
+    pub const fn more(bytes: Bytes, next: NextChunk) -> Self {
         Self {
             bytes,
             next: Some(next),
@@ -97,7 +100,8 @@ impl Step {
     }
 
     /// The end, without further bytes.
-    pub(crate) const fn end() -> Self {
+    #[must_use]
+    pub const fn end() -> Self {
         Self::last(Bytes::new())
     }
 
@@ -107,11 +111,11 @@ impl Step {
 }
 
 /// It keeps the connection open.
-pub(crate) const HEARTBEAT: Bytes = Bytes::from_static(b":\n\n");
+pub const HEARTBEAT: Bytes = Bytes::from_static(b":\n\n");
 
-struct Events(Option<Next>);
+struct Events(Option<NextChunk>);
 
-fn next(mut listener: Listener, name: &'static str) -> Next {
+fn next(mut listener: Listener, name: &'static str) -> NextChunk {
     Box::pin(async move {
         let bytes = match listener.next().await {
             Event::Changes(changes) if changes.are_large() => {
@@ -122,17 +126,20 @@ fn next(mut listener: Listener, name: &'static str) -> Next {
                 pieces.concat().into()
             }),
             Event::Heartbeat => HEARTBEAT,
-            Event::Overflow => return Step::last(Bytes::from_static(OVERFLOW)),
-            Event::End => return Step::end(),
+            Event::Overflow => return Chunk::last(Bytes::from_static(OVERFLOW)),
+            Event::End => return Chunk::end(),
         };
-        Step::more(bytes, next(listener, name))
+        Chunk::more(bytes, next(listener, name))
     })
 }
 
 /// Sends the pieces one by one, and goes on with `then`.
-fn send_each(mut pieces: impl Iterator<Item = Bytes> + Send + 'static, then: Next) -> Next {
+fn send_each(
+    mut pieces: impl Iterator<Item = Bytes> + Send + 'static,
+    then: NextChunk,
+) -> NextChunk {
     match pieces.next() {
-        Some(piece) => Box::pin(async move { Step::more(piece, send_each(pieces, then)) }),
+        Some(piece) => Box::pin(async move { Chunk::more(piece, send_each(pieces, then)) }),
         None => then,
     }
 }
@@ -169,7 +176,7 @@ impl HttpBody for Events {
         let Some(waiting) = &mut self.0 else {
             return Poll::Ready(None);
         };
-        let Poll::Ready(Step { bytes, next }) = waiting.as_mut().poll(context) else {
+        let Poll::Ready(Chunk { bytes, next }) = waiting.as_mut().poll(context) else {
             return Poll::Pending;
         };
         self.0 = next;

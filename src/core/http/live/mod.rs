@@ -1,5 +1,5 @@
 //! Live streams and the changes since a position.
 
 pub(super) mod changes;
-pub(super) mod events;
+pub mod events;
 pub(super) mod watch;

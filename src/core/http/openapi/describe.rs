@@ -1,8 +1,8 @@
 //! Shared parts of the API description: path parameters, headers and answers that many
 //! routes have.
 //!
-//! A route is described at its handler, by `#[utoipa::path]`, and registered in `router` with
-//! `routes!`. There is no other way to register a route, so each one is described. `openapi` adds
+//! A route is described at its handler, by `#[utoipa::path]`, and registered with `operations!`.
+//! There is no other way to register a route of the API, so each one is described. `openapi` adds
 //! what follows from a description: the problems that every route may answer, and the headers of
 //! its responses.
 //!
@@ -20,20 +20,6 @@
 )]
 
 use utoipa::{IntoParams, ToSchema};
-
-/// The contact that a path names.
-#[derive(IntoParams)]
-#[into_params(parameter_in = Path)]
-pub(crate) struct ContactPath {
-    /// The id of the contact: a UUID, or 1 to 128 of the characters a-z, A-Z, 0-9, -, _, ., ~, @.
-    #[param(
-        example = "ada",
-        min_length = 1,
-        max_length = 128,
-        pattern = "^[a-zA-Z0-9_~@-][a-zA-Z0-9_.~@-]*$"
-    )]
-    id: String,
-}
 
 /// The counter that a path names.
 #[derive(IntoParams)]
@@ -152,7 +138,7 @@ pub(crate) struct TopicPath {
 /// The session of a client.
 #[derive(IntoParams)]
 #[into_params(parameter_in = Header)]
-pub(crate) struct SessionTokenHeader {
+pub struct SessionTokenHeader {
     /// The `Grapevine-Token` of your last answer. The node waits until it holds the writes that the
     /// token names, or answers 503 and writes nothing. Leave it out to begin a new session.
     #[param(rename = "Grapevine-Token", max_length = 500)]
@@ -162,7 +148,7 @@ pub(crate) struct SessionTokenHeader {
 /// The conditions of a request. They are checked against the data of the answering node.
 #[derive(IntoParams)]
 #[into_params(parameter_in = Header)]
-pub(crate) struct ConditionalHeaders {
+pub struct ConditionalHeaders {
     /// A list of entity tags, or `*`. The request is done only if the current tag is one of them;
     /// otherwise the answer is 412.
     #[param(
@@ -197,7 +183,7 @@ pub(crate) struct FencingHeaders {
 /// A request that takes effect only once.
 #[derive(IntoParams)]
 #[into_params(parameter_in = Header)]
-pub(crate) struct IdempotencyKeyHeader {
+pub struct IdempotencyKeyHeader {
     /// A key that the client chooses: 1 to 255 visible ASCII characters. The same request with the
     /// same key takes effect only once, on any node.
     #[param(

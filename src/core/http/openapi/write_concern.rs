@@ -3,13 +3,8 @@
 use grapevine_api::WriteConcern;
 use serde_json::{Value, json};
 
-/// The operations whose write can be stored as a hint.
-const HINTED: [&str; 4] = [
-    "putKeyValue",
-    "deleteKeyValue",
-    "createContact",
-    "patchContact",
-];
+/// The operations of the core whose write can be stored as a hint.
+const HINTED: [&str; 2] = ["putKeyValue", "deleteKeyValue"];
 
 /// Adds the header, and the responses that it can cause.
 pub(super) fn describe(operation: &mut Value) {
@@ -26,17 +21,21 @@ pub(super) fn describe(operation: &mut Value) {
     if let Some(parameters) = operation["parameters"].as_array_mut() {
         parameters.push(header);
     }
-    let can_be_hinted = HINTED.iter().any(|id| operation["operationId"] == *id);
     let responses = &mut operation["responses"];
     for status in ["422", "504"] {
         if responses[status].is_null() {
             responses[status] = json!({"description": ""});
         }
     }
-    if can_be_hinted {
-        responses["202"] = json!({
-            "description": "No replica can be reached, and the write is stored as a hint",
-            "content": {"application/json": {"schema": {"$ref": "#/components/schemas/Hinted"}}},
-        });
+    if HINTED.iter().any(|id| operation["operationId"] == *id) {
+        describe_hinted(operation);
     }
+}
+
+/// Adds the response of a write that can be stored as a hint.
+pub fn describe_hinted(operation: &mut Value) {
+    operation["responses"]["202"] = json!({
+        "description": "No replica can be reached, and the write is stored as a hint",
+        "content": {"application/json": {"schema": {"$ref": "#/components/schemas/Hinted"}}},
+    });
 }

@@ -1,6 +1,6 @@
 //! The request that the handlers of the API get.
 
-use std::sync::Arc;
+use std::{borrow::Borrow, sync::Arc};
 
 use axum::{
     body::{Body, Bytes},
@@ -18,30 +18,33 @@ use serde::de::DeserializeOwned;
 use serde_json::Value;
 
 use super::{
-    body, conditions, idempotency, json, outcome,
+    body, conditions, idempotency, json,
     query::{self, NoQuery},
 };
-use crate::{HttpState, problem::Problem, server::authorization::refused};
+use crate::{problem::Problem, server::authorization::refused, state::HttpState};
 
 /// What a handler returns.
-pub(crate) type ApiResult = Result<Response, Problem>;
+pub type ApiResult = Result<Response, Problem>;
 
 /// A request whose client was admitted. `Q` has all query parameters that it may have.
-pub(crate) struct ApiRequest<Q = NoQuery> {
-    pub(crate) state: Arc<HttpState>,
+pub struct ApiRequest<Q = NoQuery> {
+    /// The service, and the settings of the server.
+    pub state: Arc<HttpState>,
     /// The client, with its rights.
-    pub(crate) caller: Caller,
+    pub caller: Caller,
     /// The session of the client.
-    pub(crate) session: Session,
-    pub(crate) query: Q,
+    pub session: Session,
+    /// The query parameters.
+    pub query: Q,
     parts: Parts,
     body: Body,
 }
 
-impl<Q: DeserializeOwned> FromRequest<Arc<HttpState>> for ApiRequest<Q> {
+impl<Q: DeserializeOwned, S: Borrow<Arc<HttpState>> + Sync> FromRequest<S> for ApiRequest<Q> {
     type Rejection = Problem;
 
-    async fn from_request(request: Request, state: &Arc<HttpState>) -> Result<Self, Problem> {
+    async fn from_request(request: Request, state: &S) -> Result<Self, Problem> {
+        let state: &Arc<HttpState> = state.borrow();
         let (parts, body) = request.into_parts();
         let caller = if let Some(caller) = parts.extensions.get::<Caller>() {
             caller.clone()
@@ -62,48 +65,44 @@ impl<Q: DeserializeOwned> FromRequest<Arc<HttpState>> for ApiRequest<Q> {
 }
 
 impl<Q> ApiRequest<Q> {
-    pub(crate) const fn headers(&self) -> &HeaderMap {
+    /// Returns the headers.
+    pub const fn headers(&self) -> &HeaderMap {
         &self.parts.headers
     }
 
-    pub(crate) const fn parts(&self) -> &Parts {
+    /// Returns the method, the URI and the headers.
+    pub const fn parts(&self) -> &Parts {
         &self.parts
     }
 
     /// Reads `If-Match` and `If-None-Match`.
-    pub(crate) fn preconditions(&self) -> Result<Preconditions, Problem> {
+    pub fn preconditions(&self) -> Result<Preconditions, Problem> {
         Ok(conditions::read(&self.parts.headers)?)
     }
 
     /// Returns the idempotency key, if there is one.
-    pub(crate) fn idempotency_key(&self) -> Result<Option<&str>, Problem> {
+    pub fn idempotency_key(&self) -> Result<Option<&str>, Problem> {
         idempotency::key(&self.parts.headers)
     }
 
     /// Returns a reader for lists, which shows the writes of the session.
-    pub(crate) fn read(&self) -> impl Future<Output = Result<Reader, ServiceError>> {
+    pub fn read(&self) -> impl Future<Output = Result<Reader, ServiceError>> {
         self.state.read(&self.caller, &self.session)
     }
 
     /// Like [`Self::read`], for a list within the partition of `id`.
-    pub(crate) fn read_near(
-        &self,
-        id: &EntityId,
-    ) -> impl Future<Output = Result<Reader, ServiceError>> {
+    pub fn read_near(&self, id: &EntityId) -> impl Future<Output = Result<Reader, ServiceError>> {
         self.state
             .read_partition(&self.caller, &self.session, id.partition())
     }
 
     /// Like [`Self::read`], for one entity.
-    pub(crate) fn read_entity(
-        &self,
-        id: &EntityId,
-    ) -> impl Future<Output = Result<Reader, ServiceError>> {
+    pub fn read_entity(&self, id: &EntityId) -> impl Future<Output = Result<Reader, ServiceError>> {
         self.state.read_entity(&self.caller, &self.session, id)
     }
 
     /// Runs a command, under the lease that the request names, and answers with what it returns.
-    pub(crate) async fn write(
+    pub async fn write(
         self,
         id: EntityId,
         command: impl Into<Command>,
@@ -117,34 +116,32 @@ impl<Q> ApiRequest<Q> {
         };
         let written = self.state.write(&self.caller, self.session, write);
         let (reply, token) = written.await?;
-        outcome::respond(&reply, &token)
+        self.state.respond(&reply, &token)
     }
 
     /// Takes the body out of the request.
-    pub(crate) fn take_body(&mut self) -> Body {
+    pub fn take_body(&mut self) -> Body {
         std::mem::take(&mut self.body)
     }
 
     /// Reads the whole body.
-    pub(crate) async fn bytes(&mut self, max_bytes: usize) -> Result<Bytes, Problem> {
+    pub async fn bytes(&mut self, max_bytes: usize) -> Result<Bytes, Problem> {
         body::read(self.take_body(), max_bytes).await
     }
 
     /// Reads the body as JSON.
-    pub(crate) async fn json<T: DeserializeOwned>(&mut self) -> Result<T, Problem> {
+    pub async fn json<T: DeserializeOwned>(&mut self) -> Result<T, Problem> {
         let body = self.optional_json().await?;
         body.ok_or_else(no_body)
     }
 
     /// Reads the body as JSON, or returns the default if it is empty.
-    pub(crate) async fn json_or_default<T: DeserializeOwned + Default>(
-        &mut self,
-    ) -> Result<T, Problem> {
+    pub async fn json_or_default<T: DeserializeOwned + Default>(&mut self) -> Result<T, Problem> {
         Ok(self.optional_json().await?.unwrap_or_default())
     }
 
     /// Reads the body as any JSON. No object may have a field twice.
-    pub(crate) async fn any_json(&mut self) -> Result<Value, Problem> {
+    pub async fn any_json(&mut self) -> Result<Value, Problem> {
         let bytes = self.bytes(self.state.limits.max_body_bytes).await?;
         if bytes.is_empty() {
             return Err(no_body());
@@ -179,15 +176,12 @@ fn session_token(headers: &HeaderMap) -> Result<Option<&str>, Problem> {
 }
 
 /// The decoded parameters of the path.
-pub(crate) struct PathOf<T>(pub(crate) T);
+pub struct PathOf<T>(pub T);
 
-impl<T: DeserializeOwned + Send> FromRequestParts<Arc<HttpState>> for PathOf<T> {
+impl<T: DeserializeOwned + Send, S: Send + Sync> FromRequestParts<S> for PathOf<T> {
     type Rejection = Problem;
 
-    async fn from_request_parts(
-        parts: &mut Parts,
-        state: &Arc<HttpState>,
-    ) -> Result<Self, Problem> {
+    async fn from_request_parts(parts: &mut Parts, state: &S) -> Result<Self, Problem> {
         let path = Path::<T>::from_request_parts(parts, state).await;
         path.map(|Path(path)| Self(path)).map_err(|rejection| {
             let field = match &rejection {

@@ -19,6 +19,9 @@ use super::{
 };
 use crate::problem::{Problem, ProblemKind};
 
+/// The media type of a response that is streamed as lines of JSON. Such a response confirms the
+/// write concern of its request itself, at its end.
+pub const JSON_LINES: &str = "application/x-ndjson";
 /// The header with the session token.
 pub(crate) const SESSION_TOKEN: header::HeaderName =
     header::HeaderName::from_static("grapevine-token");
@@ -104,7 +107,7 @@ pub(crate) async fn next(body: &mut Body) -> Result<Option<Bytes>, Problem> {
 
 /// Returns the media type of the body in lower case and without parameters, or `None` if there is
 /// no `Content-Type`.
-pub(crate) fn media_type(headers: &HeaderMap) -> Result<Option<String>, Problem> {
+pub fn media_type(headers: &HeaderMap) -> Result<Option<String>, Problem> {
     let Some(value) = headers.get(header::CONTENT_TYPE) else {
         return Ok(None);
     };
@@ -167,12 +170,13 @@ pub(super) fn check_is_json(headers: &HeaderMap) -> Result<(), Problem> {
 }
 
 /// Encodes `value` as JSON.
-pub(crate) fn to_json<T: Serialize>(value: &T) -> Result<Vec<u8>, ServiceError> {
+pub fn to_json<T: Serialize>(value: &T) -> Result<Vec<u8>, ServiceError> {
     serde_json::to_vec(value).map_err(ServiceError::internal)
 }
 
 /// Builds a JSON response from encoded bytes.
-pub(crate) fn json_bytes(status: StatusCode, bytes: Vec<u8>) -> Response {
+#[must_use]
+pub fn json_bytes(status: StatusCode, bytes: Vec<u8>) -> Response {
     let mut response = Response::new(Body::from(bytes));
     *response.status_mut() = status;
     response.headers_mut().insert(header::CONTENT_TYPE, JSON);
@@ -180,20 +184,17 @@ pub(crate) fn json_bytes(status: StatusCode, bytes: Vec<u8>) -> Response {
 }
 
 /// Builds a JSON response.
-pub(crate) fn json<T: Serialize>(status: StatusCode, value: &T) -> Result<Response, Problem> {
+pub fn json<T: Serialize>(status: StatusCode, value: &T) -> Result<Response, Problem> {
     Ok(json_bytes(status, to_json(value)?))
 }
 
 /// Answers with a page of a list.
-pub(crate) fn page<P: AsRef<[u8]>>(
-    kind: ListKind,
-    page: service::Page<P>,
-) -> Result<Response, Problem> {
+pub fn page<P: AsRef<[u8]>>(kind: ListKind, page: service::Page<P>) -> Result<Response, Problem> {
     Ok(json_bytes(StatusCode::OK, page_json(kind, page, "")?))
 }
 
 /// Returns the JSON of a page. `more` has further members, each after a comma.
-pub(crate) fn page_json<P: AsRef<[u8]>>(
+pub fn page_json<P: AsRef<[u8]>>(
     kind: ListKind,
     page: service::Page<P>,
     more: &str,
@@ -209,7 +210,8 @@ pub(crate) fn page_json<P: AsRef<[u8]>>(
 }
 
 /// Adds the new session token to the response of a write.
-pub(crate) fn with_token(mut response: Response, token: &str) -> Response {
+#[must_use]
+pub fn with_token(mut response: Response, token: &str) -> Response {
     if let Ok(token) = HeaderValue::try_from(token) {
         response.headers_mut().insert(SESSION_TOKEN, token);
     }
@@ -217,14 +219,15 @@ pub(crate) fn with_token(mut response: Response, token: &str) -> Response {
 }
 
 /// Adds the header `Location` with the path of the new entity.
-pub(crate) fn with_location(mut response: Response, path: &str) -> Result<Response, Problem> {
+pub fn with_location(mut response: Response, path: &str) -> Result<Response, Problem> {
     let path = HeaderValue::try_from(path).map_err(|error| Problem::internal(&error))?;
     response.headers_mut().insert(header::LOCATION, path);
     Ok(response)
 }
 
 /// Builds a response without a body.
-pub(crate) fn empty(status: StatusCode) -> Response {
+#[must_use]
+pub fn empty(status: StatusCode) -> Response {
     let mut response = Response::new(Body::empty());
     *response.status_mut() = status;
     response

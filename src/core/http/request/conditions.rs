@@ -19,7 +19,7 @@ const FENCING_TOKEN: HeaderName = HeaderName::from_static("grapevine-fencing-tok
 const MAX_TAGS: usize = 64;
 
 /// Reads the preconditions of a request.
-pub(crate) fn read(headers: &HeaderMap) -> Result<Preconditions, ServiceError> {
+pub fn read(headers: &HeaderMap) -> Result<Preconditions, ServiceError> {
     let text = |name: HeaderName| {
         let values = headers.get_all(name).iter();
         // A value that is not ASCII becomes `?`, which is refused as a list of tags.
@@ -97,7 +97,7 @@ fn read_tags(name: &HeaderName, text: &str) -> Result<Tags, ServiceError> {
 }
 
 /// Answers a read with `value` as JSON, or with 304 if the client has it already.
-pub(crate) fn read_response<T: Serialize>(
+pub fn read_response<T: Serialize>(
     preconditions: &Preconditions,
     value: &T,
 ) -> Result<Response, Problem> {
@@ -107,7 +107,7 @@ pub(crate) fn read_response<T: Serialize>(
 }
 
 /// Answers a read with `full`, or with 304 if the client has it already. Sets the entity tag.
-pub(crate) fn tagged_response(
+pub fn tagged_response(
     preconditions: &Preconditions,
     tag: &Tag,
     full: impl FnOnce() -> Response,

@@ -9,33 +9,22 @@ const VERSION: u8 = 1;
 
 /// The list that a cursor belongs to.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum ListKind {
+pub enum ListKind {
     /// The entities of a collection, in the order of their keys.
     Entities(Collection),
     /// The external counts of a counter, in the order of their writers.
     Tallies,
-    /// The conflicts of one contact.
-    ContactConflicts,
-    /// The conflicts of all contacts.
-    Conflicts,
     /// The messages of a topic, the newest first.
     NewestMessages,
     /// The topics.
     Topics,
     /// The sets.
     Sets,
-    /// The contacts, in the order of their names or of a search.
-    Contacts,
-    /// Groups of possible duplicate contacts.
-    Duplicates,
-    /// The history of a contact, the newest change first.
-    History,
-    /// The leases, in the order of their names.
-    Leases,
-    /// Deleted contacts and groups, the latest deletion first.
-    Trash,
     /// The hints of a node, the oldest first.
     Hints,
+    /// A list of a feature, with a number that no other list has: 0xe0, 0xf1, 0xf2, 0xf4, 0xf5, 0xf7
+    /// and 0xf8 are in use.
+    Feature(u8),
 }
 
 impl ListKind {
@@ -44,23 +33,18 @@ impl ListKind {
             Self::Entities(collection) => collection.into(),
             // Above the numbers of collections.
             Self::Tallies => 0xf0,
-            Self::ContactConflicts => 0xf1,
-            Self::Conflicts => 0xf2,
             Self::Topics => 0xf3,
-            Self::Contacts => 0xf4,
-            Self::Duplicates => 0xf5,
             Self::NewestMessages => 0xf6,
-            Self::History => 0xf7,
-            Self::Leases => 0xf8,
             Self::Sets => 0xf9,
-            Self::Trash => 0xe0,
             Self::Hints => 0xe1,
+            Self::Feature(tag) => tag,
         }
     }
 }
 
 /// Encodes the cursor of `position` in a list of `kind`.
-pub(crate) fn write(kind: ListKind, position: &[u8]) -> String {
+#[must_use]
+pub fn write(kind: ListKind, position: &[u8]) -> String {
     const DIGITS: &[u8; 16] = b"0123456789abcdef";
     [VERSION, kind.tag()]
         .iter()

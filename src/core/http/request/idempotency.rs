@@ -73,14 +73,10 @@ pub(crate) fn message_request(topic: &str, key: &str) -> [u8; 16] {
     digest("grapevine 2026 posted message key", &[topic, key])
 }
 
-/// Returns the name of a request that acquires `lease` with the idempotency key `key`.
-pub(crate) fn lease_request(lease: &str, key: &str) -> u128 {
-    u128::from_be_bytes(digest("grapevine 2026 lease request", &[lease, key]))
-}
-
 /// Returns the id of the entity that a request with the idempotency key `key` creates in
 /// `collection`.
-pub(crate) fn derived_id(collection: Collection, key: &str) -> Uuid {
+#[must_use]
+pub fn derived_id(collection: Collection, key: &str) -> Uuid {
     Uuid::new_v8(digest(
         "grapevine 2025 idempotency key",
         &[collection.name(), key],
@@ -88,7 +84,8 @@ pub(crate) fn derived_id(collection: Collection, key: &str) -> Uuid {
 }
 
 /// The digest of `parts`, separated by zeros, for one purpose.
-fn digest<const BYTES: usize>(purpose: &str, parts: &[&str]) -> [u8; BYTES] {
+#[must_use]
+pub fn digest<const BYTES: usize>(purpose: &str, parts: &[&str]) -> [u8; BYTES] {
     let mut hasher = blake3::Hasher::new_derive_key(purpose);
     for (index, part) in parts.iter().enumerate() {
         if index > 0 {

@@ -5,7 +5,7 @@ use axum::{
     response::Response,
 };
 use grapevine_api::{
-    Contact, Counter, FieldNumber, Hinted, Message, Number, Photo, SetChange, Tally, TopicSettings,
+    Counter, FieldNumber, Hinted, Message, Number, SetChange, Tally, TopicSettings,
 };
 use grapevine_crdt::Timestamp;
 use grapevine_model::rfc3339;
@@ -17,26 +17,28 @@ use super::{
     body::{empty, json_bytes, to_json, with_token},
     conditions::set_tag,
 };
-use crate::problem::Problem;
 
 /// The header with the time at which a value expires.
 const EXPIRES: &str = "grapevine-expires";
 
+/// Returns the result of a write of a feature, or `None` if the feature did not make the reply.
+pub type RenderReply = fn(&Reply) -> Result<Option<Outcome<'static>>, ServiceError>;
+
 /// The result of a write.
-pub(crate) struct Outcome<'a> {
+pub struct Outcome<'a> {
     pub(crate) status: StatusCode,
     /// The entity tag, unless the entity was deleted.
     pub(crate) tag: Option<Tag>,
-    /// The new value, if the response shows it.
-    pub(crate) value: Option<ResponseValue<'a>>,
-    /// The same as JSON.
-    json: Vec<u8>,
+    /// The new value as JSON, if the response shows it.
+    json: Option<Vec<u8>>,
+    /// The same, if the core knows its type.
+    value: Option<ResponseValue<'a>>,
 }
 
 /// A value after a write.
 #[derive(Clone, Copy, Serialize)]
 #[serde(untagged)]
-pub(crate) enum ResponseValue<'a> {
+enum ResponseValue<'a> {
     Number(&'a Number),
     Map(&'a Map<String, Value>),
     Field(&'a Value),
@@ -45,23 +47,29 @@ pub(crate) enum ResponseValue<'a> {
     Counter(&'a Counter),
     Tally(&'a Tally),
     Topic(&'a TopicSettings),
-    Contact(&'a Contact),
-    Photo(&'a Photo),
     Message(&'a Message),
     Hinted(&'a Hinted),
 }
 
 impl<'a> Outcome<'a> {
+    /// A write whose response shows `json`, or has no body. Without `tag`, the entity tag is that
+    /// of `json`.
+    #[must_use]
+    pub fn new(json: Option<Vec<u8>>, is_new: bool, tag: Option<Tag>) -> Self {
+        Self {
+            status: match json {
+                None => StatusCode::NO_CONTENT,
+                Some(_) if is_new => StatusCode::CREATED,
+                Some(_) => StatusCode::OK,
+            },
+            tag: tag.or_else(|| json.as_deref().map(Tag::from_content)),
+            json,
+            value: None,
+        }
+    }
+
     pub(crate) fn from_reply(reply: &'a Reply) -> Result<Self, ServiceError> {
         let (value, is_new, tag) = match reply {
-            Reply::Deleted
-            | Reply::Keys(_)
-            | Reply::Unfinished(_)
-            | Reply::Transaction(_)
-            | Reply::Merged { .. }
-            | Reply::Restored { .. }
-            | Reply::Recovered(_)
-            | Reply::Imported(_) => (None, false, None),
             Reply::Stored { tag, .. } => (None, false, Some(tag.clone())),
             Reply::Number { number, tag, .. } => (
                 Some(ResponseValue::Number(number)),
@@ -78,59 +86,54 @@ impl<'a> Outcome<'a> {
             Reply::Counter(counter) => (Some(ResponseValue::Counter(counter)), false, None),
             Reply::Tally(tally) => (Some(ResponseValue::Tally(tally)), false, None),
             Reply::Topic(topic) => (Some(ResponseValue::Topic(topic)), false, None),
-            Reply::Contact { contact, is_new } => {
-                (Some(ResponseValue::Contact(contact)), *is_new, None)
-            }
             Reply::Hinted(hinted) => {
                 return Ok(Self {
                     status: StatusCode::ACCEPTED,
                     tag: None,
                     value: Some(ResponseValue::Hinted(hinted)),
-                    json: to_json(hinted)?,
+                    json: Some(to_json(hinted)?),
                 });
             }
-            Reply::Card { is_new } => (None, *is_new, None),
-            Reply::Photo { photo, tag, is_new } => (
-                Some(ResponseValue::Photo(photo)),
-                *is_new,
-                Some(tag.clone()),
-            ),
             Reply::Message(message) => {
                 let tag = message_tag(message);
                 (Some(ResponseValue::Message(message)), true, Some(tag))
             }
+            _ => (None, false, None),
         };
-        let json = value.map_or(Ok(Vec::new()), |value| to_json(&value))?;
+        let json = value.as_ref().map(to_json).transpose()?;
         Ok(Self {
-            status: match value {
-                None => StatusCode::NO_CONTENT,
-                Some(_) if is_new => StatusCode::CREATED,
-                Some(_) => StatusCode::OK,
-            },
-            tag: tag.or_else(|| value.map(|_| Tag::from_content(&json))),
             value,
-            json,
+            ..Self::new(json, is_new, tag)
         })
     }
-}
 
-/// Answers a write. `token` is the new session token.
-pub(crate) fn respond(reply: &Reply, token: &str) -> Result<Response, Problem> {
-    let outcome = Outcome::from_reply(reply)?;
-    let mut response = match outcome.value {
-        None => empty(outcome.status),
-        Some(_) => json_bytes(outcome.status, outcome.json),
-    };
-    if let Some(tag) = &outcome.tag {
-        set_tag(&mut response, tag);
+    /// Returns the new value, if the response shows it.
+    pub(crate) fn to_value(&self) -> Result<Option<Value>, ServiceError> {
+        let value = match self.value {
+            Some(ResponseValue::Counter(counter)) => Some(Ok(counter.to_json())),
+            Some(value) => Some(serde_json::to_value(value)),
+            None => self.json.as_deref().map(serde_json::from_slice),
+        };
+        value.transpose().map_err(ServiceError::internal)
     }
-    if let Reply::Stored { expires_ms, .. }
-    | Reply::Number { expires_ms, .. }
-    | Reply::Map { expires_ms, .. } = reply
-    {
-        set_expiry(response.headers_mut(), *expires_ms);
+
+    /// Returns the response to the single write that made `reply`.
+    pub(crate) fn into_response(self, reply: &Reply, token: &str) -> Response {
+        let mut response = match self.json {
+            None => empty(self.status),
+            Some(json) => json_bytes(self.status, json),
+        };
+        if let Some(tag) = &self.tag {
+            set_tag(&mut response, tag);
+        }
+        if let Reply::Stored { expires_ms, .. }
+        | Reply::Number { expires_ms, .. }
+        | Reply::Map { expires_ms, .. } = reply
+        {
+            set_expiry(response.headers_mut(), *expires_ms);
+        }
+        with_token(response, token)
     }
-    Ok(with_token(response, token))
 }
 
 /// Sets the header with the time at which a value expires.

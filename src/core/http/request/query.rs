@@ -18,8 +18,8 @@ use crate::problem::Problem;
 const REPLACEMENT: char = char::REPLACEMENT_CHARACTER;
 /// The same character as a client writes it in a URL.
 const REPLACEMENT_ESCAPED: &str = "%EF%BF%BD";
-/// Maximum size of a decoded cursor. The longest is that of a conflict, with the id of a contact
-/// and the name of a group.
+/// Maximum size of a decoded cursor. The longest is that of a conflict, with a key and the name
+/// of a field.
 const MAX_CURSOR_BYTES: usize = 4_096;
 /// The number of items of a page if the request has no `limit`.
 const DEFAULT_PAGE_LIMIT: usize = 100;
@@ -57,25 +57,26 @@ fn decode(uri: &Uri) -> Result<Map<String, Value>, Problem> {
 /// The query of an operation without parameters.
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
-pub(crate) struct NoQuery {}
+pub struct NoQuery {}
 
 /// The query of a list.
 #[derive(Deserialize, IntoParams)]
 #[serde(deny_unknown_fields)]
 #[into_params(parameter_in = Query)]
-pub(crate) struct PageQuery {
+pub struct PageQuery {
     /// The maximum number of items in a page; the default is 100.
     #[serde(default)]
     #[param(value_type = u16, example = 10, minimum = 1, maximum = 1000)]
-    pub(crate) limit: Limit,
+    pub limit: Limit,
     /// The `next` of the previous page. Send it back unchanged.
     #[serde(default)]
     #[param(value_type = String, max_length = 16384)]
-    pub(crate) cursor: Cursor,
+    pub cursor: Cursor,
 }
 
 impl PageQuery {
-    pub(crate) fn page(&self, kind: ListKind) -> Result<PageRequest, ServiceError> {
+    /// Requests the page of the list `kind`.
+    pub fn page(&self, kind: ListKind) -> Result<PageRequest, ServiceError> {
         self.cursor.page(kind, self.limit.0)
     }
 }
@@ -84,7 +85,7 @@ impl PageQuery {
 #[derive(Deserialize, IntoParams)]
 #[serde(deny_unknown_fields)]
 #[into_params(parameter_in = Query)]
-pub(crate) struct PrefixQuery {
+pub struct PrefixQuery {
     /// Only the keys that begin with this text.
     #[serde(default)]
     #[param(example = "gr")]
@@ -100,7 +101,8 @@ pub(crate) struct PrefixQuery {
 }
 
 impl PrefixQuery {
-    pub(crate) fn page(&self, kind: ListKind) -> Result<PageRequest, ServiceError> {
+    /// Requests the page of the list `kind`.
+    pub fn page(&self, kind: ListKind) -> Result<PageRequest, ServiceError> {
         Ok(PageRequest {
             prefix: self.prefix.clone(),
             ..self.cursor.page(kind, self.limit.0)?
@@ -111,7 +113,7 @@ impl PrefixQuery {
 /// The parameter `limit`: from 1 to [`MAX_PAGE_LIMIT`].
 #[derive(Deserialize)]
 #[serde(try_from = "String")]
-pub(crate) struct Limit(pub(crate) usize);
+pub struct Limit(pub usize);
 
 impl Default for Limit {
     fn default() -> Self {
@@ -134,11 +136,11 @@ impl TryFrom<String> for Limit {
 
 /// The parameter `cursor`. The first page has none.
 #[derive(Default, Deserialize)]
-pub(crate) struct Cursor(pub(crate) Option<String>);
+pub struct Cursor(pub Option<String>);
 
 impl Cursor {
     /// Decodes the cursor of a list that is sorted by bytes.
-    pub(crate) fn decode(&self, kind: ListKind) -> Result<Option<Vec<u8>>, ServiceError> {
+    pub fn decode(&self, kind: ListKind) -> Result<Option<Vec<u8>>, ServiceError> {
         let decode = |text| {
             cursor::read(kind, text, MAX_CURSOR_BYTES).ok_or_else(ServiceError::foreign_cursor)
         };
@@ -146,7 +148,7 @@ impl Cursor {
     }
 
     /// Requests the next `limit` items of a list that is sorted by text keys.
-    pub(crate) fn page(&self, kind: ListKind, limit: usize) -> Result<PageRequest, ServiceError> {
+    pub fn page(&self, kind: ListKind, limit: usize) -> Result<PageRequest, ServiceError> {
         let decode = |text| {
             cursor::read_text(kind, text, MAX_CURSOR_BYTES).ok_or_else(ServiceError::foreign_cursor)
         };

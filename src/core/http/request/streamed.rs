@@ -30,7 +30,7 @@ struct StreamedBody<P> {
 
 /// Returns a body of `pieces`. Waits for the first piece, so that an early error can still be the
 /// response.
-pub(crate) async fn streamed<P>(pieces: P) -> Result<Body, ServiceError>
+pub async fn streamed<P>(pieces: P) -> Result<Body, ServiceError>
 where
     P: Iterator<Item = Result<Vec<u8>, ServiceError>> + Send + 'static,
 {
@@ -42,7 +42,8 @@ where
 }
 
 /// Returns a body of the pieces that another task sends.
-pub(crate) fn relayed(pieces: mpsc::Receiver<Bytes>) -> Body {
+#[must_use]
+pub fn relayed(pieces: mpsc::Receiver<Bytes>) -> Body {
     Body::new(RelayedBody(pieces))
 }
 

@@ -3,7 +3,7 @@
 //! It reads the access token, lets the service admit the client, and protects a node without tokens
 //! from web pages. What a client may do is decided by the service, in each of its operations.
 
-use std::net::SocketAddr;
+use std::{net::SocketAddr, sync::Arc};
 
 use axum::http::{
     HeaderMap, HeaderValue, Method, Request,
@@ -21,24 +21,11 @@ use grapevine_service::{
 
 use super::request_id::RequestIds;
 use crate::{
-    HttpState,
-    carddav::{self, WELL_KNOWN},
-    dav, page,
+    path_rules::PathRules,
     problem::{Problem, ProblemKind},
+    state::HttpState,
 };
 
-/// The paths of the API that need no token.
-pub(crate) const OPEN: [&str; 6] = [
-    "/openapi.json",
-    "/docs",
-    "/ping",
-    "/healthz",
-    "/readyz",
-    WELL_KNOWN,
-];
-/// The paths that change no data, but use POST: one has an input that is too long for a URL, and
-/// the response of the other must not be cached.
-const READ_BY_POST: [&str; 2] = ["/v1/bundle/export", "/v1/tickets"];
 /// The paths of live streams, which a ticket opens.
 const WATCH: &str = "/v1/watch";
 const TOPICS: &str = "/v1/topics/";
@@ -48,7 +35,7 @@ const STREAM: &str = "/stream";
 const CHALLENGE: HeaderValue = HeaderValue::from_static("Bearer realm=\"grapevine\"");
 const INVALID_TOKEN: HeaderValue =
     HeaderValue::from_static("Bearer realm=\"grapevine\", error=\"invalid_token\"");
-/// Address book programs know only this scheme (RFC 7617). The password is the access token.
+/// Some programs know only this scheme (RFC 7617). The password is the access token.
 const PASSWORD: HeaderValue =
     HeaderValue::from_static("Basic realm=\"grapevine\", charset=\"UTF-8\"");
 const IDENTITY: HeaderValue = HeaderValue::from_static("identity");
@@ -57,12 +44,12 @@ const BASIC: &str = "basic ";
 
 /// Decides which requests are let in.
 pub(crate) struct Authorization {
-    pub(crate) state: HttpState,
+    pub(crate) state: Arc<HttpState>,
     ids: RequestIds,
 }
 
 impl Authorization {
-    pub(crate) fn new(state: HttpState) -> Self {
+    pub(crate) fn new(state: Arc<HttpState>) -> Self {
         Self {
             state,
             ids: RequestIds::default(),
@@ -79,20 +66,20 @@ impl Authorization {
     pub(crate) fn pass<B>(
         &self,
         request: &mut Request<B>,
+        rules: PathRules,
         id: &RequestId,
         peer: SocketAddr,
     ) -> Result<Option<Caller>, Problem> {
-        let (method, headers, path) = (request.method(), request.headers(), request.uri().path());
+        let (method, headers) = (request.method(), request.headers());
         check_encoding(headers)?;
-        if OPEN.contains(&path) || page::has(path) {
+        if rules.is_open {
             return Ok(None);
         }
         let source = RequestSource {
             client: self.state.proxies.client(peer, headers),
             id: id.clone(),
         };
-        let is_dav = dav::is_path(path);
-        let password = if is_dav {
+        let password = if rules.accepts_password {
             self.password(headers, peer)?
         } else {
             None
@@ -102,7 +89,7 @@ impl Authorization {
             (token, _) => self.state.admit(token.or(password.as_deref()), source),
         };
         let caller = principal.map_err(|refusal| {
-            let needs_login = is_dav && !matches!(refusal, Refusal::TooMany { .. });
+            let needs_login = rules.accepts_password && !matches!(refusal, Refusal::TooMany { .. });
             let problem = refused(refusal);
             if needs_login {
                 problem.with_header(WWW_AUTHENTICATE, PASSWORD)
@@ -116,13 +103,8 @@ impl Authorization {
             return Err(foreign_page());
         }
         // The service checks this too, but only after the body was read.
-        let is_read = method == Method::GET
-            || method == Method::HEAD
-            || READ_BY_POST.contains(&path)
-            || (is_dav && carddav::is_read(method.as_str()));
-        let writing = if is_dav { Role::Write } else { Role::Add };
-        caller.require(if is_read { Role::Read } else { writing })?;
-        let caller = if is_read {
+        caller.require(rules.role)?;
+        let caller = if rules.role == Role::Read {
             caller
         } else {
             let concern = super::write_concern::read(headers)?;

@@ -17,7 +17,7 @@ const BODY_FILE: &str = "the request body to a temporary file";
 
 /// Writes `body`, of at most `max_bytes` bytes, to a file in `directory` and returns the file. The
 /// file is deleted when it is closed. `what` is the first part of its name.
-pub(crate) async fn spool(
+pub async fn spool(
     directory: &Path,
     mut body: Body,
     what: &str,

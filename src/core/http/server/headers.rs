@@ -1,4 +1,4 @@
-//! Security headers that every response has.
+//! The limit on the headers of a request, and the security headers that every response has.
 //!
 //! Clients choose the bytes and the content type of stored values, so a value can be HTML or a
 //! script. With these headers, a browser shows it in a sandbox without scripts, forms or an origin.
@@ -11,6 +11,10 @@ use axum::http::{
         X_CONTENT_TYPE_OPTIONS,
     },
 };
+
+/// The maximum size in bytes of the request line and headers together. hyper also allows at most
+/// 100 headers.
+pub(super) const MAX_HEADER_BYTES: usize = 32 * 1_024;
 
 const NOSNIFF: HeaderValue = HeaderValue::from_static("nosniff");
 /// Nothing is loaded, framed or run.
@@ -27,7 +31,7 @@ const TLS_ONLY: HeaderValue = HeaderValue::from_static("max-age=63072000");
 
 /// Adds the headers to a response. Values that the handler set stay. `tls` says whether the
 /// response is sent over TLS.
-pub(crate) fn dress(headers: &mut HeaderMap, tls: bool) {
+pub(crate) fn add_security_headers(headers: &mut HeaderMap, tls: bool) {
     headers.insert(X_CONTENT_TYPE_OPTIONS, NOSNIFF);
     headers.insert(RESOURCE_POLICY, SAME_ORIGIN);
     headers.entry(CONTENT_SECURITY_POLICY).or_insert(NOTHING);

@@ -15,7 +15,7 @@ use tokio::{
 };
 use tokio_util::sync::CancellationToken;
 
-use super::{MAX_HEADER_BYTES, progress::Progress};
+use super::{headers::MAX_HEADER_BYTES, progress::Progress};
 
 /// The maximum number of requests that a connection has in progress.
 const MAX_STREAMS: u32 = 100;

@@ -1,6 +1,6 @@
 //! Counts requests and measures their duration, by route, method and status class.
 //!
-//! Invariant: the number of series is bounded. Labels are path patterns ([`patterns`]), known
+//! Invariant: the number of series is bounded. Labels are path patterns, known
 //! methods and status classes; one value stands for everything else.
 
 use std::{
@@ -16,8 +16,6 @@ use prometheus_client::metrics::{
     gauge::Gauge,
     histogram::{Histogram, exponential_buckets},
 };
-
-use crate::router::patterns;
 
 /// The route label of requests whose path is not part of this API.
 const NO_ROUTE: &str = "none";
@@ -58,7 +56,7 @@ struct Slot {
 #[derive(Debug)]
 pub(crate) struct Meter {
     routes: matchit::Router<usize>,
-    patterns: Vec<&'static str>,
+    patterns: Vec<String>,
     /// By route, then by method. The last entry is for [`NO_ROUTE`].
     slots: Vec<[OnceLock<Slot>; METHODS.len()]>,
     requests: Family<Labels, Counter>,
@@ -68,13 +66,13 @@ pub(crate) struct Meter {
     accepted: Counter,
 }
 
-impl Default for Meter {
-    fn default() -> Self {
+impl Meter {
+    /// Counts requests by these distinct path patterns.
+    pub(crate) fn new(patterns: Vec<String>) -> Self {
         let mut routes = matchit::Router::new();
-        let patterns: Vec<&str> = patterns().iter().map(String::as_str).collect();
         for (index, route) in patterns.iter().enumerate() {
             routes
-                .insert(*route, index)
+                .insert(route, index)
                 .expect("the patterns are valid and distinct, as the router takes them too");
         }
         Self {
@@ -90,9 +88,7 @@ impl Default for Meter {
             accepted: Counter::default(),
         }
     }
-}
 
-impl Meter {
     /// Starts to time a request.
     pub(crate) fn begin(self: &Arc<Self>, method: &Method, path: &str) -> RequestTimer {
         self.under_way.inc();
@@ -144,13 +140,16 @@ impl Meter {
         );
     }
 
+    fn pattern(&self, route: usize) -> &str {
+        self.patterns.get(route).map_or(NO_ROUTE, String::as_str)
+    }
+
     fn slot(&self, route: usize, method: usize) -> &Slot {
         self.slots[route][method].get_or_init(|| {
             let labels = |status: Option<&str>| {
-                let route = self.patterns.get(route).unwrap_or(&NO_ROUTE);
                 let mut labels = vec![
                     ("method", METHODS[method].to_owned()),
-                    ("route", (*route).to_owned()),
+                    ("route", self.pattern(route).to_owned()),
                 ];
                 labels.extend(status.map(|status| ("status", status.to_owned())));
                 labels
@@ -185,8 +184,8 @@ impl RequestTimer {
     }
 
     /// The path pattern.
-    pub(crate) fn route(&self) -> &'static str {
-        self.meter.patterns.get(self.route).unwrap_or(&NO_ROUTE)
+    pub(crate) fn route(&self) -> &str {
+        self.meter.pattern(self.route)
     }
 
     /// Counts the request with the status of its response.
@@ -219,7 +218,7 @@ mod tests {
 
     #[test]
     fn requests_for_unknown_paths_and_methods_create_no_new_series() {
-        let meter = Arc::new(Meter::default());
+        let meter = Arc::new(Meter::new(vec!["/v1/kv/{*key}".into(), "/ping".into()]));
         for number in 0..1_000 {
             let method =
                 Method::from_bytes(format!("M{number}").as_bytes()).expect("a valid method name");

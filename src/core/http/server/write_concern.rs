@@ -9,7 +9,10 @@ use grapevine_api::{InvalidWriteConcern, WriteConcern};
 use grapevine_service::{Caller, Service};
 use serde_json::{Value, json};
 
-use crate::{contacts::import::JSON_LINES, problem::Problem, request::body::SESSION_TOKEN};
+use crate::{
+    problem::Problem,
+    request::body::{JSON_LINES, SESSION_TOKEN},
+};
 
 const WRITE_CONCERN: HeaderName = HeaderName::from_static("grapevine-write-concern");
 /// The problem leaves out a larger body of the response that it replaces.

@@ -40,7 +40,7 @@ pub struct RequestSpan(());
 impl RequestSpan {
     /// Does nothing.
     #[must_use]
-    pub const fn begin(_method: &'static str, _route: &'static str, _headers: &HeaderMap) -> Self {
+    pub const fn begin(_method: &'static str, _route: &str, _headers: &HeaderMap) -> Self {
         Self(())
     }
 

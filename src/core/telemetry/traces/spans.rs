@@ -46,7 +46,7 @@ pub struct RequestSpan(Option<SharedSpan>);
 impl RequestSpan {
     /// Begins a span, below the span that the header `traceparent` names (W3C Trace Context).
     #[must_use]
-    pub fn begin(method: &'static str, route: &'static str, headers: &HeaderMap) -> Self {
+    pub fn begin(method: &'static str, route: &str, headers: &HeaderMap) -> Self {
         let collector = collector().filter(|_| !ROUTES_WITHOUT_SPANS.contains(&route));
         Self(collector.map(|collector| {
             let above = above(headers);
@@ -56,7 +56,7 @@ impl RequestSpan {
                 .with_kind(SpanKind::Server)
                 .with_attributes([
                     KeyValue::new("http.request.method", method),
-                    KeyValue::new("http.route", route),
+                    KeyValue::new("http.route", route.to_owned()),
                 ])
                 .start_with_context(&collector.tracer, &above);
             Arc::new(Mutex::new(span))

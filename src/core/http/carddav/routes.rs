@@ -1,50 +1,69 @@
-//! `/dav/`: the address book for phones, by `CardDAV`.
-//!
-//! This file connects [`carddav`] to the server. Everything about that protocol is there.
+//! Connects the protocol to the HTTP server, under `/dav/`.
 
 use std::sync::Arc;
 
 use axum::{
     Router,
     body::Body,
-    http::{HeaderValue, StatusCode, header},
+    http::{HeaderValue, Method, StatusCode, header},
     response::Response,
     routing::any,
 };
+use grapevine_model::Role;
+use grapevine_service::Service;
 
 use super::{
-    HttpState,
+    handler::{handle, is_read},
+    path::{ROOT, WELL_KNOWN},
+    request::Request,
+    response::Content,
+};
+use crate::{
+    PathRules, Routes,
     request::{
         api_request::{ApiRequest, ApiResult},
         body::{empty, with_location},
         streamed::streamed,
     },
 };
-use crate::carddav::{self, Content, Request};
 
 /// The patterns of the paths. The first is for everything below, which the others do not include.
-pub(super) const PATTERNS: [&str; 4] = ["/dav/{*path}", "/dav/", "/dav", carddav::WELL_KNOWN];
+const PATTERNS: [&str; 4] = ["/dav/{*path}", "/dav/", "/dav", WELL_KNOWN];
 
 const VCARD: HeaderValue = HeaderValue::from_static("text/vcard; charset=utf-8");
 const XML: HeaderValue = HeaderValue::from_static("application/xml; charset=utf-8");
 
-/// Returns true if `path` belongs to the address book.
-pub(super) fn is_path(path: &str) -> bool {
-    path.starts_with(carddav::ROOT) || path == carddav::ROOT.trim_end_matches('/')
-}
-
-pub(super) fn routes() -> Router<Arc<HttpState>> {
+/// Returns the routes of `/dav/`, and of the path that leads there.
+pub fn routes(service: Arc<Service>) -> Routes {
     let [all, root, short, well_known] = PATTERNS;
-    Router::new()
+    let router = Router::new()
         .route(all, any(serve))
         .route(root, any(serve))
         .route(short, any(serve))
-        .route(well_known, any(find))
+        .route(well_known, any(find));
+    Routes::undescribed(service, router, &PATTERNS).with_path_rules(path_rules)
+}
+
+fn path_rules(method: &Method, path: &str) -> Option<PathRules> {
+    if path == WELL_KNOWN {
+        return Some(PathRules::OPEN);
+    }
+    let is_own = path.starts_with(ROOT) || path == ROOT.trim_end_matches('/');
+    is_own.then(|| PathRules {
+        // Address book programs know no other scheme.
+        accepts_password: true,
+        role: if is_read(method.as_str()) {
+            Role::Read
+        } else {
+            Role::Write
+        },
+        ..PathRules::new(method)
+    })
 }
 
 /// Tells a program where the address book is (RFC 6764, section 5).
 async fn find() -> ApiResult {
-    with_location(empty(StatusCode::MOVED_PERMANENTLY), carddav::ROOT)
+    with_location(empty(StatusCode::MOVED_PERMANENTLY), ROOT)
 }
 
 async fn serve(mut request: ApiRequest) -> ApiResult {
@@ -57,8 +76,7 @@ async fn serve(mut request: ApiRequest) -> ApiResult {
         preconditions: request.preconditions()?,
         body: &body,
     };
-    let dav_response =
-        carddav::handle(&request.state.service, &request.caller, dav_request).await?;
+    let dav_response = handle(&request.state.service, &request.caller, dav_request).await?;
     let (media_type, body) = match dav_response.content {
         Content::Empty => (None, Body::empty()),
         Content::Card(text) => (Some(VCARD), text.into()),

@@ -1,22 +1,44 @@
-//! `/docs`: the API description in Swagger UI. The program contains all files of the page.
+//! `/openapi.json`, and `/docs`, which shows it in Swagger UI. The program contains all files of
+//! that page.
 
 use std::sync::Arc;
 
 use axum::{
     body::Body,
+    extract::{Path, State},
     http::header::{CONTENT_SECURITY_POLICY, CONTENT_TYPE},
-    response::IntoResponse as _,
+    response::{IntoResponse as _, Response},
 };
 use utoipa_swagger_ui::Config;
 
-use crate::{problem::Problem, request::api_request::ApiResult};
+use crate::{
+    openapi::description, problem::Problem, request::api_request::ApiResult, state::HttpState,
+};
 
 /// The path prefix of the scripts and styles.
 pub(crate) const FOLDER: &str = "/docs/";
+/// The pattern of their paths.
+pub(crate) const FILES: &str = "/docs/{name}";
 const INDEX: &str = "index.html";
 /// The page loads nothing from other servers, and runs no inline script.
 const POLICY: &str = "default-src 'none'; script-src 'self'; style-src 'self' 'unsafe-inline'; \
     img-src 'self' data: blob:; connect-src 'self'; base-uri 'none'; frame-ancestors 'none'";
+
+/// Get this API description
+///
+/// In `OpenAPI` 3.1.
+#[utoipa::path(
+    get, path = "/openapi.json", tag = "description", operation_id = "getDescription",
+    responses((status = 200, description = "The API description", body = Object))
+)]
+#[allow(clippy::unused_async, reason = "handlers are async")]
+pub(crate) async fn get_description(State(state): State<Arc<HttpState>>) -> Response {
+    let json = state.description_json.get_or_init(|| {
+        let description = description(&state.descriptions, &state.path_rules);
+        description.to_string().into()
+    });
+    ([(CONTENT_TYPE, "application/json")], json.clone()).into_response()
+}
 
 /// Read this API description as a web page
 ///
@@ -30,8 +52,13 @@ pub(crate) async fn get() -> ApiResult {
     file(INDEX)
 }
 
+#[allow(clippy::unused_async, reason = "handlers are async")]
+pub(crate) async fn get_file(Path(name): Path<String>) -> ApiResult {
+    file(&name)
+}
+
 /// Responds with a file of Swagger UI.
-pub(crate) fn file(name: &str) -> ApiResult {
+fn file(name: &str) -> ApiResult {
     // The base layout has no field for other descriptions, and calls no online validator.
     let config = Config::from("/openapi.json").use_base_layout();
     let file = utoipa_swagger_ui::serve(name, Arc::new(config))
