@@ -90,7 +90,6 @@ fn server() -> &'static Server {
         let routes = vec![
             grapevine_http::contacts::routes(Arc::clone(&state.service)),
             grapevine_http::carddav::routes(Arc::clone(&state.service)),
-            grapevine_http::leases::routes(Arc::clone(&state.service)),
             grapevine_http::page::routes(),
         ];
         Server {

@@ -8,7 +8,6 @@
 //! * `membership` combines gossip and the member list, and keeps this node's own entry correct.
 //! * `trimming`, `retention`, `expiry` and `checkpoints` delete what is no longer needed.
 //! * `tcp_fallback` carries gossip messages that are too large for a datagram.
-//! * `leases` connects the leases with sync.
 //! * `secret_file` reads the cluster secrets again when their file changes.
 //! * `first_token` adds the first admin token from a file.
 //! * `peer_audit` logs the tokens and members that arrive from other nodes.
@@ -31,7 +30,6 @@ mod features;
 mod first_token;
 mod group_names;
 mod handle;
-mod leases;
 mod leaving;
 mod membership;
 mod metrics;

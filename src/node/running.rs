@@ -15,7 +15,7 @@ use grapevine_cluster::{
 use grapevine_config::{LinkKind, NodeConfig};
 use grapevine_contacts::SCHEMA;
 use grapevine_crdt::ReplicaId;
-use grapevine_lease::Leasing;
+use grapevine_lease::{Leases, Leasing};
 use grapevine_secret::Keyring;
 use grapevine_service::{Checkpoints, Hints, Service, ServiceOptions, access::Grants};
 use grapevine_store::{HistoryLimits, Store, StoreError, StoreOptions};
@@ -40,7 +40,6 @@ use super::{
     features,
     first_token::FirstToken,
     group_names::GroupNameWorker,
-    leases,
     leaving::LeaveState,
     membership::{KnownMembers, Membership, read_member_list},
     peer_audit::PeerAudit,
@@ -60,7 +59,7 @@ pub struct NodeCore {
     driver: Driver,
     gossip: Arc<Gossip>,
     cluster: Arc<dyn ClusterView>,
-    leasing: Leasing,
+    pub(super) leases: Arc<Leases>,
     pub(super) service: Arc<Service>,
     membership_stopping: CancellationToken,
     membership: JoinHandle<()>,
@@ -116,8 +115,8 @@ impl NodeCore {
 
     /// The leases of the cluster.
     #[must_use]
-    pub const fn leasing(&self) -> &Leasing {
-        &self.leasing
+    pub fn leasing(&self) -> &Leasing {
+        self.leases.leasing()
     }
 
     /// The operations that clients can ask of the node.
@@ -165,7 +164,7 @@ impl NodeCore {
         if let Err(error) = self.checkpoints.publish().await {
             tracing::debug!(%error, "cannot write the last checkpoint");
         }
-        self.leasing.shutdown().await;
+        self.leases.leasing().shutdown().await;
         self.driver.shutdown().await;
         if let Some(audit) = self.audit
             && let Err(error) = audit.round().await
@@ -203,7 +202,7 @@ impl NodeCore {
             listener,
             TcpConnector,
         );
-        let leasing = leases::start(config, &local, &store, &driver, &clock).await?;
+        let leasing = grapevine_lease::start(config, &local, &store, &driver, &clock).await?;
         let membership_stopping = CancellationToken::new();
         let gossip = Arc::new(start_gossip(config, &store, &clock, udp, &keyring, &driver));
         let secrets = SecretFile::watch(config, keys, &membership_stopping);
@@ -254,7 +253,7 @@ impl NodeCore {
         let options = ServiceOptions {
             clock,
             checkpoints: Some(Arc::clone(&checkpoints)),
-            leasing: Some(leasing.clone()),
+            lease_hook: Some(grapevine_lease::service_hook(leasing.clone())),
             peers: Some(keyring),
             hints,
             ..ServiceOptions::from(config)
@@ -270,7 +269,7 @@ impl NodeCore {
             driver,
             gossip,
             cluster,
-            leasing,
+            leases: Arc::new(Leases::new(Arc::clone(&service), leasing)),
             service,
             membership_stopping,
             membership,

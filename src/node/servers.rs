@@ -14,7 +14,6 @@ use grapevine_http::{HttpLimits, HttpState};
 use grapevine_redis as redis;
 use grapevine_redis::{RedisLimits, RedisState};
 use grapevine_server::{Tls, TlsError, max_connections};
-use grapevine_service::Service;
 use grapevine_util::{
     clock::{SystemClock, WallClock},
     future::BoxFuture,
@@ -72,7 +71,7 @@ impl Node {
             Box::new(move |out| meter.measure(out))
         });
         let core = NodeCore::start(&config, peers, Some(http_addr), metrics, clock).await?;
-        let servers = Servers::start(config, (http, redis), Arc::clone(&core.service), tls);
+        let servers = Servers::start(config, (http, redis), &core, tls);
         tracing::info!(
             name = core.name(),
             http = %http_addr,
@@ -143,21 +142,22 @@ impl Servers {
     fn start(
         config: NodeConfig,
         (http, redis): (TcpListener, Option<RedisListener>),
-        service: Arc<Service>,
+        core: &NodeCore,
         tls: Option<Arc<Tls>>,
     ) -> Self {
+        let service = &core.service;
         let stopping = CancellationToken::new();
         let mut running = Vec::new();
         if let Some((listener, meter)) = redis {
             let state = RedisState {
-                service: Arc::clone(&service),
+                service: Arc::clone(service),
                 limits: RedisLimits::from(&config),
                 tls: tls.clone(),
                 meter,
             };
             running.push(redis_runtime().spawn(redis::serve(listener, state, stopping.clone())));
         }
-        let state = HttpState::new(Arc::clone(&service), HttpLimits::from(&config))
+        let state = HttpState::new(Arc::clone(service), HttpLimits::from(&config))
             .allowing(config.cors_origins)
             .trusting(config.trusted_proxies)
             .spooling_in(config.data);
@@ -166,9 +166,9 @@ impl Servers {
             None => state,
         };
         let routes = vec![
-            http::contacts::routes(Arc::clone(&service)),
-            http::carddav::routes(Arc::clone(&service)),
-            http::leases::routes(service),
+            http::contacts::routes(Arc::clone(service)),
+            http::carddav::routes(Arc::clone(service)),
+            grapevine_lease::http::routes(Arc::clone(&core.leases)),
             http::page::routes(),
         ];
         running.push(tokio::spawn(http::serve(

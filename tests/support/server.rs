@@ -15,7 +15,7 @@ use grapevine_cluster::{
 };
 use grapevine_contacts::{Region, SCHEMA};
 use grapevine_crdt::{CausalContext, FieldCell, ReplicaId, Seq, Timestamp, VersionVector};
-use grapevine_http::{HttpLimits, HttpState, serve};
+use grapevine_http::{HttpLimits, HttpState, Routes, serve};
 use grapevine_model::{Claim, EntityCells, EntityId, Op, PartitionId, Root};
 use grapevine_node::Node;
 use grapevine_service::{Service, ServiceOptions};
@@ -58,16 +58,20 @@ pub(crate) struct HttpSide {
 }
 
 impl HttpSide {
+    /// Serves all features but the leases.
     pub(crate) async fn start(state: HttpState) -> Self {
+        Self::start_with(state, Vec::new()).await
+    }
+
+    pub(crate) async fn start_with(state: HttpState, mut routes: Vec<Routes>) -> Self {
         let listener = TcpListener::bind("127.0.0.1:0").await.expect("a free port");
         let address = listener.local_addr().expect("a bound listener");
         let stop = CancellationToken::new();
-        let routes = vec![
+        routes.extend([
             grapevine_http::contacts::routes(Arc::clone(&state.service)),
             grapevine_http::carddav::routes(Arc::clone(&state.service)),
-            grapevine_http::leases::routes(Arc::clone(&state.service)),
             grapevine_http::page::routes(),
-        ];
+        ]);
         let served = tokio::spawn(serve(listener, state, routes, stop.clone()));
         let client = reqwest::Client::builder().no_proxy().build();
         Self {

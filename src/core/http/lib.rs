@@ -17,7 +17,6 @@ pub mod contacts;
 mod counters;
 mod docs;
 mod kv;
-pub mod leases;
 pub mod live;
 mod maps;
 mod offline;

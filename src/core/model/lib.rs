@@ -11,6 +11,7 @@ mod collection;
 pub mod counter;
 mod expiry_index;
 mod feature_set;
+mod fencing;
 mod garbage_kind;
 mod grant;
 mod grant_id;
@@ -48,6 +49,7 @@ pub use collection::{Collection, CollectionRules, Deletions, GROUP_SEPARATOR, Pa
 pub use counter::{CountKey, Direction};
 pub use expiry_index::ExpiryRow;
 pub use feature_set::{FeatureName, FeatureSet};
+pub use fencing::TOKEN_LIMIT;
 pub use garbage_kind::GarbageKind;
 pub use grant::{
     FIRST_TOKEN_NAME, Grant, GrantDraft, InvalidGrant, Limit, Role, closed_id, closing, is_closed,

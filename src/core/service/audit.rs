@@ -16,7 +16,8 @@ use crate::access::Principal;
 /// An operation of a client, with its entry in the log. The entry is written when this value is
 /// dropped, so a cancelled request has one too.
 #[derive(Debug)]
-pub(super) struct AuditEntry {
+#[must_use]
+pub struct AuditEntry {
     /// `None` if the log does not record this operation.
     caller: Option<Caller>,
     operation: &'static str,
@@ -35,7 +36,7 @@ impl Caller {
     }
 
     /// Begins an operation that needs `role`.
-    pub(super) fn begin(&self, role: Role, operation: &'static str) -> AuditEntry {
+    pub fn begin(&self, role: Role, operation: &'static str) -> AuditEntry {
         AuditEntry {
             caller: self.is_audited(role).then(|| self.clone()),
             operation,
@@ -55,7 +56,7 @@ impl AuditEntry {
     }
 
     /// Ends the operation with `result`.
-    pub(super) fn end<T>(self, result: &Result<T, ServiceError>) {
+    pub fn end<T>(self, result: &Result<T, ServiceError>) {
         self.end_with(result.is_ok());
     }
 
@@ -65,7 +66,7 @@ impl AuditEntry {
     }
 
     /// Ends the operation.
-    pub(super) fn end_with(mut self, is_done: bool) {
+    pub fn end_with(mut self, is_done: bool) {
         self.outcome = if is_done { "done" } else { "not done" };
     }
 }

@@ -66,7 +66,7 @@ impl Caller {
     }
 
     /// Refuses a client whose token is limited to a part of the data.
-    pub(crate) fn require_everything(&self) -> Result<(), ServiceError> {
+    pub fn require_everything(&self) -> Result<(), ServiceError> {
         let limit = self.limit();
         limit.map_or(Ok(()), |limit| Err(self.outside(limit, None)))
     }
@@ -115,7 +115,7 @@ impl Caller {
     }
 
     /// Refuses to show the state of the cluster to a token for public web pages.
-    pub(crate) fn check_sees_cluster(&self) -> Result<(), ServiceError> {
+    pub fn check_sees_cluster(&self) -> Result<(), ServiceError> {
         if self.is_public() {
             let detail = "a token with the role add does not show the state of the cluster";
             return Err(self.refuse(None, detail.to_owned()));

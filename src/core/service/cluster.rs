@@ -208,8 +208,8 @@ impl Service {
         self.confirmations.measure(out);
         self.hints.measure(out, self.now_ms());
         self.router.counts.measure(out);
-        if let Some(leasing) = &self.leasing {
-            leasing.measure(out);
+        if let Some(leases) = &self.lease_hook {
+            leases.measure(out);
         }
         Ok(())
     }

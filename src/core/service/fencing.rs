@@ -4,11 +4,56 @@
 //! every other write. The merge alone keeps the order, on nodes that know of no later holder too
 //! ([`Fence`]). The checks here only tell a client early that its write would be lost.
 
-use grapevine_crdt::{Entity, Fence};
-use grapevine_lease::TOKEN_LIMIT;
-use grapevine_model::{Collection, EntityId, Role};
+use std::collections::BTreeSet;
 
-use super::{Caller, ServiceError, leases::check_lease};
+use grapevine_crdt::{Entity, Fence, MAX_LEASE_BYTES};
+use grapevine_model::{Collection, EntityId, PartitionId, Role, TOKEN_LIMIT};
+use grapevine_telemetry::metrics::Exposition;
+
+use super::{Caller, Service, ServiceError, Write};
+
+/// What the service needs of the feature `lease`.
+#[async_trait::async_trait]
+pub trait LeaseHook: Send + Sync {
+    /// Waits until this node has what earlier holders of `lease` wrote to `partitions`.
+    async fn wait_for_earlier_holders(
+        &self,
+        service: &Service,
+        caller: &Caller,
+        lease: String,
+        partitions: BTreeSet<PartitionId>,
+    ) -> Result<(), ServiceError>;
+
+    /// Adds the metrics of the leases.
+    fn measure(&self, out: &mut Exposition);
+}
+
+impl Service {
+    /// Waits for the writes of earlier holders, before a later one first writes to an entity. That
+    /// write replaces the entity by what this node has.
+    pub(super) async fn wait_for_earlier_holders(
+        &self,
+        caller: &Caller,
+        writes: &[Result<Write, ServiceError>],
+    ) -> Result<(), ServiceError> {
+        let (mut lease, mut partitions) = (None, BTreeSet::new());
+        for write in writes.iter().flatten() {
+            // All writes of a request name the same lease.
+            if let Some(fence) = &write.preconditions.lease {
+                let stored = self.store.snapshot().entity(&write.id)?;
+                if stored.is_none_or(|entity| entity.fence() < Some(fence)) {
+                    lease = Some(fence.lease.clone());
+                    partitions.insert(write.id.partition());
+                }
+            }
+        }
+        let (Some(hook), Some(lease)) = (&self.lease_hook, lease) else {
+            return Ok(());
+        };
+        hook.wait_for_earlier_holders(self, caller, lease, partitions)
+            .await
+    }
+}
 
 /// Refuses a lease that cannot guard a write to `id`, or that the access token does not allow.
 pub(super) fn authorize(caller: &Caller, id: &EntityId, fence: &Fence) -> Result<(), ServiceError> {
@@ -43,5 +88,22 @@ pub(super) fn check(fence: Option<&Fence>, entity: &Entity) -> Result<(), Servic
     Err(ServiceError::LeaseNotHeld {
         detail,
         lease: None,
+    })
+}
+
+/// Refuses a client that may not use a lease.
+pub fn check_lease(caller: &Caller, role: Role, name: &str) -> Result<(), ServiceError> {
+    caller.require(role)?;
+    caller.check_sees_cluster()?;
+    check_lease_text("lease", name).map_err(|detail| ServiceError::malformed("lease", detail))?;
+    caller.require_everything()
+}
+
+/// Checks the name of a lease or of a holder. The error says what `field` must be.
+pub fn check_lease_text(field: &str, text: &str) -> Result<(), String> {
+    let is_valid =
+        (1..=MAX_LEASE_BYTES).contains(&text.len()) && !text.chars().any(char::is_control);
+    is_valid.then_some(()).ok_or_else(|| {
+        format!("{field} must have 1 to {MAX_LEASE_BYTES} bytes and no control characters")
     })
 }

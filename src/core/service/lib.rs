@@ -16,8 +16,6 @@ mod fair_semaphore;
 mod fencing;
 mod flush;
 mod hints;
-mod lease_sessions;
-mod leases;
 mod live;
 mod long_read;
 mod maps;
@@ -51,6 +49,7 @@ pub use address_book::import::{Import, ImportError, ImportFormat, ImportPermit};
 pub use address_book::lists::ContactsRequest;
 pub use address_book::served_card::ServedCard;
 pub use address_book::trash::TrashSelection;
+pub use audit::AuditEntry;
 pub use bundles::BundleImport;
 pub use caller::Caller;
 pub use cluster::{Convergence, HealthCheck};
@@ -63,14 +62,14 @@ pub use commands::{
 pub use concern::WriteTracker;
 pub(crate) use data_view::{DataView, ViewSource};
 pub use error::{IDEMPOTENCY_KEY, ServiceError};
+pub use fencing::{LeaseHook, check_lease, check_lease_text};
 pub use grapevine_access as access;
 pub use grapevine_positions::{
-    ChangesRead, Checkpoints, CutView, PositionError, Positions, TombstoneRetention,
+    ChangesRead, Checkpoints, CutView, PositionError, Positions, RequiredWrites, TombstoneRetention,
 };
 pub use hints::{HintFileError, Hints};
-pub use leases::{LeaseEvent, LeaseListener, MAX_LEASE_WAIT};
 pub use live::events::{ChangeItem, Changes, Event};
-pub use live::feed::Feed;
+pub use live::feed::{Feed, ListenerPermit};
 pub use live::filter::Filter;
 pub use live::listener::Listener;
 pub use live::subscribers::{Subject, SubscriberGuard, Subscribers};
@@ -83,7 +82,7 @@ pub use reader::Reader;
 pub use recovery::Recovery;
 pub use request::{ClientAddress, RequestId, RequestSource};
 pub use service::{Service, ServiceOptions};
-pub use session::Session;
+pub use session::{Session, behind};
 pub use sets::SetCleanUp;
 pub use tag::Tag;
 

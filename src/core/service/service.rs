@@ -12,7 +12,6 @@ use grapevine_cluster::{ClusterView, NodeStatus};
 use grapevine_config::{AuditLog, NodeConfig};
 use grapevine_contacts::{Region, SortLocale};
 use grapevine_crdt::HybridClock;
-use grapevine_lease::Leasing;
 use grapevine_model::{Retention, WriteConcern};
 use grapevine_secret::Keyring;
 use grapevine_store::Store;
@@ -23,8 +22,7 @@ use tokio_util::sync::CancellationToken;
 use super::{
     Caller, Checkpoints, Feed, Hints, RequestSource, ServiceError, TombstoneRetention,
     address_book::import::MAX_IMPORTS, audit, commands::SharedCommits, concern::Confirmations,
-    fair_semaphore::FairSemaphore, lease_sessions::StoredData, sharding::Router,
-    waiters::SessionWaiters,
+    fair_semaphore::FairSemaphore, fencing::LeaseHook, sharding::Router, waiters::SessionWaiters,
 };
 use crate::{
     Subscribers,
@@ -41,7 +39,7 @@ pub struct ServiceOptions {
     /// The checkpoints, if the caller keeps them up to date.
     pub checkpoints: Option<Arc<Checkpoints>>,
     /// The leases, if the program keeps any.
-    pub leasing: Option<Leasing>,
+    pub lease_hook: Option<Arc<dyn LeaseHook>>,
     /// The cluster secrets, of which peers must have one. If peers need no secret, nobody can
     /// create the first access token.
     pub peers: Option<Keyring>,
@@ -85,7 +83,7 @@ impl From<&NodeConfig> for ServiceOptions {
         Self {
             clock: Arc::new(SystemClock),
             checkpoints: None,
-            leasing: None,
+            lease_hook: None,
             peers: None,
             is_open: (config.is_local() || config.insecure) && config.first_token_file.is_none(),
             audit: config.audit_log,
@@ -125,7 +123,7 @@ pub struct Service {
     /// The writes that wait for a replica.
     pub(crate) hints: Hints,
     /// The leases, if the program keeps any.
-    pub(super) leasing: Option<Leasing>,
+    pub(super) lease_hook: Option<Arc<dyn LeaseHook>>,
     /// The changes that the audit log records.
     pub(crate) audit: AuditLog,
     /// The region whose format is assumed for phone numbers without a country code.
@@ -179,12 +177,6 @@ impl Service {
                 tombstone_retention,
             ))
         });
-        if let Some(leasing) = &options.leasing {
-            leasing.set_data(StoredData {
-                store: store.clone(),
-                checkpoints: checkpoints.clone(),
-            });
-        }
         let guard = Guard::new(store.clone(), options.is_open);
         let keyring = options
             .peers
@@ -209,7 +201,7 @@ impl Service {
             guard: Arc::new(guard),
             grants,
             keyring,
-            leasing: options.leasing,
+            lease_hook: options.lease_hook,
             audit: options.audit,
             store,
             cluster,
@@ -232,6 +224,24 @@ impl Service {
             closing: CancellationToken::new(),
             this: OnceLock::new(),
         }
+    }
+
+    /// Returns the data of the node. It checks no access rights.
+    #[must_use]
+    pub const fn store(&self) -> &Store {
+        &self.store
+    }
+
+    /// Returns the state of the cluster. It checks no access rights.
+    #[must_use]
+    pub fn cluster(&self) -> &dyn ClusterView {
+        &*self.cluster
+    }
+
+    /// Returns the checkpoints, to which the positions of clients refer.
+    #[must_use]
+    pub const fn checkpoints(&self) -> &Arc<Checkpoints> {
+        &self.checkpoints
     }
 
     /// Returns the time on the clock of the node, in milliseconds since 1970.

@@ -27,7 +27,7 @@ pub(crate) const MAX_CHARS_LACKING: usize = 440;
 
 /// The session that a request belongs to.
 #[derive(Debug, Default)]
-pub struct Session(pub(super) Option<SessionToken>);
+pub struct Session(pub Option<SessionToken>);
 
 impl Session {
     /// Reads the session token of a request, if it has one.
@@ -39,7 +39,9 @@ impl Session {
     }
 }
 
-pub(super) fn behind(detail: String) -> ServiceError {
+/// The error for a node that lacks writes of the session.
+#[must_use]
+pub fn behind(detail: String) -> ServiceError {
     let field = FIELD.to_owned();
     ServiceError::Behind { field, detail }
 }
@@ -54,7 +56,7 @@ pub(super) fn missing_writes(missing: u64) -> String {
 impl Service {
     /// Waits until no write is missing, for a limited time. `lacking` counts the missing writes in
     /// a snapshot.
-    pub(crate) async fn wait_until(
+    pub async fn wait_until(
         &self,
         caller: &Caller,
         lacking: impl Fn(&Snapshot) -> u64,
@@ -101,13 +103,15 @@ impl Service {
     }
 
     /// Counts the writes of `token` that are missing in `snapshot`.
-    pub(super) fn lacking(&self, token: &SessionToken, snapshot: &Snapshot) -> u64 {
+    #[must_use]
+    pub fn lacking(&self, token: &SessionToken, snapshot: &Snapshot) -> u64 {
         let writes = token.lacking(|partition| &snapshot.state().partition(partition).vector);
         writes.saturating_add(self.lacking_moments(token, snapshot))
     }
 
     /// Like [`Self::lacking`], for some partitions.
-    pub(super) fn lacking_in(
+    #[must_use]
+    pub fn lacking_in(
         &self,
         token: &SessionToken,
         partitions: &BTreeSet<PartitionId>,

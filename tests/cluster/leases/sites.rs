@@ -8,7 +8,7 @@ use grapevine_cluster::{
     transport::{Connection, Connector, MemoryConnector, MemoryNetwork},
 };
 use grapevine_http::{HttpLimits, HttpState};
-use grapevine_lease::{LeaseOptions, Leasing};
+use grapevine_lease::{LeaseOptions, Leases, Leasing, http::routes, service_hook};
 use grapevine_service::{Service, ServiceOptions};
 use grapevine_telemetry::metrics::Exposition;
 use grapevine_util::clock::SystemClock;
@@ -277,12 +277,14 @@ impl Sites {
                 ..FakeCluster::default()
             });
             let options = ServiceOptions {
-                leasing: Some(leasing.clone()),
+                lease_hook: Some(service_hook(leasing.clone())),
                 token_wait: Duration::from_secs(20),
                 ..ServiceOptions::default()
             };
-            let service = Service::new(peer.store.clone(), cluster.clone(), options);
-            let http = HttpSide::start(HttpState::new(Arc::new(service), HttpLimits::default()));
+            let service = Arc::new(Service::new(peer.store.clone(), cluster.clone(), options));
+            let leases = Arc::new(Leases::new(Arc::clone(&service), leasing.clone()));
+            let state = HttpState::new(service, HttpLimits::default());
+            let http = HttpSide::start_with(state, vec![routes(leases)]);
             nodes.push(Site {
                 peer,
                 cluster,

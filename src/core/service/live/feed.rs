@@ -48,7 +48,7 @@ pub(crate) type Events = broadcast::Receiver<Arc<WaitingEvent>>;
 pub(crate) type Sender = broadcast::Sender<Arc<WaitingEvent>>;
 
 /// The permit of one listener.
-pub(crate) type ListenerPermit = OwnedSemaphorePermit;
+pub type ListenerPermit = OwnedSemaphorePermit;
 
 /// The changes that the listeners of one channel get.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -126,7 +126,7 @@ impl Feed {
 
     /// Returns a permit for a listener. If all are taken, the feed looks for listeners whose
     /// connection is dead, so that a permit becomes free soon.
-    pub(crate) fn try_acquire(&self, caller: &Caller) -> Result<ListenerPermit, ServiceError> {
+    pub fn try_acquire(&self, caller: &Caller) -> Result<ListenerPermit, ServiceError> {
         let permit = self.permits.clone().try_acquire_owned();
         let reserved = self.max_listeners / RESERVED_PERMIT_RATIO;
         let is_allowed = !caller.is_public() || self.permits.available_permits() >= reserved;

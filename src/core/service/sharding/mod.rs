@@ -10,6 +10,7 @@
 //! `positions` waits for it. `changes` and `messages` read what a client has missed, and a
 //! `follower` reads new changes for listeners.
 
+mod all_replicas;
 mod attempts;
 mod call;
 mod call_counts;
@@ -18,7 +19,6 @@ mod changes;
 mod cut_worker;
 mod failures;
 mod follower;
-mod handover;
 mod layout_status;
 mod messages;
 mod needs;

@@ -38,7 +38,7 @@ impl Service {
 
     /// Returns the writes to `partitions` that the dots and the moments of `token` stand for. Waits
     /// for the checkpoints of the moments, for a limited time.
-    pub(crate) async fn resolve(
+    pub async fn resolve(
         &self,
         caller: &Caller,
         token: &SessionToken,

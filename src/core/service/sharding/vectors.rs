@@ -211,7 +211,7 @@ impl Service {
     }
 
     /// Returns the writes to `partitions` that any reachable replica has.
-    pub(crate) async fn writes_of_all_replicas(&self, partitions: PartitionSet) -> RequiredWrites {
+    pub async fn writes_of_all_replicas(&self, partitions: PartitionSet) -> RequiredWrites {
         let map = self.router.map();
         let nodes = map.iter().flat_map(|map| &map.nodes);
         let nodes = nodes.filter(|(_, node)| node.is_up && !node.is_evicted);

@@ -13,6 +13,7 @@ use std::{
     ops::Bound,
 };
 
+use grapevine_model::TOKEN_LIMIT;
 use serde::{Deserialize, Serialize};
 
 use super::group::VoterId;
@@ -27,8 +28,6 @@ pub const MAX_LEASES: usize = 10_000;
 )]
 pub struct Token(u64);
 
-/// All tokens are below this number, so that they are exact in JSON.
-pub const TOKEN_LIMIT: u64 = 1 << 53;
 /// A fence from this number on leaves no room: the voters do not continue above it. The rest of the
 /// tokens is kept for later groups.
 pub(super) const FENCE_LIMIT: u64 = TOKEN_LIMIT - (TOKENS_PER_GROUP << 8);

@@ -5,17 +5,17 @@
 use std::{sync::Arc, time::Duration};
 
 use grapevine_api::{AcquireBody, Lease, LeaseState, OtherVoters, Voter, Voters, VotersBody};
-use grapevine_crdt::{MAX_LEASE_BYTES, Timestamp};
-use grapevine_lease::{AcquireRequest, HeldLease, LeaseError, Leasing, Token};
+use grapevine_crdt::Timestamp;
+use grapevine_lease_consensus::{AcquireRequest, HeldLease, LeaseError, Leasing, Token};
 use grapevine_model::{Collection, EntityId, Role, rfc3339};
+use grapevine_service::{
+    Caller, ListenerPermit, Page, PageRequest, Service, ServiceError, Session, check_lease,
+    check_lease_text,
+};
 use tokio::time::sleep;
 
-use super::{
-    Caller, Page, PageRequest, Service, ServiceError, Session, live::feed::ListenerPermit,
-};
+use crate::handover::{Handover, StoredData};
 
-/// The longest name of a lease or a holder, in bytes.
-const MAX_NAME_BYTES: usize = MAX_LEASE_BYTES;
 /// The shortest and the longest time of a lease, in seconds. A new leader needs up to 2 s.
 const TTL_S: std::ops::RangeInclusive<u64> = 3..=3_600;
 /// The longest time that a request waits for a lease.
@@ -25,7 +25,7 @@ const HEARTBEAT: Duration = Duration::from_secs(15);
 
 /// Waits for the next holders of a lease.
 pub struct LeaseListener {
-    service: Arc<Service>,
+    leases: Arc<Leases>,
     caller: Caller,
     name: String,
     /// Whether the client has the state of the lease, and the token of the holder in it.
@@ -46,11 +46,33 @@ pub enum LeaseEvent {
     End,
 }
 
-impl Service {
+/// Answers the requests of clients about leases and voters.
+pub struct Leases {
+    service: Arc<Service>,
+    leasing: Leasing,
+}
+
+impl Leases {
+    /// The options of `service` must have the [`service_hook`](crate::service_hook) of `leasing`.
+    #[must_use]
+    pub fn new(service: Arc<Service>, leasing: Leasing) -> Self {
+        leasing.set_data(StoredData {
+            store: service.store().clone(),
+            checkpoints: Arc::clone(service.checkpoints()),
+        });
+        Self { service, leasing }
+    }
+
+    /// Returns this node's part of the Raft group, which checks no access rights.
+    #[must_use]
+    pub const fn leasing(&self) -> &Leasing {
+        &self.leasing
+    }
+
     /// Gives a lease to a holder, as soon as nobody else has it. `request` identifies the request:
     /// the same one of the same holder gets the same lease. Returns the lease, and a session token
     /// that covers what the last holder wrote.
-    pub async fn acquire_lease(
+    pub async fn acquire(
         &self,
         caller: &Caller,
         session: Session,
@@ -59,7 +81,7 @@ impl Service {
         request: u128,
     ) -> Result<(Lease, String), ServiceError> {
         check_lease(caller, Role::Write, &name)?;
-        check_text("holder", &body.holder)
+        check_lease_text("holder", &body.holder)
             .map_err(|detail| ServiceError::invalid("holder", detail))?;
         if !TTL_S.contains(&body.ttl) {
             let (min, max) = (TTL_S.start(), TTL_S.end());
@@ -80,20 +102,20 @@ impl Service {
             // Another access token makes it another request.
             request: request ^ u128::from(u16::from_be_bytes(caller.writer())),
         };
-        let acquiring = self.acquire(caller, session, acquisition, wait);
-        let acquired = self.unless_closing(acquiring).await.flatten();
+        let acquiring = self.acquire_with_session(caller, session, acquisition, wait);
+        let acquired = self.service.unless_closing(acquiring).await.flatten();
         audited.end(&acquired);
         acquired
     }
 
-    async fn acquire(
+    async fn acquire_with_session(
         &self,
         caller: &Caller,
         session: Session,
         acquisition: AcquireRequest,
         wait: Duration,
     ) -> Result<(Lease, String), ServiceError> {
-        let leasing = self.leasing()?;
+        let leasing = &self.leasing;
         let acquired = leasing.acquire(acquisition, wait).await;
         let (mut active, released) = acquired.map_err(|error| self.lease_error(error))?;
         let (name, token) = (active.name.clone(), active.lease.token);
@@ -107,8 +129,9 @@ impl Service {
                 }
             }
         };
+        let handover = self.handover();
         let session = tokio::select! {
-            session = self.session_of_new_holder(caller, leasing, session, released.clone()) => session,
+            session = handover.session_of_new_holder(caller, session, released.clone()) => session,
             lost = renewing => return Err(lost),
         };
         let session = caller.check_valid().map_err(Into::into).and(session);
@@ -124,26 +147,26 @@ impl Service {
     fn known_fence(&self, lease: &str) -> Result<Token, ServiceError> {
         let id = EntityId::new(Collection::Fences, lease);
         let id = id.map_err(|error| ServiceError::key("lease", error))?;
-        let entity = self.store.snapshot().entity(&id)?;
+        let entity = self.service.store().snapshot().entity(&id)?;
         let fence = entity.as_ref().and_then(|entity| entity.fence());
         Ok(Token::new(fence.map_or(0, |fence| fence.token)))
     }
 
     /// Gives a lease its full time again.
-    pub async fn renew_lease(
+    pub async fn renew(
         &self,
         caller: &Caller,
         name: String,
         token: Token,
     ) -> Result<Lease, ServiceError> {
         check_lease(caller, Role::Write, &name)?;
-        let renewed = self.leasing()?.renew(name, token).await;
+        let renewed = self.leasing.renew(name, token).await;
         self.lease(renewed)
     }
 
     /// Ends a lease, if it still has this token. The next holder observes the writes of `session`.
     /// Returns the token of that session, which does not change.
-    pub async fn release_lease(
+    pub async fn release(
         &self,
         caller: &Caller,
         session: Session,
@@ -152,9 +175,9 @@ impl Service {
     ) -> Result<String, ServiceError> {
         check_lease(caller, Role::Write, &name)?;
         let audited = caller.begin(Role::Write, "leases release");
-        let leasing = self.leasing()?;
+        let leasing = &self.leasing;
         let own = session.0.unwrap_or_default();
-        let recorded = self.session_of_release(&own).await;
+        let recorded = self.handover().session_of_release(&own).await;
         let released = leasing.release(name, token, recorded).await;
         let released = released.map_err(|error| self.lease_error(error));
         audited.end(&released);
@@ -162,19 +185,15 @@ impl Service {
     }
 
     /// Returns a lease, if somebody holds it.
-    pub async fn find_lease(
-        &self,
-        caller: &Caller,
-        name: String,
-    ) -> Result<Option<Lease>, ServiceError> {
+    pub async fn find(&self, caller: &Caller, name: String) -> Result<Option<Lease>, ServiceError> {
         check_lease(caller, Role::Read, &name)?;
-        let active = self.leasing()?.get(name).await;
+        let active = self.leasing.get(name).await;
         let active = active.map_err(|error| self.lease_error(error))?;
         Ok(active.map(|active| self.lease_to_api(active)))
     }
 
     /// Lists the leases, in the order of their names.
-    pub async fn leases(
+    pub async fn list(
         &self,
         caller: &Caller,
         request: PageRequest,
@@ -185,7 +204,7 @@ impl Service {
         let after = request.after.unwrap_or_default();
         let max = u32::try_from(request.limit).unwrap_or(u32::MAX);
         let leases = self
-            .leasing()?
+            .leasing
             .list(request.prefix, after, max.saturating_add(1))
             .await;
         let mut leases = leases.map_err(|error| self.lease_error(error))?;
@@ -203,16 +222,15 @@ impl Service {
     }
 
     /// Listens to the holders of a lease: the present one, and each later one.
-    pub fn watch_lease(
+    pub fn watch(
         self: Arc<Self>,
         caller: Caller,
         name: String,
     ) -> Result<LeaseListener, ServiceError> {
         check_lease(&caller, Role::Read, &name)?;
-        self.leasing()?;
         Ok(LeaseListener {
-            _permit: self.feed.try_acquire(&caller)?,
-            service: self,
+            _permit: self.service.feed().try_acquire(&caller)?,
+            leases: self,
             caller,
             name,
             has_begun: false,
@@ -223,7 +241,7 @@ impl Service {
     /// Returns the voters that keep the leases.
     pub async fn voters(&self, caller: &Caller) -> Result<Voters, ServiceError> {
         caller.check_sees_cluster()?;
-        let status = self.leasing()?.status().await;
+        let status = self.leasing.status().await;
         let voters = status.voters.into_iter().map(|voter| Voter {
             name: voter.name,
             reachable: voter.is_reachable,
@@ -253,7 +271,7 @@ impl Service {
         let audited = caller.begin(Role::Admin, "voters put");
         let min_token = Token::new(body.min_token);
         let set = self
-            .leasing()?
+            .leasing
             .set_voters(&body.voters, body.anew, min_token)
             .await;
         let set = set.map_err(|error| self.lease_error(error));
@@ -264,10 +282,11 @@ impl Service {
         })
     }
 
-    fn leasing(&self) -> Result<&Leasing, ServiceError> {
-        let detail = "this program keeps no leases";
-        let leasing = self.leasing.as_ref();
-        leasing.ok_or_else(|| ServiceError::Unavailable(detail.to_owned()))
+    fn handover(&self) -> Handover<'_> {
+        Handover {
+            service: &self.service,
+            leasing: &self.leasing,
+        }
     }
 
     fn lease(&self, active: Result<HeldLease, LeaseError>) -> Result<Lease, ServiceError> {
@@ -290,7 +309,7 @@ impl Service {
             token: lease.token.get(),
             ttl: lease.ttl_ms / 1_000,
             since: time(lease.since_ms),
-            until: time(self.clock.unix_ms().saturating_add(left_ms)),
+            until: time(self.service.now_ms().saturating_add(left_ms)),
             left_ms,
         }
     }
@@ -322,16 +341,14 @@ impl LeaseListener {
         if self.caller.check_valid().is_err() {
             return LeaseEvent::End;
         }
-        let Ok(leasing) = self.service.leasing() else {
-            return LeaseEvent::End;
-        };
+        let Leases { service, leasing } = &*self.leases;
         let wait = if self.has_begun {
             HEARTBEAT
         } else {
             Duration::ZERO
         };
         let observed = leasing.observe(self.name.clone(), self.seen, wait);
-        match self.service.unless_closing(observed).await {
+        match service.unless_closing(observed).await {
             Ok(Ok(active)) if self.caller.check_valid().is_ok() => {
                 let token = active.as_ref().map(|active| active.lease.token);
                 if self.has_begun && self.seen == token {
@@ -340,26 +357,10 @@ impl LeaseListener {
                 (self.has_begun, self.seen) = (true, token);
                 LeaseEvent::Changed(LeaseState {
                     name: self.name.clone(),
-                    lease: active.map(|active| self.service.lease_to_api(active)),
+                    lease: active.map(|active| self.leases.lease_to_api(active)),
                 })
             }
             Ok(_) | Err(_) => LeaseEvent::End,
         }
     }
-}
-
-/// Refuses a client that may not use a lease.
-pub(super) fn check_lease(caller: &Caller, role: Role, name: &str) -> Result<(), ServiceError> {
-    caller.require(role)?;
-    caller.check_sees_cluster()?;
-    check_text("lease", name).map_err(|detail| ServiceError::malformed("lease", detail))?;
-    caller.require_everything()
-}
-
-fn check_text(field: &str, text: &str) -> Result<(), String> {
-    let is_valid =
-        (1..=MAX_NAME_BYTES).contains(&text.len()) && !text.chars().any(char::is_control);
-    is_valid.then_some(()).ok_or_else(|| {
-        format!("{field} must have 1 to {MAX_NAME_BYTES} bytes and no control characters")
-    })
 }

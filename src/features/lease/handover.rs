@@ -3,7 +3,7 @@
 //! A new holder must observe what the last one wrote. That is what the last release has recorded,
 //! and what the neighbours of this node have: the members from which writes arrive directly. The
 //! node asks them for the version vectors that differ from its own. With a layout, it asks the
-//! replicas: see `sharding::handover`.
+//! replicas: see `sharded_handover`.
 //!
 //! Invariant: nothing waits for a write that exists only on dead members. So a lost member
 //! blocks no lease, and its last writes may be lost to the next holder.
@@ -18,14 +18,16 @@ use std::{
 
 use futures_util::future::{BoxFuture, join_all};
 use grapevine_crdt::{Dot, Fence, ReplicaId, VersionVector};
-use grapevine_lease::{Fences, Leasing, LocalData, Token, Voter};
+use grapevine_lease_consensus::{Fences, Leasing, LocalData, Token, Voter};
 use grapevine_model::{Collection, Origin, PartitionId, SessionToken};
+use grapevine_service::{Caller, Checkpoints, LeaseHook, Service, ServiceError, Session, behind};
 use grapevine_store::{Listing, Snapshot, Store, StoreError};
+use grapevine_telemetry::metrics::Exposition;
 use grapevine_util::codec;
 use serde::{Deserialize, Serialize};
 use tokio::{task::spawn_blocking, time::timeout};
 
-use super::{Caller, Checkpoints, Service, ServiceError, Session, Write, session::behind};
+use crate::sharded_handover::{gather_for_new_holder, writes_of_earlier_holders};
 
 /// How long `acquire` waits for writes that are on their way. After that, the reads and writes of
 /// the holder wait for them.
@@ -132,18 +134,52 @@ impl EarlierWrites {
     }
 }
 
-impl Service {
+/// Returns what the service needs of the leases, for its options.
+#[must_use]
+pub fn service_hook(leasing: Leasing) -> Arc<dyn LeaseHook> {
+    Arc::new(ServiceHook(leasing))
+}
+
+struct ServiceHook(Leasing);
+
+#[async_trait::async_trait]
+impl LeaseHook for ServiceHook {
+    async fn wait_for_earlier_holders(
+        &self,
+        service: &Service,
+        caller: &Caller,
+        lease: String,
+        partitions: BTreeSet<PartitionId>,
+    ) -> Result<(), ServiceError> {
+        let leasing = &self.0;
+        let handover = Handover { service, leasing };
+        handover
+            .wait_for_earlier_holders(caller, lease, partitions)
+            .await
+    }
+
+    fn measure(&self, out: &mut Exposition) {
+        self.0.measure(out);
+    }
+}
+
+/// Finds the writes of earlier holders.
+pub(super) struct Handover<'a> {
+    pub(super) service: &'a Service,
+    pub(super) leasing: &'a Leasing,
+}
+
+impl Handover<'_> {
     /// Returns the session token for a new holder. It covers `session`, and what the last holder
     /// wrote.
     pub(super) async fn session_of_new_holder(
         &self,
         caller: &Caller,
-        leasing: &Leasing,
         Session(session): Session,
         released: Option<String>,
     ) -> Result<String, ServiceError> {
-        if self.router.is_sharded() {
-            let mut token = Box::pin(self.gather_for_new_holder(caller, released)).await;
+        if self.service.is_sharded() {
+            let mut token = Box::pin(gather_for_new_holder(self.service, caller, released)).await;
             token.join(&session.unwrap_or_default());
             return self
                 .covering(token)
@@ -153,10 +189,12 @@ impl Service {
         }
         let all = PartitionId::user_partitions().collect();
         let earlier = self
-            .earlier_writes(leasing, &all, Box::pin(async { released }))
+            .earlier_writes(&all, Box::pin(async { released }))
             .await;
         let mut token = earlier.all();
-        let waiting = self.wait_until(caller, |snapshot| self.lacking(&token, snapshot));
+        let waiting = self
+            .service
+            .wait_until(caller, |snapshot| self.service.lacking(&token, snapshot));
         // After a timeout, the token still names the missing writes.
         let _timed_out = timeout(ACQUIRE_WAIT, waiting).await;
         let session = session.unwrap_or_default();
@@ -168,8 +206,12 @@ impl Service {
         let mut token = earlier.released;
         token.join(&session);
         for (member, writes) in &earlier.neighbours {
-            if self.lacking(writes, &self.store.snapshot()) > 0 {
-                let text = ask::<String>(leasing, member, &Query::Everything).await;
+            if self
+                .service
+                .lacking(writes, &self.service.store().snapshot())
+                > 0
+            {
+                let text = ask::<String>(self.leasing, member, &Query::Everything).await;
                 let theirs = text.and_then(|text| SessionToken::from_text(&text).ok());
                 token.join(theirs.as_ref().unwrap_or(writes));
             }
@@ -195,7 +237,7 @@ impl Service {
     /// Adds all that this node holds to `token`.
     async fn covering(&self, token: SessionToken) -> SessionToken {
         let mut covering = token.clone();
-        match cover_stored(&self.checkpoints, &mut covering).await {
+        match cover_stored(self.service.checkpoints(), &mut covering).await {
             Ok(()) => covering,
             // A full disk must not stop the leases.
             Err(error) => {
@@ -205,52 +247,46 @@ impl Service {
         }
     }
 
-    /// Waits for the writes of earlier holders, before a later one first writes to an entity. That
-    /// write replaces the entity by what this node has.
-    pub(super) async fn wait_for_earlier_holders(
+    /// See [`LeaseHook::wait_for_earlier_holders`].
+    async fn wait_for_earlier_holders(
         &self,
         caller: &Caller,
-        writes: &[Result<Write, ServiceError>],
+        lease: String,
+        partitions: BTreeSet<PartitionId>,
     ) -> Result<(), ServiceError> {
-        let (mut lease, mut partitions) = (None, BTreeSet::new());
-        for write in writes.iter().flatten() {
-            // All writes of a request name the same lease.
-            if let Some(fence) = &write.preconditions.lease {
-                let stored = self.store.snapshot().entity(&write.id)?;
-                if stored.is_none_or(|entity| entity.fence() < Some(fence)) {
-                    lease = Some(fence.lease.clone());
-                    partitions.insert(write.id.partition());
-                }
-            }
-        }
-        let (Some(leasing), Some(lease)) = (&self.leasing, lease) else {
-            return Ok(());
-        };
-        let released = Box::pin(leasing.last_release(lease));
-        if self.router.is_sharded() {
+        let released = Box::pin(self.leasing.last_release(lease));
+        if self.service.is_sharded() {
             let partitions = partitions.into_iter().collect();
-            let earlier =
-                Box::pin(self.writes_of_earlier_holders(caller, released, partitions)).await;
-            return self.wait_until(caller, |it| earlier.lacking(it)).await;
+            let earlier = Box::pin(writes_of_earlier_holders(
+                self.service,
+                caller,
+                released,
+                partitions,
+            ))
+            .await;
+            return self
+                .service
+                .wait_until(caller, |it| earlier.lacking(it))
+                .await;
         }
-        let earlier = self
-            .earlier_writes(leasing, &partitions, released)
-            .await
-            .all();
-        self.wait_until(caller, |it| self.lacking_in(&earlier, &partitions, it))
+        let earlier = self.earlier_writes(&partitions, released).await.all();
+        self.service
+            .wait_until(caller, |it| {
+                self.service.lacking_in(&earlier, &partitions, it)
+            })
             .await
     }
 
     /// Asks the neighbours what they have in `partitions`.
     fn earlier_writes<'a>(
         &'a self,
-        leasing: &'a Leasing,
         partitions: &'a BTreeSet<PartitionId>,
         released: BoxFuture<'a, Option<String>>,
     ) -> BoxFuture<'a, EarlierWrites> {
         Box::pin(async move {
+            let leasing = self.leasing;
             let (neighbours, connected) = tokio::join!(leasing.neighbours(), leasing.connected());
-            let snapshot = self.store.snapshot();
+            let snapshot = self.service.store().snapshot();
             let hashed = |it: &PartitionId| (*it, hash(&snapshot.state().partition(*it).vector));
             let query = Query::Vectors(partitions.iter().map(hashed).collect());
             drop(snapshot);
@@ -284,8 +320,12 @@ impl Service {
         mut token: SessionToken,
         silent: &BTreeSet<ReplicaId>,
     ) -> SessionToken {
-        if self.lacking(&token, &self.store.snapshot()) > 0 {
-            let members = self.cluster.members().await.into_iter();
+        if self
+            .service
+            .lacking(&token, &self.service.store().snapshot())
+            > 0
+        {
+            let members = self.service.cluster().members().await.into_iter();
             let alive = members.filter(|member| member.alive && !silent.contains(&member.replica));
             let alive: BTreeSet<Origin> = alive.map(|member| member.replica.into()).collect();
             let before = token.clone();

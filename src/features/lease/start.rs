@@ -7,7 +7,7 @@ use grapevine_cluster::{
     driver::{Driver, LocalPeer},
 };
 use grapevine_config::NodeConfig;
-use grapevine_lease::{LeaseFileError, LeaseOptions, Leasing};
+use grapevine_lease_consensus::{LeaseFileError, LeaseOptions, Leasing};
 use grapevine_store::Store;
 use grapevine_util::clock::WallClock;
 
@@ -15,7 +15,7 @@ use grapevine_util::clock::WallClock;
 const FILE: &str = "lease.redb";
 
 /// Starts the leases of a node. After an error, the driver is stopped.
-pub(super) async fn start(
+pub async fn start(
     config: &NodeConfig,
     local: &LocalPeer,
     store: &Store,

@@ -3,15 +3,12 @@
 
 use std::sync::Arc;
 
-use axum::http::{Method, StatusCode};
+use axum::{
+    extract::State,
+    http::{Method, StatusCode},
+};
 use grapevine_api::{AcquireBody, Lease, LeaseState, Page, TokenBody, Voters, VotersBody};
-use grapevine_lease::Token;
-use grapevine_service::{LeaseEvent, LeaseListener, MAX_LEASE_WAIT, Service};
-use serde_json::json;
-use utoipa::IntoParams;
-use uuid::Uuid;
-
-use crate::{
+use grapevine_http::{
     PathRules, Routes,
     live::events::{self, Chunk, NextChunk},
     openapi::{
@@ -28,9 +25,15 @@ use crate::{
         query::PrefixQuery,
     },
 };
+use grapevine_lease_consensus::Token;
+use serde_json::json;
+use utoipa::IntoParams;
+use uuid::Uuid;
+
+use crate::requests::{LeaseEvent, LeaseListener, Leases, MAX_LEASE_WAIT};
 
 /// Returns the routes of `/v1/leases` and `/v1/cluster/voters`.
-pub fn routes(service: Arc<Service>) -> Routes {
+pub fn routes(leases: Arc<Leases>) -> Routes {
     let operations = operations![
         self::{voters, set_voters, list, get, acquire, renew, release, stream},
     ];
@@ -44,7 +47,7 @@ pub fn routes(service: Arc<Service>) -> Routes {
         has_write_concern: false,
         ..DescriptionOptions::default()
     };
-    Routes::described(service, operations, options).with_path_rules(path_rules)
+    Routes::described(leases, operations, options).with_path_rules(path_rules)
 }
 
 fn path_rules(method: &Method, path: &str) -> Option<PathRules> {
@@ -64,11 +67,11 @@ fn path_rules(method: &Method, path: &str) -> Option<PathRules> {
         (status = 409, description = "Nobody has named voters yet")
     )
 )]
-async fn list(request: ApiRequest<PrefixQuery>) -> ApiResult {
+async fn list(State(leases): State<Arc<Leases>>, request: ApiRequest<PrefixQuery>) -> ApiResult {
     let kind = ListKind::Feature(0xf8);
     let page_request = request.query.page(kind)?;
-    let leases = request.state.leases(&request.caller, page_request, to_json);
-    page(kind, leases.await?)
+    let held = leases.list(&request.caller, page_request, to_json);
+    page(kind, held.await?)
 }
 
 /// Get a lease
@@ -84,8 +87,12 @@ async fn list(request: ApiRequest<PrefixQuery>) -> ApiResult {
         (status = 409, description = "Nobody has named voters yet")
     )
 )]
-async fn get(PathOf(name): PathOf<String>, request: ApiRequest) -> ApiResult {
-    let lease = request.state.find_lease(&request.caller, name).await?;
+async fn get(
+    State(leases): State<Arc<Leases>>,
+    PathOf(name): PathOf<String>,
+    request: ApiRequest,
+) -> ApiResult {
+    let lease = leases.find(&request.caller, name).await?;
     let lease = lease.ok_or_else(|| Problem::not_found("nobody holds this lease"))?;
     json(StatusCode::OK, &lease)
 }
@@ -113,14 +120,16 @@ async fn get(PathOf(name): PathOf<String>, request: ApiRequest) -> ApiResult {
         (status = 409, description = "`lease` says who holds it. Or nobody has named voters yet")
     )
 )]
-async fn acquire(PathOf(name): PathOf<String>, mut request: ApiRequest) -> ApiResult {
+async fn acquire(
+    State(leases): State<Arc<Leases>>,
+    PathOf(name): PathOf<String>,
+    mut request: ApiRequest,
+) -> ApiResult {
     let key = request.idempotency_key()?;
     let id = key.map(|key| idempotency::digest("grapevine 2026 lease request", &[&name, key]));
     let id = id.map_or_else(|| Uuid::now_v7().as_u128(), u128::from_be_bytes);
     let body: AcquireBody = request.json().await?;
-    let acquired = request
-        .state
-        .acquire_lease(&request.caller, request.session, name, body, id);
+    let acquired = leases.acquire(&request.caller, request.session, name, body, id);
     let (lease, session) = acquired.await?;
     Ok(with_token(json(StatusCode::OK, &lease)?, &session))
 }
@@ -140,11 +149,13 @@ async fn acquire(PathOf(name): PathOf<String>, mut request: ApiRequest) -> ApiRe
         )
     )
 )]
-async fn renew(PathOf(name): PathOf<String>, mut request: ApiRequest) -> ApiResult {
+async fn renew(
+    State(leases): State<Arc<Leases>>,
+    PathOf(name): PathOf<String>,
+    mut request: ApiRequest,
+) -> ApiResult {
     let TokenBody { token } = request.json().await?;
-    let renewed = request
-        .state
-        .renew_lease(&request.caller, name, Token::new(token));
+    let renewed = leases.renew(&request.caller, name, Token::new(token));
     json(StatusCode::OK, &renewed.await?)
 }
 
@@ -161,12 +172,13 @@ async fn renew(PathOf(name): PathOf<String>, mut request: ApiRequest) -> ApiResu
         (status = 409, description = "Nobody has named voters yet")
     )
 )]
-async fn release(PathOf(name): PathOf<String>, mut request: ApiRequest) -> ApiResult {
+async fn release(
+    State(leases): State<Arc<Leases>>,
+    PathOf(name): PathOf<String>,
+    mut request: ApiRequest,
+) -> ApiResult {
     let TokenBody { token } = request.json().await?;
-    let released =
-        request
-            .state
-            .release_lease(&request.caller, request.session, name, Token::new(token));
+    let released = leases.release(&request.caller, request.session, name, Token::new(token));
     Ok(with_token(empty(StatusCode::NO_CONTENT), &released.await?))
 }
 
@@ -183,9 +195,12 @@ async fn release(PathOf(name): PathOf<String>, mut request: ApiRequest) -> ApiRe
         body = String, content_type = "text/event-stream"
     ))
 )]
-async fn stream(PathOf(name): PathOf<String>, request: ApiRequest) -> ApiResult {
-    let service = request.state.service.clone();
-    let listener = service.watch_lease(request.caller, name)?;
+async fn stream(
+    State(leases): State<Arc<Leases>>,
+    PathOf(name): PathOf<String>,
+    request: ApiRequest,
+) -> ApiResult {
+    let listener = leases.watch(request.caller, name)?;
     Ok(events::stream(next(listener)))
 }
 
@@ -215,11 +230,8 @@ fn encode(state: &LeaseState) -> String {
         status = 200, description = "The voters. Empty until somebody names them", body = Voters
     ))
 )]
-async fn voters(request: ApiRequest) -> ApiResult {
-    json(
-        StatusCode::OK,
-        &request.state.voters(&request.caller).await?,
-    )
+async fn voters(State(leases): State<Arc<Leases>>, request: ApiRequest) -> ApiResult {
+    json(StatusCode::OK, &leases.voters(&request.caller).await?)
 }
 
 /// Set the voters
@@ -234,9 +246,9 @@ async fn voters(request: ApiRequest) -> ApiResult {
         (status = 409, description = "`detail` says what is missing, and whether something was changed")
     )
 )]
-async fn set_voters(mut request: ApiRequest) -> ApiResult {
+async fn set_voters(State(leases): State<Arc<Leases>>, mut request: ApiRequest) -> ApiResult {
     let body: VotersBody = request.json().await?;
-    let voters = request.state.set_voters(&request.caller, &body).await?;
+    let voters = leases.set_voters(&request.caller, &body).await?;
     json(StatusCode::OK, &voters)
 }
 

@@ -1,0 +1,53 @@
+//! Leases: at most one holder at a time, in the whole cluster.
+//!
+//! Everything else in this crate accepts writes on both sides of a network partition, so it cannot
+//! promise that. Here, a few members, the *voters*, agree on each new holder (by Raft, with the
+//! library `openraft`). While more than half of them are connected, leases can be acquired and
+//! renewed. Without them, only leases stop working.
+//!
+//! * `leases` has the leases that are held, and `deadlines` when they end. Both are pure. `board`
+//!   holds them in memory.
+//! * `group` says who the voters are, and `bootstrap` how a group begins. Both are pure. `voters`
+//!   shows and sets the voters, `seeds` checks the seeds first, and `participant`
+//!   stores the part of this node.
+//! * `raft` connects `openraft` with the lease file and the network.
+//! * `running_voter` is a voter, and `leader` what it does if it leads. `reconfiguration` changes
+//!   the voters of a working group.
+//! * `leasing` takes the requests of every node, and `routing` passes them to the leader.
+//!   `maintenance` spreads the groups to all members.
+//! * `members` chooses other nodes, `peers` calls them and responds to them, and `messages`
+//!   has what they say.
+//!
+//! `docs/leases.md` has the promises, with their times. This crate must not know HTTP, what the
+//! data means, or who may use which lease.
+
+mod board;
+mod bootstrap;
+mod data;
+mod deadlines;
+mod error;
+mod group;
+mod leader;
+mod leases;
+mod leasing;
+mod maintenance;
+mod members;
+mod messages;
+mod participant;
+mod peers;
+mod raft;
+mod reconfiguration;
+mod routing;
+mod running_voter;
+mod seeds;
+mod voters;
+mod wait_queue;
+
+pub use board::HeldLease;
+pub use data::{Fences, LocalData};
+pub use error::LeaseError;
+pub use group::{VOTER_COUNTS, Voter};
+pub use leases::{AcquireRequest, Lease, MAX_LEASES, Token};
+pub use leasing::{LeaseOptions, Leasing};
+pub use raft::LeaseFileError;
+pub use voters::{GroupStatus, RivalStatus, VoterStatus};
