@@ -11,7 +11,6 @@ COPY Cargo.toml Cargo.lock ./
 COPY crdt crdt
 COPY src src
 COPY clients clients
-COPY web web
 COPY benches benches
 COPY examples examples
 RUN --mount=type=cache,target=/usr/local/cargo/registry \

@@ -90,7 +90,7 @@ fn server() -> &'static Server {
         let routes = vec![
             grapevine_http::contacts::routes(Arc::clone(&state.service)),
             grapevine_http::carddav::routes(Arc::clone(&state.service)),
-            grapevine_http::page::routes(),
+            grapevine_web::http::routes(),
         ];
         Server {
             runtime: tokio::runtime::Builder::new_current_thread()

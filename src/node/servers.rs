@@ -169,7 +169,7 @@ impl Servers {
             http::contacts::routes(Arc::clone(service)),
             http::carddav::routes(Arc::clone(service)),
             grapevine_lease::http::routes(Arc::clone(&core.leases)),
-            http::page::routes(),
+            grapevine_web::http::routes(),
         ];
         running.push(tokio::spawn(http::serve(
             http,

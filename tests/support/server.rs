@@ -70,7 +70,7 @@ impl HttpSide {
         routes.extend([
             grapevine_http::contacts::routes(Arc::clone(&state.service)),
             grapevine_http::carddav::routes(Arc::clone(&state.service)),
-            grapevine_http::page::routes(),
+            grapevine_web::http::routes(),
         ]);
         let served = tokio::spawn(serve(listener, state, routes, stop.clone()));
         let client = reqwest::Client::builder().no_proxy().build();

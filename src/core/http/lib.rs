@@ -22,7 +22,6 @@ mod maps;
 mod offline;
 pub mod openapi;
 mod operation;
-pub mod page;
 mod path_rules;
 pub mod problem;
 mod recovery;

@@ -1,0 +1,270 @@
+// Real nodes for tests, and a bad network in front of them.
+import { spawn, spawnSync } from "node:child_process";
+import { once } from "node:events";
+import { mkdtemp, rm } from "node:fs/promises";
+import * as http from "node:http";
+import { connect, createServer } from "node:net";
+import { tmpdir } from "node:os";
+import { join } from "node:path";
+import { createInterface } from "node:readline";
+
+const program = process.env.GRAPEVINE ?? new URL("../../../target/debug/grapevine", import.meta.url).pathname;
+
+/** A cluster of processes. Close it at the end: that deletes the data. */
+export class Cluster {
+  /** @type {Node[]} */
+  nodes = [];
+
+  /** @param {string} directory */
+  constructor(directory) {
+    this.directory = directory;
+  }
+
+  /** @param {number} count */
+  static async start(count) {
+    const cluster = new Cluster(await mkdtemp(join(tmpdir(), "grapevine-")));
+    spawnSync(program, ["secret", "new", "--out", join(cluster.directory, "secret")]);
+    for (let number = 1; number <= count; number++) await cluster.add(`node-${number}`);
+    for (const { url, name } of cluster.nodes) {
+      await until(async () => {
+        /** @type {{ members: { alive: boolean }[] }} */
+        const { members } = await (await fetch(`${url}/v1/cluster`)).json();
+        return members.filter(({ alive }) => alive).length === count;
+      }, `${name} knows the others`);
+    }
+    await cluster.agreed();
+    return cluster;
+  }
+
+  /** Waits until the nodes agree, so that it does not matter which one is asked. */
+  async agreed() {
+    const response = await fetch(`${this.nodes[0].url}/v1/cluster/convergence?wait=20s&live=true`);
+    const text = await response.text();
+    if (!response.ok) throw new Error(text);
+  }
+
+  /** @param {string} name @param {string[]} settings */
+  async add(name, ...settings) {
+    const seeds = this.nodes.slice(0, 1).flatMap((node) => ["--seed", node.peer]);
+    const secret = ["--cluster-secret-file", join(this.directory, "secret")];
+    const node = new Node(name, ["--data", join(this.directory, name), ...secret, ...seeds, ...settings]);
+    await node.start();
+    this.nodes.push(node);
+    return node;
+  }
+
+  async close() {
+    await Promise.all(this.nodes.map((node) => node.kill()));
+    await rm(this.directory, { recursive: true, force: true });
+  }
+}
+
+/** Test files that run at the same time begin far apart. */
+let portIndex = process.pid * 1009;
+
+/** Returns an address below the ephemeral range, so the system gives it to no one while a node is down. */
+async function unusedAddress() {
+  for (;;) {
+    const port = 11_000 + (portIndex++ % 21_000);
+    const socket = connect(port, "127.0.0.1");
+    const isUsed = await once(socket, "connect").catch(() => false);
+    socket.destroy();
+    if (!isUsed) return `127.0.0.1:${port}`;
+  }
+}
+
+/** A node as a process. */
+class Node {
+  http = "";
+  peer = "";
+  /** @type {import("node:child_process").ChildProcess | undefined} */
+  #process;
+
+  /** @param {string} name @param {string[]} settings */
+  constructor(name, settings) {
+    this.name = name;
+    this.settings = settings;
+  }
+
+  get url() {
+    return `http://${this.http}`;
+  }
+
+  /** Starts the node, the second time at the same addresses. */
+  async start() {
+    this.http ||= await unusedAddress();
+    this.peer ||= await unusedAddress();
+    const addresses = ["--http", this.http, "--peer", this.peer];
+    const started = spawn(program, ["serve", "--name", this.name, ...addresses, ...this.settings], {
+      stdio: ["ignore", "pipe", process.env.SHOW_LOGS ? "inherit" : "ignore"],
+    });
+    this.#process = started;
+    const failed = once(started, "exit").then(([code]) => {
+      throw new Error(`${program} serve ended with ${code}`);
+    });
+    failed.catch(() => {});
+    await Promise.race([once(createInterface(started.stdout), "line"), failed]);
+    // A node that a failed test left behind must not keep the tests from ending.
+    started.unref();
+    /** @type {import("node:net").Socket} */ (started.stdout).unref();
+    process.once("exit", () => started.kill("SIGKILL"));
+  }
+
+  /** Ends the process at once, as a crash does. */
+  async kill() {
+    const running = this.#process;
+    this.#process = undefined;
+    if (!running || running.exitCode !== null) return;
+    running.ref();
+    running.kill("SIGKILL");
+    await once(running, "exit");
+  }
+}
+
+/** A bad network between a client and a node. */
+export class Link {
+  /** `open`; `partitioned`: refuses and ends connections; `silent`: takes requests and never responds; `deaf`: loses responses. */
+  #state = "open";
+  /** @type {Set<import("node:net").Socket>} */
+  #sockets = new Set();
+  #target = "";
+  #server = createServer((client) => this.#join(client));
+
+  #bytesPerSecond = Infinity;
+
+  /**
+   * @param {string} address
+   * @param {number} [bytesPerSecond] The speed of each direction of each connection.
+   */
+  static async to(address, bytesPerSecond = Infinity) {
+    const link = new Link();
+    link.#bytesPerSecond = bytesPerSecond;
+    link.#target = address;
+    link.#server.listen(0, "127.0.0.1");
+    await once(link.#server, "listening");
+    return link;
+  }
+
+  get url() {
+    const { port } = /** @type {import("node:net").AddressInfo} */ (this.#server.address());
+    return `http://127.0.0.1:${port}`;
+  }
+
+  /** @param {"open" | "partitioned" | "silent" | "deaf"} state */
+  set(state) {
+    this.#state = state;
+    if (state === "partitioned") for (const socket of this.#sockets) socket.destroy();
+  }
+
+  close() {
+    this.set("partitioned");
+    this.#server.close();
+  }
+
+  /** @param {import("node:net").Socket} client */
+  #join(client) {
+    if (this.#state === "partitioned") return client.destroy();
+    const [host, port] = this.#target.split(":");
+    const node = connect(Number(port), host);
+    for (const [socket, other] of [
+      [client, node],
+      [node, client],
+    ]) {
+      this.#sockets.add(socket);
+      socket.on("error", () => {});
+      socket.on("close", () => {
+        this.#sockets.delete(socket);
+        other.destroy();
+      });
+    }
+    const [toNode, toClient] = [this.#writer(node), this.#writer(client)];
+    client.on("data", (bytes) => this.#state !== "silent" && toNode(bytes));
+    node.on("data", (bytes) => {
+      if (this.#state === "deaf") client.destroy();
+      else if (this.#state === "open") toClient(bytes);
+    });
+  }
+
+  /**
+   * Returns a function that queues bytes, and writes them at the speed of the link.
+   * @param {import("node:net").Socket} socket
+   */
+  #writer(socket) {
+    let idleAt = 0;
+    let sent = Promise.resolve();
+    return (/** @type {Buffer} */ bytes) => {
+      if (this.#bytesPerSecond === Infinity) return void socket.write(bytes);
+      for (let at = 0; at < bytes.length; at += 1_000) {
+        const packet = bytes.subarray(at, at + 1_000);
+        idleAt = Math.max(idleAt, performance.now()) + (packet.length * 1_000) / this.#bytesPerSecond;
+        const arrivesAt = idleAt;
+        sent = sent.then(async () => {
+          await new Promise((resolve) => setTimeout(resolve, Math.max(0, arrivesAt - performance.now())));
+          if (this.#state === "open") socket.write(packet);
+        });
+      }
+    };
+  }
+}
+
+/** An HTTP proxy in front of a node, as a load balancer is. */
+export class ReverseProxy {
+  /** `open`; `silent`: takes requests and never responds; or the status of its own error page. @type {string | number} */
+  #state = "open";
+  #server = http.createServer();
+
+  /** @param {string} address */
+  static async to(address) {
+    const proxy = new ReverseProxy();
+    proxy.#server.on("request", (request, response) => {
+      const { method, headers, url } = request;
+      if (typeof proxy.#state === "number")
+        response.writeHead(proxy.#state, { "Content-Type": "text/html" }).end("<h1>Error</h1>");
+      if (proxy.#state !== "open") return;
+      const upstream = http.request(`http://${address}${url}`, { method, headers }, (answer) =>
+        answer.pipe(response.writeHead(answer.statusCode ?? 502, answer.headers)),
+      );
+      request.pipe(upstream).on("error", () => response.destroy());
+      response.on("close", () => upstream.destroy());
+    });
+    await once(proxy.#server.listen(0, "127.0.0.1"), "listening");
+    return proxy;
+  }
+
+  get url() {
+    const { port } = /** @type {import("node:net").AddressInfo} */ (this.#server.address());
+    return `http://127.0.0.1:${port}`;
+  }
+
+  /** @param {"open" | "silent" | number} state */
+  set(state) {
+    // Connections to a silent node stay until it is back.
+    if (state !== "silent") this.#server.closeAllConnections();
+    this.#state = state;
+  }
+
+  close() {
+    this.#server.close();
+    this.#server.closeAllConnections();
+  }
+}
+
+/**
+ * Waits until `holds` returns something true, and returns that.
+ * @template T
+ * @param {() => T | Promise<T>} holds
+ * @param {string} what
+ * @param {number} [seconds]
+ * @returns {Promise<T>}
+ */
+export async function until(holds, what, seconds = 30) {
+  for (const deadline = Date.now() + seconds * 1_000; Date.now() < deadline; ) {
+    const result = await holds();
+    if (result) return result;
+    await new Promise((resolve) => setTimeout(resolve, 20));
+  }
+  throw new Error(`did not happen in ${seconds} s: ${what}`);
+}
+
+/** Lets so much time pass that a node knows which edit came first: it does not know how long a request was on its way. */
+export const later = () => new Promise((resolve) => setTimeout(resolve, 1_500));

@@ -1,0 +1,39 @@
+// Prints the database of a local copy with edits that wait, for `.ci/fixtures`.
+// Usage: node record_copy.js URL TOKEN
+import "fake-indexeddb/auto";
+import { Grapevine, LocalCopy } from "../src/client.js";
+import { begin, resultOf } from "../src/database.js";
+
+const [nodes, token] = process.argv.slice(2);
+const copy = await LocalCopy.open(new Grapevine({ nodes, token, rounds: 1 }), { prefix: "logged" });
+await copy.sync();
+
+let request;
+globalThis.fetch = async (url, options) => {
+  // A copy sends counts only after a node has responded.
+  if (String(url).endsWith("/healthz")) return Response.json({});
+  if (options?.body) request = JSON.parse(String(options.body));
+  throw new TypeError("the network is down");
+};
+const key = "logged";
+await copy.edit({ collection: "contacts", key, op: "patch", patch: { nickname: "offline" } });
+await copy.edit({ collection: "contacts", key: "joan", op: "create", contact: { name: "Joan" } });
+await copy.edit({ collection: "kv", key, op: "put", text: "offline" });
+await copy.edit({ collection: "counters", key, op: "increment", by: 7 });
+await copy.edit({ collection: "maps", key, op: "patch", patch: { offline: true } });
+await copy.edit({ collection: "sets", key, op: "remove", member: "b" });
+await copy.saveDraft({ collection: "kv", key, op: "put", text: "unfinished" });
+await copy.sync().catch(() => {});
+copy.close();
+
+const database = await resultOf(indexedDB.open("grapevine"));
+const stores = [];
+for (const name of database.objectStoreNames) {
+  const store = begin(database, "readonly", name)[name];
+  const indexes = [...store.indexNames].map((index) => [index, store.index(index).keyPath]);
+  const keys = await resultOf(store.getAllKeys());
+  const rows = await resultOf(store.getAll());
+  const { keyPath, autoIncrement } = store;
+  stores.push({ name, keyPath, autoIncrement, indexes, keys, rows });
+}
+console.log(JSON.stringify({ version: database.version, stores, request }));

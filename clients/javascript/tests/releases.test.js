@@ -1,0 +1,42 @@
+// The client opens the database of every release, and sends the edits that wait in it.
+import "fake-indexeddb/auto";
+import assert from "node:assert/strict";
+import { readdirSync, readFileSync } from "node:fs";
+import { test } from "node:test";
+import { Grapevine, LocalCopy } from "../src/client.js";
+import { resultOf } from "../src/database.js";
+
+const RELEASES = new URL("../../../tests/data/releases/", import.meta.url);
+
+/** Makes a database as a release has left it. @param {string} name @param {any} recorded */
+async function createDatabase(name, { version, stores }) {
+  const request = indexedDB.open(name, version);
+  request.onupgradeneeded = () => {
+    for (const { name, keyPath, autoIncrement, indexes, keys, rows } of stores) {
+      const store = request.result.createObjectStore(name, { keyPath, autoIncrement });
+      for (const [index, path] of indexes) store.createIndex(index, path);
+      for (const [index, row] of rows.entries()) store.put(row, keyPath ? undefined : keys[index]);
+    }
+  };
+  (await resultOf(request)).close();
+}
+
+for (const name of readdirSync(RELEASES))
+  test(`the edits that wait in a copy of ${name} are visible, and are sent`, async (context) => {
+    const recorded = JSON.parse(readFileSync(new URL(`${name}/local_copy.json`, RELEASES), "utf8"));
+    await createDatabase(name, recorded);
+    let sent;
+    context.mock.method(globalThis, "fetch", async (/** @type {any[]} */ ...[, { body }]) => {
+      if (body) sent = JSON.parse(body).edits;
+      throw new TypeError("the network is down");
+    });
+    const client = new Grapevine({ nodes: "http://127.0.0.1:1", rounds: 1 });
+    const copy = await LocalCopy.open(client, { name, prefix: "logged" });
+    context.after(() => copy.close());
+    await assert.rejects(copy.sync());
+    // `tests/contract/releases.rs` shows that a node applies these edits.
+    assert.deepEqual(sent, recorded.request.edits);
+    const { nickname, title } = await copy.get("contacts", "logged");
+    assert.deepEqual([nickname, title], ["offline", "Captain"]);
+    assert.deepEqual([copy.state.waiting, copy.state.failed], [6, 1]);
+  });

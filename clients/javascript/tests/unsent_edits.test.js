@@ -1,0 +1,183 @@
+// A copy loses no edit, takes none that it cannot send, and has all data of its prefix.
+import "fake-indexeddb/auto";
+import assert from "node:assert/strict";
+import { after, before, beforeEach, test } from "node:test";
+import { Grapevine, LocalCopy, uuid } from "../src/client.js";
+import { Cluster, Link, ReverseProxy, until } from "./cluster.js";
+
+const DAY_MS = 86_400_000;
+
+/** @type {Cluster} */
+let cluster;
+/** @type {Link} */
+let link;
+/** @type {Grapevine} */
+let direct;
+/** @type {LocalCopy[]} */
+const copies = [];
+
+before(async () => {
+  cluster = await Cluster.start(1);
+  link = await Link.to(cluster.nodes[0].http);
+  direct = new Grapevine({ nodes: cluster.nodes[0].url });
+});
+beforeEach(() => {
+  for (const copy of copies.splice(0)) copy.close();
+  link.set("open");
+});
+after(async () => {
+  for (const copy of copies) copy.close();
+  link.close();
+  await cluster.close();
+});
+
+async function open(options = {}, nodes = link.url) {
+  const copy = await LocalCopy.open(new Grapevine({ nodes, rounds: 1 }), { name: uuid(), ...options });
+  copies.push(copy);
+  return copy;
+}
+
+/** Makes the edits that wait older. @param {string} name @param {number[]} days The age of each edit. */
+async function age(name, days) {
+  const request = indexedDB.open(name);
+  await new Promise((resolve) => (request.onsuccess = resolve));
+  const edits = request.result.transaction("edits", "readwrite").objectStore("edits");
+  const all = edits.getAll();
+  all.onsuccess = () =>
+    all.result.forEach((edit, index) => edits.put({ ...edit, at: new Date(Date.now() - days[index] * DAY_MS).toISOString() }));
+  await new Promise((resolve) => (edits.transaction.oncomplete = resolve));
+  request.result.close();
+}
+
+test("an edit is good for 30 days, and an older one stays whole until it is sent again", async () => {
+  link.set("partitioned");
+  const copy = await open({ name: "old" });
+  /** @type {string[]} */
+  const merged = [];
+  copy.addEventListener("merged", (/** @type {any} */ { detail }) =>
+    merged.push(...detail.map((/** @type {any} */ it) => it.key)),
+  );
+  const contact = { name: "Ida Holm", note: "met at the fair" };
+  await copy.edit({ collection: "contacts", key: "old", op: "create", contact });
+  await copy.edit({ collection: "contacts", key: "old", op: "patch", patch: { note: "calls on Mondays" } });
+  await copy.edit({ collection: "contacts", key: "young", op: "create", contact });
+  await age("old", [31, 29, 29]);
+  link.set("open");
+  await copy.sync();
+  const outcomes = await copy.outcomes();
+  assert.deepEqual([merged, outcomes.map(({ status }) => status), copy.state.failed], [["young"], ["too_old", "gone"], 2]);
+  assert.deepEqual(outcomes[0].edit.contact, contact);
+  for (const { seq } of [...outcomes, ...outcomes]) await copy.resend(seq);
+  await copy.sync();
+  const { name, note, conflicts } = await direct.contacts.get("old");
+  assert.deepEqual([name, note, conflicts, await copy.outcomes()], ["Ida Holm", "calls on Mondays", 0, []]);
+});
+
+test("an old edit that is sent again keeps a colleague's later value as a conflict", async () => {
+  const read = await direct.contacts.put("bo", { name: "Bo" });
+  link.set("partitioned");
+  const copy = await open({ name: "conflict" });
+  await copy.edit({ collection: "contacts", key: "bo", op: "patch", patch: { title: "Mine" } }, read);
+  await age("conflict", [31]);
+  await direct.contacts.patch("bo", { title: "Theirs" });
+  link.set("open");
+  await copy.sync();
+  await copy.resend((await copy.outcomes())[0].seq);
+  await copy.sync();
+  const [{ value, shown }] = (await direct.contacts.conflicts("bo")).items;
+  assert.deepEqual([value, shown.value].sort(), ["Mine", "Theirs"]);
+});
+
+test("all rejected edits stay, however many there are", async () => {
+  link.set("partitioned");
+  const copy = await open();
+  for (let number = 0; number < 210; number++)
+    await copy.edit({ collection: "contacts", key: `c${number}`, op: "create", contact: { name: "A", birthday: "1990-25-04" } });
+  link.set("open");
+  await copy.sync();
+  const outcomes = await copy.outcomes();
+  assert.deepEqual([outcomes.length, outcomes[0].edit.key], [210, "c0"]);
+  await copy.resend(outcomes[0].seq, { ...outcomes[0].edit, contact: { name: "A", birthday: "1990-04-25" } });
+  await copy.sync();
+  assert.deepEqual([(await direct.contacts.get("c0")).birthday, copy.state.failed], ["1990-04-25", 209]);
+});
+
+test("values that cannot be stored are refused at the call", async () => {
+  const copy = await open();
+  /** @type {any} */
+  const cycle = {};
+  cycle.self = cycle;
+  const values = [1n, NaN, Infinity, () => 1, Symbol(), new Map(), new Set(), new Blob([]), new Uint8Array(1), new Date(NaN)];
+  for (const value of [...values, cycle, [undefined], { deep: [1n] }, "\ud800", { "\ud800": 1 }]) {
+    await assert.rejects(copy.edit({ collection: "maps", key: "m", op: "patch", patch: { value } }), TypeError);
+    await assert.rejects(direct.maps.patch("m", { value }), TypeError);
+  }
+  /** @type {any[]} */
+  const edits = [
+    ...[1n, 1.5, 0, "1"].map((by) => ({ collection: "counters", key: "c", op: "increment", by })),
+    { collection: "kv", key: "k", op: "put", text: 1 },
+    { collection: "kv", key: 1, op: "delete" },
+    { collection: "sets", key: "s", op: "add" },
+    { collection: "maps", key: "m", op: "put" },
+    undefined,
+  ];
+  for (const edit of edits) await assert.rejects(copy.edit(edit), TypeError);
+  await assert.rejects(direct.kv.put("k", /** @type {any} */ ({ a: 1 })), TypeError);
+  await copy.edit({ collection: "maps", key: "m", op: "patch", patch: { day: new Date(0), absent: undefined, text: "😀" } });
+  await copy.sync();
+  assert.deepEqual(await direct.maps.get("m"), { day: "1970-01-01T00:00:00.000Z", text: "😀" });
+  assert.deepEqual([copy.state.waiting, copy.state.unread], [0, 0]);
+});
+
+test("a copy that is opened with another prefix has exactly the data of that prefix", async () => {
+  for (const key of ["p/a/1", "p/a/2", "p/b/1", "q/1"]) await direct.kv.put(key, "x");
+  const keysOf = async (/** @type {string} */ prefix, maxEntities = 10) => {
+    const copy = await open({ name: "prefixes", collections: ["kv"], prefix, maxEntities });
+    await copy.sync();
+    const keys = (await copy.list("kv")).map(({ key }) => key);
+    copy.close();
+    return keys;
+  };
+  assert.deepEqual(await keysOf("p/a/"), ["p/a/1", "p/a/2"]);
+  assert.deepEqual(await keysOf("p/"), ["p/a/1", "p/a/2", "p/b/1"]);
+  assert.deepEqual(await keysOf("q/"), ["q/1"]);
+  await direct.kv.delete("p/a/1");
+  assert.deepEqual(await keysOf("p/a/"), ["p/a/2"]);
+  assert.deepEqual(await keysOf("", 2), []);
+  assert.deepEqual(await keysOf("p/", 2), ["p/a/2", "p/b/1"]);
+  assert.deepEqual(await keysOf(""), ["p/a/2", "p/b/1", "q/1"]);
+});
+
+test("a cleared copy has no data, but the edits that are not sent", async () => {
+  await direct.contacts.put("secret", { name: "Secret" });
+  const copy = await open({ name: "cleared" });
+  await copy.edit({ collection: "contacts", key: "nobody", op: "patch", patch: { title: "Rejected" } });
+  await copy.sync();
+  link.set("partitioned");
+  await copy.edit({ collection: "contacts", key: "secret", op: "patch", patch: { title: "Waits" } });
+  await copy.clear();
+  link.set("open");
+  await copy.sync();
+  assert.deepEqual([await copy.list("contacts"), copy.state.waiting, copy.state.failed], [[], 1, 1]);
+  const reopened = await open({ name: "cleared" });
+  await reopened.sync();
+  const { name, title } = await reopened.get("contacts", "secret");
+  assert.deepEqual([name, title], ["Secret", "Waits"]);
+});
+
+test("the error of a proxy means that no node is reachable", async (context) => {
+  const proxy = await ReverseProxy.to(cluster.nodes[0].http);
+  context.after(() => proxy.close());
+  const client = new Grapevine({ nodes: proxy.url, rounds: 1 });
+  const copy = await open({}, proxy.url);
+  for (const status of [502, 503, 504, 404]) {
+    proxy.set(status);
+    await assert.rejects(client.kv.get("k"), { kind: "unreachable" });
+    await assert.rejects(client.counters.increment("c"), { kind: "unreachable", mayHaveHappened: false });
+    await copy.edit({ collection: "counters", key: "proxied", op: "increment" });
+    await assert.rejects(copy.sync());
+    assert.equal(copy.state.isOnline, false);
+  }
+  proxy.set("open");
+  await until(async () => (await direct.counters.get("proxied")).value === 4, "the counts arrive");
+});

@@ -1,0 +1,202 @@
+//! Serves the files of the page as `page/NAME`, and those of the client as `client/NAME`.
+//!
+//! They are the same for everybody, so they need no access token.
+
+use std::{
+    borrow::Cow,
+    collections::BTreeMap,
+    io::{self, Write as _},
+    sync::{Arc, Mutex},
+};
+
+use axum::{
+    Router,
+    body::{Body, Bytes},
+    extract::Path,
+    http::{HeaderMap, HeaderValue, Method, header},
+    response::Response,
+    routing::get,
+};
+use flate2::{Compression, write::GzEncoder};
+use grapevine_http::{
+    PathRules, Routes,
+    problem::Problem,
+    request::{api_request::ApiResult, conditions},
+};
+use grapevine_javascript::ClientFiles;
+use grapevine_service::Tag;
+use rust_embed::Embed;
+
+/// The files of the folder `page`.
+#[derive(Embed)]
+#[folder = "page/"]
+#[exclude = "*.d.ts"]
+struct PageFiles;
+
+/// The way from this crate to the modules of the client. The page imports them by their paths in
+/// the repository, so that editors and Node find them. In URLs, `client/` is beside `page/`.
+const CLIENT_IN_REPOSITORY: &str = "../../../clients/javascript/src/";
+const PAGE: &str = "page/index.html";
+const CLIENT: &str = "client/client.js";
+const SERVICE_WORKER: &str = "page/service-worker.js";
+/// Where the page has its other files. The version of the files follows, so a browser that has them
+/// needs not ask again.
+const FOLDER: &str = "/web/";
+/// Stands for the version in `index.html`.
+const PLACEHOLDER: &str = "/web/VERSION/";
+/// Stands for the links that let a browser load all modules at once, not one after the other as
+/// they import each other.
+const PRELOADS: &str = "<!-- preloads -->";
+/// The scripts that the page imports on demand, or never.
+const NOT_PRELOADED: [&str; 6] = [
+    "page/texts/",
+    "page/lazy_views/",
+    "page/vendor/qr.js",
+    SERVICE_WORKER,
+    CLIENT,
+    "client/types.js",
+];
+
+/// Scripts and styles come from this node alone, and nothing runs that is written in the HTML. The
+/// page may ask other nodes, to go on when this one fails. `blob:` is for photos, which need an
+/// access token.
+const POLICY: HeaderValue = HeaderValue::from_static(
+    "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self' blob:; connect-src 'self' http: https:; \
+     worker-src 'self'; manifest-src 'self'; base-uri 'none'; form-action 'none'; frame-ancestors 'none'; \
+     require-trusted-types-for 'script'; trusted-types grapevine",
+);
+const GZIP: HeaderValue = HeaderValue::from_static("gzip");
+const ACCEPT_ENCODING: HeaderValue = HeaderValue::from_static("Accept-Encoding");
+
+/// The routes of the page. They are not part of the API, so its description does not have them.
+pub fn routes() -> Routes {
+    let file = |name: &'static str| {
+        get(move |headers: HeaderMap| async move { respond(name, &headers, None) })
+    };
+    let router = Router::new()
+        .route("/", file(PAGE))
+        .route("/client.js", file(CLIENT))
+        .route("/service-worker.js", file(SERVICE_WORKER))
+        .route(
+            "/web/{version}/{*name}",
+            get(
+                |Path((requested, name)): Path<(String, String)>, headers: HeaderMap| async move {
+                    respond(&name, &headers, Some(&requested))
+                },
+            ),
+        );
+    Routes::undescribed(Arc::new(()), router, &[]).with_path_rules(path_rules)
+}
+
+fn path_rules(_: &Method, path: &str) -> Option<PathRules> {
+    let is_own = ["/", "/client.js", "/service-worker.js"].contains(&path);
+    (is_own || path.starts_with(FOLDER)).then_some(PathRules::OPEN)
+}
+
+/// Answers with a file, of the version `requested` if there is one.
+fn respond(name: &str, headers: &HeaderMap, requested: Option<&str>) -> ApiResult {
+    let file = match name.split_once('/') {
+        Some(("page", name)) => PageFiles::get(name),
+        Some(("client", name)) => ClientFiles::get(name),
+        _ => None,
+    };
+    let file = file.ok_or_else(|| Problem::not_found(format!("the page has no file {name}")))?;
+    let version = version(name == PAGE);
+    let plain = match file.data {
+        data if name == PAGE => {
+            let html = String::from_utf8_lossy(&data).replace(PRELOADS, &preloads());
+            html.replace(PLACEHOLDER, &format!("{FOLDER}{version}/"))
+                .into()
+        }
+        // At `/client.js`, the modules are not beside the file that imports them.
+        data if name == CLIENT => String::from_utf8_lossy(&data)
+            .replace("from \"./", &format!("from \"{FOLDER}{version}/client/"))
+            .into(),
+        data if media_type(name) == SCRIPT => String::from_utf8_lossy(&data)
+            .replace(CLIENT_IN_REPOSITORY, "client/")
+            .into(),
+        Cow::Borrowed(data) => Bytes::from_static(data),
+        Cow::Owned(data) => data.into(),
+    };
+    let accepted = headers.get(header::ACCEPT_ENCODING);
+    let accepted = accepted.and_then(|codings| codings.to_str().ok());
+    let gzip = accepted.is_some_and(|codings| codings.contains("gzip"));
+    let body = if gzip { compressed(&plain) } else { plain };
+    let preconditions = conditions::read(headers)?;
+    let full = || Response::new(Body::from(body.clone()));
+    let mut response =
+        conditions::tagged_response(&preconditions, &Tag::from_content(&body), full)?;
+    let headers = response.headers_mut();
+    headers.insert(header::CONTENT_TYPE, media_type(name));
+    headers.insert(header::CONTENT_SECURITY_POLICY, POLICY);
+    headers.insert(header::VARY, ACCEPT_ENCODING);
+    if gzip {
+        headers.insert(header::CONTENT_ENCODING, GZIP);
+    }
+    if requested.is_some_and(|requested| requested != version) {
+        // The page came from a node with another version. Its service worker must not keep a
+        // mixture.
+        headers.insert(header::CACHE_CONTROL, HeaderValue::from_static("no-store"));
+    }
+    Ok(response)
+}
+
+/// Returns the links for the modules that every visit needs.
+fn preloads() -> String {
+    let page = PageFiles::iter().map(|name| format!("page/{name}"));
+    let client = ClientFiles::iter().map(|name| format!("client/{name}"));
+    page.chain(client)
+        .filter(|name| media_type(name) == SCRIPT)
+        .filter(|name| !NOT_PRELOADED.iter().any(|prefix| name.starts_with(prefix)))
+        .map(|name| format!("<link rel=\"modulepreload\" href=\"{PLACEHOLDER}{name}\" />"))
+        .collect::<Vec<_>>()
+        .concat()
+}
+
+const SCRIPT: &str = "text/javascript; charset=utf-8";
+
+fn media_type(name: &str) -> HeaderValue {
+    HeaderValue::from_static(match name.rsplit_once('.').map(|(_, end)| end) {
+        Some("html") => "text/html; charset=utf-8",
+        Some("js") => SCRIPT,
+        Some("css") => "text/css; charset=utf-8",
+        Some("svg") => "image/svg+xml",
+        Some("webmanifest") => "application/manifest+json",
+        _ => "text/plain; charset=utf-8",
+    })
+}
+
+/// Compresses a file, once for as long as the program runs.
+fn compressed(plain: &Bytes) -> Bytes {
+    static DONE: Mutex<BTreeMap<[u8; 32], Bytes>> = Mutex::new(BTreeMap::new());
+    let compress = || {
+        let mut encoder = GzEncoder::new(Vec::new(), Compression::best());
+        encoder.write_all(plain)?;
+        Ok::<_, io::Error>(encoder.finish()?.into())
+    };
+    let mut done = DONE.lock().expect("no holder of the lock panics");
+    let file = done.entry(*blake3::hash(plain).as_bytes());
+    let file = file.or_insert_with(|| compress().expect("writing to memory does not fail"));
+    file.clone()
+}
+
+/// Returns a text that changes with any of the files. Only a debug build has to look at them again,
+/// when `is_new_visit`.
+fn version(is_new_visit: bool) -> String {
+    static CURRENT: Mutex<String> = Mutex::new(String::new());
+    let mut current = CURRENT.lock().expect("no holder of the lock panics");
+    if current.is_empty() || (is_new_visit && cfg!(debug_assertions)) {
+        *current = hash_files();
+    }
+    current.clone()
+}
+
+fn hash_files() -> String {
+    let mut hasher = blake3::Hasher::new();
+    let page = PageFiles::iter().filter_map(|name| PageFiles::get(&name));
+    let client = ClientFiles::iter().filter_map(|name| ClientFiles::get(&name));
+    for file in page.chain(client) {
+        hasher.update(&file.metadata.sha256_hash());
+    }
+    hasher.finalize().to_hex()[..16].to_owned()
+}

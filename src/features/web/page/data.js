@@ -1,0 +1,365 @@
+// The data of the page: from a node if one responds, otherwise from the copy in this browser.
+import { applyEdit, isMerged } from "../../../../clients/javascript/src/edits.js";
+import { GrapevineError } from "../../../../clients/javascript/src/error.js";
+import { Grapevine } from "../../../../clients/javascript/src/grapevine.js";
+import { LocalCopy } from "../../../../clients/javascript/src/local_copy.js";
+import { sleep } from "../../../../clients/javascript/src/util.js";
+import { language, t } from "./texts.js";
+
+/** @typedef {import("../../../../clients/javascript/src/client.js").Contact} Contact */
+/** @typedef {import("../../../../clients/javascript/src/client.js").Edit} Edit */
+/** @template T @typedef {import("../../../../clients/javascript/src/client.js").Page<T>} Page */
+
+/** The fields that a row of the list shows. */
+const LISTED = "name,organization,title,conflicts,groups,photo,updated_at,version";
+const FIRST_ROWS = 100;
+const MORE_ROWS = 1_000;
+/** The wait for a node before the page shows the copy: for one entity, and for a list. */
+const ENTITY_WAIT_MS = 300;
+export const LIST_WAIT_MS = 1_500;
+/** The maximum wait of a form for the result of its edit. A later result is shown as a message. */
+export const EDIT_WAIT_MS = 3_000;
+const sorter = new Intl.Collator(language);
+
+/** Other members of the cluster take over if the node of this page fails, also when the page opens without it. */
+const members = /** @type {string[]} */ (JSON.parse(localStorage.getItem("members") ?? "[]"));
+
+export const grapevine = new Grapevine({
+  nodes: [location.origin, ...members],
+  token: localStorage.getItem("token") ?? "",
+  rounds: 1,
+  timeoutMs: 5_000,
+  onUnauthorized,
+});
+
+/** The copy for work without a network. Undefined if the browser keeps no data. @type {LocalCopy | undefined} */
+export let copy;
+
+/**
+ * Sends `change` when data has changed, here or on a node, and when the connection to the nodes ends or is back. Sends `access`
+ * when `signedOut` is set.
+ */
+export const changes = new EventTarget();
+
+function emitChange() {
+  everyone = undefined;
+  changes.dispatchEvent(new Event("change"));
+}
+
+/** Opens the copy, and finds the other members. @param {Promise<unknown>} downloadAfter */
+export async function open(downloadAfter) {
+  copy = await LocalCopy.open(grapevine, { downloadAfter }).catch(() => undefined);
+  let wasOnline = copy?.state.isOnline;
+  copy?.addEventListener("change", emitChange);
+  copy?.addEventListener("state", () => {
+    if (wasOnline === copy?.state.isOnline) return;
+    wasOnline = copy?.state.isOnline;
+    emitChange();
+  });
+  // A tab that the browser had frozen may have missed `storage`.
+  for (const event of ["storage", "pageshow", "focus"]) addEventListener(event, followAccess);
+  await followAccess();
+  if (signedOut) return;
+  const remember = () =>
+    localStorage.setItem("members", JSON.stringify(grapevine.nodes.filter((node) => node !== location.origin)));
+  grapevine.discover().then(remember, () => {});
+}
+
+/** What the access token allows. It never changes. @type {Partial<import("../../../../clients/javascript/src/client.js").AccessToken>} */
+const rights = JSON.parse(localStorage.getItem("rights") ?? "{}");
+
+/** Whether this person may change data, and the cluster. Others see no buttons for that. */
+export const mayWrite = rights.role !== "read";
+export const mayManage = [undefined, "admin"].includes(rights.role);
+
+/** The kinds of data that have a key. They are one part of the page. */
+export const DATA = /** @type {const} */ (["counters", "keys", "maps", "sets"]);
+
+/** The view that shows a collection. @param {string} collection */
+export function viewOf(collection) {
+  return collection === "kv" ? "keys" : collection;
+}
+
+/** Whether the access token allows a view. @param {string} view */
+export function mayOpen(view) {
+  const { collection, key } = rights;
+  const hasData = !collection || (viewOf(collection) === view && !key);
+  return view === "cluster" || (hasData && (view !== "access" || mayManage));
+}
+
+/**
+ * Why this browser has no access: `left` after signing out, `refused` after a 401 to a token, `missing` after a 401 without one.
+ * It is in `localStorage`, so it holds for all tabs, and without a network.
+ * @type {string | undefined}
+ */
+export let signedOut;
+
+/** The request for the first access token. The node can refuse other requests before the token arrives here. */
+let closing = /** @type {Promise<unknown> | undefined} */ (undefined);
+
+/** Creates the first access token, and uses it from now on. */
+export function createFirstToken() {
+  const created = grapevine.tokens.createFirst().then(({ token }) => {
+    localStorage.setItem("token", token);
+    grapevine.token = token;
+    return token;
+  });
+  closing = created.catch(() => {});
+  return created;
+}
+
+/** Ends the access, unless the refused token has been replaced. @param {string} token */
+async function onUnauthorized(token) {
+  await closing;
+  if (!signedOut && token === (localStorage.getItem("token") ?? "")) await signOut(token ? "refused" : "missing");
+  else await followAccess();
+}
+
+/** Makes this tab follow the access that `localStorage` has. */
+async function followAccess() {
+  await closing;
+  const token = localStorage.getItem("token") ?? "";
+  const reason = !token && localStorage.getItem("signedOut");
+  if (reason) return endAccess(reason);
+  // Another tab may have created the first token.
+  if (!signedOut && [token, ""].includes(grapevine.token)) grapevine.token = token;
+  else {
+    await endAccess("left");
+    location.reload();
+  }
+}
+
+/** Hides and deletes the data in this tab. Edits that are not sent stay. @param {string} reason */
+async function endAccess(reason) {
+  if (signedOut) return;
+  [signedOut, grapevine.token] = [reason, ""];
+  changes.dispatchEvent(new Event("access"));
+  await copy?.clear();
+}
+
+/** Signs in. Without a token, it succeeds if the cluster needs none. @param {string} token */
+export async function signIn(token) {
+  const given = new Grapevine({ nodes: grapevine.nodes, token, rounds: 1 });
+  await given.cluster.status();
+  if (token) {
+    localStorage.setItem("rights", JSON.stringify(await given.tokens.own()));
+    localStorage.setItem("token", token);
+  }
+  localStorage.removeItem("signedOut");
+  location.reload();
+}
+
+/** Ends the access in all tabs. */
+export function signOut(reason = "left") {
+  localStorage.setItem("signedOut", reason);
+  localStorage.removeItem("token");
+  localStorage.removeItem("rights");
+  return endAccess(reason);
+}
+
+/** The request that runs. A silent node must not get more and more of them. @type {ReturnType<typeof readStatus> | undefined} */
+let statusRequest;
+let isStatusLost = false;
+
+/** True if the last attempt to reach a node failed. */
+const isOffline = () => isStatusLost || copy?.state.isOnline === false;
+
+/** Returns the state of the cluster. @returns {ReturnType<typeof grapevine.cluster.status>} */
+export function readStatus() {
+  const finish = (/** @type {boolean} */ isLost) => {
+    const wasOffline = isOffline();
+    [statusRequest, isStatusLost] = [undefined, isLost];
+    if (wasOffline !== isOffline()) emitChange();
+    if (!isLost && isOffline()) copy?.sync().catch(() => {});
+  };
+  if (!statusRequest) {
+    statusRequest = grapevine.cluster.status();
+    statusRequest.then(
+      () => finish(false),
+      (error) => finish(isUnreachable(error)),
+    );
+  }
+  return statusRequest;
+}
+
+/** True if no node responded. The response of a proxy does not count. @param {unknown} error */
+export function isUnreachable(error) {
+  return error instanceof GrapevineError && error.kind === "unreachable";
+}
+
+/**
+ * Reads from a node, or from the copy if no node responds soon.
+ * @template T
+ * @param {string} collection
+ * @param {() => Promise<T>} fromNode
+ * @param {(copy: LocalCopy) => Promise<T>} fromCopy
+ * @param {number} [waitMs]
+ * @returns {Promise<T>}
+ */
+export async function read(collection, fromNode, fromCopy, waitMs = ENTITY_WAIT_MS) {
+  const localCopy = copy;
+  if (!localCopy) return fromNode();
+  const isComplete = localCopy.state.complete.includes(collection);
+  const isEmpty = (/** @type {any} */ result) => result === undefined || result.items?.length === 0;
+  const fallBack = async (/** @type {unknown} */ error) => {
+    const result = await fromCopy(localCopy);
+    // An entity may exist although an incomplete copy lacks it.
+    if (!isComplete && isEmpty(result)) throw error;
+    return result;
+  };
+  if (isOffline()) return fallBack(new GrapevineError(t.errors.unreachable, { kind: "unreachable" }));
+  const response = fromNode().catch((error) => (error.isTemporary ? fallBack(error) : Promise.reject(error)));
+  if (!isComplete || (await Promise.race([response.then(() => true), sleep(waitMs)]))) return response;
+  const copied = await fromCopy(localCopy);
+  return isEmpty(copied) ? response : Promise.race([response, copied]);
+}
+
+/**
+ * Reads a page of contacts.
+ * @param {{ q: string, group: string }} query
+ * @param {string | null} cursor
+ * @returns {Promise<Page<Contact>>}
+ */
+export function listContacts({ q, group }, cursor) {
+  const limit = cursor ? MORE_ROWS : FIRST_ROWS;
+  const fromNode = () => grapevine.contacts.list({ q, group, cursor, fields: LISTED, limit, ...(!q && { locale: language }) });
+  return cursor ? fromNode() : read("contacts", fromNode, () => searchCopy({ q, group }), LIST_WAIT_MS);
+}
+
+/** @param {{ q: string, group: string }} query @returns {Promise<Page<Contact>>} */
+async function searchCopy({ q, group }) {
+  const words = plain(q).split(" ").filter(Boolean);
+  const digits = /^[+\d\s()./-]+$/.test(q) && q.replace(/\D/g, "").replace(/^0+/, "");
+  const items = (await contactsInCopy()).filter(({ contact, text }) => {
+    const hasWords = words.every((word) => text.includes(WITHOUT_SPACES.test(word) ? word : ` ${word}`));
+    const isFound = hasWords || (digits && contact.phones.some(({ number }) => number.replace(/\D/g, "").includes(digits)));
+    return isFound && (!group || contact.groups.includes(group));
+  });
+  return { items: items.map(({ contact }) => contact), next: null };
+}
+
+/** @type {Promise<{ contact: Contact, text: string }[]> | undefined} */
+let everyone;
+
+/** The contacts of the copy by name, each with the words by which it is found. */
+function contactsInCopy() {
+  everyone ??= /** @type {LocalCopy} */ (copy).list("contacts").then((all) => {
+    const found = all.map(({ value }) => ({ contact: /** @type {Contact} */ (value), text: searched(value) }));
+    return found.sort((one, other) => sorter.compare(one.contact.name, other.contact.name));
+  });
+  return everyone;
+}
+
+/** @param {Contact} contact */
+function searched(contact) {
+  const { name, nickname, organization, department, title, address, addresses, groups, emails, phones } = contact;
+  const places = addresses.flatMap(({ locality, region, country }) => [locality, region, country]);
+  const texts = [name, nickname, organization, department, title, address, ...places, ...groups];
+  const digits = phones.map(({ number }) => number.replace(/\D/g, ""));
+  return ` ${plain([...texts, ...emails.map(({ address }) => address), ...digits].join(" "))}`;
+}
+
+/** Scripts without spaces between words: a match can begin at any character. */
+const WITHOUT_SPACES = /[\p{sc=Han}\p{sc=Hiragana}\p{sc=Katakana}\p{sc=Hangul}\p{sc=Thai}\p{sc=Lao}\p{sc=Khmer}\p{sc=Myanmar}]/u;
+/** @type {Record<string, string>} */
+const LETTERS = { đ: "d", ð: "d", ø: "o", ł: "l", ß: "ss", æ: "ae", œ: "oe", þ: "th", ı: "i" };
+
+/** Removes accents, case and punctuation, as the nodes do for a search. @param {string} text */
+function plain(text) {
+  const letters = text.normalize("NFKD").replace(/\p{M}/gu, "").toLowerCase();
+  return letters
+    .replace(/[đðøłßæœþı]/g, (letter) => LETTERS[letter])
+    .replace(/[^\p{L}\p{N}]+/gu, " ")
+    .trim();
+}
+
+/**
+ * Reads a contact, with the edits that wait. Returns undefined if it does not exist.
+ * @param {string} id
+ * @returns {Promise<{ contact: Contact, isWaiting: boolean } | undefined>}
+ */
+export async function readContact(id) {
+  const edits = ((await copy?.edits()) ?? []).filter(({ collection, key }) => collection === "contacts" && key === id);
+  const fromNode = async () => {
+    try {
+      const contact = await grapevine.contacts.get(id);
+      await copy?.keep("contacts", id, contact);
+      return edits.reduce(applyEdit, contact);
+    } catch (error) {
+      if (/** @type {GrapevineError} */ (error).status !== 404) throw error;
+      return edits.length ? copy?.get("contacts", id) : undefined;
+    }
+  };
+  const contact = await read("contacts", fromNode, (copy) => copy.get("contacts", id));
+  return contact && { contact, isWaiting: edits.length > 0 };
+}
+
+/** A node did not apply an edit. The edit stays among the outcomes of the copy. */
+export class RejectedEdit extends Error {
+  /** @param {import("../../../../clients/javascript/src/client.js").Outcome} outcome */
+  constructor({ seq, status, why = "" }) {
+    super(`${t.offline[/** @type {"lost"} */ (status)]} ${why}`);
+    this.seq = seq;
+  }
+}
+
+/**
+ * Edits a contact or a map. The edit is kept in this browser until a node has it. Waits a moment for that, and throws
+ * `RejectedEdit` if the node does not apply it.
+ * @param {Edit} change
+ * @param {Contact | import("../../../../clients/javascript/src/client.js").MapEntry} [seen] What the person saw.
+ * @param {number} [replaces] The `seq` of the outcome that this edit corrects.
+ */
+export async function edit(change, seen, replaces) {
+  if (!copy) throw new Error(t.errors.storage);
+  const id = await (replaces ? copy.resend(replaces, change, seen) : copy.edit(change, seen));
+  if (isOffline()) return void navigator.storage?.persist?.().catch(() => {});
+  await Promise.race([copy.sync().catch(() => {}), sleep(EDIT_WAIT_MS)]);
+  const outcome = (await copy.outcomes()).find((it) => it.edit.id === id && !isMerged(it));
+  if (outcome) throw new RejectedEdit(outcome);
+}
+
+/**
+ * Does something on a node, or, if none can be reached, keeps the edit until then.
+ * @param {() => Promise<unknown>} act
+ * @param {Edit} edit
+ */
+export async function now(act, edit) {
+  if (copy && isOffline()) return void (await copy.edit(edit));
+  try {
+    await act();
+  } catch (error) {
+    // Only a count must not be repeated if the node may have it.
+    const isCount = edit.collection === "counters" && /** @type {GrapevineError} */ (error).mayHaveHappened;
+    if (!copy || !isUnreachable(error) || isCount) throw error;
+    await copy.edit(edit);
+  }
+}
+
+/**
+ * Lists the entities of a collection: from a node, or from the copy.
+ * @template T
+ * @param {() => Promise<Page<T>>} fetchPage
+ * @param {string} collection
+ * @param {string} prefix
+ * @param {(key: string, value: any) => T} show
+ * @param {string | null} [cursor] The cursor of `fetchPage`. The copy has only a first page, with everything.
+ * @returns {Promise<Page<T>>}
+ */
+export function list(fetchPage, collection, prefix, show, cursor) {
+  /** @type {(copy: LocalCopy) => Promise<Page<T>>} */
+  const fromCopy = async (copy) => {
+    const items = await copy.list(collection, prefix);
+    return { items: items.map(({ key, value }) => show(key, value)), next: null };
+  };
+  return cursor ? fetchPage() : read(collection, fetchPage, fromCopy, LIST_WAIT_MS);
+}
+
+/** Saves what comes from a node as a file. @param {Blob} blob @param {string} name */
+export function saveFile(blob, name) {
+  const link = document.createElement("a");
+  link.href = URL.createObjectURL(blob);
+  link.download = name;
+  link.click();
+  setTimeout(() => URL.revokeObjectURL(link.href), 60_000);
+}

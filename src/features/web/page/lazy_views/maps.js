@@ -1,0 +1,204 @@
+// Maps: JSON objects whose fields merge one by one.
+import { edit, grapevine, list, mayWrite } from "../data.js";
+import { t } from "../texts.js";
+import { ask, Failure, go, html, IconButton, useAction, useData } from "../ui.js";
+import { useUnsaved } from "../unsaved.js";
+import { useEffect, useLayoutEffect, useRef, useState } from "../vendor/hooks.js";
+import { Browser } from "./browser.js";
+import { Choice } from "./conflicts.js";
+
+/** @typedef {import("../../../../../clients/javascript/src/client.js").MapEntry} MapEntry */
+
+/** @param {string} prefix @param {string | null} [cursor] @param {number} [limit] */
+function read(prefix, cursor, limit = 500) {
+  return list(
+    () => grapevine.maps.list({ prefix, cursor, limit }),
+    "maps",
+    prefix,
+    (_, map) => /** @type {MapEntry} */ (map),
+    cursor,
+  );
+}
+
+/** @param {{ route: string[] }} properties */
+export default function Maps({ route }) {
+  return html`<${Browser}
+    ...${{ name: "maps", route, read, Item: MapView }}
+    idOf=${(/** @type {MapEntry} */ map) => map.key}
+    detail=${(/** @type {MapEntry} */ { conflicts, fields }) =>
+      conflicts > 0 ? html`<span class="badge">${t.contacts.conflicts}</span>` : t.maps.fields(Object.keys(fields).length)}
+  />`;
+}
+
+/** @param {{ name: string }} properties */
+function MapView({ name }) {
+  // The list has more about a map than its fields, and the shortest key with this prefix is the first.
+  const find = async () => (await read(name, null, 1)).items.find(({ key }) => key === name);
+  const { data: map, error, isLoaded } = useData(find, [name]);
+  const { run, error: failure } = useAction();
+  // The fields with unsaved text, and their values. They must stay if somebody deletes them.
+  const [edited] = useState(() => new Map());
+  if (!isLoaded) return null;
+  const fields = Object.entries({ ...Object.fromEntries(edited), ...map?.fields }).sort(([one], [other]) =>
+    one < other ? -1 : 1,
+  );
+  const remove = async () => {
+    if (!(await ask(t.maps.confirmDelete(name), { yes: t.common.delete }))) return;
+    await edit({ collection: "maps", key: name, op: "remove" }, map);
+    go("maps");
+  };
+  return html`<h2 class="mono">${name}</h2>
+    <${Failure} error=${error ?? failure} />
+    ${map && map.conflicts > 0 && html`<${MapConflicts} map=${map} />`}
+    <div class="entries">
+      ${fields.map(([field, value]) => html`<${Field} key=${field} map=${map ?? { key: name }} ...${{ field, value, edited }} />`)}
+    </div>
+    ${mayWrite && html`<${NewField} name=${name} map=${map} />`}
+    <p class="muted">${t.maps.help}</p>
+    ${
+      map &&
+      mayWrite &&
+      html`<div class="actions">
+        <button type="button" class="danger" onClick=${() => run(remove)}>${t.common.delete}</button>
+      </div>`
+    }`;
+}
+
+/**
+ * One field. The typed text stays until it is saved, also if somebody else changes the field.
+ * @param {{ map: MapEntry, field: string, value: any, edited: Map<string, any> }} properties
+ */
+function Field({ map, field, value, edited }) {
+  const text = write(value);
+  const [draft, setDraft] = useState(/** @type {{ text: string, seen: MapEntry, isSaved?: boolean } | undefined} */ (undefined));
+  const { run, isRunning, error } = useAction();
+  useEffect(() => setDraft((old) => (old?.isSaved ? undefined : old)), [text]);
+  const isChanged = draft && !draft.isSaved && draft.text !== text;
+  useUnsaved(() => isChanged && editOf(draft.seen, field, parse(draft.text)));
+  useLayoutEffect(() => {
+    if (!isChanged) return;
+    edited.set(field, value);
+    return () => void edited.delete(field);
+  }, [isChanged]);
+  const inputText = draft?.text ?? text;
+  const type = (/** @type {any} */ event) =>
+    setDraft({ text: event.target.value, seen: draft && !draft.isSaved ? draft.seen : map });
+  const save = (/** @type {SubmitEvent} */ event) => {
+    event.preventDefault();
+    if (!draft) return;
+    run(async () => {
+      await change(draft.seen, field, parse(draft.text));
+      setDraft({ ...draft, isSaved: true });
+    });
+  };
+  const add = (/** @type {number} */ by) => run(() => grapevine.maps.add(map.key, field, by));
+  const input = { value: inputText, class: "mono", "aria-label": field, spellcheck: false, readonly: !mayWrite, onInput: type };
+  return html`<form class="entry" onSubmit=${save}>
+      <span class="entry-name mono">${field}</span>
+      ${inputText.includes("\n") ? html`<textarea rows=${Math.min(16, inputText.split("\n").length)} ...${input}></textarea>` : html`<input ...${input} />`}
+      ${
+        Number.isInteger(value) &&
+        !draft &&
+        mayWrite &&
+        html`<${IconButton} icon="minus" label=${t.counters.decrement} disabled=${isRunning} onClick=${() => add(-1)} />
+          <${IconButton} icon="plus" label=${t.counters.increment} disabled=${isRunning} onClick=${() => add(1)} />`
+      }
+      ${
+        isChanged
+          ? html`<button class="main" disabled=${isRunning}>${t.common.save}</button>`
+          : mayWrite &&
+            html`<${IconButton} icon="close" label=${t.common.remove} onClick=${() => run(() => change(map, field, null))} />`
+      }
+    </form>
+    <${Failure} error=${error} />`;
+}
+
+/** @param {{ name: string, map?: MapEntry }} properties */
+function NewField({ name, map }) {
+  const element = useRef(/** @type {HTMLFormElement | null} */ (null));
+  useUnsaved(() => {
+    const [field, value] = [...new FormData(element.current ?? undefined).values()].map(String);
+    return Boolean(field || value) && editOf(map ?? { key: name }, field || t.maps.field, parse(value));
+  });
+  const { run, isRunning, error } = useAction();
+  const submit = (/** @type {SubmitEvent} */ event) => {
+    event.preventDefault();
+    const target = /** @type {HTMLFormElement} */ (event.target);
+    const form = new FormData(target);
+    run(async () => {
+      await change(map ?? { key: name }, String(form.get("field")), parse(String(form.get("value"))));
+      target.reset();
+      /** @type {HTMLInputElement} */ (target.elements.namedItem("field")).focus();
+    });
+  };
+  return html`<form class="entry" ref=${element} onSubmit=${submit}>
+      <input name="field" class="entry-name mono" required maxlength="1024" placeholder=${t.maps.field} aria-label=${t.maps.field} autocomplete="off" />
+      <input name="value" class="mono" placeholder=${t.keys.value} aria-label=${t.keys.value} autocomplete="off" />
+      <button disabled=${isRunning}>${t.common.add}</button>
+    </form>
+    <${Failure} error=${error} />`;
+}
+
+/** @param {{ map: MapEntry }} properties */
+function MapConflicts({ map: { key, fields } }) {
+  const { data, reload } = useData(() => grapevine.maps.conflicts(key), [key]);
+  if (!data?.items.length) return null;
+  const side = (/** @type {any} */ value, /** @type {string} */ at = "") => {
+    const deleted = value === null || value === undefined;
+    return { value: write(value), deleted, at };
+  };
+  return html`<section class="conflicts" aria-label=${t.conflicts.title}>
+    <p>${t.conflicts.help}</p>
+    ${data.items.map(
+      ({ field, value, at }) =>
+        html`<${Choice}
+          key=${field + at}
+          title=${html`<span class="mono">${field}</span>`}
+          winner=${side(fields[field])}
+          other=${side(value, at)}
+          settle=${(/** @type {boolean} */ isOther) => grapevine.maps.set(key, field, isOther ? value : fields[field])}
+          changed=${reload}
+        />`,
+    )}
+  </section>`;
+}
+
+/**
+ * Changes a field of the map that the person saw. `null` removes it.
+ * @param {MapEntry | { key: string }} seen @param {string} field @param {any} value
+ */
+function change(seen, field, value) {
+  const unsaved = editOf(seen, field, value);
+  return edit(unsaved.edit, unsaved.read);
+}
+
+/** @param {MapEntry | { key: string }} seen @param {string} field @param {any} value */
+function editOf(seen, field, value) {
+  const isMap = "fields" in seen;
+  const patch = { [field]: difference(isMap ? seen.fields[field] : undefined, value) };
+  return { edit: { collection: "maps", key: seen.key, op: "patch", patch }, read: isMap ? seen : undefined };
+}
+
+/** Returns the merge patch that makes `after` of `before`. @param {any} before @param {any} after @returns {any} */
+function difference(before, after) {
+  const isObject = (/** @type {any} */ it) => typeof it === "object" && it !== null && !Array.isArray(it);
+  if (!isObject(before) || !isObject(after)) return after;
+  const names = [...new Set([...Object.keys(before), ...Object.keys(after)])].filter(
+    (name) => JSON.stringify(before[name]) !== JSON.stringify(after[name]),
+  );
+  return Object.fromEntries(names.map((name) => [name, name in after ? difference(before[name], after[name]) : null]));
+}
+
+/** Writes a value as people read it: a text stands in quotation marks only if it would otherwise be read as JSON. @param {any} value */
+function write(value) {
+  return typeof value === "string" && parse(value) === value ? value : JSON.stringify(value, null, 2);
+}
+
+/** @param {string} text */
+function parse(text) {
+  try {
+    return JSON.parse(text);
+  } catch {
+    return text;
+  }
+}

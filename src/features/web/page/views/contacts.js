@@ -1,0 +1,134 @@
+// The address book: the list with its search, and beside it the contact or tool that was chosen.
+import { listContacts, mayWrite } from "../data.js";
+import { lazy } from "../lazy.js";
+import { List, useRows } from "../list.js";
+import { t } from "../texts.js";
+import { Empty, Failure, go, html, Icon, link, NewLink } from "../ui.js";
+import { useEffect, useState } from "../vendor/hooks.js";
+import { Avatar } from "./avatar.js";
+import { ContactsMenu, useGroup, useSummary } from "./contacts_menu.js";
+
+/** @typedef {import("../../../../../clients/javascript/src/client.js").Contact} Contact */
+
+/** The views that take the place of a contact. A contact has the address `contacts/id/ID`. */
+const TOOLS = {
+  ...(mayWrite && { import: lazy("import") }),
+  export: lazy("export"),
+  conflicts: lazy("conflicts"),
+  menu: ContactsMenu,
+  duplicates: lazy("duplicates"),
+  merge: lazy("merge"),
+  connect: lazy("connect"),
+  trash: lazy("trash"),
+};
+const ContactForm = lazy("contact_form");
+const ContactView = lazy("contact");
+const Selection = lazy("selection");
+/** Maximum number of selected contacts. */
+export const MAX_SELECTED = 10_000;
+
+/** @param {{ route: string[] }} properties */
+export function Contacts({ route }) {
+  const [kind = "", id = "", part = ""] = route;
+  const [q, setQuery] = useState("");
+  const group = useGroup(route);
+  const rows = useRows((cursor) => listContacts({ q, group }, cursor), [q, group]);
+  // Undefined while the person does not select.
+  const [selection, setSelection] = useState(/** @type {Map<string, Contact> | undefined} */ (undefined));
+  useEffect(() => setSelection(undefined), [group]);
+  const check = (/** @type {Contact[]} */ contacts, /** @type {boolean} */ isChecked) =>
+    setSelection((old) => {
+      const next = new Map(old);
+      for (const contact of contacts) {
+        if (!isChecked) next.delete(contact.id);
+        else if (next.size < MAX_SELECTED) next.set(contact.id, contact);
+      }
+      return next;
+    });
+  const close = () => setSelection(undefined);
+  const Tool = TOOLS[/** @type {keyof typeof TOOLS} */ (kind)];
+  const isChosen = Boolean(Tool) || kind === "new" || kind === "id";
+  const back = group ? link("contacts", "group", group) : link("contacts");
+  return html`<div class=${`split book ${isChosen ? "chosen" : ""}`}>
+    <h1 class="visually-hidden">${t.nav.contacts}</h1>
+    <section class="side" aria-label=${t.nav.contacts} onKeyDown=${(/** @type {KeyboardEvent} */ event) => event.key === "Escape" && close()}>
+      <header class="bar">
+        <a class="button square menu-link" href=${link("contacts", "menu")} aria-label=${t.contacts.menu} title=${t.contacts.menu}>
+          <${Icon} name="menu" />
+        </a>
+        <input
+          type="search"
+          placeholder=${t.contacts.search}
+          aria-label=${t.contacts.search}
+          value=${q}
+          onInput=${(/** @type {any} */ event) => setQuery(event.target.value)}
+        />
+        <${NewLink} view="contacts" label=${t.contacts.add} />
+      </header>
+      <div class="list-head">
+        ${
+          selection
+            ? html`<${Selection} ...${{ selection, query: { q, group }, check, close }} />`
+            : html`<${Count} ...${{ rows, q, group }} />
+              ${Boolean(rows?.length) && html`<button type="button" class="link" onClick=${() => check([], true)}>${t.selection.select}</button>`}`
+        }
+      </div>
+      ${rows && html`<${Failure} error=${rows.error} />`}
+      ${rows?.length === 0 && !rows.error && rows.isDone && html`<${NoRows} isSearch=${Boolean(q || group)} />`}
+      ${
+        rows &&
+        rows.length > 0 &&
+        html`<${List}
+          rows=${rows}
+          height=${56}
+          label=${t.nav.contacts}
+          selected=${kind === "id" ? id : undefined}
+          checked=${selection}
+          check=${check}
+          idOf=${(/** @type {Contact} */ contact) => contact.id}
+          open=${(/** @type {Contact} */ contact) => go("contacts", "id", contact.id)}
+          children=${Row}
+        />`
+      }
+    </section>
+    <section class="detail">
+      ${isChosen && html`<a class="back" href=${back}><${Icon} name="back" />${group || t.nav.contacts}</a>`}
+      ${Tool && html`<${Tool} route=${route} group=${group} />`} ${kind === "new" && html`<${ContactForm} />`}
+      ${kind === "id" && html`<${ContactView} key=${id} id=${id} part=${part} back=${back} />`}
+      ${!isChosen && html`<${Empty} title=${t.contacts.choose} help=${t.contacts.chooseHelp} />`}
+    </section>
+  </div>`;
+}
+
+/** Says what the list shows, and how many. @param {{ rows?: { length: number, isDone: boolean }, q: string, group: string }} properties */
+function Count({ rows, q, group }) {
+  const summary = useSummary();
+  const total = group ? summary?.groups.find(({ name }) => name === group)?.contacts : summary?.contacts;
+  const isCounted = !rows?.isDone && !q && total !== undefined && !summary?.more;
+  const size = rows && (isCounted ? t.contacts.count(total) : t.contacts[rows.isDone ? "count" : "atLeast"](rows.length));
+  return html`<p class="grow list-count">${group && html`<strong>${group}</strong> · `}${size}</p>
+    ${group && html`<a href=${link("contacts")}>${t.contacts.showAll}</a>`}`;
+}
+
+/** @param {{ isSearch: boolean }} properties */
+function NoRows({ isSearch }) {
+  if (isSearch) return html`<${Empty} title=${t.contacts.notFound} help=${t.contacts.notFoundHelp} />`;
+  return html`<${Empty} title=${t.contacts.empty} help=${t.contacts.emptyHelp}>
+    ${
+      mayWrite &&
+      html`<a class="button main" href=${link("contacts", "new")}>${t.contacts.add}</a>
+        <a class="button" href=${link("contacts", "import")}>${t.contacts.import}</a>`
+    }
+  </${Empty}>`;
+}
+
+/** @param {Contact} contact */
+function Row(contact) {
+  const { name, organization, title, conflicts } = contact;
+  return html`<span class="row-check" data-check><${Avatar} contact=${contact} /><span class="tick"><${Icon} name="check" /></span></span>
+    <span class="row-text">
+      <span class="row-name">${name}</span>
+      <span class="row-more">${[title, organization].filter(Boolean).join(" · ")}</span>
+    </span>
+    ${conflicts > 0 && html`<span class="badge">${t.contacts.conflicts}</span>`}`;
+}

@@ -1,0 +1,123 @@
+// Signing out, or a refused token, ends the access in all tabs. Edits that are not sent stay.
+import assert from "node:assert/strict";
+import { after, before, test } from "node:test";
+import { Grapevine } from "../../../../../clients/javascript/src/client.js";
+import { Cluster, until } from "../../../../../clients/javascript/tests/cluster.js";
+import { barriers, copiedKeys, startBrowser, visit } from "../browser.js";
+
+/** @import { Page } from "../browser.js" */
+
+/** @type {Cluster} */
+let cluster;
+/** @type {import("playwright-core").Browser} */
+let browser;
+/** @type {Grapevine} */
+let admin;
+let url = "";
+
+before(async () => {
+  [cluster, browser] = await Promise.all([Cluster.start(1), startBrowser()]);
+  url = cluster.nodes[0].url;
+  await new Grapevine({ nodes: url }).contacts.put("ida", { name: "Ida Holm" });
+});
+after(async () => {
+  await browser?.close();
+  await cluster?.close();
+});
+
+/** Signs in, and waits until the page works without a network. @param {Page} page @param {string} token */
+async function signIn(page, token) {
+  await page.getByLabel("Access token").fill(token);
+  await page.getByRole("button", { name: "Sign in" }).click();
+  await page.getByText("Connected to").waitFor();
+  await until(async () => (await copiedKeys(page)).includes("ida"), "the browser has the contact");
+  await until(() => page.evaluate(async () => Boolean(await caches.match("/"))), "the page is cached");
+}
+
+/** @param {Page} page */
+async function assertSignedOut(page) {
+  await page.getByLabel("Access token").waitFor();
+  await until(async () => (await copiedKeys(page)).length === 0, "the copy is deleted");
+  assert.equal(await page.evaluate(() => localStorage.getItem("token")), null);
+  assert.doesNotMatch(await page.content(), /Ida Holm/);
+}
+
+test("the first token is not lost to the 401 of a second tab", async () => {
+  const { page, context } = await visit(browser, `${url}/#/access`);
+  const other = await context.newPage();
+  await other.goto(url);
+  await other.getByRole("option").waitFor();
+  // The second tab is refused before the first one has the token.
+  await page.route("**/v1/tokens/first", async (route) => {
+    const response = await route.fetch();
+    await other.getByLabel("Access token").waitFor();
+    await route.fulfill({ response });
+  });
+  await page.getByRole("button", { name: "Create the first token" }).click();
+  admin = new Grapevine({ nodes: url, token: (await page.locator(".secret code").textContent({ timeout: 30_000 })) ?? "" });
+  await other.getByRole("option").waitFor();
+  assert.equal(await page.locator(".secret code").textContent(), admin.token);
+  await context.close();
+});
+
+test("signing out ends the access in a second tab, and keeps the edit that waits", async () => {
+  const { page, context } = await visit(browser, `${url}/#/contacts/id/ida/edit`);
+  await signIn(page, admin.token);
+  const other = await context.newPage();
+  await other.goto(`${url}/#/access`);
+  await other.getByText("New token").waitFor();
+  await context.setOffline(true);
+  await page.getByLabel("Job title").fill("Buyer");
+  await page.getByRole("button", { name: "Save" }).click();
+  await page.getByRole("article").waitFor();
+  await page.goto(`${url}/#/offline`);
+  await page.locator(".device").getByRole("button", { name: "Sign out" }).click();
+  await page.getByRole("dialog").getByRole("button", { name: "Sign out" }).click();
+  for (const tab of [page, other]) await assertSignedOut(tab);
+  await other.getByText("This browser keeps 1 edit").waitFor();
+  assert.deepEqual(await barriers(other), []);
+  await context.setOffline(false);
+  assert.equal((await admin.contacts.get("ida")).title, null);
+  await signIn(page, admin.token);
+  await other.getByText("New token").waitFor();
+  await until(async () => (await admin.contacts.get("ida")).title === "Buyer", "the edit is sent");
+  await context.close();
+});
+
+test("after a revocation, the book cannot be read offline, and the text of an open form is kept", async () => {
+  const { id, token } = await admin.tokens.create({ role: "write" });
+  const { page, context } = await visit(browser, `${url}/#/contacts/id/ida/edit`);
+  await signIn(page, token);
+  await page.getByLabel("Note").fill("half a sentence");
+  await admin.tokens.revoke(id);
+  await assertSignedOut(page);
+  await page.getByText("This browser keeps 1 edit").waitFor();
+  const cached = () =>
+    fetch("/v1/contacts/ida", { cache: "only-if-cached", mode: "same-origin" }).then(
+      ({ ok }) => ok,
+      () => false,
+    );
+  assert.equal(await page.evaluate(cached), false);
+  await context.setOffline(true);
+  await page.reload();
+  await assertSignedOut(page);
+  await context.setOffline(false);
+  await signIn(page, admin.token);
+  await page.locator(".nav").getByText("1 edit was not saved").click();
+  await page.getByText("half a sentence").waitFor();
+  await page.getByRole("button", { name: "Send again" }).click();
+  await until(async () => (await admin.contacts.get("ida")).note === "half a sentence", "the draft is sent");
+  await context.close();
+});
+
+test("edits can be discarded without signing in", async () => {
+  const { id, token } = await admin.tokens.create({ role: "write" });
+  const { page, context } = await visit(browser, `${url}/#/contacts/new`);
+  await signIn(page, token);
+  await page.getByLabel("Name", { exact: true }).fill("Bo");
+  await admin.tokens.revoke(id);
+  await page.getByRole("button", { name: "Discard" }).click();
+  await page.getByRole("dialog").getByRole("button", { name: "Discard" }).click();
+  await page.getByText("This browser keeps").waitFor({ state: "detached" });
+  await context.close();
+});
