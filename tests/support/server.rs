@@ -15,7 +15,7 @@ use grapevine_cluster::{
 };
 use grapevine_contacts::{Region, SCHEMA};
 use grapevine_crdt::{CausalContext, FieldCell, ReplicaId, Seq, Timestamp, VersionVector};
-use grapevine_http::{HttpLimits, HttpState, Routes, serve};
+use grapevine_http::{FeatureRoutes, HttpLimits, HttpState, serve};
 use grapevine_model::{Claim, EntityCells, EntityId, Op, PartitionId, Root};
 use grapevine_node::Node;
 use grapevine_service::{Service, ServiceOptions};
@@ -63,7 +63,7 @@ impl HttpSide {
         Self::start_with(state, Vec::new()).await
     }
 
-    pub(crate) async fn start_with(state: HttpState, mut routes: Vec<Routes>) -> Self {
+    pub(crate) async fn start_with(state: HttpState, mut routes: Vec<FeatureRoutes>) -> Self {
         let listener = TcpListener::bind("127.0.0.1:0").await.expect("a free port");
         let address = listener.local_addr().expect("a bound listener");
         let stop = CancellationToken::new();

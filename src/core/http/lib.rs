@@ -5,7 +5,7 @@
 //! made in `problem`. The service checks conditions (`If-Match`, `If-None-Match`) together with the
 //! write that they guard, in one atomic step. Reads use snapshots and never wait for writes.
 //!
-//! A feature adds its paths by [`Routes`]. Its handlers use [`request`] and [`problem`].
+//! A feature adds its paths by [`FeatureRoutes`]. Its handlers use [`request`] and [`problem`].
 //!
 //! This crate must not know about peers, about how the store keeps data, or about how cells merge.
 
@@ -41,6 +41,6 @@ pub use operation::Operation;
 pub use pastey::paste;
 pub use path_rules::{FindPathRules, PathRules};
 pub use router::router;
-pub use routes::{FeatureState, Routes};
+pub use routes::{FeatureRoutes, FeatureState};
 pub use server::{body_file::spool, serve};
 pub use state::{HttpLimits, HttpState, MissingFeature, ParseWrite, WriteHooks};

@@ -108,7 +108,7 @@ pub(crate) fn description(parts: &[Description], path_rules: &[FindPathRules]) -
     }
     let mut description = json!(described);
     let schemas = &mut description["components"]["schemas"];
-    schemas["Problem"] = json!(describe::Problem::schema());
+    schemas["Problem"] = json!(describe::ProblemSchema::schema());
     schemas["Problem"]["properties"]["type"]["enum"] =
         ProblemKind::ALL.iter().map(|kind| kind.urn()).collect();
     schemas["Hinted"] = json!(grapevine_api::Hinted::schema());

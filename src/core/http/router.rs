@@ -30,20 +30,23 @@ use crate::{
     path_rules::PathRules,
     problem::{Problem, ProblemKind},
     recovery,
-    routes::Routes,
-    server::meter::Meter,
+    routes::FeatureRoutes,
+    server::meter::HttpMetrics,
     sets,
     state::HttpState,
     tallies, tokens, topic_settings, topics,
 };
 
 /// The whole API, without authorization: [`serve`](crate::serve) adds that.
-pub fn router(state: HttpState, features: Vec<Routes>) -> Router {
+pub fn router(state: HttpState, features: Vec<FeatureRoutes>) -> Router {
     assemble(state, features).1
 }
 
 /// Returns the router, and its state, which now knows the features.
-pub(crate) fn assemble(mut state: HttpState, features: Vec<Routes>) -> (Arc<HttpState>, Router) {
+pub(crate) fn assemble(
+    mut state: HttpState,
+    features: Vec<FeatureRoutes>,
+) -> (Arc<HttpState>, Router) {
     let (mut routers, mut patterns, mut descriptions) = (Vec::new(), Vec::new(), Vec::new());
     for routes in [core_routes()].into_iter().chain(features) {
         routers.push(routes.router);
@@ -52,7 +55,7 @@ pub(crate) fn assemble(mut state: HttpState, features: Vec<Routes>) -> (Arc<Http
         state.path_rules.extend(routes.path_rules);
         state.write_hooks.extend(routes.write_hooks);
     }
-    state.meter = Arc::new(Meter::new(patterns));
+    state.meter = Arc::new(HttpMetrics::new(patterns));
     state.descriptions = descriptions;
     let state = Arc::new(state);
     let mut router = Router::new().route(docs::FILES, get(docs::get_file));
@@ -67,7 +70,7 @@ pub(crate) fn assemble(mut state: HttpState, features: Vec<Routes>) -> (Arc<Http
     (state, router)
 }
 
-fn core_routes() -> Routes {
+fn core_routes() -> FeatureRoutes {
     let operations = operations![
         kv::{get, put, add, delete, list},
         maps::{list, get, put, patch, delete, conflicts, get_field, put_field, delete_field, add},
@@ -92,7 +95,7 @@ fn core_routes() -> Routes {
         health::{ping, live, ready},
         docs::{get_description, get},
     ];
-    Routes::from_operations(operations, DescriptionOptions::default(), |state| state)
+    FeatureRoutes::from_operations(operations, DescriptionOptions::default(), |state| state)
         .with_path_rules(path_rules)
 }
 

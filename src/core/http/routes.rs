@@ -1,4 +1,4 @@
-//! [`Routes`]: the hook by which a feature adds its paths to the server.
+//! [`FeatureRoutes`]: the hook by which a feature adds its paths to the server.
 
 use std::{borrow::Borrow, sync::Arc};
 
@@ -42,7 +42,7 @@ impl<F> FromRef<FeatureState<F>> for Arc<F> {
 /// The routes of one feature, and what the server must know about them. Pass them to
 /// [`serve`](crate::serve).
 #[must_use]
-pub struct Routes {
+pub struct FeatureRoutes {
     /// Gives the handlers their state.
     pub(crate) router: Box<dyn FnOnce(Arc<HttpState>) -> Router + Send>,
     /// The path patterns, which label metrics and traces.
@@ -52,7 +52,7 @@ pub struct Routes {
     pub(crate) write_hooks: Option<WriteHooks>,
 }
 
-impl Routes {
+impl FeatureRoutes {
     /// Routes that are a part of the API and of its description.
     pub fn described<F: Send + Sync + 'static>(
         feature: Arc<F>,

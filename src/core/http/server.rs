@@ -57,7 +57,7 @@ use super::{
     path_rules::PathRules,
     problem::{Problem, ProblemKind},
     router::assemble,
-    routes::Routes,
+    routes::FeatureRoutes,
     server::{
         authorization::Authorization,
         authorized_body::AuthorizedBody,
@@ -85,7 +85,7 @@ const PROBES: [&str; 2] = ["/healthz", "/readyz"];
 pub fn serve(
     listener: TcpListener,
     state: HttpState,
-    features: Vec<Routes>,
+    features: Vec<FeatureRoutes>,
     shutdown: CancellationToken,
 ) -> BoxFuture<'static, ()> {
     let (state, router) = assemble(state, features);

@@ -22,8 +22,8 @@ use super::{
     openapi::Description,
     path_rules::FindPathRules,
     problem::Problem,
-    request::outcome::{Outcome, RenderReply},
-    server::{client_address::TrustedProxies, cors::Cors, meter::Meter},
+    request::outcome::{RenderReply, WriteOutcome},
+    server::{client_address::TrustedProxies, cors::Cors, meter::HttpMetrics},
 };
 
 /// The maximum time for the headers of a request. It also limits the pause between two requests.
@@ -121,7 +121,7 @@ pub struct HttpState {
     /// The web pages that may use the API.
     pub(super) cors: Arc<Cors>,
     /// The request metrics.
-    pub(super) meter: Arc<Meter>,
+    pub(super) meter: Arc<HttpMetrics>,
     /// Cancelled when this node begins to shut down.
     pub(super) draining: CancellationToken,
     /// The proxies whose headers about the client's address are trusted.
@@ -156,7 +156,7 @@ impl HttpState {
             limits,
             spool: env::temp_dir(),
             cors: Arc::default(),
-            meter: Arc::new(Meter::new(Vec::new())),
+            meter: Arc::new(HttpMetrics::new(Vec::new())),
             draining: CancellationToken::new(),
             path_rules: Vec::new(),
             write_hooks: Vec::new(),
@@ -204,13 +204,13 @@ impl HttpState {
     }
 
     /// Returns the result of a write, whether the core or a feature made `reply`.
-    pub(crate) fn outcome<'a>(&self, reply: &'a Reply) -> Result<Outcome<'a>, ServiceError> {
+    pub(crate) fn outcome<'a>(&self, reply: &'a Reply) -> Result<WriteOutcome<'a>, ServiceError> {
         for hooks in &self.write_hooks {
             if let Some(outcome) = (hooks.render)(reply)? {
                 return Ok(outcome);
             }
         }
-        Outcome::from_reply(reply)
+        WriteOutcome::from_reply(reply)
     }
 
     /// Answers a write. `token` is the new session token.

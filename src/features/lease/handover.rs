@@ -35,7 +35,7 @@ const ACQUIRE_WAIT: Duration = Duration::from_secs(1);
 
 /// The request of a node to a neighbour.
 #[derive(Debug, Serialize, Deserialize)]
-enum Query {
+enum NeighbourQuery {
     /// Which of your version vectors do not have these hashes? The response is [`Vectors`].
     Vectors(Vec<(PartitionId, u64)>),
     /// Which session token stands for all that you have? The response is its text.
@@ -61,7 +61,7 @@ impl LocalData for StoredData {
 
     async fn respond(&self, query: &[u8]) -> Result<Vec<u8>, String> {
         let response = match codec::decode(query).map_err(|error| error.to_string())? {
-            Query::Vectors(hashes) => {
+            NeighbourQuery::Vectors(hashes) => {
                 let snapshot = self.store.snapshot();
                 let vectors = hashes.into_iter().take(PartitionId::all().len());
                 let vectors = vectors.filter_map(|(partition, theirs)| {
@@ -70,7 +70,7 @@ impl LocalData for StoredData {
                 });
                 codec::encode(&vectors.collect::<Vectors>())
             }
-            Query::Everything => {
+            NeighbourQuery::Everything => {
                 let mut token = SessionToken::default();
                 let covered = cover_stored(&self.checkpoints, &mut token).await;
                 covered.map_err(|error| error.to_string())?;
@@ -211,7 +211,7 @@ impl Handover<'_> {
                 .lacking(writes, &self.service.store().snapshot())
                 > 0
             {
-                let text = ask::<String>(self.leasing, member, &Query::Everything).await;
+                let text = ask::<String>(self.leasing, member, &NeighbourQuery::Everything).await;
                 let theirs = text.and_then(|text| SessionToken::from_text(&text).ok());
                 token.join(theirs.as_ref().unwrap_or(writes));
             }
@@ -288,7 +288,7 @@ impl Handover<'_> {
             let (neighbours, connected) = tokio::join!(leasing.neighbours(), leasing.connected());
             let snapshot = self.service.store().snapshot();
             let hashed = |it: &PartitionId| (*it, hash(&snapshot.state().partition(*it).vector));
-            let query = Query::Vectors(partitions.iter().map(hashed).collect());
+            let query = NeighbourQuery::Vectors(partitions.iter().map(hashed).collect());
             drop(snapshot);
             let mut asking = Vec::new();
             for member in &neighbours {
@@ -345,7 +345,7 @@ fn far_behind() -> ServiceError {
 async fn ask<T: serde::de::DeserializeOwned>(
     leasing: &Leasing,
     member: &Voter,
-    query: &Query,
+    query: &NeighbourQuery,
 ) -> Option<T> {
     let response = leasing.ask(member, codec::encode(query).ok()?).await?;
     codec::decode(&response).ok()

@@ -9,7 +9,7 @@ use axum::{
 };
 use grapevine_api::{AcquireBody, Lease, LeaseState, Page, TokenBody, Voters, VotersBody};
 use grapevine_http::{
-    PathRules, Routes,
+    FeatureRoutes, PathRules,
     live::events::{self, Chunk, NextChunk},
     openapi::{
         DescriptionOptions, OperationTag,
@@ -33,7 +33,7 @@ use uuid::Uuid;
 use crate::requests::{LeaseEvent, LeaseListener, Leases, MAX_LEASE_WAIT};
 
 /// Returns the routes of `/v1/leases` and `/v1/cluster/voters`.
-pub fn routes(leases: Arc<Leases>) -> Routes {
+pub fn routes(leases: Arc<Leases>) -> FeatureRoutes {
     let operations = operations![
         self::{voters, set_voters, list, get, acquire, renew, release, stream},
     ];
@@ -47,7 +47,7 @@ pub fn routes(leases: Arc<Leases>) -> Routes {
         has_write_concern: false,
         ..DescriptionOptions::default()
     };
-    Routes::described(leases, operations, options).with_path_rules(path_rules)
+    FeatureRoutes::described(leases, operations, options).with_path_rules(path_rules)
 }
 
 fn path_rules(method: &Method, path: &str) -> Option<PathRules> {

@@ -19,7 +19,7 @@ use axum::{
 };
 use flate2::{Compression, write::GzEncoder};
 use grapevine_http::{
-    PathRules, Routes,
+    FeatureRoutes, PathRules,
     problem::Problem,
     request::{api_request::ApiResult, conditions},
 };
@@ -69,7 +69,7 @@ const GZIP: HeaderValue = HeaderValue::from_static("gzip");
 const ACCEPT_ENCODING: HeaderValue = HeaderValue::from_static("Accept-Encoding");
 
 /// The routes of the page. They are not part of the API, so its description does not have them.
-pub fn routes() -> Routes {
+pub fn routes() -> FeatureRoutes {
     let file = |name: &'static str| {
         get(move |headers: HeaderMap| async move { respond(name, &headers, None) })
     };
@@ -85,7 +85,7 @@ pub fn routes() -> Routes {
                 },
             ),
         );
-    Routes::undescribed(Arc::new(()), router, &[]).with_path_rules(path_rules)
+    FeatureRoutes::undescribed(Arc::new(()), router, &[]).with_path_rules(path_rules)
 }
 
 fn path_rules(_: &Method, path: &str) -> Option<PathRules> {

@@ -19,7 +19,7 @@ use super::{
     response::Content,
 };
 use crate::{
-    PathRules, Routes,
+    FeatureRoutes, PathRules,
     request::{
         api_request::{ApiRequest, ApiResult},
         body::{empty, with_location},
@@ -34,14 +34,14 @@ const VCARD: HeaderValue = HeaderValue::from_static("text/vcard; charset=utf-8")
 const XML: HeaderValue = HeaderValue::from_static("application/xml; charset=utf-8");
 
 /// Returns the routes of `/dav/`, and of the path that leads there.
-pub fn routes(service: Arc<Service>) -> Routes {
+pub fn routes(service: Arc<Service>) -> FeatureRoutes {
     let [all, root, short, well_known] = PATTERNS;
     let router = Router::new()
         .route(all, any(serve))
         .route(root, any(serve))
         .route(short, any(serve))
         .route(well_known, any(find));
-    Routes::undescribed(service, router, &PATTERNS).with_path_rules(path_rules)
+    FeatureRoutes::undescribed(service, router, &PATTERNS).with_path_rules(path_rules)
 }
 
 fn path_rules(method: &Method, path: &str) -> Option<PathRules> {

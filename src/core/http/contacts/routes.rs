@@ -12,7 +12,7 @@ use super::{
     list, merge, photo, summary, trash, writes,
 };
 use crate::{
-    PathRules, Routes, WriteHooks,
+    FeatureRoutes, PathRules, WriteHooks,
     openapi::{DescriptionOptions, OperationTag, describe_hinted},
     operations,
 };
@@ -31,7 +31,7 @@ const TAGS: &[OperationTag] = &[
 ];
 
 /// Returns the routes of `/v1/contacts`, `/v1/conflicts` and `/v1/trash`.
-pub fn routes(service: Arc<Service>) -> Routes {
+pub fn routes(service: Arc<Service>) -> FeatureRoutes {
     let operations = operations![
         list::{list},
         contact::{create, get, put, patch, delete},
@@ -55,7 +55,7 @@ pub fn routes(service: Arc<Service>) -> Routes {
         parse: writes::parse,
         render: writes::render,
     };
-    Routes::described(service, operations, options)
+    FeatureRoutes::described(service, operations, options)
         .with_path_rules(path_rules)
         .with_write_hooks(hooks)
 }

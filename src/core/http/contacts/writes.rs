@@ -9,7 +9,7 @@ use uuid::Uuid;
 use super::contact::{contact_id, entity_id};
 use crate::{
     batch::{read, required},
-    request::{body::to_json, idempotency, outcome::Outcome},
+    request::{body::to_json, idempotency, outcome::WriteOutcome},
 };
 
 pub(super) fn parse(
@@ -46,11 +46,13 @@ pub(super) fn parse(
     }))
 }
 
-pub(super) fn render(reply: &Reply) -> Result<Option<Outcome<'static>>, ServiceError> {
+pub(super) fn render(reply: &Reply) -> Result<Option<WriteOutcome<'static>>, ServiceError> {
     Ok(Some(match reply {
-        Reply::Contact { contact, is_new } => Outcome::new(Some(to_json(contact)?), *is_new, None),
+        Reply::Contact { contact, is_new } => {
+            WriteOutcome::new(Some(to_json(contact)?), *is_new, None)
+        }
         Reply::Photo { photo, tag, is_new } => {
-            Outcome::new(Some(to_json(photo)?), *is_new, Some(tag.clone()))
+            WriteOutcome::new(Some(to_json(photo)?), *is_new, Some(tag.clone()))
         }
         _ => return Ok(None),
     }))

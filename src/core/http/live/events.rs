@@ -63,7 +63,7 @@ pub(super) fn respond(listener: Listener, name: &'static str) -> Response {
 /// Builds the response that sends the bytes of `first`, and of each chunk after it.
 #[must_use]
 pub fn stream(first: NextChunk) -> Response {
-    let mut response = Response::new(Body::new(Events(Some(first))));
+    let mut response = Response::new(Body::new(EventStreamBody(Some(first))));
     set_headers(response.headers_mut());
     response
 }
@@ -113,7 +113,7 @@ impl Chunk {
 /// It keeps the connection open.
 pub const HEARTBEAT: Bytes = Bytes::from_static(b":\n\n");
 
-struct Events(Option<NextChunk>);
+struct EventStreamBody(Option<NextChunk>);
 
 fn next(mut listener: Listener, name: &'static str) -> NextChunk {
     Box::pin(async move {
@@ -165,7 +165,7 @@ fn pieces(changes: Arc<Changes>, name: &'static str) -> impl Iterator<Item = Byt
     events.chain([end.into()])
 }
 
-impl HttpBody for Events {
+impl HttpBody for EventStreamBody {
     type Data = Bytes;
     type Error = std::convert::Infallible;
 

@@ -198,7 +198,7 @@ pub struct IdempotencyKeyHeader {
 
 /// An error (RFC 9457). It may have more fields.
 #[derive(ToSchema)]
-pub(crate) struct Problem {
+pub(crate) struct ProblemSchema {
     /// The kind of the problem. Programs should switch on this.
     #[schema(rename = "type", example = "urn:problem-type:grapevine:not-found")]
     kind: String,

@@ -47,7 +47,7 @@ pub(crate) fn read(bytes: &[u8]) -> Result<Value, Problem> {
     check_size(bytes)?;
     let twice = Cell::new(None);
     let mut deserializer = serde_json::Deserializer::from_slice(bytes);
-    let value = Unique(&twice).deserialize(&mut deserializer);
+    let value = JsonWithUniqueKeys(&twice).deserialize(&mut deserializer);
     let value = value.and_then(|value| deserializer.end().map(|()| value));
     value.map_err(|error| match twice.take() {
         Some(field) => Problem::invalid(&field, format!("{field} occurs twice in one object")),
@@ -57,9 +57,9 @@ pub(crate) fn read(bytes: &[u8]) -> Result<Value, Problem> {
 
 /// Builds a value, and records a field that occurs twice.
 #[derive(Clone, Copy)]
-struct Unique<'a>(&'a Cell<Option<String>>);
+struct JsonWithUniqueKeys<'a>(&'a Cell<Option<String>>);
 
-impl<'de> DeserializeSeed<'de> for Unique<'_> {
+impl<'de> DeserializeSeed<'de> for JsonWithUniqueKeys<'_> {
     type Value = Value;
 
     fn deserialize<D: Deserializer<'de>>(self, deserializer: D) -> Result<Value, D::Error> {
@@ -67,7 +67,7 @@ impl<'de> DeserializeSeed<'de> for Unique<'_> {
     }
 }
 
-impl<'de> Visitor<'de> for Unique<'_> {
+impl<'de> Visitor<'de> for JsonWithUniqueKeys<'_> {
     type Value = Value;
 
     fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {

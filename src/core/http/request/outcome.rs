@@ -22,10 +22,10 @@ use super::{
 const EXPIRES: &str = "grapevine-expires";
 
 /// Returns the result of a write of a feature, or `None` if the feature did not make the reply.
-pub type RenderReply = fn(&Reply) -> Result<Option<Outcome<'static>>, ServiceError>;
+pub type RenderReply = fn(&Reply) -> Result<Option<WriteOutcome<'static>>, ServiceError>;
 
 /// The result of a write.
-pub struct Outcome<'a> {
+pub struct WriteOutcome<'a> {
     pub(crate) status: StatusCode,
     /// The entity tag, unless the entity was deleted.
     pub(crate) tag: Option<Tag>,
@@ -51,7 +51,7 @@ enum ResponseValue<'a> {
     Hinted(&'a Hinted),
 }
 
-impl<'a> Outcome<'a> {
+impl<'a> WriteOutcome<'a> {
     /// A write whose response shows `json`, or has no body. Without `tag`, the entity tag is that
     /// of `json`.
     #[must_use]

@@ -20,12 +20,12 @@ use hyper::body::Frame;
 use tokio::sync::mpsc;
 
 /// The future that returns the next piece, and the iterator that makes the rest.
-type Next<P> = Pin<Box<dyn Future<Output = Result<(P, Option<Bytes>), BoxError>> + Send>>;
+type NextPiece<P> = Pin<Box<dyn Future<Output = Result<(P, Option<Bytes>), BoxError>> + Send>>;
 
 /// A body of the pieces that `P` makes. Making one may block.
 struct StreamedBody<P> {
     first: Option<Bytes>,
-    next: Option<Next<P>>,
+    next: Option<NextPiece<P>>,
 }
 
 /// Returns a body of `pieces`. Waits for the first piece, so that an early error can still be the
@@ -74,7 +74,7 @@ where
 }
 
 /// Skips empty pieces. Other long reads get their turn after each.
-fn next<P>(mut pieces: P) -> Next<P>
+fn next<P>(mut pieces: P) -> NextPiece<P>
 where
     P: Iterator<Item = Result<Vec<u8>, ServiceError>> + Send + 'static,
 {

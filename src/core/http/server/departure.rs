@@ -24,9 +24,9 @@ const GRACE: Duration = Duration::from_secs(1);
 
 /// A connection that hyper shares with the check for a departure. hyper does not read it while a
 /// request runs. All clones must be used by one task.
-pub(super) struct WatchedStream<S>(Arc<Mutex<State<S>>>);
+pub(super) struct WatchedStream<S>(Arc<Mutex<SharedStream<S>>>);
 
-struct State<S> {
+struct SharedStream<S> {
     stream: S,
     /// True if the last request is a read without a body.
     is_watched: bool,
@@ -45,7 +45,7 @@ impl<S> Clone for WatchedStream<S> {
 
 impl<S> WatchedStream<S> {
     pub(super) fn new(stream: S) -> Self {
-        Self(Arc::new(Mutex::new(State {
+        Self(Arc::new(Mutex::new(SharedStream {
             stream,
             is_watched: false,
             peeked: None,
@@ -60,7 +60,7 @@ impl<S> WatchedStream<S> {
         (state.is_watched, state.grace) = (is_watched, None);
     }
 
-    fn lock(&self) -> MutexGuard<'_, State<S>> {
+    fn lock(&self) -> MutexGuard<'_, SharedStream<S>> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }

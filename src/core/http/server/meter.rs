@@ -47,18 +47,18 @@ impl MetricConstructor<Histogram> for Latency {
 
 /// The metrics of one method on one route. They are looked up in the families only once.
 #[derive(Debug)]
-struct Slot {
+struct RouteMetrics {
     classes: [Counter; CLASSES.len()],
     seconds: Histogram,
 }
 
 /// The request metrics of a server.
 #[derive(Debug)]
-pub(crate) struct Meter {
+pub(crate) struct HttpMetrics {
     routes: matchit::Router<usize>,
     patterns: Vec<String>,
     /// By route, then by method. The last entry is for [`NO_ROUTE`].
-    slots: Vec<[OnceLock<Slot>; METHODS.len()]>,
+    slots: Vec<[OnceLock<RouteMetrics>; METHODS.len()]>,
     requests: Family<Labels, Counter>,
     seconds: Family<Labels, Histogram, Latency>,
     under_way: Gauge,
@@ -66,7 +66,7 @@ pub(crate) struct Meter {
     accepted: Counter,
 }
 
-impl Meter {
+impl HttpMetrics {
     /// Counts requests by these distinct path patterns.
     pub(crate) fn new(patterns: Vec<String>) -> Self {
         let mut routes = matchit::Router::new();
@@ -144,7 +144,7 @@ impl Meter {
         self.patterns.get(route).map_or(NO_ROUTE, String::as_str)
     }
 
-    fn slot(&self, route: usize, method: usize) -> &Slot {
+    fn slot(&self, route: usize, method: usize) -> &RouteMetrics {
         self.slots[route][method].get_or_init(|| {
             let labels = |status: Option<&str>| {
                 let mut labels = vec![
@@ -155,7 +155,7 @@ impl Meter {
                 labels
             };
             let class = |class| self.requests.get_or_create_owned(&labels(Some(class)));
-            Slot {
+            RouteMetrics {
                 classes: CLASSES.map(class),
                 seconds: self.seconds.get_or_create_owned(&labels(None)),
             }
@@ -171,7 +171,7 @@ fn method_index(method: &Method) -> usize {
 /// A request in progress. If it is dropped before [`Self::end`], the client has disconnected and
 /// the request is not counted.
 pub(crate) struct RequestTimer {
-    meter: Arc<Meter>,
+    meter: Arc<HttpMetrics>,
     route: usize,
     method: usize,
     began: Instant,
@@ -204,7 +204,7 @@ impl Drop for RequestTimer {
 }
 
 /// An open connection.
-pub(crate) struct ConnectionGuard(Arc<Meter>);
+pub(crate) struct ConnectionGuard(Arc<HttpMetrics>);
 
 impl Drop for ConnectionGuard {
     fn drop(&mut self) {
@@ -218,7 +218,10 @@ mod tests {
 
     #[test]
     fn requests_for_unknown_paths_and_methods_create_no_new_series() {
-        let meter = Arc::new(Meter::new(vec!["/v1/kv/{*key}".into(), "/ping".into()]));
+        let meter = Arc::new(HttpMetrics::new(vec![
+            "/v1/kv/{*key}".into(),
+            "/ping".into(),
+        ]));
         for number in 0..1_000 {
             let method =
                 Method::from_bytes(format!("M{number}").as_bytes()).expect("a valid method name");

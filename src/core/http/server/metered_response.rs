@@ -50,7 +50,7 @@ pub(crate) async fn reserve_memory(
         )
         .await?;
     Ok(response.map(|body| {
-        Body::new(Chunks {
+        Body::new(MeteredChunks {
             inner: AuthorizedBody::new(body, caller),
             rest: Bytes::new(),
             has_known_size: exact.is_some(),
@@ -61,7 +61,7 @@ pub(crate) async fn reserve_memory(
 }
 
 /// A response body that is sent in chunks.
-struct Chunks {
+struct MeteredChunks {
     inner: AuthorizedBody<Body>,
     /// The part of the last frame that is not sent yet.
     rest: Bytes,
@@ -71,13 +71,13 @@ struct Chunks {
     permit: Arc<ConnectionPermit>,
 }
 
-impl Drop for Chunks {
+impl Drop for MeteredChunks {
     fn drop(&mut self) {
         self.permit.mark_idle();
     }
 }
 
-impl HttpBody for Chunks {
+impl HttpBody for MeteredChunks {
     type Data = Bytes;
     type Error = BoxError;
 

@@ -19,9 +19,9 @@ const MAX_UNWATCHED_BYTES: usize = 1_024;
 
 /// The requests of one connection. Cheap to clone.
 #[derive(Clone)]
-pub(super) struct Progress(Arc<Mutex<Requests>>);
+pub(super) struct Progress(Arc<Mutex<RequestActivity>>);
 
-struct Requests {
+struct RequestActivity {
     /// For each request in progress, since when its response waits for the client.
     waiting: BTreeMap<u64, Option<Instant>>,
     last_ended: Instant,
@@ -38,7 +38,7 @@ pub(super) struct TrackedBody {
 
 impl Progress {
     pub(super) fn new() -> Self {
-        Self(Arc::new(Mutex::new(Requests {
+        Self(Arc::new(Mutex::new(RequestActivity {
             waiting: BTreeMap::new(),
             last_ended: Instant::now(),
         })))
@@ -68,7 +68,7 @@ impl Progress {
         oldest.map_or(Duration::ZERO, Instant::elapsed)
     }
 
-    fn requests(&self) -> MutexGuard<'_, Requests> {
+    fn requests(&self) -> MutexGuard<'_, RequestActivity> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
