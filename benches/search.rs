@@ -5,9 +5,9 @@
 use std::{hint::black_box, sync::Arc, time::Instant};
 
 use criterion::{Criterion, criterion_group, criterion_main};
+use grapevine_contacts::search::{VisitOutcome, list_contacts, list_duplicates, search};
 use grapevine_contacts::{ContactDraft, ContactOrder, ContactQuery, SCHEMA, WriteStamp, edits};
 use grapevine_model::{Collection, EntityId};
-use grapevine_service::search::{VisitOutcome, list_contacts, list_duplicates, search};
 use grapevine_store::{Snapshot, Store, StoreError, StoreOptions};
 use grapevine_util::clock::SystemClock;
 use serde_json::json;

@@ -13,8 +13,9 @@ use axum::{
     body::Body,
     http::{HeaderName, HeaderValue, Method, Request, StatusCode, Uri},
 };
+use grapevine_carddav::CardDav;
 use grapevine_cluster::{ClusterView, ForgetError, Health, MemberStatus, NodeStatus};
-use grapevine_contacts::SCHEMA;
+use grapevine_contacts::{Contacts, SCHEMA, SortLocale};
 use grapevine_crdt::ReplicaId;
 use grapevine_http::{HttpLimits, HttpState, router};
 use grapevine_model::Root;
@@ -82,14 +83,17 @@ fn server() -> &'static Server {
             ..HttpLimits::default()
         };
         let options = ServiceOptions {
+            features: vec![grapevine_contacts::FEATURE, grapevine_carddav::FEATURE],
             token_wait: Duration::ZERO,
             ..ServiceOptions::default()
         };
         let service = Service::new(store, Arc::new(SingleNodeCluster), options);
         let state = HttpState::new(Arc::new(service), limits).spooling_in(directory.path().into());
+        let contacts = Contacts::new(Arc::clone(&state.service), SortLocale::default());
+        let cards = CardDav::new(Arc::clone(&state.service), true);
         let routes = vec![
-            grapevine_http::contacts::routes(Arc::clone(&state.service)),
-            grapevine_http::carddav::routes(Arc::clone(&state.service)),
+            grapevine_contacts::http::routes(Arc::new(contacts)),
+            grapevine_carddav::http::routes(Arc::new(cards)),
             grapevine_web::http::routes(),
         ];
         Server {

@@ -7,15 +7,17 @@ use grapevine_api::{
     Change, ClusterLayout, Contact, ContactBody, MapEntry, Message, MessageBody, MessageOrder,
     Page, RebalanceBody, RebalancePlan, SetEntry, WriteConcern,
 };
-use grapevine_contacts::{ContactDraft, contact_key};
+use grapevine_contacts::{
+    ContactCommand, ContactDraft, ContactReply, Contacts, ContactsRequest, contact_key,
+};
 use grapevine_model::{
     Collection, Direction, EntityId, Topic,
     set::{Member, SetKey, member_of_json},
 };
 use grapevine_service::{
-    Caller, ChangeItem, Command, ContactCommand, ContactsRequest, CounterCommand, Event, Filter,
-    KvCommand, Listener, MAX_PAGE_LIMIT, MapCommand, PageRequest, Preconditions, Reader, Reply,
-    Service, ServiceError, Session, SetCommand, Write,
+    Caller, ChangeItem, Command, CounterCommand, Event, Filter, KvCommand, Listener,
+    MAX_PAGE_LIMIT, MapCommand, PageRequest, Preconditions, Reader, Reply, Service, ServiceError,
+    Session, SetCommand, Write,
 };
 use serde::{Serialize, de::DeserializeOwned};
 use serde_json::{Map, Value};
@@ -35,6 +37,7 @@ type Result<T> = core::result::Result<T, ServiceError>;
 #[derive(Clone)]
 pub struct Handle {
     service: Arc<Service>,
+    contacts: Arc<Contacts>,
     caller: Caller,
     /// `None` stands for the setting of the node.
     concern: Option<WriteConcern>,
@@ -46,6 +49,7 @@ impl NodeCore {
     pub fn handle(&self) -> Handle {
         Handle {
             service: Arc::clone(&self.service),
+            contacts: Arc::clone(&self.contacts),
             caller: self.service.admit_owner(),
             concern: None,
         }
@@ -76,7 +80,11 @@ impl Handle {
     /// Returns the contact `id`, if it exists.
     pub async fn contact(&self, id: &str) -> Result<Option<Contact>> {
         let id = contact_id(id)?;
-        optional(self.read_entity(&id).await?.contact(&id))
+        optional(
+            self.contacts
+                .contact(&self.caller, &Session::default(), &id)
+                .await,
+        )
     }
 
     /// Lists the contacts that `search` finds, the best matches first. If it is empty, lists all
@@ -91,7 +99,7 @@ impl Handle {
         };
         let session = Session::default();
         let page = self
-            .service
+            .contacts
             .contacts(&self.caller, &session, request, encode)
             .await?;
         decode(grapevine_service::Page {
@@ -104,8 +112,8 @@ impl Handle {
     pub async fn put_contact(&self, id: &str, body: ContactBody) -> Result<Contact> {
         let id = contact_id(id)?;
         let draft = Box::new(ContactDraft::new(Some(id.key()), body)?);
-        let Reply::Contact { contact, .. } = self.write(id, ContactCommand::Put(draft)).await?
-        else {
+        let reply = self.write(id, ContactCommand::Put(draft)).await?;
+        let Some(ContactReply::Contact { contact, .. }) = reply.into_feature() else {
             return Err(ServiceError::internal("the reply is not a contact"));
         };
         Ok(*contact)

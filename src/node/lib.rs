@@ -28,7 +28,6 @@ mod error;
 mod expiry;
 mod features;
 mod first_token;
-mod group_names;
 mod handle;
 mod leaving;
 mod membership;

@@ -13,7 +13,7 @@ use grapevine_cluster::{
     transport::{TcpConnector, TcpTransport},
 };
 use grapevine_config::{LinkKind, NodeConfig};
-use grapevine_contacts::SCHEMA;
+use grapevine_contacts::{Contacts, GroupNameWorker, SCHEMA};
 use grapevine_crdt::ReplicaId;
 use grapevine_lease::{Leases, Leasing};
 use grapevine_secret::Keyring;
@@ -39,7 +39,6 @@ use super::{
     expiry::Expiry,
     features,
     first_token::FirstToken,
-    group_names::GroupNameWorker,
     leaving::LeaveState,
     membership::{KnownMembers, Membership, read_member_list},
     peer_audit::PeerAudit,
@@ -60,6 +59,9 @@ pub struct NodeCore {
     gossip: Arc<Gossip>,
     cluster: Arc<dyn ClusterView>,
     pub(super) leases: Arc<Leases>,
+    pub(super) contacts: Arc<Contacts>,
+    #[cfg(feature = "servers")]
+    pub(super) redis: Arc<grapevine_redis::RedisService>,
     pub(super) service: Arc<Service>,
     membership_stopping: CancellationToken,
     membership: JoinHandle<()>,
@@ -251,6 +253,13 @@ impl NodeCore {
         let loops = start_loops(config, &store, &cluster, &clock, count, keeping, expiry);
         let name = config.name.clone();
         let options = ServiceOptions {
+            features: vec![
+                grapevine_contacts::FEATURE,
+                #[cfg(feature = "servers")]
+                grapevine_carddav::FEATURE,
+                #[cfg(feature = "servers")]
+                grapevine_redis::FEATURE,
+            ],
             clock,
             checkpoints: Some(Arc::clone(&checkpoints)),
             lease_hook: Some(grapevine_lease::service_hook(leasing.clone())),
@@ -259,9 +268,17 @@ impl NodeCore {
             ..ServiceOptions::from(config)
         };
         let service = Arc::new(Service::new(store.clone(), Arc::clone(&cluster), options));
-        let group_names = WorkerHandle::start(GroupNameWorker::new(store.clone(), service.clone()));
+        let group_names = WorkerHandle::start(GroupNameWorker::new(service.clone()));
         let loops = loops.into_iter().chain([group_names]);
-        let calls = tokio::spawn(Arc::clone(&service).serve_calls(membership_stopping.clone()));
+        #[cfg(feature = "servers")]
+        let redis = Arc::new(grapevine_redis::RedisService::new(Arc::clone(&service)));
+        let feature_calls = vec![
+            #[cfg(feature = "servers")]
+            (Arc::clone(&redis) as _),
+        ];
+        let calls = tokio::spawn(
+            Arc::clone(&service).serve_calls(feature_calls, membership_stopping.clone()),
+        );
         Ok(Self {
             name,
             peer_addr: addresses.peer_addr,
@@ -270,6 +287,9 @@ impl NodeCore {
             gossip,
             cluster,
             leases: Arc::new(Leases::new(Arc::clone(&service), leasing)),
+            contacts: super::features::contacts::open(config, &service),
+            #[cfg(feature = "servers")]
+            redis,
             service,
             membership_stopping,
             membership,

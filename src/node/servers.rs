@@ -8,6 +8,7 @@ use std::{
     thread::available_parallelism,
 };
 
+use grapevine_carddav::CardDav;
 use grapevine_config::NodeConfig;
 use grapevine_http as http;
 use grapevine_http::{HttpLimits, HttpState};
@@ -150,7 +151,7 @@ impl Servers {
         let mut running = Vec::new();
         if let Some((listener, meter)) = redis {
             let state = RedisState {
-                service: Arc::clone(service),
+                service: Arc::clone(&core.redis),
                 limits: RedisLimits::from(&config),
                 tls: tls.clone(),
                 meter,
@@ -166,8 +167,11 @@ impl Servers {
             None => state,
         };
         let routes = vec![
-            http::contacts::routes(Arc::clone(service)),
-            http::carddav::routes(Arc::clone(service)),
+            grapevine_contacts::http::routes(Arc::clone(&core.contacts)),
+            grapevine_carddav::http::routes(Arc::new(CardDav::new(
+                Arc::clone(service),
+                config.merge_cards,
+            ))),
             grapevine_lease::http::routes(Arc::clone(&core.leases)),
             grapevine_web::http::routes(),
         ];

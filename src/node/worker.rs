@@ -1,47 +1,22 @@
 //! What the background loops of a node share: rounds with pauses between them, and access to the
 //! store.
 
-use std::{convert::Infallible, sync::Arc, time::Duration};
+use std::{convert::Infallible, sync::Arc};
 
 use grapevine_cluster::{ClusterView, ShardMap};
 use grapevine_crdt::{FieldCell, ReplicaId};
 use grapevine_model::{EntityId, FeatureName, PartitionId, short_hash};
+pub(super) use grapevine_service::worker::{Worker, blocking};
 use grapevine_store::{Edit, Store, StoreError, WriteError};
-use tokio::task::{JoinHandle, spawn_blocking};
+use tokio::task::JoinHandle;
 use tokio_util::sync::CancellationToken;
 use uuid::Uuid;
-
-/// A task that runs again and again, with a pause before each round.
-pub(super) trait Worker: Send + Sync + 'static {
-    /// The pause before each round.
-    fn period(&self) -> Duration;
-
-    /// Waits before a round.
-    fn wait_for_work(&self) -> impl Future<Output = ()> + Send {
-        tokio::time::sleep(self.period())
-    }
-
-    /// The log message for a failed round.
-    fn failure(&self) -> &'static str;
-
-    /// Runs one round.
-    fn round(&self) -> impl Future<Output = Result<(), StoreError>> + Send;
-}
 
 /// Returns the live members.
 pub(super) async fn alive(cluster: &dyn ClusterView) -> Vec<ReplicaId> {
     let members = cluster.members().await;
     let alive = members.iter().filter(|member| member.alive);
     alive.map(|member| member.replica).collect()
-}
-
-/// Reads the store on a thread for blocking work.
-pub(super) async fn blocking<T: Send + 'static>(
-    read: impl FnOnce() -> Result<T, StoreError> + Send + 'static,
-) -> Result<T, StoreError> {
-    spawn_blocking(read)
-        .await
-        .unwrap_or(Err(StoreError::Closed))
 }
 
 /// Writes the cells that `decide` returns for an entity.
@@ -158,7 +133,7 @@ pub(super) fn is_chosen(ours: ReplicaId, alive: &[ReplicaId], key: &str) -> bool
 
 #[cfg(test)]
 pub(super) mod tests {
-    use std::{collections::BTreeSet, sync::Mutex};
+    use std::{collections::BTreeSet, sync::Mutex, time::Duration};
 
     use grapevine_cluster::{ForgetError, Health, MemberStatus, NodeStatus, ShardNode};
     use grapevine_crdt::{Dot, Seq, Timestamp};

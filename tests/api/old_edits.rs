@@ -25,7 +25,7 @@ async fn an_edit_whose_trace_may_be_forgotten_is_too_old() {
     let checkpoints = Arc::new(Checkpoints::new(store.clone(), clock, no_space));
     let options = ServiceOptions {
         checkpoints: Some(Arc::clone(&checkpoints)),
-        ..ServiceOptions::default()
+        ..crate::support::server::service_options()
     };
     let service = Service::new(store.clone(), Arc::new(FakeCluster::default()), options);
     let caller = service

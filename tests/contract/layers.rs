@@ -11,7 +11,7 @@ use grapevine_model::Collection;
 
 /// The pure modules: their callers hand in the time and the randomness.
 const PURE: [&str; 18] = [
-    "service::search",
+    "contacts::search",
     "model",
     "contacts::model",
     "util::codec",

@@ -4,8 +4,10 @@
 #[path = "../support/mod.rs"]
 mod support;
 
+mod calls;
 mod corpus;
 mod layers;
+mod merging;
 mod openapi;
 mod peer_messages;
 mod releases;

@@ -95,7 +95,7 @@ impl Island {
         });
         let options = ServiceOptions {
             token_wait: TOKEN_WAIT,
-            ..ServiceOptions::default()
+            ..super::server::service_options()
         };
         let service = Service::new(store.clone(), cluster, options);
         let state = HttpState::new(Arc::new(service), limits);

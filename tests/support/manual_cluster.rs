@@ -153,7 +153,7 @@ impl ManualCluster {
             clock,
             checkpoints: Some(checkpoints.clone()),
             token_wait: self.token_wait,
-            ..ServiceOptions::default()
+            ..super::server::service_options()
         };
         let service = Service::new(store.clone(), self.view.clone(), options);
         let state = HttpState::new(Arc::new(service), HttpLimits::default());

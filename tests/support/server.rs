@@ -10,10 +10,11 @@ use std::{
     time::Duration,
 };
 
+use grapevine_carddav::CardDav;
 use grapevine_cluster::{
     ClusterView, ForgetError, Health, MemberStatus, NodeStatus, driver::Driver,
 };
-use grapevine_contacts::{Region, SCHEMA};
+use grapevine_contacts::{Contacts, SCHEMA, SortLocale};
 use grapevine_crdt::{CausalContext, FieldCell, ReplicaId, Seq, Timestamp, VersionVector};
 use grapevine_http::{FeatureRoutes, HttpLimits, HttpState, serve};
 use grapevine_model::{Claim, EntityCells, EntityId, Op, PartitionId, Root};
@@ -60,16 +61,22 @@ pub(crate) struct HttpSide {
 impl HttpSide {
     /// Serves all features but the leases.
     pub(crate) async fn start(state: HttpState) -> Self {
-        Self::start_with(state, Vec::new()).await
+        Self::start_with(state, true, Vec::new()).await
     }
 
-    pub(crate) async fn start_with(state: HttpState, mut routes: Vec<FeatureRoutes>) -> Self {
+    pub(crate) async fn start_with(
+        state: HttpState,
+        merges_cards: bool,
+        mut routes: Vec<FeatureRoutes>,
+    ) -> Self {
         let listener = TcpListener::bind("127.0.0.1:0").await.expect("a free port");
         let address = listener.local_addr().expect("a bound listener");
         let stop = CancellationToken::new();
+        let contacts = Contacts::new(Arc::clone(&state.service), SortLocale::default());
+        let cards = CardDav::new(Arc::clone(&state.service), merges_cards);
         routes.extend([
-            grapevine_http::contacts::routes(Arc::clone(&state.service)),
-            grapevine_http::carddav::routes(Arc::clone(&state.service)),
+            grapevine_contacts::http::routes(Arc::new(contacts)),
+            grapevine_carddav::http::routes(Arc::new(cards)),
             grapevine_web::http::routes(),
         ]);
         let served = tokio::spawn(serve(listener, state, routes, stop.clone()));
@@ -126,11 +133,21 @@ impl TestServer {
 
     /// Starts a server that reads phone numbers as in `region`.
     pub(crate) async fn start_in(region: &str) -> Self {
-        let region = Some(Region::from_name(region).expect("a region"));
+        let region = Some(region.into());
         Self::start_set(|_| {}, |_| {}, |options| options.region = region).await
     }
 
     pub(crate) async fn start_set(
+        tune: impl FnOnce(&mut StoreOptions),
+        limit: impl FnOnce(&mut HttpLimits),
+        set: impl FnOnce(&mut ServiceOptions),
+    ) -> Self {
+        Self::start_merging(true, tune, limit, set).await
+    }
+
+    /// Without `merges_cards`, the server refuses an edit of an earlier version of a card.
+    pub(crate) async fn start_merging(
+        merges_cards: bool,
         tune: impl FnOnce(&mut StoreOptions),
         limit: impl FnOnce(&mut HttpLimits),
         set: impl FnOnce(&mut ServiceOptions),
@@ -147,7 +164,7 @@ impl TestServer {
         let mut options = ServiceOptions {
             clock: clock.clone(),
             token_wait: TOKEN_WAIT,
-            ..ServiceOptions::default()
+            ..service_options()
         };
         set(&mut options);
         let (store, service, nodes) = if shards::is_sharded_run() {
@@ -167,7 +184,7 @@ impl TestServer {
             clock,
             store,
             cluster,
-            http: HttpSide::start(state).await,
+            http: HttpSide::start_with(state, merges_cards, Vec::new()).await,
             nodes,
             directory,
         }
@@ -277,12 +294,19 @@ impl TestServer {
     }
 }
 
+/// Returns the default options of a service with the address book.
+pub(crate) fn service_options() -> ServiceOptions {
+    ServiceOptions {
+        features: vec![grapevine_contacts::FEATURE, grapevine_carddav::FEATURE],
+        ..ServiceOptions::default()
+    }
+}
+
 /// Starts three replicas and a node without partitions, with the settings in `options`.
 async fn start_sharded(directory: &Path, options: ServiceOptions) -> Vec<Node> {
     let milliseconds = |time: Duration| u64::try_from(time.as_millis()).expect("a short time");
     let mut config = nodes::config(directory, "alpha", &[]);
     config.default_region = options.region.map(|region| region.to_string());
-    config.merge_cards = options.merges_cards;
     config.max_listeners = options.max_listeners;
     config.token_wait_ms = milliseconds(options.token_wait);
     config.heartbeat_ms = milliseconds(options.heartbeat);

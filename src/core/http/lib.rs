@@ -11,9 +11,7 @@
 
 pub mod batch;
 mod bundle;
-pub mod carddav;
 mod cluster;
-pub mod contacts;
 mod counters;
 mod docs;
 mod kv;

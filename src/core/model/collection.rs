@@ -134,6 +134,10 @@ pub struct CollectionRules {
     pub name: &'static str,
     /// Whether users write to the collection. The system writes to the others.
     pub(crate) is_of_users: bool,
+    /// Whether a feature defines the collection. A node without it only stores and syncs the data.
+    pub is_of_feature: bool,
+    /// Whether a write may read and change entities in other partitions.
+    pub has_references: bool,
     /// Which entities share a partition.
     pub partitioning: Partitioning,
     /// Whether several writes together determine what an entity shows.
@@ -153,6 +157,8 @@ impl CollectionRules {
         Self {
             name,
             is_of_users: true,
+            is_of_feature: false,
+            has_references: false,
             partitioning: Partitioning::Keys,
             has_fields: false,
             keeps_conflicts: false,
@@ -234,6 +240,8 @@ const FENCES: CollectionRules = CollectionRules {
 /// The address book is in a higher layer, so its rules are here. It adds its
 /// [`Hooks`](super::Hooks).
 const CONTACTS: CollectionRules = CollectionRules {
+    is_of_feature: true,
+    has_references: true,
     has_fields: true,
     keeps_conflicts: true,
     ..CollectionRules::user("contacts")

@@ -48,7 +48,7 @@ impl Caller {
 
 impl AuditEntry {
     /// Names the entity that the operation changes.
-    pub(super) fn with_entity(mut self, id: &EntityId) -> Self {
+    pub fn with_entity(mut self, id: &EntityId) -> Self {
         if self.caller.is_some() {
             self.id = Some(id.clone());
         }

@@ -81,17 +81,13 @@ impl Caller {
 
     /// Returns true if the token allows access to an entity.
     #[must_use]
-    pub(crate) fn may_see(&self, id: &EntityId) -> bool {
+    pub fn may_see(&self, id: &EntityId) -> bool {
         self.limit().is_none_or(|limit| limit.allows(id))
     }
 
     /// Refuses access to keys of `collection` that begin with `prefix`, unless the token allows all
     /// of them.
-    pub(crate) fn check_all(
-        &self,
-        collection: Collection,
-        prefix: &str,
-    ) -> Result<(), ServiceError> {
+    pub fn check_all(&self, collection: Collection, prefix: &str) -> Result<(), ServiceError> {
         match self.limit() {
             Some(limit) if !limit.allows_prefix(collection, prefix) => {
                 Err(self.outside(limit, None))
@@ -126,7 +122,7 @@ impl Caller {
     /// Narrows a list of `collection` to the keys that the token allows. `requested` is the prefix
     /// that the client asks for. Returns the prefix to list, or `None` if the token allows none of
     /// these keys.
-    pub(crate) fn narrow(
+    pub fn narrow(
         &self,
         collection: Collection,
         requested: &str,
@@ -149,7 +145,7 @@ impl Caller {
 
     /// Returns the part of the data that the token is limited to.
     #[must_use]
-    pub(crate) fn limit(&self) -> Option<&Limit> {
+    pub fn limit(&self) -> Option<&Limit> {
         match &self.principal {
             Principal::By(grant) => grant.limit(),
             Principal::Open | Principal::Owner => None,
@@ -188,14 +184,14 @@ impl Caller {
 
     /// Returns the error for a request that the token does not allow. The audit log has an entry
     /// for each.
-    pub(super) fn refuse(&self, id: Option<&EntityId>, detail: String) -> ServiceError {
+    pub fn refuse(&self, id: Option<&EntityId>, detail: String) -> ServiceError {
         audit::refused(self.audit, &self.source, Some(&self.principal), id);
         ServiceError::Forbidden(detail)
     }
 }
 
 /// Returns the name under which an access token appears in the history and conflicts of contacts.
-pub(crate) fn author(grant: &Grant) -> String {
+pub fn author(grant: &Grant) -> String {
     match grant.name() {
         "" => grant.id().to_string(),
         name => name.to_owned(),

@@ -22,7 +22,7 @@ type VisitEntity<'a> = dyn FnMut(EntityId, Entity) -> ControlFlow<()> + 'a;
 
 /// The data of users as one request reads it. Cheap to clone.
 #[derive(Clone, Debug)]
-pub(crate) enum DataView {
+pub enum DataView {
     /// The cluster has no layout, so this node has everything.
     Local(Arc<Snapshot>),
     /// Reads may block, and belong in a long read, or in [`DataView::resolve`].
@@ -31,7 +31,7 @@ pub(crate) enum DataView {
 
 /// Makes a new view for each part of a long response, so that none is kept for long.
 #[derive(Clone)]
-pub(crate) struct ViewSource {
+pub struct ViewSource {
     store: Store,
     service: Weak<Service>,
     runtime: Handle,
@@ -41,7 +41,7 @@ pub(crate) struct ViewSource {
 impl Service {
     /// Waits until this node has the writes of the session. With a layout, it returns those to
     /// `partitions` instead, and their replicas wait.
-    pub(crate) async fn begin_reading(
+    pub async fn begin_reading(
         &self,
         caller: &Caller,
         session: &Session,
@@ -57,10 +57,7 @@ impl Service {
     }
 
     /// Returns the data now. A replica serves it once it has the writes in `needs`.
-    pub(crate) fn view_with(
-        &self,
-        needs: Option<RequiredWrites>,
-    ) -> Result<DataView, ServiceError> {
+    pub fn view_with(&self, needs: Option<RequiredWrites>) -> Result<DataView, ServiceError> {
         self.choose_view(|service| {
             ClusterRows::new(service, Handle::current(), needs.unwrap_or_default().into())
         })
@@ -80,21 +77,19 @@ impl Service {
     }
 
     /// Returns the data now, for a request without a session.
-    pub(crate) fn view(&self) -> Result<DataView, ServiceError> {
+    pub fn view(&self) -> Result<DataView, ServiceError> {
         self.view_with(None)
     }
 
     /// Like [`Self::view`], and fetches the entity `id`.
-    pub(crate) async fn view_entity(
-        &self,
-        id: &EntityId,
-    ) -> Result<(DataView, Entity), ServiceError> {
+    pub async fn view_entity(&self, id: &EntityId) -> Result<(DataView, Entity), ServiceError> {
         let view = self.view()?;
         let entity = view.resolve(|| Ok(view.entity(id)?)).await?;
         Ok((view, entity.unwrap_or_default()))
     }
 
-    pub(crate) fn view_source(&self, needs: Option<RequiredWrites>) -> ViewSource {
+    /// Returns a source of views that show the writes in `needs`.
+    pub fn view_source(&self, needs: Option<RequiredWrites>) -> ViewSource {
         ViewSource {
             store: self.store.clone(),
             service: self.this.get().cloned().unwrap_or_default(),
@@ -106,7 +101,7 @@ impl Service {
 
 impl ViewSource {
     /// Returns the data now.
-    pub(crate) fn view(&self) -> Result<DataView, ServiceError> {
+    pub fn view(&self) -> Result<DataView, ServiceError> {
         let Some(service) = self.service.upgrade() else {
             return DataView::from_complete(self.store.snapshot());
         };
@@ -124,7 +119,7 @@ impl DataView {
     }
 
     /// Returns the stored cells of an entity, hidden or not; `None` if there are none.
-    pub(crate) fn entity(&self, id: &EntityId) -> Result<Option<Entity>, StoreError> {
+    pub fn entity(&self, id: &EntityId) -> Result<Option<Entity>, StoreError> {
         match self {
             Self::Local(snapshot) => snapshot.entity(id),
             Self::Cluster(rows) => read_entity(&**rows, id),
@@ -133,7 +128,7 @@ impl DataView {
 
     /// Returns the result of `read`, without blocking. With a layout, `read` runs several times,
     /// until the rows that it reads are fetched.
-    pub(crate) async fn resolve<T: Send>(
+    pub async fn resolve<T: Send>(
         &self,
         read: impl Fn() -> Result<T, ServiceError> + Send + Sync,
     ) -> Result<T, ServiceError> {
@@ -145,7 +140,7 @@ impl DataView {
 
     /// Fetches, in a few rounds of calls, the rows that `read` will need. It reads about `rows`
     /// rows. Without a layout, `read` does not run.
-    pub(crate) async fn prefetch<T>(
+    pub async fn prefetch<T>(
         &self,
         rows: usize,
         read: impl Fn() -> T + Send + Sync,
@@ -160,7 +155,7 @@ impl DataView {
 
     /// Like [`Self::prefetch`], on the thread of a long read. Returns the result of `read` if all
     /// its rows were fetched.
-    pub(crate) fn read_ahead<T>(
+    pub fn read_ahead<T>(
         &self,
         rows: usize,
         read: impl Fn() -> T,
@@ -174,7 +169,7 @@ impl DataView {
     }
 
     /// Returns an error if some read from another node has failed, also if its caller ignored that.
-    pub(crate) fn check(&self) -> Result<(), ServiceError> {
+    pub fn check(&self) -> Result<(), ServiceError> {
         match self {
             Self::Local(_) => Ok(()),
             Self::Cluster(rows) => rows.check(),
@@ -182,7 +177,7 @@ impl DataView {
     }
 
     /// Makes the view show the changes that this request has made to the entities `ids`.
-    pub(crate) fn refresh(&mut self, store: &Store, ids: &[EntityId]) -> Result<(), StoreError> {
+    pub fn refresh(&mut self, store: &Store, ids: &[EntityId]) -> Result<(), StoreError> {
         match self {
             Self::Local(snapshot) => {
                 *snapshot = store.snapshot();
@@ -194,7 +189,7 @@ impl DataView {
     }
 
     /// Like [`Snapshot::list`].
-    pub(crate) fn list(
+    pub fn list(
         &self,
         listing: &Listing<'_>,
         visit: &mut VisitEntity<'_>,
@@ -206,7 +201,7 @@ impl DataView {
     }
 
     /// Like [`Snapshot::list_conflicting`].
-    pub(crate) fn list_conflicting(
+    pub fn list_conflicting(
         &self,
         collection: Collection,
         after: Option<&str>,

@@ -3,18 +3,18 @@
 //! A protocol parses a request, calls the service and formats the result. Nothing here knows HTTP
 //! or a status code.
 
-mod address_book;
 mod audit;
 mod bundles;
 mod caller;
+pub mod cbor;
 mod cluster;
-mod commands;
+pub mod commands;
 mod concern;
 mod data_view;
 mod error;
 mod fair_semaphore;
+mod features;
 mod fencing;
-mod flush;
 mod hints;
 mod live;
 mod long_read;
@@ -25,7 +25,6 @@ mod preconditions;
 mod reader;
 mod recovery;
 mod request;
-pub mod search;
 #[allow(
     clippy::module_inception,
     reason = "the file is named after the type in it"
@@ -39,29 +38,25 @@ mod to_api;
 mod tokens;
 mod topics;
 mod waiters;
+pub mod worker;
 mod written;
 
 pub use access::AccessEnded;
-pub use address_book::card_reading::{CardEvent, Cards, CardsRequest, RenderCard};
-pub use address_book::cards::{AddressBook, CardWritten};
-pub use address_book::export::Export;
-pub use address_book::import::{Import, ImportError, ImportFormat, ImportPermit};
-pub use address_book::lists::ContactsRequest;
-pub use address_book::served_card::ServedCard;
-pub use address_book::trash::TrashSelection;
 pub use audit::AuditEntry;
 pub use bundles::BundleImport;
-pub use caller::Caller;
+pub use caller::{Caller, author};
 pub use cluster::{Convergence, HealthCheck};
 pub use commands::{
-    CardCommand, Command, ContactCommand, ContactStep, CounterCommand, ExpiryCondition,
-    ImportedCard, KeyOperation, KeyQuery, KeyReply, KeyType, KeysCommand, KvCommand, MAX_TTL_S,
-    MapCommand, OfflineCommand, RecoverCommand, Replies, Reply, SetCommand, SetOperation,
-    TopicCommand, Write, message_tag, photo_tag, value_tag,
+    Command, CommandPart, CommitContext, CommitResult, CounterCommand, EditSource, FeatureCommand,
+    FeatureReply, HintedChange, KvCommand, MAX_TTL_S, MapCommand, OfflineCommand, OtherPartitions,
+    Outcome, RecoverCommand, Replies, Reply, RequestContext, SetCommand, TopicCommand, Write,
+    WriteList, Writer, bytes_of, check_reply_size, delete_value, map_edit, message_tag, run_all,
+    value_tag,
 };
 pub use concern::WriteTracker;
-pub(crate) use data_view::{DataView, ViewSource};
+pub use data_view::{DataView, ViewSource};
 pub use error::{IDEMPOTENCY_KEY, ServiceError};
+pub use features::{Feature, FeatureCollection, Features};
 pub use fencing::{LeaseHook, check_lease, check_lease_text};
 pub use grapevine_access as access;
 pub use grapevine_positions::{
@@ -70,20 +65,20 @@ pub use grapevine_positions::{
 pub use hints::{HintFileError, Hints};
 pub use live::events::{ChangeItem, Changes, Event};
 pub use live::feed::{Feed, ListenerPermit};
-pub use live::filter::Filter;
+pub use live::filter::{Filter, Selection};
 pub use live::listener::Listener;
-pub use live::subscribers::{Subject, SubscriberGuard, Subscribers};
 pub use long_read::long_read;
 pub use maps::no_field;
-pub use page::{MAX_PAGE_LIMIT, Page, PageRequest};
-pub(crate) use page::{MAX_SCANNED_PER_PAGE, PageBuilder};
+pub(crate) use page::MAX_SCANNED_PER_PAGE;
+pub use page::{MAX_PAGE_LIMIT, Page, PageBuilder, PageRequest};
 pub use preconditions::{ListedTag, Preconditions, Tags};
 pub use reader::Reader;
 pub use recovery::Recovery;
 pub use request::{ClientAddress, RequestId, RequestSource};
 pub use service::{Service, ServiceOptions};
 pub use session::{Session, behind};
-pub use sets::SetCleanUp;
+pub use sets::{SetCleanUp, first_members, read_set, sample_members};
+pub use sharding::{Call, CallFailure, CallKind, FeatureCalls};
 pub use tag::Tag;
 
 pub use written::{WriteReceipt, Writes};

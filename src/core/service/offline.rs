@@ -9,17 +9,14 @@ use std::{
 };
 
 use grapevine_api::{MergeResult, MergeResults};
-use grapevine_contacts::SCHEMA;
 use grapevine_crdt::{Dot, Rank, Timestamp};
 use grapevine_model::{EditOutcome, EntityVersion, OfflineEdit, PartitionId, Role, rfc3339};
 use grapevine_store::Snapshot;
 use serde_json::Value;
 
 use super::{
-    Caller, Command, OfflineCommand, Preconditions, Reply, Service, ServiceError, Session, Write,
-    Writes,
-    commands::{Commits, EditSource},
-    to_api,
+    Caller, Command, EditSource, Features, OfflineCommand, Preconditions, Reply, Service,
+    ServiceError, Session, Write, Writes, to_api,
 };
 
 /// How much two nodes, or two requests of a client, may differ in the time of an edit, in
@@ -85,17 +82,17 @@ impl Service {
         let _writing = self.begin_writing()?;
         let now_ms = self.clock.unix_ms();
         let ahead_ms = client_now_ms.saturating_sub_unsigned(now_ms);
-        let (mut results, edits) = read_edits(caller, given);
-        // The versions that the client had read may still be on their way to this node. If they do
-        // not arrive, the client's own edit may be shown as a conflict.
-        if !self.router.is_sharded() {
-            let lacking = |snapshot: &Snapshot| lacking(&edits, snapshot);
-            let _not_here = self.wait_until(caller, lacking).await;
-        }
+        let (mut results, edits) = read_edits(&self.features, caller, given);
         let partitions = edits.iter().map(|(_, edit)| edit.target.partition());
         let partitions: BTreeSet<PartitionId> = partitions.collect();
         let needs = self.prepare_writes(caller, &session, &partitions).await?;
 
+        // The versions that the client had read may still be on their way to this node. If they do
+        // not arrive, the client's own edit may be shown as a conflict.
+        if needs.is_none() {
+            let lacking = |snapshot: &Snapshot| lacking(&edits, snapshot);
+            let _not_here = self.wait_until(caller, lacking).await;
+        }
         let window = self.offline_window()?;
         let (mut indices, mut writes, mut own) = (Vec::new(), Vec::new(), BTreeMap::new());
         for (index, edit) in edits {
@@ -116,31 +113,20 @@ impl Service {
 
         let (mut indices, mut all_written, mut later_bytes) =
             (indices.into_iter(), Writes::default(), 0);
-        while !writes.is_empty() {
-            let result = self
-                .commit(caller, needs.as_ref(), writes, Commits::Many)
-                .await?;
-            writes = result.rest;
-            for (outcome, index) in result.replies.into_iter().zip(indices.by_ref()) {
-                match outcome {
-                    Ok((reply, written)) => {
-                        for one in written {
-                            all_written.add(one);
-                        }
-                        set_reply(&mut results[index], reply, &mut later_bytes);
-                    }
-                    Err(
-                        error @ (ServiceError::TooLarge { .. } | ServiceError::LeaseNotHeld { .. }),
-                    ) => {
-                        set_status(
-                            &mut results[index],
-                            EditOutcome::Rejected(error.to_string()),
-                        );
-                    }
-                    Err(error) => return Err(error),
+        self.commit_all(caller, needs.as_ref(), writes, &mut all_written, |reply| {
+            let result = &mut results[indices.next().expect("each write has an index")];
+            match reply {
+                Ok(reply) => set_reply(result, reply, &mut later_bytes),
+                Err(
+                    error @ (ServiceError::TooLarge { .. } | ServiceError::LeaseNotHeld { .. }),
+                ) => {
+                    set_status(result, EditOutcome::Rejected(error.to_string()));
                 }
+                Err(error) => return Err(error),
             }
-        }
+            Ok(())
+        })
+        .await?;
         let now = rfc3339(Timestamp::from_unix_ms(now_ms));
         Ok((
             MergeResults { now, results },
@@ -151,11 +137,15 @@ impl Service {
 
 /// Returns a result for each edit, and the edits that `caller` may make, with their indices. The
 /// results of these have no status yet.
-fn read_edits(caller: &Caller, given: &[Value]) -> (Vec<MergeResult>, Vec<(usize, OfflineEdit)>) {
+fn read_edits(
+    features: &Features,
+    caller: &Caller,
+    given: &[Value],
+) -> (Vec<MergeResult>, Vec<(usize, OfflineEdit)>) {
     let mut results = vec![MergeResult::default(); given.len()];
     let (mut edits, mut ids) = (Vec::new(), BTreeSet::new());
     for (index, (json, result)) in given.iter().zip(&mut results).enumerate() {
-        let refused = match OfflineEdit::from_json(json, SCHEMA) {
+        let refused = match features.read_client_edit(json) {
             Ok(edit) if caller.check(&edit.target).is_err() => {
                 "the token does not allow this edit".to_owned()
             }

@@ -43,7 +43,7 @@ pub struct Page<P = String> {
 
 /// A page that is being filled.
 #[derive(Debug)]
-pub(crate) struct PageBuilder {
+pub struct PageBuilder {
     limit: usize,
     items: Vec<Vec<u8>>,
     bytes: usize,
@@ -57,7 +57,7 @@ pub(crate) struct PageBuilder {
 impl PageBuilder {
     /// An empty page for at most `limit` items.
     #[must_use]
-    pub(crate) const fn new(limit: usize) -> Self {
+    pub const fn new(limit: usize) -> Self {
         Self {
             limit,
             items: Vec::new(),
@@ -72,7 +72,7 @@ impl PageBuilder {
 
     /// Adds the item at `cursor` if the page is not full. `render` returns its bytes, or `None` if
     /// it is hidden. Breaks when the page is complete.
-    pub(crate) fn take(
+    pub fn take(
         &mut self,
         cursor: &str,
         render: impl FnOnce() -> Result<Option<Vec<u8>>, ServiceError>,
@@ -103,13 +103,13 @@ impl PageBuilder {
     }
 
     /// Counts the bytes that were read for an item, shown or hidden.
-    pub(crate) fn count(&mut self, entity: &Entity) {
+    pub fn count(&mut self, entity: &Entity) {
         let values = entity.cells().filter_map(|(_, cell)| cell.bytes());
         self.read_bytes += values.map(<[u8]>::len).sum::<usize>();
     }
 
     /// Returns the page.
-    pub(crate) fn finish(self) -> Result<Page, ServiceError> {
+    pub fn finish(self) -> Result<Page, ServiceError> {
         match self.failure {
             Some(error) => Err(error),
             None => Ok(Page {

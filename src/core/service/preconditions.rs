@@ -68,7 +68,7 @@ pub struct Preconditions {
 
 impl Preconditions {
     /// The precondition that the entity has `tag`.
-    pub(crate) fn matching(tag: &Tag) -> Self {
+    pub fn matching(tag: &Tag) -> Self {
         let (is_weak, text) = (false, tag.text().to_owned());
         Self {
             if_match: Some(Tags::Listed(vec![ListedTag { is_weak, text }])),
@@ -84,7 +84,7 @@ impl Preconditions {
 
     /// Checks the preconditions of a write. `current` returns the tag of the stored entity, or
     /// `None` if there is none. It is called only if there are preconditions.
-    pub(crate) fn check_write(
+    pub fn check_write(
         &self,
         current: impl FnOnce() -> Result<Option<Tag>, ServiceError>,
     ) -> Result<(), ServiceError> {

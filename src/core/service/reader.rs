@@ -19,9 +19,12 @@ const EXTRA_ROWS: usize = 32;
 /// The data that a client may see. Without a layout, it is one snapshot of this node.
 #[derive(Clone)]
 pub struct Reader {
-    pub(super) view: DataView,
-    pub(super) caller: Caller,
-    pub(super) now_ms: u64,
+    /// The data. Its reads do not check the rights of the client.
+    pub view: DataView,
+    /// The client.
+    pub caller: Caller,
+    /// The time of the read (milliseconds since 1970).
+    pub now_ms: u64,
 }
 
 impl Service {
@@ -137,14 +140,14 @@ impl Service {
 
 impl Reader {
     /// Returns an entity; an empty one if nothing is stored.
-    pub(super) fn entity(&self, id: &EntityId) -> Result<Entity, ServiceError> {
+    pub fn entity(&self, id: &EntityId) -> Result<Entity, ServiceError> {
         self.caller.check(id)?;
         Ok(self.view.entity(id)?.unwrap_or_default())
     }
 
     /// Runs `read` as a long read. It fills a page of at most `limit` items, and has no other
     /// effect.
-    pub(super) async fn page<T: Send + 'static>(
+    pub async fn page<T: Send + 'static>(
         self,
         limit: usize,
         read: impl Fn(&Self) -> Result<T, ServiceError> + Send + 'static,
@@ -158,7 +161,7 @@ impl Reader {
     }
 
     /// Lists the entities of `collection`. `show` renders one, or returns `None` if it is hidden.
-    pub(super) async fn list(
+    pub async fn list(
         self,
         collection: Collection,
         request: PageRequest,

@@ -10,7 +10,6 @@ use std::{
 
 use grapevine_cluster::{ClusterView, NodeStatus};
 use grapevine_config::{AuditLog, NodeConfig};
-use grapevine_contacts::{Region, SortLocale};
 use grapevine_crdt::HybridClock;
 use grapevine_model::{Retention, WriteConcern};
 use grapevine_secret::Keyring;
@@ -20,12 +19,12 @@ use tokio::sync::{RwLock, RwLockReadGuard, Semaphore};
 use tokio_util::sync::CancellationToken;
 
 use super::{
-    Caller, Checkpoints, Feed, Hints, RequestSource, ServiceError, TombstoneRetention,
-    address_book::import::MAX_IMPORTS, audit, commands::SharedCommits, concern::Confirmations,
-    fair_semaphore::FairSemaphore, fencing::LeaseHook, sharding::Router, waiters::SessionWaiters,
+    Caller, Checkpoints, Feed, Hints, RequestSource, ServiceError, TombstoneRetention, audit,
+    concern::Confirmations, fair_semaphore::FairSemaphore, fencing::LeaseHook, sharding::Router,
+    waiters::SessionWaiters,
 };
 use crate::{
-    Subscribers,
+    Feature, Features,
     access::{Grants, Guard, Principal, Refusal},
 };
 
@@ -34,6 +33,8 @@ const MAX_WAITING_FOR_COUNTERS: usize = 2_048;
 
 /// The settings of a service, and the parts that a node shares with it.
 pub struct ServiceOptions {
+    /// The features that have commands or a collection.
+    pub features: Vec<&'static dyn Feature>,
     /// The clock.
     pub clock: Arc<dyn WallClock>,
     /// The checkpoints, if the caller keeps them up to date.
@@ -47,13 +48,8 @@ pub struct ServiceOptions {
     pub is_open: bool,
     /// The changes that the audit log records.
     pub audit: AuditLog,
-    /// The region whose format is assumed for phone numbers without a country code.
-    pub region: Option<Region>,
-    /// Whether edits of address book programs are merged if they had read an earlier version of the
-    /// card.
-    pub merges_cards: bool,
-    /// The language for sorting names if a request gives none.
-    pub sort_locale: SortLocale,
+    /// The region of this node, as a code of ISO 3166-1. Features read values by its rules.
+    pub region: Option<Arc<str>>,
     /// How many messages a topic keeps at most, and for how long.
     pub retention: Retention,
     /// How long a request waits for the writes that its session token names.
@@ -82,18 +78,13 @@ impl From<&NodeConfig> for ServiceOptions {
     fn from(config: &NodeConfig) -> Self {
         Self {
             clock: Arc::new(SystemClock),
+            features: Vec::new(),
             checkpoints: None,
             lease_hook: None,
             peers: None,
             is_open: (config.is_local() || config.insecure) && config.first_token_file.is_none(),
             audit: config.audit_log,
-            region: config.default_region.as_deref().and_then(Region::from_name),
-            merges_cards: config.merge_cards,
-            sort_locale: config
-                .locale
-                .as_deref()
-                .and_then(SortLocale::from_name)
-                .unwrap_or_default(),
+            region: config.default_region.as_deref().map(Arc::from),
             retention: config.topic_retention(),
             token_wait: Duration::from_millis(config.token_wait_ms),
             max_listeners: config.max_listeners,
@@ -108,6 +99,7 @@ impl From<&NodeConfig> for ServiceOptions {
 /// Everything that a client can ask of this node.
 pub struct Service {
     pub(crate) store: Store,
+    pub(crate) features: Features,
     pub(crate) cluster: Arc<dyn ClusterView>,
     pub(crate) clock: Arc<dyn WallClock>,
     /// The checkpoints, to which the positions of clients refer.
@@ -126,31 +118,20 @@ pub struct Service {
     pub(super) lease_hook: Option<Arc<dyn LeaseHook>>,
     /// The changes that the audit log records.
     pub(crate) audit: AuditLog,
-    /// The region whose format is assumed for phone numbers without a country code.
-    pub(crate) region: Option<Region>,
-    /// Whether edits of address book programs are merged if they had read an earlier version of the
-    /// card.
-    pub(super) merges_cards: bool,
-    /// The language for sorting names if a request gives none.
-    pub(crate) sort_locale: SortLocale,
+    /// The region of this node, as a code of ISO 3166-1. Features read values by its rules.
+    pub(crate) region: Option<Arc<str>>,
     /// How many messages a topic keeps at most, and for how long.
     pub(crate) retention: Retention,
     /// How long a request waits for the writes that its session token names.
     pub(crate) token_wait: Duration,
     /// The requests that wait for writes from other nodes.
     pub(super) waiting: SessionWaiters,
-    /// Commits the writes of clients without a session. It starts with the first of them.
-    pub(super) shared_commits: OnceLock<SharedCommits>,
     /// The clock for the ids of messages that are posted on this node.
     pub(super) message_times: Mutex<HybridClock>,
     /// Sends changes to the clients that listen.
     pub(crate) feed: Feed,
-    /// The subscriptions of the Redis clients of this node.
-    pub(crate) subscribers: Subscribers,
     /// Limits the reads that wait for a counter to reach a value.
     pub(super) counting: FairSemaphore,
-    /// Limits the imports of contacts that run at once.
-    pub(super) imports: Arc<Semaphore>,
     /// Allows one import of a bundle at a time.
     pub(super) bundle_imports: Semaphore,
     /// Allows one backup at a time, because each pins a snapshot.
@@ -191,6 +172,7 @@ impl Service {
         };
         options.hints.resume_clock(&store);
         Self {
+            features: Features::new(store.schema(), &options.features),
             router: Router::new(
                 cluster.driver(),
                 Arc::clone(checkpoints.positions().known()),
@@ -207,17 +189,12 @@ impl Service {
             cluster,
             clock,
             region: options.region,
-            merges_cards: options.merges_cards,
-            sort_locale: options.sort_locale,
             retention: options.retention,
             token_wait: options.token_wait,
             waiting: SessionWaiters::default(),
-            shared_commits: OnceLock::new(),
             message_times: Mutex::default(),
             feed: Feed::new(options.max_listeners, options.heartbeat),
-            subscribers: Subscribers::default(),
             counting: FairSemaphore::new(MAX_WAITING_FOR_COUNTERS),
-            imports: Arc::new(Semaphore::new(MAX_IMPORTS)),
             bundle_imports: Semaphore::new(1),
             backups: Arc::new(Semaphore::new(1)),
             writing: RwLock::new(()),
@@ -254,6 +231,12 @@ impl Service {
     #[must_use]
     pub fn node(&self) -> NodeStatus {
         self.cluster.node()
+    }
+
+    /// Returns the region of this node, for values that depend on one.
+    #[must_use]
+    pub fn region(&self) -> Option<&str> {
+        self.region.as_deref()
     }
 
     /// Returns true if the cluster has a layout.
@@ -316,7 +299,7 @@ impl Service {
     /// Begins writes. Refuses them while the clock is wrong, or if this node is leaving its
     /// cluster. Keep the returned guard until the writes are durable: the node does not leave
     /// before.
-    pub(super) fn begin_writing(&self) -> Result<RwLockReadGuard<'_, ()>, ServiceError> {
+    pub fn begin_writing(&self) -> Result<RwLockReadGuard<'_, ()>, ServiceError> {
         self.check_clock()?;
         match self.writing.try_read() {
             Ok(writing) if !self.cluster.is_leaving() => Ok(writing),

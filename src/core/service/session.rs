@@ -180,7 +180,7 @@ impl Service {
 
     /// Returns the token of the session after `writes`. If it gets too long, one moment stands for
     /// everything that this node holds now.
-    pub(crate) fn token_after(&self, session: Session, writes: Writes) -> String {
+    pub fn token_after(&self, session: Session, writes: Writes) -> String {
         let mut token = session.0.unwrap_or_default();
         for (partition, dot) in writes.into_dots() {
             token.insert(partition, dot);

@@ -18,8 +18,9 @@ use super::{
 };
 
 pub use clean_up::SetCleanUp;
-pub(crate) use members::{first_members, list_members, read_set, with_lifetimes};
-pub(crate) use sample::sample_members;
+pub use members::{first_members, read_set};
+pub(crate) use members::{list_members, with_lifetimes};
+pub use sample::sample_members;
 
 impl Reader {
     /// Returns the size of a set. One that was never changed has no members.

@@ -65,7 +65,7 @@ impl WriteReceipt {
 
     /// Returns what a node must hold to show `entity` as it is.
     #[must_use]
-    pub(crate) fn nothing(id: &EntityId, entity: &Entity) -> Self {
+    pub fn nothing(id: &EntityId, entity: &Entity) -> Self {
         Self {
             partition: id.partition(),
             own: None,

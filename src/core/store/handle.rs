@@ -3,7 +3,7 @@
 use std::{os::unix::fs::MetadataExt as _, path::PathBuf, sync::Arc, time::Duration};
 
 use grapevine_crdt::{FieldCell, ReplicaId, Timestamp};
-use grapevine_model::{CommitRecord, EntityId, Op};
+use grapevine_model::{CommitRecord, EntityId, Op, Schema};
 use grapevine_telemetry::{
     metrics::{Exposition, to_f64},
     traces::WriteSpans,
@@ -67,6 +67,7 @@ pub struct Store {
 #[derive(Debug)]
 struct Inner {
     identity: Identity,
+    schema: &'static Schema,
     history: HistoryLimits,
     directory: PathBuf,
     queue: mpsc::Sender<Job>,
@@ -86,7 +87,13 @@ impl Store {
         Self::open_on(options, clock, Box::<FileSystem>::default())
     }
 
-    /// Returns the limits of the history of contacts.
+    /// Returns the schema with which the store was opened.
+    #[must_use]
+    pub fn schema(&self) -> &'static Schema {
+        self.inner.schema
+    }
+
+    /// Returns the limits of the history of entities.
     #[must_use]
     pub fn history_limits(&self) -> HistoryLimits {
         self.inner.history
@@ -98,7 +105,7 @@ impl Store {
         disk: Box<dyn Disk>,
     ) -> Result<Self, StoreError> {
         let limits = options.batch();
-        let history = options.history;
+        let (schema, history) = (options.schema, options.history);
         let queue_wait = Duration::from_millis(options.queue_wait_ms);
         let directory = options.directory.clone();
         let (queue, receiver) = mpsc::channel(options.queue_length.max(1));
@@ -137,6 +144,7 @@ impl Store {
         Ok(Self {
             inner: Arc::new(Inner {
                 identity,
+                schema,
                 history,
                 directory,
                 queue,

@@ -8,7 +8,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use grapevine_model::{Channel, Collection};
-use grapevine_service::{Filter, ServiceError, Subject};
+use grapevine_service::{Filter, ServiceError};
 
 use super::{
     client::{Client, unknown_subcommand, wrong_arguments},
@@ -17,6 +17,7 @@ use super::{
     pipeline::Plan,
     reply::{RedisError, Reply},
     scan::checked_pattern,
+    subscribers::Subject,
 };
 
 /// The maximum number of channels and patterns of one client.
@@ -37,9 +38,7 @@ pub(super) fn publish(client: &Client, arguments: &[Bytes]) -> Result<Plan, Redi
         &client.name
     };
     let write = service.publish(channel(name)?, author.to_owned(), &arguments[2])?;
-    let receivers = service
-        .subscribers()
-        .receivers(name, |it| matches(it, name));
+    let receivers = service.subscribers.receivers(name, |it| matches(it, name));
     Ok(Plan::from_write(write, Reply::count(receivers)))
 }
 
@@ -57,7 +56,7 @@ impl Client {
         };
         let mut replies = Vec::new();
         for requested in &arguments[1..] {
-            let service = Arc::clone(&self.service);
+            let service = Arc::clone(&self.service.service);
             let caller = self.caller()?.clone();
             // A small copy, so that it keeps no larger memory.
             let requested = Bytes::copy_from_slice(requested);
@@ -82,7 +81,7 @@ impl Client {
                     };
                     service.watch(caller, filter, None).await?
                 };
-                let guard = self.service.subscribers().add(subject.clone());
+                let guard = self.service.subscribers.add(subject.clone());
                 self.subscriptions.add(subject, listener, guard);
             }
             replies.push(self.subscribed(name, Reply::Bytes(requested)));
@@ -94,7 +93,11 @@ impl Client {
     /// clients of all nodes.
     pub(super) async fn pubsub(&self, arguments: &[Bytes]) -> Result<Reply, RedisError> {
         let caller = self.caller()?;
-        let count = |only| self.service.count_subscribers(caller, only);
+        let count = |only| {
+            self.service
+                .subscribers
+                .count_on_members(&self.service, caller, only)
+        };
         match (
             arguments[1].to_ascii_lowercase().as_slice(),
             &arguments[2..],

@@ -4,13 +4,14 @@ use std::{net::SocketAddr, sync::Arc};
 
 use bytes::Bytes;
 use grapevine_service::{
-    Caller, ClientAddress, RequestId, RequestSource, Service, ServiceError, WriteTracker,
+    Caller, ClientAddress, RequestId, RequestSource, ServiceError, WriteTracker,
     access::{Principal, Refusal},
 };
 
 use super::{
     decoder::{CommandLimits, integer},
     reply::{Protocol, RedisError, Reply},
+    service::RedisService,
     shared::Shared,
     subscriptions::Subscriptions,
     transaction::Transaction,
@@ -46,7 +47,7 @@ const BAD_NAME: RedisError =
 
 /// A client of one connection.
 pub(super) struct Client {
-    pub(super) service: Arc<Service>,
+    pub(super) service: Arc<RedisService>,
     pub(super) shared: Arc<Shared>,
     /// The number of the connection.
     id: u64,
@@ -67,7 +68,7 @@ pub(super) struct Client {
 
 impl Client {
     pub(super) fn new(
-        service: Arc<Service>,
+        service: Arc<RedisService>,
         shared: Arc<Shared>,
         address: SocketAddr,
         id: u64,

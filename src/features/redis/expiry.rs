@@ -1,12 +1,13 @@
 //! Commands that read or change the time at which a key expires.
 
 use bytes::Bytes;
-use grapevine_service::{ExpiryCondition, KeyOperation, KeyQuery, KeyReply, MAX_TTL_S};
+use grapevine_service::MAX_TTL_S;
 
 use super::{
     client::Client,
     decoder::integer,
     keys::{PlanResult, Replies, count, first, one, two, value},
+    keyspace::{ExpiryCondition, KeyOperation, KeyQuery, KeyReply},
     reply::{RedisError, Reply},
 };
 

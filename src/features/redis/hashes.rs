@@ -2,12 +2,12 @@
 
 use bytes::Bytes;
 use grapevine_model::kv::AddError;
-use grapevine_service::{KeyOperation, KeyQuery, KeyReply};
 
 use super::{
     client::{Client, wrong_arguments},
     decoder::integer,
     keys::{PlanResult, Replies, count_of, first, one, only_item, to_reply},
+    keyspace::{KeyOperation, KeyQuery, KeyReply},
     pipeline::Plan,
     reply::{Protocol, RedisError, Reply},
     sets::random_count,

@@ -1,18 +1,19 @@
 //! Commands on keys that hold a text, bytes or a number. Redis calls them strings.
 //!
-//! This reads the arguments, and forms the replies. The service decides the meaning of each
+//! This reads the arguments, and forms the replies. `keyspace` decides the meaning of each
 //! command.
 
 use std::vec;
 
 use bytes::Bytes;
 use grapevine_model::{Collection, EntityId, kv::AddError};
-use grapevine_service::{KeyOperation, KeyQuery, KeyReply, KeyType, ServiceError};
+use grapevine_service::ServiceError;
 
 use super::{
     client::{Client, wrong_arguments},
     decoder::integer,
     expiry::Unit,
+    keyspace::{KeyOperation, KeyQuery, KeyReply, KeyType, flush_keys},
     pipeline::Plan,
     reply::{RedisError, Reply},
 };
@@ -262,7 +263,7 @@ impl Client {
         if !self.shared.limits.allows_flush {
             return Err(NO_FLUSH);
         }
-        self.service.flush_keys(self.caller()?).await?;
+        flush_keys(&self.service, self.caller()?).await?;
         self.service.confirm(self.caller()?).await?;
         Ok(Reply::OK)
     }

@@ -5,7 +5,7 @@
 //! the commands that have arrived together on a `connection` into a `pipeline`, which shares one
 //! read or one durable commit. `docs/redis.md` lists the commands, and says how they merge.
 //!
-//! This crate must not know how the store keeps data, or how cells merge.
+//! [`keyspace`] says what a command does with the stored data. The other modules only translate.
 
 #![allow(
     clippy::unnecessary_wraps,
@@ -22,6 +22,7 @@ mod expiry;
 mod glob;
 mod hashes;
 mod keys;
+pub mod keyspace;
 mod meter;
 mod multi;
 mod pipeline;
@@ -29,15 +30,19 @@ mod reply;
 mod scan;
 mod server;
 mod server_info;
+mod service;
 mod sets;
 mod shared;
+mod subscribers;
 mod subscriptions;
 mod table;
 mod transaction;
 mod wait;
 
 pub use decoder::{CommandLimits, Decoder, ProtocolError};
+pub use keyspace::FEATURE;
 pub use meter::Meter;
 pub use server::{RedisState, serve};
+pub use service::RedisService;
 pub use shared::RedisLimits;
 pub use table::command_names;

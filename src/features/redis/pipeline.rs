@@ -4,12 +4,13 @@
 use std::{collections::VecDeque, mem, vec};
 
 use grapevine_model::EntityId;
-use grapevine_service::{
-    Caller, Command, KeyOperation, KeyReply, KeysCommand, Preconditions, Reply as ServiceReply,
-    Service, ServiceError, Write, WriteTracker,
-};
+use grapevine_service::{Caller, Reply as ServiceReply, ServiceError, Write, WriteTracker};
 
-use super::reply::{RedisError, Reply};
+use super::{
+    keyspace::{KeyOperation, KeyReply, KeysCommand, KeysReply},
+    reply::{RedisError, Reply},
+    service::RedisService,
+};
 
 /// Once the data and the replies of a read have this size, the replies are sent, and other clients
 /// get their turn.
@@ -43,11 +44,7 @@ impl Plan {
         let (id, command) = (id.clone(), KeysCommand(operations));
         Ok(Self {
             is_read: command.is_read(),
-            write: Write {
-                id,
-                command: Command::Keys(command),
-                preconditions: Preconditions::default(),
-            },
+            write: Write::new(id, command),
             render: Render::Keys(render),
         })
     }
@@ -115,7 +112,7 @@ impl Pipeline {
     /// Runs all commands as one transaction. If one of them is refused, none takes effect.
     pub(super) async fn run_transaction(
         mut self,
-        service: &Service,
+        service: &RedisService,
         caller: &Caller,
     ) -> Result<Vec<IndexedReply>, RedisError> {
         for (_, step) in &self.steps {
@@ -163,7 +160,7 @@ impl Pipeline {
     /// others stay.
     pub(super) async fn run_some(
         &mut self,
-        service: &Service,
+        service: &RedisService,
         caller: Result<&Caller, RedisError>,
     ) -> Vec<IndexedReply> {
         let mut replies = Vec::with_capacity(self.steps.len());
@@ -206,13 +203,17 @@ impl Pipeline {
         }
     }
 
-    async fn commit(&mut self, service: &Service, caller: &Caller) -> Result<Results, RedisError> {
+    async fn commit(
+        &mut self,
+        service: &RedisService,
+        caller: &Caller,
+    ) -> Result<Results, RedisError> {
         let needs_confirmation = caller
             .tracker()
             .is_some_and(WriteTracker::needs_confirmation);
         let are_reads = needs_confirmation.then(|| self.are_reads());
         let writes = mem::take(&mut self.writes);
-        let (mut results, rest) = service.write_some(caller, writes.into()).await?;
+        let (mut results, rest) = service.commit(caller, writes.into()).await?;
         self.writes = rest.into();
         if let Some(are_reads) = are_reads {
             confirm(service, caller, &mut results, &are_reads).await;
@@ -220,7 +221,11 @@ impl Pipeline {
         Ok(results)
     }
 
-    async fn read(&mut self, service: &Service, caller: &Caller) -> Result<Results, RedisError> {
+    async fn read(
+        &mut self,
+        service: &RedisService,
+        caller: &Caller,
+    ) -> Result<Results, RedisError> {
         let reading = service.read_some(caller, &mut self.writes, MAX_READ_BYTES);
         let (results, bytes) = reading.await?;
         self.has_read_much = bytes >= MAX_READ_BYTES;
@@ -237,11 +242,11 @@ impl Pipeline {
         if let Some((index, Step::Waiting(render))) = self.steps.pop_front() {
             let reply = match (result, render) {
                 (Err(error), _) => Reply::Error(error),
-                (Ok(ServiceReply::Keys(results)), Render::Keys(render)) => {
-                    render(results.into_iter())
-                }
+                (Ok(reply), Render::Keys(render)) => match reply.into_feature() {
+                    Some(KeysReply::Keys(results)) => render(results.into_iter()),
+                    Some(KeysReply::Unfinished(_)) | None => Reply::Nothing,
+                },
                 (Ok(_), Render::Fixed(reply)) => reply,
-                (Ok(_), Render::Keys(_)) => Reply::Nothing,
             };
             replies.push((index, reply));
         }
@@ -259,7 +264,12 @@ impl Pipeline {
 
 /// Waits for the write concern. If too few replicas confirm, the writes among `results` get that
 /// error.
-async fn confirm(service: &Service, caller: &Caller, results: &mut Results, are_reads: &[bool]) {
+async fn confirm(
+    service: &RedisService,
+    caller: &Caller,
+    results: &mut Results,
+    are_reads: &[bool],
+) {
     if let Err(error) = service.confirm(caller).await {
         for (result, is_read) in results.iter_mut().zip(are_reads) {
             if !is_read && result.is_ok() {
@@ -280,5 +290,6 @@ fn transaction_error(error: ServiceError) -> RedisError {
 }
 
 fn is_read(write: &Result<Write, ServiceError>) -> bool {
-    matches!(write, Ok(Write { command: Command::Keys(keys), .. }) if keys.is_read())
+    let command = write.as_ref().ok().and_then(|it| it.command.as_feature());
+    command.is_some_and(KeysCommand::is_read)
 }

@@ -16,6 +16,7 @@ use super::{
     glob::{literal_prefix, matches},
     hashes,
     keys::WRONG_TYPE,
+    keyspace::{can_be_set, count_keys, key_names},
     pipeline::Pipeline,
     reply::{RedisError, Reply},
     sets::set_key,
@@ -57,7 +58,7 @@ impl Client {
         };
         let pattern = pattern.clone();
         let includes = move |key: &str| matches(&pattern, key.as_bytes());
-        let page = reader.key_names(KEY_COLLECTIONS[collection], request, includes);
+        let page = key_names(reader, KEY_COLLECTIONS[collection], request, includes);
         let page = self.service.unless_closing(page).await??;
         let next = match page.next {
             Some(last) => Some((collection, Some(last))),
@@ -152,7 +153,7 @@ impl Client {
             .service
             .read_partition(caller, &session, partition)
             .await?;
-        if !reader.can_be_set(&set).await? {
+        if !can_be_set(&reader, &set).await? {
             return Err(WRONG_TYPE);
         }
         let request = PageRequest {
@@ -238,7 +239,7 @@ impl Client {
 
     /// `DBSIZE`. For a limited token it lists the keys, which takes long if there are many.
     pub(super) async fn dbsize(&self) -> Result<Reply, RedisError> {
-        if let Some(count) = self.service.count_keys(self.caller()?).await? {
+        if let Some(count) = count_keys(&self.service, self.caller()?).await? {
             return Ok(Reply::count(count));
         }
         let (mut count, mut next) = (0, Some((0, None)));

@@ -5,7 +5,6 @@ use std::sync::Arc;
 use grapevine_server::{
     IncomingConnection, NegotiatedStream, RequestMemory, ResponseMemory, Server, Tls,
 };
-use grapevine_service::Service;
 use grapevine_util::future::BoxFuture;
 use tokio::{io::AsyncWriteExt as _, net::TcpListener, sync::Semaphore};
 use tokio_util::sync::CancellationToken;
@@ -15,6 +14,7 @@ use super::{
     connection::{Connection, close_gracefully},
     cursors::Cursors,
     meter::Meter,
+    service::RedisService,
     shared::{RedisLimits, Shared},
 };
 
@@ -24,7 +24,7 @@ const MAX_LONG_REPLIES: usize = 4;
 /// The service, and what only Redis clients need.
 pub struct RedisState {
     /// Everything that clients can ask for.
-    pub service: Arc<Service>,
+    pub service: Arc<RedisService>,
     /// The limits.
     pub limits: RedisLimits,
     /// TLS, if the server uses it.

@@ -7,6 +7,7 @@ use super::{
     client::{Client, VERSION, unknown_subcommand, wrong_arguments},
     decoder::integer,
     glob::matches,
+    keyspace::count_keys,
     reply::{Protocol, RedisError, Reply},
 };
 
@@ -98,7 +99,7 @@ impl Client {
         let Ok(caller) = self.caller() else {
             return Vec::new();
         };
-        match self.service.count_keys(caller).await {
+        match count_keys(&self.service, caller).await {
             // Programs that read the line need all three numbers.
             Ok(Some(keys @ 1..)) => vec![format!("db0:keys={keys},expires=0,avg_ttl=0")],
             Ok(_) | Err(_) => Vec::new(),
@@ -134,7 +135,7 @@ impl Client {
             }
             "Stats" => {
                 let [succeeded, failed] = meter.outcomes();
-                let (channels, patterns) = self.service.subscribers().subjects();
+                let (channels, patterns) = self.service.subscribers.subjects();
                 vec![
                     format!("total_connections_received:{accepted}"),
                     format!("total_commands_processed:{}", succeeded + failed),

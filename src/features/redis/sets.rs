@@ -2,12 +2,13 @@
 
 use bytes::Bytes;
 use grapevine_model::set::SetKey;
-use grapevine_service::{KeyOperation, KeyQuery, ServiceError, SetOperation};
+use grapevine_service::ServiceError;
 
 use super::{
     client::Client,
     decoder::integer,
     keys::{PlanResult, first, id, one, only_item, text},
+    keyspace::{KeyOperation, KeyQuery, SetOperation},
     reply::{RedisError, Reply},
 };
 

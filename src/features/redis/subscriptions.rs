@@ -5,11 +5,15 @@ use std::{collections::BTreeMap, future::pending};
 use bytes::Bytes;
 use grapevine_api::{Change, Message};
 use grapevine_model::{Channel, MessageDraft};
-use grapevine_service::{ChangeItem, Event, Listener, Subject, SubscriberGuard};
+use grapevine_service::{ChangeItem, Event, Listener};
 use tokio::sync::mpsc;
 use tokio_util::task::AbortOnDropHandle;
 
-use super::{glob::matches, reply::Reply};
+use super::{
+    glob::matches,
+    reply::Reply,
+    subscribers::{Subject, SubscriberGuard},
+};
 
 /// How many messages wait for one client. The others wait in the feed of the node, which all
 /// clients share.

@@ -1,7 +1,10 @@
 //! Connects the address book to the node.
 
+use std::sync::Arc;
+
 use grapevine_config::{ConfigError, NodeConfig, Origin};
-use grapevine_contacts::{Region, SortLocale};
+use grapevine_contacts::{Contacts, Region, SortLocale};
+use grapevine_service::Service;
 
 /// Checks the settings that only the address book understands.
 pub(crate) fn check_settings(config: &NodeConfig) -> Result<(), ConfigError> {
@@ -28,4 +31,13 @@ pub(crate) fn check_settings(config: &NodeConfig) -> Result<(), ConfigError> {
         ));
     }
     Ok(())
+}
+
+/// Returns the address book in `service`.
+pub(crate) fn open(config: &NodeConfig, service: &Arc<Service>) -> Arc<Contacts> {
+    let locale = config.locale.as_deref().and_then(SortLocale::from_name);
+    Arc::new(Contacts::new(
+        Arc::clone(service),
+        locale.unwrap_or_default(),
+    ))
 }

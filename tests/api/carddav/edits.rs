@@ -1,6 +1,5 @@
 //! Edits of address book programs, while somebody else changes the same contacts.
 
-use grapevine_service::ServiceOptions;
 use serde_json::json;
 
 use super::{BOOK, Program, between, card, status};
@@ -16,8 +15,7 @@ use crate::{
 #[tokio::test]
 async fn an_edit_of_an_older_card_is_merged_or_refused_as_the_setting_says() {
     for merges in [true, false] {
-        let choose = |options: &mut ServiceOptions| options.merges_cards = merges;
-        let server = TestServer::start_set(|_| {}, |_| {}, choose).await;
+        let server = TestServer::start_merging(merges, |_| {}, |_| {}, |_| {}).await;
         let program = Program(&server);
         let sent = card("m1", "Max", "TITLE:Cook\r\n");
         assert_eq!(

@@ -5,9 +5,9 @@ use std::{
     sync::{Arc, atomic::Ordering},
 };
 
-use grapevine_contacts::SCHEMA;
+use grapevine_contacts::{Contacts, Import, ImportFormat, SCHEMA, SortLocale};
 use grapevine_secret::Keyring;
-use grapevine_service::{Import, ImportFormat, RequestSource, Service, ServiceOptions, Session};
+use grapevine_service::{RequestSource, Service, ServiceOptions, Session};
 use grapevine_store::{Store, StoreOptions};
 use grapevine_util::clock::SystemClock;
 use tempfile::TempDir;
@@ -18,7 +18,7 @@ use crate::support::{nodes, server::FakeCluster};
 const CARDS: usize = 1_500;
 
 struct World {
-    service: Arc<Service>,
+    service: Contacts,
     cluster: Arc<FakeCluster>,
     _directory: TempDir,
 }
@@ -31,10 +31,13 @@ impl World {
         let cluster = Arc::new(FakeCluster::default());
         let options = ServiceOptions {
             peers: Some(Keyring::new(&nodes::secrets(), "grapevine").0),
-            ..ServiceOptions::default()
+            ..crate::support::server::service_options()
         };
         Self {
-            service: Arc::new(Service::new(store, cluster.clone(), options)),
+            service: Contacts::new(
+                Arc::new(Service::new(store, cluster.clone(), options)),
+                SortLocale::default(),
+            ),
             cluster,
             _directory: directory,
         }

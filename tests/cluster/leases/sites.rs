@@ -279,12 +279,12 @@ impl Sites {
             let options = ServiceOptions {
                 lease_hook: Some(service_hook(leasing.clone())),
                 token_wait: Duration::from_secs(20),
-                ..ServiceOptions::default()
+                ..crate::support::server::service_options()
             };
             let service = Arc::new(Service::new(peer.store.clone(), cluster.clone(), options));
             let leases = Arc::new(Leases::new(Arc::clone(&service), leasing.clone()));
             let state = HttpState::new(service, HttpLimits::default());
-            let http = HttpSide::start_with(state, vec![routes(leases)]);
+            let http = HttpSide::start_with(state, true, vec![routes(leases)]);
             nodes.push(Site {
                 peer,
                 cluster,

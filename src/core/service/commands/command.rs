@@ -1,17 +1,19 @@
 //! The writes that clients ask for, and the rights that they need.
 
+use std::{any::Any, sync::Arc};
+
 use grapevine_model::{Collection, EntityId, PartitionId, Role, read_topic_key};
 use grapevine_store::Snapshot;
-use serde::{Deserialize, Serialize};
+use serde::{Deserialize, Serialize, Serializer};
 
 use super::{
-    ContactCommand, CounterCommand, KeysCommand, KvCommand, MapCommand, OfflineCommand,
-    RecoverCommand, Reply, SetCommand, TopicCommand, Writer, transaction,
+    CounterCommand, FeatureCommand, HintedChange, KvCommand, MapCommand, OfflineCommand,
+    RecoverCommand, SetCommand, TopicCommand,
 };
 use crate::{Caller, Preconditions, ServiceError, WriteReceipt, audit::AuditEntry, fencing};
 
 /// A change that a client asks for.
-#[derive(Clone, Debug, Serialize, Deserialize)]
+#[derive(Clone, Debug, Serialize)]
 pub enum Command {
     /// Changes a key-value.
     Kv(KvCommand),
@@ -23,18 +25,24 @@ pub enum Command {
     Map(MapCommand),
     /// Changes a set. The id of the write stands for the whole set.
     Set(SetCommand),
-    /// Changes a contact.
-    Contact(ContactCommand),
-    /// Reads or changes keys, as Redis does.
-    Keys(KeysCommand),
     /// Merges an edit that was made offline.
     Offline(Box<OfflineCommand>),
     /// Writes an entity of a backup again.
     Recover(Box<RecoverCommand>),
-    /// Makes all of these writes, or none: see [`Service::write_transaction`].
-    ///
-    /// [`Service::write_transaction`]: crate::Service::write_transaction
+    /// Makes all of these writes, or none. With a layout, they must be in one partition.
     Transaction(Vec<Write>),
+    /// A command of a feature.
+    #[serde(untagged, serialize_with = "serialize_with_tag")]
+    Feature(Arc<dyn FeatureCommand>),
+}
+
+/// Encodes the command of a feature like a variant of [`Command`].
+fn serialize_with_tag<S: Serializer>(
+    command: &Arc<dyn FeatureCommand>,
+    serializer: S,
+) -> Result<S::Ok, S::Error> {
+    let value: &dyn erased_serde::Serialize = &**command;
+    serializer.collect_map([(command.tag(), value)])
 }
 
 impl From<KvCommand> for Command {
@@ -61,9 +69,9 @@ impl From<SetCommand> for Command {
     }
 }
 
-impl From<ContactCommand> for Command {
-    fn from(command: ContactCommand) -> Self {
-        Self::Contact(command)
+impl<T: FeatureCommand> From<T> for Command {
+    fn from(command: T) -> Self {
+        Self::Feature(Arc::new(command))
     }
 }
 
@@ -79,69 +87,65 @@ pub struct Write {
 }
 
 impl Write {
+    /// A write without preconditions.
+    pub fn new(id: EntityId, command: impl Into<Command>) -> Self {
+        Self {
+            id,
+            command: command.into(),
+            preconditions: Preconditions::default(),
+        }
+    }
+
     /// Returns the partitions of the entities that the client names.
-    pub(super) fn partitions(&self) -> impl Iterator<Item = PartitionId> {
+    pub(crate) fn partitions(&self) -> impl Iterator<Item = PartitionId> {
         let writes = match &self.command {
             Command::Transaction(writes) => writes.as_slice(),
             _ => std::slice::from_ref(self),
         };
-        writes.iter().flat_map(Self::own_partitions)
-    }
-
-    fn own_partitions(&self) -> impl Iterator<Item = PartitionId> {
-        let (keys, other) = match &self.command {
-            Command::Keys(KeysCommand(operations)) => (operations.as_slice(), None),
-            Command::Contact(ContactCommand::Merge(other) | ContactCommand::Unmerge(other)) => {
-                (&[][..], Some(&other.0))
-            }
-            _ => (&[][..], None),
-        };
-        let keys = keys
-            .iter()
-            .flat_map(|(id, it)| it.other_keys().iter().chain([id]));
-        keys.chain(other).chain([&self.id]).map(EntityId::partition)
-    }
-
-    /// Returns true if the write needs all its keys at once, so that no replica can make a part of
-    /// it.
-    pub(super) fn is_indivisible(&self) -> bool {
-        match &self.command {
-            Command::Keys(command) => command.is_indivisible(),
-            command => matches!(command, Command::Transaction(_)),
-        }
+        writes.iter().flat_map(|write| {
+            let others = write
+                .command
+                .feature()
+                .map(FeatureCommand::other_partitions);
+            others.into_iter().flatten().chain([write.id.partition()])
+        })
     }
 
     /// Returns the entities that this write will probably read.
     pub(super) fn entities(&self) -> impl Iterator<Item = EntityId> {
-        let (keys, own) = match &self.command {
-            Command::Keys(command) => (Some(command), None),
-            _ => (None, Some(self.id.clone())),
-        };
-        keys.into_iter().flat_map(KeysCommand::entities).chain(own)
+        let named = self.command.feature().map(|it| it.entities(&self.id));
+        let own = named.is_none().then(|| self.id.clone());
+        named.into_iter().flatten().chain(own)
     }
 
     /// Counts the writes that the client had read before this edit and that `snapshot` lacks.
     /// Without them, the client's own edit may be shown as a conflict.
-    pub(super) fn lacking(&self, snapshot: &Snapshot) -> u64 {
+    pub(crate) fn lacking(&self, snapshot: &Snapshot) -> u64 {
         let vector = &snapshot.state().partition(self.id.partition()).vector;
         match &self.command {
             Command::Offline(command) => command.edit.version.lacking(vector),
-            Command::Contact(ContactCommand::Card(command)) => command.lacking(vector),
+            Command::Feature(command) => command.lacking(vector),
             _ => 0,
         }
     }
 
-    /// Returns true if this is the second half of a request, which fails without it.
-    pub(super) const fn is_required_step(&self) -> bool {
-        matches!(&self.command, Command::Contact(ContactCommand::Step(step)) if step.is_required())
+    /// Returns the change as a hint. Returns `None` if it needs the stored data, or has a condition,
+    /// a lease or a lifetime.
+    pub(crate) fn hint(&self) -> Option<HintedChange> {
+        match &self.command {
+            _ if self.preconditions != Preconditions::default() => None,
+            Command::Kv(KvCommand::Put(value)) if value.expires_ms.is_none() => {
+                Some(HintedChange::Put(value.clone()))
+            }
+            Command::Kv(KvCommand::Delete) => Some(HintedChange::Delete),
+            command => command.feature()?.hint(),
+        }
     }
 
     /// Notes what a replica has written for this write, for later edits of the same request.
-    pub(super) fn note_forwarded(&self, receipts: &[WriteReceipt]) {
+    pub(crate) fn note_forwarded(&self, receipts: &[WriteReceipt]) {
         if let Command::Offline(command) = &self.command {
-            command
-                .own()
-                .extend(receipts.first().and_then(WriteReceipt::own));
+            command.note_written(receipts.first().and_then(WriteReceipt::own));
         }
     }
 
@@ -153,49 +157,63 @@ impl Write {
             fencing::authorize(caller, &self.id, fence)?;
         }
         match &self.command {
-            // The node chose the id, so the id does not say whether the client may write it.
-            Command::Contact(ContactCommand::Create { .. }) => {
-                caller.check_all(Collection::Contacts, "")
-            }
             Command::Topic(_) => match read_topic_key(self.id.key()) {
                 Some((topic, _)) => caller.check_all(Collection::Topics, &topic.prefix()),
                 None => caller.check(&self.id),
             },
-            Command::Keys(command) => command.authorize(caller),
+            Command::Feature(command) => command.authorize(&self.id, caller),
             Command::Transaction(writes) => writes.iter().try_for_each(|it| it.authorize(caller)),
             Command::Kv(_)
             | Command::Map(_)
             | Command::Set(_)
             | Command::Counter(_)
             | Command::Offline(_)
-            | Command::Recover(_)
-            | Command::Contact(_) => caller.check(&self.id),
+            | Command::Recover(_) => caller.check(&self.id),
         }
     }
 
     /// Begins the entries of the audit log: one for each entity that this changes.
     pub(super) fn audited(&self, caller: &Caller) -> Vec<AuditEntry> {
         let begin = |id: &EntityId, name| caller.begin(Role::Write, name).with_entity(id);
-        match &self.command {
-            Command::Keys(command) => {
-                let changes = command.changes();
-                changes.map(|(id, name)| begin(&id, name)).collect()
-            }
+        let name = match &self.command {
+            Command::Kv(command) => command.name(),
+            Command::Counter(command) => command.name(),
+            Command::Topic(command) => command.name(),
+            Command::Map(command) => command.name(),
+            Command::Set(command) => command.name(),
+            Command::Offline(_) => "merge",
+            Command::Recover(_) => "recover",
             Command::Transaction(writes) => {
-                writes.iter().flat_map(|it| it.audited(caller)).collect()
+                return writes.iter().flat_map(|it| it.audited(caller)).collect();
             }
-            // An import has one entry for the whole file.
-            Command::Contact(ContactCommand::Import(_)) => Vec::new(),
-            command => vec![begin(&self.id, command.name())],
-        }
+            Command::Feature(command) => {
+                let changes = command.changes(&self.id).into_iter();
+                return changes.map(|(id, name)| begin(&id, name)).collect();
+            }
+        };
+        vec![begin(&self.id, name)]
     }
 }
 
 impl Command {
+    /// Returns the command of a feature, if this is one.
+    pub(crate) fn feature(&self) -> Option<&dyn FeatureCommand> {
+        match self {
+            Self::Feature(command) => Some(&**command),
+            _ => None,
+        }
+    }
+
+    /// Returns the command of a feature, if it has the type `T`.
+    #[must_use]
+    pub fn as_feature<T: FeatureCommand>(&self) -> Option<&T> {
+        (self.feature()? as &dyn Any).downcast_ref()
+    }
+
     /// The role that a client needs. `only` is the collection that its access token is limited to.
     fn role(&self, only: Option<Collection>) -> Role {
         match self {
-            Self::Keys(command) => command.role(only),
+            Self::Feature(command) => command.role(only),
             Self::Recover(_) => Role::Admin,
             Self::Counter(command) if command.only_adds() => Role::Add,
             // Each write of a transaction is checked too.
@@ -205,44 +223,7 @@ impl Command {
             | Self::Set(_)
             | Self::Counter(_)
             | Self::Topic(_)
-            | Self::Offline(_)
-            | Self::Contact(_) => Role::Write,
-        }
-    }
-
-    /// The name of the operation in the audit log.
-    const fn name(&self) -> &'static str {
-        match self {
-            Self::Kv(command) => command.name(),
-            Self::Counter(command) => command.name(),
-            Self::Topic(command) => command.name(),
-            Self::Map(command) => command.name(),
-            Self::Set(command) => command.name(),
-            Self::Contact(command) => command.name(),
-            Self::Keys(_) => "keys",
-            Self::Offline(_) => "merge",
-            Self::Recover(_) => "recover",
-            Self::Transaction(_) => "transaction",
-        }
-    }
-
-    pub(super) fn run(
-        self,
-        id: &EntityId,
-        preconditions: &Preconditions,
-        writer: &mut Writer<'_, '_, '_, '_>,
-    ) -> Result<Reply, ServiceError> {
-        match self {
-            Self::Kv(command) => command.run(id, preconditions, writer),
-            Self::Counter(command) => command.run(id, preconditions, writer),
-            Self::Topic(command) => command.run(id, preconditions, writer),
-            Self::Map(command) => command.run(id, preconditions, writer),
-            Self::Set(command) => command.run(writer),
-            Self::Contact(command) => command.run(id, preconditions, writer),
-            Self::Keys(command) => command.run(writer),
-            Self::Offline(command) => command.run(id, writer),
-            Self::Recover(command) => command.run(id, writer),
-            Self::Transaction(commands) => transaction::run(commands, writer),
+            | Self::Offline(_) => Role::Write,
         }
     }
 }

@@ -1,20 +1,29 @@
-//! Runs the writes of a request in one durable commit.
+//! Takes the writes of a request to a durable commit.
+//!
+//! [`Service::prepare_writes`] makes the one choice between "here" and "forward". Without a layout,
+//! the writer thread of this node runs the writes. With one, `sharding::forward` sends them to their
+//! replicas.
 
 use std::collections::{BTreeSet, VecDeque};
 
 use grapevine_model::{EditOutcome, PartitionId, PartitionSet, Role};
 
 use super::{
-    Command, Commits, Reply, SharedCommits, Write,
+    CommitContext, CommitResult, Outcome, Replies, Reply, RequestContext, Write,
     joined::{authorize_and_join, reply_to_all},
-    request::{CommitResult, Outcome, run_all},
-    shared_commits::Request,
-    writer::Context,
+    run_all,
 };
 use crate::{
-    Caller, Preconditions, Service, ServiceError, Session, Writes, audit::AuditEntry,
-    sharding::RequiredWrites,
+    Caller, Service, ServiceError, Session, Writes,
+    audit::AuditEntry,
+    sharding::{Commits, RequiredWrites},
 };
+
+/// The number of writes that [`Service::write_in_chunks`] commits at once.
+const WRITES_PER_CHUNK: usize = 500;
+
+/// Writes in their order. A write that could not be parsed, or that was refused, has its error.
+pub type WriteList = Vec<Result<Write, ServiceError>>;
 
 impl Service {
     /// Makes one write, and returns its reply and the new session token once the write is durable.
@@ -38,8 +47,8 @@ impl Service {
         &self,
         caller: &Caller,
         session: Session,
-        writes: Vec<Result<Write, ServiceError>>,
-    ) -> Result<(Vec<Result<Reply, ServiceError>>, String), ServiceError> {
+        writes: WriteList,
+    ) -> Result<(Replies, String), ServiceError> {
         caller.require(Role::Add)?;
         let _writing = self.begin_writing()?;
         let (mut writes, joined) = authorize_and_join(writes, caller);
@@ -70,14 +79,7 @@ impl Service {
             result.replies.extend(refused);
         }
         let mut all_written = Writes::default();
-        let replies = result.replies.into_iter().map(|outcome| {
-            let (reply, written) = outcome?;
-            for one in written {
-                all_written.add(one);
-            }
-            Ok(reply)
-        });
-        let mut replies = replies.collect();
+        let mut replies = take_replies(result.replies, &mut all_written).collect();
         self.store_hints(caller, hints, &mut replies).await;
         let replies = reply_to_all(replies, &joined);
         Ok((replies, self.token_after(session, all_written)))
@@ -85,7 +87,7 @@ impl Service {
 
     /// Makes all writes, in as many commits as they need. Returns the replies in the same order.
     /// Adds to `all_written` what the next session token must name.
-    pub(crate) async fn write_in_commits(
+    pub async fn write_in_commits(
         &self,
         caller: &Caller,
         session: &Session,
@@ -95,76 +97,70 @@ impl Service {
         let _writing = self.begin_writing()?;
         let partitions = writes.iter().map(|write| write.id.partition()).collect();
         let needs = self.prepare_writes(caller, session, &partitions).await?;
-        let authorize = |write: Write| write.authorize(caller).map(|()| write);
-        let mut rest: Vec<_> = writes.into_iter().map(authorize).collect();
+        let writes = writes.into_iter().map(|it| authorize(Ok(it), caller));
         let mut replies = Vec::new();
-        while !rest.is_empty() {
-            let result = self
-                .commit(caller, needs.as_ref(), rest, Commits::Many)
-                .await?;
-            rest = result.rest;
-            replies.extend(result.replies.into_iter().map(|outcome| {
-                let (reply, written) = outcome?;
-                for one in written {
-                    all_written.add(one);
-                }
-                Ok(reply)
-            }));
-        }
+        self.commit_all(
+            caller,
+            needs.as_ref(),
+            writes.collect(),
+            all_written,
+            |reply| {
+                replies.push(reply);
+                Ok(())
+            },
+        )
+        .await?;
         Ok(replies)
     }
 
-    /// Makes writes that belong to no session, in one durable commit: as many as fit. Returns the
-    /// replies to those, and the other writes. There is at least one reply, unless the first write
-    /// deletes a large set and needs further commits. With a layout, all get a reply.
-    ///
-    /// A thread of the first caller's runtime may wait for the disk, so that runtime should not
-    /// serve peers.
-    pub async fn write_some(
+    /// Makes any number of writes that belong to no session. Stops after a chunk in which one fails.
+    pub async fn write_in_chunks(
         &self,
         caller: &Caller,
-        writes: Vec<Result<Write, ServiceError>>,
-    ) -> Result<(Replies, Vec<Result<Write, ServiceError>>), ServiceError> {
-        caller.require(Role::Add)?;
-        let _writing = self.begin_writing()?;
-        let authorized = writes.into_iter().map(|write| {
-            let write = write?;
-            write.authorize(caller).map(|()| write)
-        });
-        let writes: Vec<_> = authorized.collect();
-        let is_sharded = self.router.is_sharded();
-        self.track_writes(caller, &writes, is_sharded)?;
-        let audited = begin_audit(caller, &writes);
-        let result = if is_sharded {
-            let needs = RequiredWrites::default();
-            forwarded(self.forward(caller, &needs, writes, Commits::Many).await)
-        } else {
-            self.prefetch(writes.iter().flatten());
-            let start = || SharedCommits::start(self.store.clone());
-            let shared = self.shared_commits.get_or_init(start);
-            let request = Request {
-                writes,
-                context: self.context(caller),
-            };
-            shared.commit(request).await?
-        };
-        end_commit(caller, audited, &result);
-        let replies = result.replies.into_iter();
-        let replies = replies.map(|outcome| outcome.map(|(reply, _written)| reply));
-        let (mut replies, mut rest): (Replies, _) = (replies.collect(), result.rest);
-        let is_unfinished = |reply: &mut _| matches!(reply, Ok(Reply::Unfinished(_)));
-        if let Some(Ok(Reply::Unfinished(command))) = replies.pop_if(is_unfinished) {
-            let write = Write {
-                id: command.0[0].0.clone(),
-                command: Command::Keys(command),
-                preconditions: Preconditions::default(),
-            };
-            rest.insert(0, Ok(write));
+        writes: Vec<Write>,
+    ) -> Result<(), ServiceError> {
+        for chunk in writes.chunks(WRITES_PER_CHUNK) {
+            let (session, written) = (&Session::default(), &mut Writes::default());
+            let replies = self.write_in_commits(caller, session, chunk.to_vec(), written);
+            replies.await?.into_iter().try_for_each(|it| it.map(drop))?;
         }
-        Ok((replies, rest))
+        Ok(())
     }
 
-    /// Runs commands on keys that only read, from the front of `reads`, until they and their
+    /// Makes authorized writes in as many commits as they need, until `on_reply` returns an error.
+    pub(crate) async fn commit_all(
+        &self,
+        caller: &Caller,
+        needs: Option<&RequiredWrites>,
+        mut writes: WriteList,
+        all_written: &mut Writes,
+        mut on_reply: impl FnMut(Result<Reply, ServiceError>) -> Result<(), ServiceError>,
+    ) -> Result<(), ServiceError> {
+        while !writes.is_empty() {
+            let result = self.commit(caller, needs, writes, Commits::Many).await?;
+            take_replies(result.replies, all_written).try_for_each(&mut on_reply)?;
+            writes = result.rest;
+        }
+        Ok(())
+    }
+
+    /// Makes writes that belong to no session: as many as fit in one commit. With a layout, all get
+    /// a reply. Without one, `commit_here` makes the commit, so it can share it with other requests.
+    pub async fn write_some<F: Future<Output = Result<CommitResult, ServiceError>>>(
+        &self,
+        caller: &Caller,
+        writes: WriteList,
+        commit_here: impl FnOnce(WriteList, CommitContext) -> F,
+    ) -> Result<CommitResult, ServiceError> {
+        caller.require(Role::Add)?;
+        let _writing = self.begin_writing()?;
+        let writes = writes.into_iter().map(|it| authorize(it, caller)).collect();
+        let needs = self.without_session();
+        self.commit_with(caller, needs.as_ref(), writes, Commits::Many, commit_here)
+            .await
+    }
+
+    /// Runs commands of features that only read, from the front of `reads`, until they and their
     /// replies have about `max_bytes`. Returns their replies, at least one, and that size.
     pub async fn read_some(
         &self,
@@ -173,14 +169,9 @@ impl Service {
         max_bytes: usize,
     ) -> Result<(Replies, usize), ServiceError> {
         let (mut replies, mut bytes) = (Vec::with_capacity(reads.len()), 0);
-        if self.router.is_sharded() {
+        if let Some(needs) = self.without_session() {
             caller.require(Role::Read)?;
-            let authorize =
-                |read: Result<Write, _>| read.and_then(|it| it.authorize(caller).map(|()| it));
-            let (needs, all) = (
-                RequiredWrites::default(),
-                reads.iter().cloned().map(authorize),
-            );
+            let all = reads.iter().map(|read| authorize(read.clone(), caller));
             let outcomes = self.forward(caller, &needs, all.collect(), Commits::None);
             for outcome in outcomes.await.into_iter().map_while(|outcome| outcome) {
                 bytes += outcome.as_ref().map_or(0, |(reply, _)| reply.bytes());
@@ -193,7 +184,7 @@ impl Service {
         while bytes < max_bytes
             && let Some(read) = reads.pop_front()
         {
-            replies.push(read.and_then(|read| reader.run_read(&read, &mut bytes)));
+            replies.push(read.and_then(|read| read.read(&reader, &mut bytes)));
         }
         Ok((replies, bytes))
     }
@@ -203,7 +194,7 @@ impl Service {
         &self,
         writes: impl Iterator<Item = &'a Write>,
     ) -> Result<(), ServiceError> {
-        if !self.router.is_sharded() {
+        if self.without_session().is_none() {
             return Ok(());
         }
         let partitions: PartitionSet = writes.flat_map(Write::partitions).collect();
@@ -215,7 +206,7 @@ impl Service {
 
     /// Waits until this node has the session's earlier writes to `partitions`. With a layout, it
     /// returns them instead, and their replicas wait.
-    pub(crate) async fn prepare_writes(
+    pub async fn prepare_writes(
         &self,
         caller: &Caller,
         session: &Session,
@@ -231,30 +222,52 @@ impl Service {
         waiting.await.map(|()| None)
     }
 
+    /// Like [`Self::prepare_writes`], for a request without a session.
+    fn without_session(&self) -> Option<RequiredWrites> {
+        self.router.is_sharded().then(RequiredWrites::default)
+    }
+
     /// Makes authorized writes in one durable commit, until it is full. With `needs`, it sends all
     /// of them to their replicas, which make `commits`.
     pub(crate) async fn commit(
         &self,
         caller: &Caller,
         needs: Option<&RequiredWrites>,
-        writes: Vec<Result<Write, ServiceError>>,
+        writes: WriteList,
         commits: Commits,
+    ) -> Result<CommitResult, ServiceError> {
+        let on_writer_thread = |writes, context: CommitContext| async move {
+            let result = self.store.write_batch(move |batch| {
+                run_all(writes, batch, usize::MAX, |_, write, batch, read_bytes| {
+                    write.run(&context, batch, read_bytes)
+                })
+            });
+            Ok(result.await?)
+        };
+        self.commit_with(caller, needs, writes, commits, on_writer_thread)
+            .await
+    }
+
+    async fn commit_with<F: Future<Output = Result<CommitResult, ServiceError>>>(
+        &self,
+        caller: &Caller,
+        needs: Option<&RequiredWrites>,
+        writes: WriteList,
+        commits: Commits,
+        commit_here: impl FnOnce(WriteList, CommitContext) -> F,
     ) -> Result<CommitResult, ServiceError> {
         self.track_writes(caller, &writes, needs.is_some())?;
         let audited = begin_audit(caller, &writes);
-        if let Some(needs) = needs {
-            let result = forwarded(self.forward(caller, needs, writes, commits).await);
-            end_commit(caller, audited, &result);
-            return Ok(result);
-        }
-        self.prefetch(writes.iter().flatten());
-        let context = self.context(caller);
-        let result = self.store.write_batch(move |batch| {
-            run_all(writes, batch, usize::MAX, |_, write, batch, read_bytes| {
-                write.run(&context, batch, read_bytes)
-            })
-        });
-        let result = result.await?;
+        let result = if let Some(needs) = needs {
+            let outcomes = self.forward(caller, needs, writes, commits).await;
+            CommitResult {
+                replies: outcomes.into_iter().flatten().collect(),
+                ..CommitResult::default()
+            }
+        } else {
+            self.prefetch(writes.iter().flatten());
+            commit_here(writes, self.context(caller)).await?
+        };
         end_commit(caller, audited, &result);
         Ok(result)
     }
@@ -275,30 +288,41 @@ impl Service {
     }
 
     /// Lets the store read the entities of `writes` before the writer needs them.
-    pub(super) fn prefetch<'a>(&self, writes: impl Iterator<Item = &'a Write>) {
+    pub(crate) fn prefetch<'a>(&self, writes: impl Iterator<Item = &'a Write>) {
         self.store.prefetch(&mut writes.flat_map(Write::entities));
     }
 
-    pub(super) fn context(&self, caller: &Caller) -> Context {
-        Context {
+    pub(crate) fn context(&self, caller: &Caller) -> CommitContext {
+        let request = RequestContext {
             now_ms: self.clock.unix_ms(),
-            region: self.region,
+            region: self.region.clone(),
             writer: caller.writer(),
             only: caller.limit().map(|limit| limit.collection),
             grant: caller.grant().cloned(),
             others: None,
-        }
+        };
+        let features = self.features.clone();
+        CommitContext { request, features }
     }
 }
 
-/// Returns the result of writes that have all run on their replicas.
-fn forwarded(outcomes: Vec<Option<Outcome>>) -> CommitResult {
-    CommitResult {
-        replies: outcomes.into_iter().flatten().collect(),
-        rest: Vec::new(),
-        full: None,
-        bytes: 0,
-    }
+/// Replaces a write that the access token does not allow by the refusal.
+fn authorize(write: Result<Write, ServiceError>, caller: &Caller) -> Result<Write, ServiceError> {
+    write.and_then(|write| write.authorize(caller).map(|()| write))
+}
+
+/// Returns the replies, and adds to `all_written` what the next session token must name.
+fn take_replies(
+    outcomes: Vec<Outcome>,
+    all_written: &mut Writes,
+) -> impl Iterator<Item = Result<Reply, ServiceError>> {
+    outcomes.into_iter().map(|outcome| {
+        let (reply, written) = outcome?;
+        for receipt in written {
+            all_written.add(receipt);
+        }
+        Ok(reply)
+    })
 }
 
 /// Begins the entries of the audit log for each write.
@@ -344,6 +368,3 @@ fn end_audit(audited: Vec<Vec<AuditEntry>>, result: &CommitResult) {
     }
     audited.flatten().for_each(AuditEntry::forget);
 }
-
-/// The replies to writes, in the same order.
-pub type Replies = Vec<Result<Reply, ServiceError>>;

@@ -65,7 +65,7 @@ impl CounterCommand {
         self,
         id: &EntityId,
         preconditions: &Preconditions,
-        writer: &mut Writer<'_, '_, '_, '_>,
+        writer: &mut Writer<'_, '_>,
     ) -> Result<Reply, ServiceError> {
         let token = writer.context.writer;
         writer.write(id, |edit| {

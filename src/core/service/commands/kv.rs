@@ -64,7 +64,7 @@ impl KvCommand {
         self,
         id: &EntityId,
         preconditions: &Preconditions,
-        writer: &mut Writer<'_, '_, '_, '_>,
+        writer: &mut Writer<'_, '_>,
     ) -> Result<Reply, ServiceError> {
         let now_ms = writer.context.now_ms;
         // An expired value counts as missing.
@@ -114,9 +114,9 @@ impl KvCommand {
 }
 
 /// Deletes a key-value if it passes `check`. A full disk takes no tombstone for an unknown key.
-pub(super) fn delete(
+pub fn delete(
     id: &EntityId,
-    writer: &mut Writer<'_, '_, '_, '_>,
+    writer: &mut Writer<'_, '_>,
     check: impl FnOnce(&Entity) -> Result<(), ServiceError>,
 ) -> Result<(), ServiceError> {
     let may_skip = !writer.batch.has_space() && writer.fence.is_none();

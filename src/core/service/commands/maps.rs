@@ -7,11 +7,11 @@ use grapevine_model::{
     map::{self, FieldChanges, FieldValue, Map, MapEdit},
     merged,
 };
-use grapevine_store::Edit;
+
 use serde::{Deserialize, Serialize};
 use serde_json::{Map as Object, Value};
 
-use super::{Reply, Writer};
+use super::{Reply, Writer, map_edit};
 use crate::{
     Preconditions, ServiceError, Tag,
     maps::{no_field, no_map},
@@ -61,12 +61,12 @@ impl MapCommand {
         self,
         id: &EntityId,
         preconditions: &Preconditions,
-        writer: &mut Writer<'_, '_, '_, '_>,
+        writer: &mut Writer<'_, '_>,
     ) -> Result<Reply, ServiceError> {
         let now_ms = writer.context.now_ms;
         let mut not_found = None;
         let reply = writer.write(id, |edit| {
-            let write = write_of(edit, now_ms);
+            let write = map_edit(edit, now_ms);
             let of_map = || {
                 Map::read(edit.entity, now_ms)
                     .map(|map| Tag::from_json(&map.to_json()))
@@ -143,11 +143,6 @@ impl MapCommand {
         writer.not_found = not_found;
         reply
     }
-}
-
-/// Converts `edit` into a write to a map.
-pub(super) fn write_of<'a>(edit: &Edit<'a>, now_ms: u64) -> MapEdit<'a> {
-    MapEdit::new(edit.entity, edit.dot, edit.time, now_ms)
 }
 
 fn values(fields: Object<String, Value>) -> Result<FieldChanges, ServiceError> {

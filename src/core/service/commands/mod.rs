@@ -1,63 +1,48 @@
 //! The commands with which clients change data. A single request, a batch and an edit by an offline
 //! client all run the same [`Command`]s.
 //!
-//! [`Command::run`] decides what a write changes and what it returns. It runs on the writer's
-//! thread, so it sees the stored data as it is, and its preconditions hold at the moment of the
-//! write.
+//! A write passes these files in order:
+//!
+//! 1. `commit` checks the rights, and hands the write to the writer thread of the store.
+//! 2. `run` runs its `command` there. So the command sees the stored data as it is, and its
+//!    preconditions hold at the moment of the write.
+//! 3. The file of the collection, such as `kv`, decides which cells to write, and the `reply`.
+//! 4. The `writer` adds these cells to the commit.
+//!
+//! A feature adds commands of its own with the trait in `feature_command`.
 
-mod arrivals;
-mod cards;
 mod command;
 mod commit;
-mod contact_merges;
-mod contacts;
 mod counters;
-mod forward;
-mod hot_keys;
-mod imports;
+mod feature_command;
+mod hint;
 mod joined;
-mod keys;
 mod kv;
 mod maps;
 mod offline;
 mod recovery;
-mod replica;
 mod reply;
-mod request;
-mod sets;
-mod shared_commits;
+mod run;
+pub mod sets;
 mod topics;
-mod transaction;
-mod trash;
 mod writer;
 
-use self::writer::Writer;
 pub use self::{
-    cards::CardCommand,
     command::{Command, Write},
-    commit::Replies,
-    contact_merges::ContactStep,
-    contacts::{ContactCommand, photo_tag},
+    commit::WriteList,
     counters::CounterCommand,
-    imports::ImportedCard,
-    keys::{ExpiryCondition, KeyOperation, KeyQuery, KeyReply, KeyType, KeysCommand, SetOperation},
-    kv::{KvCommand, MAX_TTL_S, value_tag},
+    feature_command::{CommandPart, FeatureCommand},
+    hint::HintedChange,
+    kv::{KvCommand, MAX_TTL_S, delete as delete_value, value_tag},
     maps::MapCommand,
+    offline::{EditSource, OfflineCommand},
     recovery::RecoverCommand,
-    reply::Reply,
+    reply::{FeatureReply, Replies, Reply, check_reply_size},
+    run::{CommitContext, CommitResult, Outcome, run_all},
     sets::SetCommand,
     topics::{TopicCommand, message_tag},
+    writer::{OtherPartitions, RequestContext, Writer, bytes_of, map_edit},
 };
-pub(super) use self::{
-    cards::{CardOperation, header_tag, sent_tag},
-    forward::Commits,
-    offline::EditSource,
-    replica::{Origin, WriteCall},
-    topics::no_message,
+pub(crate) use self::{
+    hint::HintEdit, offline::EncodedOfflineCommand, run::Full, topics::no_message,
 };
-pub use offline::OfflineCommand;
-pub(super) use shared_commits::SharedCommits;
-
-#[cfg(test)]
-mod tests;
-pub(crate) use keys::CountKeys;

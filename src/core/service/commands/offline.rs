@@ -5,71 +5,58 @@ use std::{
     sync::{Arc, Mutex, MutexGuard, PoisonError},
 };
 
-use grapevine_contacts::SCHEMA;
-use grapevine_crdt::{Dot, Rank, Timestamp};
+use grapevine_crdt::{Dot, FieldCell, Rank, Timestamp};
 use grapevine_model::{
-    Collection, EditOutcome, EntityId, EntityVersion, MergeContext, OfflineEdit,
+    EditOutcome, EntityId, EntityVersion, MergeContext, OfflineEdit,
     set::{self, SetKey},
 };
+use grapevine_store::Edit;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
-use super::{
-    Command, Reply, Writer,
-    cards::{assign_groups_at, assign_stale_groups},
-    sets,
-    writer::Context,
-};
-use crate::{ServiceError, hints::HintEdit};
-
-/// The client of an edit that arrives within this time was online, and knew of earlier renames of
-/// groups (milliseconds).
-const MAX_ONLINE_DELAY_MS: u64 = 10_000;
+use super::{HintEdit, Reply, RequestContext, Writer, sets};
+use crate::ServiceError;
 
 /// An edit that merges as if a replica had made it at the time `requested_time`. [`MergeContext`]
 /// explains the times.
-#[derive(Clone, Debug, Serialize, Deserialize)]
-#[serde(into = "EncodedCommand", try_from = "EncodedCommand")]
+#[derive(Clone, Debug, Serialize)]
+#[serde(into = "EncodedOfflineCommand")]
 pub struct OfflineCommand {
-    pub(crate) edit: OfflineEdit,
-    pub(crate) source: EditSource,
-    pub(crate) requested_time: Timestamp,
-    pub(crate) forgotten: Rank,
-    pub(crate) until: Timestamp,
+    /// The edit.
+    pub edit: OfflineEdit,
+    /// The same edit, for another node.
+    pub source: EditSource,
+    /// The time of the edit by the clock of the node that got it.
+    pub requested_time: Timestamp,
+    /// Edits up to this rank are too old, because their traces may be garbage-collected.
+    pub forgotten: Rank,
+    /// The time from which nodes refuse the edit when the client sends it again.
+    pub until: Timestamp,
     /// The writes of the earlier edits of this request to the same entity. The client had seen
     /// them.
-    pub(crate) own: Arc<Mutex<BTreeSet<Dot>>>,
+    pub own: Arc<Mutex<BTreeSet<Dot>>>,
 }
 
 /// The form of an edit that can be sent to a replica.
 #[derive(Clone, Debug, Serialize, Deserialize)]
-pub(crate) enum EditSource {
+pub enum EditSource {
     /// The JSON that a client has sent.
     Client(Value),
     /// A write that a coordinator has stored as a hint.
     Hint(HintEdit),
 }
 
-impl EditSource {
-    pub(crate) fn read(&self) -> Result<OfflineEdit, String> {
-        match self {
-            Self::Client(json) => OfflineEdit::from_json(json, SCHEMA),
-            Self::Hint(hint) => hint.to_offline_edit(),
-        }
-    }
-}
-
 /// A command as it is sent to a replica.
 #[derive(Serialize, Deserialize)]
-struct EncodedCommand {
-    source: EditSource,
+pub(crate) struct EncodedOfflineCommand {
+    pub(crate) source: EditSource,
     requested_time: Timestamp,
     forgotten: Rank,
     until: Timestamp,
     own: BTreeSet<Dot>,
 }
 
-impl From<OfflineCommand> for EncodedCommand {
+impl From<OfflineCommand> for EncodedOfflineCommand {
     fn from(command: OfflineCommand) -> Self {
         let own = command.own().clone();
         Self {
@@ -82,18 +69,17 @@ impl From<OfflineCommand> for EncodedCommand {
     }
 }
 
-impl TryFrom<EncodedCommand> for OfflineCommand {
-    type Error = String;
-
-    fn try_from(command: EncodedCommand) -> Result<Self, String> {
-        Ok(Self {
-            edit: command.source.read()?,
-            source: command.source,
-            requested_time: command.requested_time,
-            forgotten: command.forgotten,
-            until: command.until,
-            own: Arc::new(Mutex::new(command.own)),
-        })
+impl EncodedOfflineCommand {
+    /// Returns the command. `edit` is what its source says.
+    pub(crate) fn with_edit(self, edit: OfflineEdit) -> OfflineCommand {
+        OfflineCommand {
+            edit,
+            source: self.source,
+            requested_time: self.requested_time,
+            forgotten: self.forgotten,
+            until: self.until,
+            own: Arc::new(Mutex::new(self.own)),
+        }
     }
 }
 
@@ -107,70 +93,82 @@ impl EditDots {
     }
 }
 
-impl Command {
-    /// Returns what must be restored if this command runs again; `None` if it never does.
-    pub(super) fn edit_dots(&self, context: &Context) -> Option<EditDots> {
-        let (Self::Offline(command), Some(_)) = (self, &context.others) else {
-            return None;
-        };
-        Some(EditDots(Arc::clone(&command.own), command.own().clone()))
-    }
-}
-
 impl OfflineCommand {
-    pub(super) fn own(&self) -> MutexGuard<'_, BTreeSet<Dot>> {
+    pub(crate) fn own(&self) -> MutexGuard<'_, BTreeSet<Dot>> {
         self.own.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
+    /// Returns what must be restored if this command runs again.
+    pub(super) fn edit_dots(&self) -> EditDots {
+        EditDots(Arc::clone(&self.own), self.own().clone())
+    }
+
+    /// Returns the reply to an edit that no node could recognize if it was applied before.
+    pub(super) fn too_old(&self) -> Option<Reply> {
+        (Rank::at(self.requested_time) <= self.forgotten).then(|| Reply::Merged {
+            outcome: EditOutcome::TooOld,
+            version: EntityVersion::default(),
+        })
+    }
+
+    /// Writes the edit of an entity of the core.
     pub(super) fn run(
-        self,
+        &self,
         id: &EntityId,
-        writer: &mut Writer<'_, '_, '_, '_>,
+        writer: &mut Writer<'_, '_>,
     ) -> Result<Reply, ServiceError> {
-        if Rank::at(self.requested_time) <= self.forgotten {
-            let (outcome, version) = (EditOutcome::TooOld, EntityVersion::default());
-            return Ok(Reply::Merged { outcome, version });
-        }
         let set = SetKey::from_id(id).map(|set| sets::state(&set, writer));
         let generation = set.transpose()?.and_then(|state| state.generation());
-        let mut own = self.own();
         let context = writer.context;
         let (reply, written) = writer.write(id, |edit| {
-            let (mut cells, outcome) = self.edit.bring(MergeContext {
-                entity: edit.entity,
-                frontier: edit.frontier,
-                vector: edit.vector,
-                dot: edit.dot,
-                time: edit.time,
-                own: &own,
-                forgotten: self.forgotten,
-                edit_time: self.requested_time,
-                region: context
-                    .region
-                    .as_ref()
-                    .map(grapevine_contacts::Region::code),
-                writer: context.writer,
-                until: self.until,
-            });
-            if let Some(generation) = generation {
-                set::join(&mut cells, generation);
-            }
-            let age_ms = context.now_ms.saturating_sub(self.requested_time.unix_ms());
-            if id.collection() == Collection::Contacts {
-                if age_ms > MAX_ONLINE_DELAY_MS {
-                    assign_stale_groups(edit, &mut cells)?;
-                } else {
-                    assign_groups_at(edit, &mut cells, self.requested_time)?;
+            self.merge(edit, context, |cells| {
+                if let Some(generation) = generation {
+                    set::join(cells, generation);
                 }
-            }
-            let mut after = edit.entity.clone();
-            after.merge_under(None, cells.iter().cloned());
-            let written = (!cells.is_empty()).then_some(edit.dot);
-            let seen = own.iter().copied().chain(written).collect();
-            let version = self.edit.version_after(&after, &seen, edit.vector);
-            Ok((cells, (Reply::Merged { outcome, version }, written)))
+                Ok(())
+            })
         })?;
-        own.extend(written);
+        self.note_written(written);
         Ok(reply)
     }
+
+    /// Returns the cells of the edit, the reply, and the dot for [`Self::note_written`]. `complete`
+    /// may add cells that the collection needs.
+    pub fn merge(
+        &self,
+        edit: &Edit<'_>,
+        context: &RequestContext,
+        complete: impl FnOnce(&mut Vec<FieldCell>) -> Result<(), ServiceError>,
+    ) -> Result<(Vec<FieldCell>, MergeReply), ServiceError> {
+        let own = self.own();
+        let (mut cells, outcome) = self.edit.bring(MergeContext {
+            entity: edit.entity,
+            frontier: edit.frontier,
+            vector: edit.vector,
+            dot: edit.dot,
+            time: edit.time,
+            own: &own,
+            forgotten: self.forgotten,
+            edit_time: self.requested_time,
+            region: context.region.as_deref(),
+            writer: context.writer,
+            until: self.until,
+        });
+        complete(&mut cells)?;
+        let mut after = edit.entity.clone();
+        after.merge_under(None, cells.iter().cloned());
+        let written = (!cells.is_empty()).then_some(edit.dot);
+        let seen = own.iter().copied().chain(written).collect();
+        let version = self.edit.version_after(&after, &seen, edit.vector);
+        Ok((cells, (Reply::Merged { outcome, version }, written)))
+    }
+
+    /// Records that the edit has made the write `written`, so that later edits of the request have
+    /// seen it.
+    pub fn note_written(&self, written: Option<Dot>) {
+        self.own().extend(written);
+    }
 }
+
+/// The reply to an edit, and the dot of its write if it has one.
+type MergeReply = (Reply, Option<Dot>);

@@ -1,7 +1,8 @@
 //! Writes one entity of a backup again.
 
+use std::ops::ControlFlow;
+
 use grapevine_api::RecoveryOutcome;
-use grapevine_contacts::recovery::recover;
 use grapevine_crdt::{
     Cell, Deadline, Dot, Entity, FieldCell, KeyedCount, OrMap, PnCounter, Rank, RequestKey,
     Timestamp, Value,
@@ -16,42 +17,55 @@ use grapevine_model::{
 use grapevine_store::Edit;
 use serde::{Deserialize, Serialize};
 
-use super::{
-    Reply, Writer, cards::assign_stale_groups, contacts::stamp, maps::write_of, sets, trash,
-};
+use super::{Reply, Writer, map_edit, sets};
 use crate::{ServiceError, recovery::plan, sets::with_lifetimes};
 
 /// Writes what an entity of a backup shows.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct RecoverCommand {
-    pub(crate) backup: Entity,
+    /// The entity in the backup.
+    pub backup: Entity,
     /// True if a different value is replaced.
     pub(crate) overwrite: bool,
 }
 
 impl RecoverCommand {
-    pub(super) fn run(
-        self,
+    /// Decides again what happens to the entity, because another client may have written since the
+    /// recovery made its plan. `Break` means that nothing is written. `shows_same` compares two
+    /// entities of a feature.
+    pub fn plan(
+        &self,
         id: &EntityId,
-        writer: &mut Writer<'_, '_, '_, '_>,
-    ) -> Result<Reply, ServiceError> {
-        let now_ms = writer.context.now_ms;
-        // Another client may have written since the recovery made its plan.
+        writer: &mut Writer<'_, '_>,
+        shows_same: impl Fn(&Entity, &Entity) -> bool,
+    ) -> Result<ControlFlow<RecoveryOutcome, RecoveryOutcome>, ServiceError> {
         let current = writer.entity(id)?;
         let current = with_lifetimes(writer.batch.rows(), id, current)?;
-        let outcome = plan(id, [&self.backup, &current], now_ms, self.overwrite);
-        let Some(outcome @ (RecoveryOutcome::Recovered | RecoveryOutcome::Overwritten)) = outcome
-        else {
-            let outcome = outcome.unwrap_or(RecoveryOutcome::Unchanged);
-            return Ok(Reply::Recovered(outcome));
+        let (entities, now_ms) = ([&self.backup, &current], writer.context.now_ms);
+        Ok(
+            match plan(id, entities, now_ms, self.overwrite, shows_same) {
+                Some(outcome @ (RecoveryOutcome::Recovered | RecoveryOutcome::Overwritten)) => {
+                    ControlFlow::Continue(outcome)
+                }
+                outcome => ControlFlow::Break(outcome.unwrap_or(RecoveryOutcome::Unchanged)),
+            },
+        )
+    }
+
+    /// Recovers an entity of the core.
+    pub(super) fn run(
+        &self,
+        id: &EntityId,
+        writer: &mut Writer<'_, '_>,
+    ) -> Result<Reply, ServiceError> {
+        let now_ms = writer.context.now_ms;
+        let outcome = match self.plan(id, writer, |_, _| false)? {
+            ControlFlow::Continue(outcome) => outcome,
+            ControlFlow::Break(outcome) => return Ok(Reply::Recovered(outcome)),
         };
         if let Some(set) = SetKey::from_id(id) {
             self.add_member(&set, id, writer)?;
             return Ok(Reply::Recovered(outcome));
-        }
-        if id.collection() == Collection::Contacts {
-            // The trash may have a newer version. This puts it into the history of the contact.
-            trash::restore(id, writer)?;
         }
         writer.write(id, |edit| {
             Ok(match self.cells(id.collection(), edit, now_ms)? {
@@ -66,7 +80,7 @@ impl RecoverCommand {
         &self,
         set: &SetKey,
         id: &EntityId,
-        writer: &mut Writer<'_, '_, '_, '_>,
+        writer: &mut Writer<'_, '_>,
     ) -> Result<(), ServiceError> {
         let is_absent = sets::state(set, writer)?.size() == 0;
         let member = Member::read(id.key(), &self.backup).and_then(|member| member.bytes);
@@ -87,11 +101,6 @@ impl RecoverCommand {
         let (backup, current, dot, time) = (&self.backup, edit.entity, edit.dot, edit.time);
         let no_value = || ServiceError::internal("a planned key has no value in the backup");
         Ok(Some(match collection {
-            Collection::Contacts => {
-                let mut cells = recover(current, backup, stamp(edit, None));
-                assign_stale_groups(edit, &mut cells)?;
-                cells
-            }
             Collection::Counters => return Ok(counter_cells(backup, current, dot, time)),
             Collection::Kv => {
                 let value = KeyValue::read(backup, now_ms).ok_or_else(no_value)?;
@@ -102,7 +111,7 @@ impl RecoverCommand {
                 let map = Map::read(backup, now_ms).ok_or_else(no_value)?;
                 let fields = map.fields();
                 let fields = fields.map(|(name, value)| (name.to_owned(), Some(value)));
-                let write = write_of(edit, now_ms);
+                let write = map_edit(edit, now_ms);
                 if self.overwrite || !write.exists() {
                     write.put(&fields.collect(), map.expires_ms)
                 } else {
@@ -123,7 +132,8 @@ impl RecoverCommand {
                     },
                 })
                 .collect(),
-            Collection::Sets
+            Collection::Contacts
+            | Collection::Sets
             | Collection::Members
             | Collection::Tokens
             | Collection::Checkpoints

@@ -1,17 +1,37 @@
 //! The replies to writes.
 
+use std::{any::Any, fmt::Debug, sync::Arc};
+
 use grapevine_api::{
     Counter, FieldNumber, Hinted, Message, Number, RecoveryOutcome, SetChange, Tally, TopicSettings,
 };
-use grapevine_contacts::{Change, Contact, Photo};
 use grapevine_model::{Collection, EditOutcome, EntityId, EntityVersion, GROUP_SEPARATOR};
 use serde::{Deserialize, Serialize};
 
-use super::{KeyReply, KeysCommand};
-use crate::Tag;
+use crate::{ServiceError, Tag};
+
+/// The approximate size limit for all values that one command returns.
+const MAX_RETURNED_BYTES: usize = 16 * 1_024 * 1_024;
+
+/// The replies to writes, in the same order.
+pub type Replies = Vec<Result<Reply, ServiceError>>;
+
+/// The reply to a [`FeatureCommand`](super::FeatureCommand).
+pub trait FeatureReply: Any + Debug + Send + Sync + erased_serde::Serialize {
+    /// Returns the approximate size in bytes. A reply that is always small may count as 0.
+    fn bytes(&self) -> usize;
+
+    /// Returns true if the command has only made room, and must run again before later writes. It
+    /// is then the last write of its commit.
+    fn is_unfinished(&self) -> bool {
+        false
+    }
+}
 
 /// The reply to a write.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Serialize, Deserialize)]
+// `sharding::encoding` adds the replies of features to the derived code.
+#[serde(remote = "Self")]
 pub enum Reply {
     /// The entity does not exist any more.
     Deleted,
@@ -59,43 +79,8 @@ pub enum Reply {
     Message(Message),
     /// The retention of a topic after the write.
     Topic(TopicSettings),
-    /// The contact after the write.
-    Contact {
-        /// The contact.
-        contact: Box<Contact>,
-        /// True if the write created it.
-        is_new: bool,
-    },
-    /// A card was written.
-    Card {
-        /// True if the write created the contact.
-        is_new: bool,
-    },
-    /// The effect of an imported card on its contact.
-    Imported(Change),
-    /// The entries that a write restored from the trash.
-    Restored {
-        /// The number of contacts.
-        contacts: u64,
-        /// The number of groups.
-        groups: u64,
-    },
     /// The outcome of a recovery for the entity.
     Recovered(RecoveryOutcome),
-    /// The photo of a contact after the write.
-    Photo {
-        /// The photo.
-        photo: Photo,
-        /// Its tag.
-        tag: Tag,
-        /// True if the contact had none before.
-        is_new: bool,
-    },
-    /// The results of a [`KeysCommand`](super::KeysCommand), one for each operation.
-    Keys(Vec<KeyReply>),
-    /// A command on keys has removed a part of a large set, and has done nothing else. It must run
-    /// again in this form, before later writes.
-    Unfinished(KeysCommand),
     /// The replies to the writes of a transaction.
     Transaction(Vec<Reply>),
     /// No replica could be reached, so this node has stored the write as a hint.
@@ -107,9 +92,37 @@ pub enum Reply {
         /// The new version of the entity, for the client's next edit.
         version: EntityVersion,
     },
+    /// The reply to a command of a feature.
+    #[serde(skip)]
+    Feature(Arc<dyn FeatureReply>),
+}
+
+impl<T: FeatureReply> From<T> for Reply {
+    fn from(reply: T) -> Self {
+        Self::Feature(Arc::new(reply))
+    }
 }
 
 impl Reply {
+    /// Returns the reply of a feature, if it has the type `T`.
+    #[must_use]
+    pub fn as_feature<T: FeatureReply>(&self) -> Option<&T> {
+        let Self::Feature(reply) = self else {
+            return None;
+        };
+        (&**reply as &dyn Any).downcast_ref()
+    }
+
+    /// Like [`Self::as_feature`], and takes the reply.
+    #[must_use]
+    pub fn into_feature<T: FeatureReply + Clone>(self) -> Option<T> {
+        let Self::Feature(reply) = self else {
+            return None;
+        };
+        let reply: Arc<dyn Any + Send + Sync> = reply;
+        reply.downcast().ok().map(Arc::unwrap_or_clone)
+    }
+
     /// Returns the entity of the message that was posted.
     pub(super) fn message_id(&self) -> Option<EntityId> {
         let Self::Message(Message { topic, id, .. }) = self else {
@@ -120,15 +133,13 @@ impl Reply {
 
     /// Returns the approximate size of the reply in bytes. Replies that are always small count
     /// as 0.
-    pub(crate) fn bytes(&self) -> usize {
+    #[must_use]
+    pub fn bytes(&self) -> usize {
         match self {
             Self::Message(message) => message.author.len() + message.body.len(),
-            Self::Contact { contact, .. } => {
-                serde_json::to_vec(contact).map_or(0, |json| json.len())
-            }
             Self::Map { fields, .. } => serde_json::to_vec(fields).map_or(0, |json| json.len()),
             Self::Field { json, .. } => json.to_string().len(),
-            Self::Keys(replies) => replies.iter().map(KeyReply::bytes).sum(),
+            Self::Feature(reply) => reply.bytes(),
             Self::Transaction(replies) => replies.iter().map(Self::bytes).sum(),
             Self::Merged { outcome, .. } => outcome
                 .later()
@@ -143,13 +154,19 @@ impl Reply {
             | Self::Counter(_)
             | Self::Tally(_)
             | Self::Topic(_)
-            | Self::Card { .. }
-            | Self::Imported(_)
-            | Self::Restored { .. }
             | Self::Recovered(_)
-            | Self::Hinted(_)
-            | Self::Unfinished(_)
-            | Self::Photo { .. } => 0,
+            | Self::Hinted(_) => 0,
         }
     }
+}
+
+/// Refuses a command whose values have too many `bytes` together.
+pub fn check_reply_size(bytes: usize) -> Result<(), ServiceError> {
+    if bytes > MAX_RETURNED_BYTES {
+        let detail = format!(
+            "the values have more than {MAX_RETURNED_BYTES} bytes together; ask for fewer keys at a time"
+        );
+        return Err(ServiceError::too_large(None, detail));
+    }
+    Ok(())
 }

@@ -1,8 +1,8 @@
 //! Changes of sets.
 //!
 //! A command removes a bounded number of members when it deletes or replaces sets. It notes the
-//! sets beyond that in [`Writer::large_sets`]. A command on keys then [shrinks](shrink) them in
-//! commits of their own, and runs again.
+//! sets beyond that in its [`Writer`]. It can then [shrink](make_room) them in commits of their own,
+//! and run again.
 
 use grapevine_api::SetChange;
 use grapevine_crdt::GenerationId;
@@ -20,7 +20,7 @@ use crate::{
 
 /// The maximum number of members that a command removes in one commit without naming them, all
 /// sets together.
-pub(super) const MAX_CLEARED_MEMBERS: u64 = 10_000;
+pub const MAX_CLEARED_MEMBERS: u64 = 10_000;
 
 /// The approximate size limit for those members.
 const MAX_CLEARED_BYTES: usize = 32 * 1_024 * 1_024;
@@ -49,7 +49,7 @@ impl SetCommand {
         }
     }
 
-    pub(super) fn run(self, writer: &mut Writer<'_, '_, '_, '_>) -> Result<Reply> {
+    pub(super) fn run(self, writer: &mut Writer<'_, '_>) -> Result<Reply> {
         let (Self::Add(key, members)
         | Self::AddUntil(key, members, _)
         | Self::Remove(key, members)) = &self;
@@ -70,16 +70,12 @@ impl SetCommand {
 }
 
 /// Returns the state of a set, with the changes of the writes so far.
-pub(super) fn state(set: &SetKey, writer: &Writer<'_, '_, '_, '_>) -> Result<SetState> {
+pub fn state(set: &SetKey, writer: &Writer<'_, '_>) -> Result<SetState> {
     Ok(read_set(writer.batch.rows(), set, writer.context.now_ms)?)
 }
 
 /// Adds members to a set. Returns the number of those that were not in it.
-pub(super) fn add(
-    set: &SetKey,
-    members: &[impl AsRef<[u8]>],
-    writer: &mut Writer<'_, '_, '_, '_>,
-) -> Result<u64> {
+pub fn add(set: &SetKey, members: &[impl AsRef<[u8]>], writer: &mut Writer<'_, '_>) -> Result<u64> {
     let state = state(set, writer)?;
     let mut generation = state.generation();
     if generation.is_none() {
@@ -100,10 +96,10 @@ pub(super) fn add(
 }
 
 /// Removes members from a set, expired ones too. Returns the number of those that were in it.
-pub(super) fn remove(
+pub fn remove(
     set: &SetKey,
     members: impl IntoIterator<Item = EntityId>,
-    writer: &mut Writer<'_, '_, '_, '_>,
+    writer: &mut Writer<'_, '_>,
 ) -> Result<u64> {
     let before = state(set, writer)?;
     let mut removed = 0;
@@ -123,11 +119,7 @@ pub(super) fn remove(
 }
 
 /// Sets the deadline of a set that exists.
-pub(super) fn expire(
-    set: &SetKey,
-    expires_ms: Option<u64>,
-    writer: &mut Writer<'_, '_, '_, '_>,
-) -> Result<()> {
+pub fn expire(set: &SetKey, expires_ms: Option<u64>, writer: &mut Writer<'_, '_>) -> Result<()> {
     let (state, now_ms) = (state(set, writer)?, writer.context.now_ms);
     writer.write(&set.id(), |edit| {
         let (lifetimes, stamp) = (state.lifetimes(), (edit.dot, edit.time));
@@ -137,11 +129,7 @@ pub(super) fn expire(
 }
 
 /// Removes all members of a set, or notes that it has too many for this commit.
-pub(super) fn clear(
-    set: &SetKey,
-    state: &SetState,
-    writer: &mut Writer<'_, '_, '_, '_>,
-) -> Result<()> {
+pub fn clear(set: &SetKey, state: &SetState, writer: &mut Writer<'_, '_>) -> Result<()> {
     // A set that was shrunk has one member left, so that one always fits.
     match state.stored() {
         0 => return Ok(()),
@@ -168,12 +156,52 @@ pub(super) fn clear(
     Ok(())
 }
 
+/// Whether a command has deleted all sets that it had to.
+#[derive(Debug)]
+pub enum Progress {
+    /// It has.
+    Finished,
+    /// Its writes are undone, and some members are removed instead. It must run again, with this
+    /// cursor.
+    Unfinished(Option<String>),
+}
+
+/// Ends a command that may have met sets that are too large for one commit. `cursor` is that of its
+/// last run, and `deletes` says whether it deletes keys.
+pub fn make_room(
+    cursor: Option<&str>,
+    deletes: bool,
+    writer: &mut Writer<'_, '_>,
+) -> Result<Progress> {
+    if writer.is_in_transaction || writer.large_sets.is_empty() {
+        return refuse_large_sets(deletes, writer).map(|()| Progress::Finished);
+    }
+    writer.batch.roll_back();
+    writer.written.clear();
+    let large_sets = std::mem::take(&mut writer.large_sets);
+    shrink(large_sets.into_keys(), cursor, writer).map(Progress::Unfinished)
+}
+
+/// Refuses a command of a transaction that had to delete too many members.
+pub(super) fn refuse_large_sets(deletes: bool, writer: &Writer<'_, '_>) -> Result<()> {
+    // A large set that has expired can wait for its clean-up. But a deletion must cancel it, or a
+    // renewal on another node would bring it back.
+    if writer.large_sets.values().any(|size| deletes || *size > 0) {
+        let detail = format!(
+            "a command in a transaction can delete sets of at most {MAX_CLEARED_MEMBERS} members \
+             together; delete them outside of the transaction"
+        );
+        return Err(ServiceError::too_large(None, detail));
+    }
+    Ok(())
+}
+
 /// Removes as many members of `sets` as fit in a commit. The first member of each set stays, so that
 /// the key keeps its type. `cursor` is the result of the step before.
-pub(super) fn shrink(
+fn shrink(
     sets: impl Iterator<Item = SetKey>,
     cursor: Option<&str>,
-    writer: &mut Writer<'_, '_, '_, '_>,
+    writer: &mut Writer<'_, '_>,
 ) -> Result<Option<String>> {
     let (mut budget, mut has_progressed) = (limit(MAX_CLEARED_MEMBERS), cursor.is_some());
     // The reads of the command itself were undone.

@@ -67,7 +67,7 @@ impl Service {
     }
 
     /// Gives a post a new id, so that it sorts after the messages that its session has waited for.
-    pub(super) fn renew_message_id(&self, write: &mut Write) -> Result<(), ServiceError> {
+    pub(crate) fn renew_message_id(&self, write: &mut Write) -> Result<(), ServiceError> {
         if let Command::Topic(TopicCommand::Post { .. }) = write.command {
             let (topic, _) = message_id(&write.id)?;
             write.id = self.next_message_id(&topic)?;
@@ -133,7 +133,7 @@ impl TopicCommand {
         self,
         id: &EntityId,
         preconditions: &Preconditions,
-        writer: &mut Writer<'_, '_, '_, '_>,
+        writer: &mut Writer<'_, '_>,
     ) -> Result<Reply, ServiceError> {
         match self {
             Self::Post { draft, request } => post(id, draft, request, writer).map(Reply::Message),
@@ -164,7 +164,7 @@ fn post(
     id: &EntityId,
     mut draft: MessageDraft,
     request: Option<[u8; 16]>,
-    writer: &mut Writer<'_, '_, '_, '_>,
+    writer: &mut Writer<'_, '_>,
 ) -> Result<Message, ServiceError> {
     let (topic, mut id) = message_id(id)?;
     if let Some(request) = request {
@@ -200,7 +200,7 @@ fn post(
 fn delete(
     id: &EntityId,
     preconditions: &Preconditions,
-    writer: &mut Writer<'_, '_, '_, '_>,
+    writer: &mut Writer<'_, '_>,
 ) -> Result<Reply, ServiceError> {
     let (topic, message) = message_id(id)?;
     let request = writer.write(id, |edit| {

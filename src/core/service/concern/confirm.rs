@@ -24,7 +24,7 @@ pub(crate) struct ConfirmCall {
 }
 
 impl Call for ConfirmCall {
-    const KIND: CallKind = CallKind::Confirm;
+    const KIND: CallKind = CallKind::CONFIRM;
     type Response = RequiredWrites;
 
     async fn run(self, service: &Service) -> Result<RequiredWrites, ServiceError> {

@@ -66,7 +66,7 @@ impl WriteTracker {
     }
 
     /// Adds all writes that the replicas of this node's routes have in `partitions`.
-    pub(crate) fn add_partitions(&self, partitions: PartitionSet) {
+    pub fn add_partitions(&self, partitions: PartitionSet) {
         let recent = &mut self.state().recent;
         recent.unread = recent.unread.union(partitions);
     }

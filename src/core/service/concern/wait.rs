@@ -50,7 +50,7 @@ impl Service {
     }
 
     /// Refuses a write whose concern the cluster cannot meet, even with all members up.
-    pub(crate) fn check_concern(&self, caller: &Caller) -> Result<(), ServiceError> {
+    pub fn check_concern(&self, caller: &Caller) -> Result<(), ServiceError> {
         let Some(tracker) = caller.tracker().filter(|it| it.needs_confirmation()) else {
             return Ok(());
         };
@@ -70,7 +70,7 @@ impl Service {
 
     /// Checks the concern of a request whose result depends on what it reads in `partitions`. The
     /// response then waits for that data, even if the request writes nothing.
-    pub(crate) fn confirm_later(
+    pub fn confirm_later(
         &self,
         caller: &Caller,
         partitions: PartitionSet,

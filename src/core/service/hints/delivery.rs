@@ -13,10 +13,8 @@ use tokio_util::sync::CancellationToken;
 
 use super::{HintedWrite, file::StoredHint, id::HintId};
 use crate::{
-    Caller, Reply, Service, ServiceError, Write,
-    commands::{Commits, EditSource},
-    offline::OfflineWindow,
-    sharding::RequiredWrites,
+    Caller, EditSource, Reply, Service, ServiceError, Write, offline::OfflineWindow,
+    sharding::Commits, sharding::RequiredWrites,
 };
 
 /// The pause after a round that leaves hints behind. It doubles with each further one.
@@ -157,8 +155,9 @@ impl Service {
         self.store
             .observe(Timestamp::from_unix_ms(id.unix_ms() + 1));
         let source = EditSource::Hint(hint.into_edit(id));
-        let edit = source
-            .read()
+        let edit = self
+            .features
+            .read_edit(&source)
             .map_err(|_| Delivery::Refused(UNREADABLE.to_owned()))?;
         let time = Timestamp::from_unix_ms(id.unix_ms());
         let write = window.write(edit, source, time, Arc::default());

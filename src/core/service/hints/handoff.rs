@@ -9,7 +9,7 @@ use tokio::time::{Instant, sleep_until, timeout_at};
 use uuid::Uuid;
 
 use super::{HintedWrite, file::StoredHint, id::HintId};
-use crate::{Caller, Page, PageRequest, Replies, Reply, Service, ServiceError, Write};
+use crate::{Caller, Page, PageRequest, Replies, Reply, Service, ServiceError, Write, cbor};
 
 /// The longest wait for the time of a new hint to pass.
 const MAX_CLOCK_WAIT: Duration = Duration::from_secs(2);
@@ -76,7 +76,7 @@ impl Service {
         }
         let encoded = writes.iter().map(|(_, write)| {
             let mut bytes = Vec::new();
-            ciborium::into_writer(write, &mut bytes).map_err(ServiceError::internal)?;
+            cbor::encode(write, &mut bytes)?;
             Ok((write.target.clone(), bytes))
         });
         let encoded = encoded.collect::<Result<Vec<_>, ServiceError>>()?;

@@ -16,5 +16,5 @@ mod id;
 mod store;
 
 pub use file::HintFileError;
-pub(crate) use hint::{HintEdit, HintedWrite};
+pub(crate) use hint::HintedWrite;
 pub use store::Hints;

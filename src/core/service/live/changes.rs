@@ -7,7 +7,6 @@ use std::sync::Arc;
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use grapevine_api::{Change, ChangesPage};
-use grapevine_contacts::read_contact;
 use grapevine_crdt::Entity;
 use grapevine_model::{
     Collection, EntityId, EntityVersion, MessageDraft, Origin, PartitionSet, Position, Retention,
@@ -16,12 +15,14 @@ use grapevine_model::{
 use grapevine_positions::{LOST_AFTER, loss_count_of};
 use grapevine_store::{DeltaBudget, Snapshot};
 use serde_json::json;
+use tokio::runtime::Handle;
 
 use crate::{
-    Caller, ChangeItem, ChangesRead, CutView, Filter, PositionError, Positions, Service,
+    Caller, ChangeItem, ChangesRead, CutView, Features, Filter, PositionError, Positions, Service,
     ServiceError, Session,
     live::filter::Selection,
     long_read,
+    long_read::begin_remote_read,
     maps::map_entry,
     session::{behind, missing_writes},
     to_api,
@@ -46,7 +47,7 @@ impl Service {
         limit: usize,
     ) -> Result<ChangesPage, ServiceError> {
         caller.require(Role::Read)?;
-        filter.check(caller)?;
+        filter.check(caller, &self.features)?;
         let selection = filter.selection(caller, false);
         let needs = self
             .begin_reading(caller, session, PartitionSet::USER)
@@ -63,10 +64,11 @@ impl Service {
             bytes: PAGE_BYTES,
         };
         let (now, now_ms) = (self.checkpoints.now().await?, self.clock.unix_ms());
+        let features = self.features.clone();
         self.read_page(now, since, budget, (selection, caller), move |page| {
             let items = page.entities.iter();
-            let items =
-                items.filter_map(|(id, entity)| change(id, entity, now_ms, MAX_VALUE_BYTES));
+            let items = items
+                .filter_map(|(id, entity)| change(&features, id, entity, now_ms, MAX_VALUE_BYTES));
             let token = page.since.to_text();
             ChangesPage {
                 items: items.collect(),
@@ -102,9 +104,32 @@ impl Service {
         .await
     }
 
+    /// Reads the page of changes after `since`, on the thread of a [`long_read`]. Without a
+    /// layout, the last page ends at `position`.
+    pub fn read_changes_blocking(
+        &self,
+        runtime: &Handle,
+        (position, since): (Position, Option<Since>),
+        budget: DeltaBudget,
+        (selection, caller): (&Selection, &Caller),
+    ) -> Result<ChangesRead, ServiceError> {
+        let positions = self.checkpoints.positions();
+        let view = positions.view();
+        if !view.is_sharded() {
+            let includes = |id: &EntityId| selection.matches(id) && caller.may_see(id);
+            return Ok(positions.read(&view, position, since, budget, &includes)?);
+        }
+        begin_remote_read(runtime)?;
+        runtime.block_on(async {
+            let (view, position) = self.checkpoints.now().await?;
+            self.read_sharded((&view, position), since, budget, (selection, caller))
+                .await
+        })
+    }
+
     /// Makes the cut of this node current in `partitions`, and waits until it includes what the
     /// client has already seen.
-    pub(crate) fn prepare_changes<'a>(
+    pub fn prepare_changes<'a>(
         &'a self,
         caller: &'a Caller,
         since: Option<&'a Since>,
@@ -167,15 +192,19 @@ impl Service {
 }
 
 /// Returns the change of an entity, with its current value. A key-value with more than
-/// `max_value_bytes` is shown without its bytes. Returns `None` if the entity is not for users.
+/// `max_value_bytes` is shown without its bytes. Returns `None` if the entity is not for users,
+/// or belongs to a feature that this node lacks.
 pub(crate) fn change(
+    features: &Features,
     id: &EntityId,
     entity: &Entity,
     now_ms: u64,
     max_value_bytes: usize,
 ) -> Option<Change> {
     let value = match id.collection() {
-        Collection::Contacts => read_contact(id.key(), entity).map(|contact| json!(contact)),
+        Collection::Contacts => features
+            .collection(id.collection())?
+            .to_json(id.key(), entity),
         Collection::Counters => entity
             .is_visible()
             .then(|| to_api::counter(id.key(), entity).to_json()),
@@ -208,15 +237,25 @@ pub(crate) fn change(
 
 /// Returns a change as watching clients get it, with the entity as it is in `snapshot`. Returns
 /// `None` if the entity is not for users, or if it cannot be read.
-pub(super) fn change_item(snapshot: &Snapshot, id: &EntityId, now_ms: u64) -> Option<ChangeItem> {
+pub(super) fn change_item(
+    features: &Features,
+    snapshot: &Snapshot,
+    id: &EntityId,
+    now_ms: u64,
+) -> Option<ChangeItem> {
     let entity = snapshot.entity(id).ok()?.unwrap_or_default();
-    let json = render_change(id, &entity, now_ms)?;
+    let json = render_change(features, id, &entity, now_ms)?;
     Some(ChangeItem::local(id.clone(), json, snapshot.group()))
 }
 
 /// Returns the JSON of a change as watching clients get it; `None` if the entity is not for users.
-pub(crate) fn render_change(id: &EntityId, entity: &Entity, now_ms: u64) -> Option<Bytes> {
-    let mut change = change(id, entity, now_ms, MAX_INLINE_BYTES)?;
+pub(crate) fn render_change(
+    features: &Features,
+    id: &EntityId,
+    entity: &Entity,
+    now_ms: u64,
+) -> Option<Bytes> {
+    let mut change = change(features, id, entity, now_ms, MAX_INLINE_BYTES)?;
     let mut json = serde_json::to_vec(&change).ok()?;
     if json.len() > MAX_CHANGE_BYTES {
         change.value = None;

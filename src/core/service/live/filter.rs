@@ -3,7 +3,7 @@
 use grapevine_model::{Collection, EntityId};
 use serde::{Deserialize, Serialize};
 
-use crate::{Caller, ServiceError};
+use crate::{Caller, Features, ServiceError};
 
 /// The changes that a client watches.
 #[derive(Clone, Debug, Default)]
@@ -15,10 +15,14 @@ pub struct Filter {
 }
 
 impl Filter {
-    /// Refuses a collection that the access token of `caller` does not allow.
-    pub(crate) fn check(&self, caller: &Caller) -> Result<(), ServiceError> {
+    /// Refuses a collection that the access token of `caller` does not allow, or whose feature this
+    /// node lacks.
+    pub(crate) fn check(&self, caller: &Caller, features: &Features) -> Result<(), ServiceError> {
         let collection = self.collection;
-        collection.map_or(Ok(()), |collection| caller.check_collection(collection))
+        collection.map_or(Ok(()), |collection| {
+            caller.check_collection(collection)?;
+            features.require(collection)
+        })
     }
 
     /// Returns a function that says whether `caller` asked for an entity and may see it.
@@ -32,7 +36,7 @@ impl Filter {
     }
 
     /// Returns the entities that must be read for `caller`. It may not see all of them.
-    pub(crate) fn selection(&self, caller: &Caller, has_messages: bool) -> Selection {
+    pub fn selection(&self, caller: &Caller, has_messages: bool) -> Selection {
         let limit = caller.limit();
         let allowed = limit.map(|limit| limit.prefix.as_str());
         let narrower = allowed.filter(|allowed| allowed.starts_with(&self.prefix));
@@ -46,7 +50,7 @@ impl Filter {
 
 /// The entities that a reading of changes looks at. The rights of the client are checked later.
 #[derive(Clone, Debug, Serialize, Deserialize)]
-pub(crate) struct Selection {
+pub struct Selection {
     /// `None` for all collections of users.
     pub(crate) collection: Option<Collection>,
     pub(crate) prefix: String,

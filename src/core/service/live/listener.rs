@@ -112,7 +112,7 @@ impl Service {
         since: Option<Since>,
     ) -> Result<Listener, ServiceError> {
         caller.require(Role::Read)?;
-        filter.check(&caller)?;
+        filter.check(&caller, &self.features)?;
         let selection = filter.selection(&caller, true);
         self.prepare_changes(&caller, since.as_ref(), (PartitionSet::USER, &selection))
             .await?;
@@ -311,9 +311,10 @@ impl Listener {
             ListenerSubject::Messages(_) => Filter::default().selection(&self.caller, true),
         };
         let (now_ms, group) = (self.service.clock.unix_ms(), view.snapshot.group());
+        let features = self.service.features.clone();
         let render = move |page: ChangesRead| {
             let items = page.entities.into_iter().filter_map(|(id, entity)| {
-                let json = render_change(&id, &entity, now_ms)?;
+                let json = render_change(&features, &id, &entity, now_ms)?;
                 Some(ChangeItem::local(id, json, group))
             });
             (items.collect(), page.since)

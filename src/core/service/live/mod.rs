@@ -7,4 +7,3 @@ pub(super) mod filter;
 pub(super) mod listener;
 mod message_backlog;
 pub(super) mod messages;
-pub(super) mod subscribers;

@@ -1,7 +1,6 @@
 //! Decides what a recovery does with one entity.
 
 use grapevine_api::RecoveryOutcome;
-use grapevine_contacts::recovery::shows_same;
 use grapevine_crdt::{Entity, OrMap, PnCounter};
 use grapevine_model::{
     Collection, EntityId, Retention, TopicEntity, kv::KeyValue, map::Map, read_topic_key,
@@ -18,12 +17,13 @@ enum Comparison {
 }
 
 /// Returns what happens to the entity `id`, which is `current` now. `None` if the backup does not
-/// have it either.
+/// have it either. `shows_same` compares two entities of a feature.
 pub(crate) fn plan(
     id: &EntityId,
     [backup, current]: [&Entity; 2],
     now_ms: u64,
     overwrite: bool,
+    shows_same: impl Fn(&Entity, &Entity) -> bool,
 ) -> Option<RecoveryOutcome> {
     let by_value = |is_equal| match (current.is_visible(), is_equal) {
         (false, _) => Comparison::Missing,

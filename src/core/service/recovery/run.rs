@@ -5,7 +5,6 @@ use std::{fs::File, io::BufReader, time::Duration};
 use grapevine_api::{
     MAX_RECOVERY_KEYS, RecoveryKey, RecoveryOptions, RecoveryOutcome, RecoveryReport,
 };
-use grapevine_contacts::IndexList;
 use grapevine_crdt::Entity;
 use grapevine_model::{
     Collection, EntityCells, EntityId, PartitionSet, RecoveryFilter, Retention, Role, TopicEntity,
@@ -20,13 +19,12 @@ use tokio::{
 
 use super::{plan, topic_cutoffs::TopicCutoffs};
 use crate::{
-    Caller, Command, Preconditions, Reader, Reply, Service, ServiceError, Session, Write, Writes,
-    commands::RecoverCommand,
-    long_read,
-    search::{merged_into, read_first_rows},
-    sets::with_lifetimes,
+    Caller, Command, Features, Reader, Reply, Service, ServiceError, Session, Write, Writes,
+    commands::RecoverCommand, long_read, sets::with_lifetimes,
 };
 
+/// The number of rows that the search for outdated copies first fetches from other nodes.
+const COPIES_READ_AHEAD: usize = 500;
 /// The maximum wait for a node that has just started to catch up.
 const MAX_CATCH_UP_WAIT: Duration = Duration::from_secs(30);
 /// The pause between two checks whether the node has caught up.
@@ -110,14 +108,17 @@ impl Recovery<'_> {
         let mut written = Writes::default();
         while let Some(chunk) = chunks.recv().await {
             let (reader, retention) = (service.read(caller, &session).await?, service.retention);
-            let overwrite = self.options.overwrite;
-            let planned = long_read(move || plan_chunk(&reader, chunk, retention, overwrite));
+            let (features, overwrite) = (service.features.clone(), self.options.overwrite);
+            let planned =
+                long_read(move || plan_chunk(&reader, &features, chunk, retention, overwrite));
             self.commit(planned.await?, &session, &mut written, &mut report)
                 .await?;
         }
         reading.await.map_err(ServiceError::internal)??;
         if !self.options.dry_run && report.counts.recovered + report.counts.overwritten > 0 {
-            service.update_group_names(caller).await?;
+            for collection in Collection::ALL {
+                service.update_copies(caller, collection).await?;
+            }
         }
         Ok((report, service.token_after(session, written)))
     }
@@ -156,11 +157,8 @@ impl Recovery<'_> {
             }
             let overwrite = self.options.overwrite;
             ids.push(id.clone());
-            writes.push(Write {
-                id,
-                command: Command::Recover(Box::new(RecoverCommand { backup, overwrite })),
-                preconditions: Preconditions::default(),
-            });
+            let command = Box::new(RecoverCommand { backup, overwrite });
+            writes.push(Write::new(id, Command::Recover(command)));
         }
         if writes.is_empty() {
             return Ok(());
@@ -178,16 +176,44 @@ impl Recovery<'_> {
     }
 }
 
+impl Service {
+    /// Updates the copies that the entities of a feature keep of other entities: see
+    /// [`FeatureCollection::outdated_copies`](crate::FeatureCollection::outdated_copies).
+    pub async fn update_copies(
+        &self,
+        caller: &Caller,
+        collection: Collection,
+    ) -> Result<(), ServiceError> {
+        let Some(rules) = self.features.collection(collection) else {
+            return Ok(());
+        };
+        let data = self.view()?;
+        let writes = long_read(move || {
+            let outdated = || rules.outdated_copies(&data);
+            data.read_ahead(COPIES_READ_AHEAD, outdated)?
+                .unwrap_or_else(outdated)
+        });
+        self.write_in_chunks(caller, writes.await?).await
+    }
+}
+
 /// Plans the entities of a chunk. `retention` has the limits of the node for all topics.
 fn plan_chunk(
     reader: &Reader,
+    features: &Features,
     chunk: Vec<EntityCells>,
     retention: Retention,
     overwrite: bool,
 ) -> Result<Vec<PlannedEntity>, ServiceError> {
     let view = &reader.view;
     view.read_ahead(chunk.len() + 1, || {
-        let _speculative = read_first_rows(view, IndexList::Merged);
+        for rules in Collection::ALL
+            .map(|it| features.collection(it))
+            .into_iter()
+            .flatten()
+        {
+            rules.read_ahead(view);
+        }
         chunk
             .iter()
             .filter(|it| with_lifetimes(view, &it.id, Entity::default()).is_ok())
@@ -200,17 +226,20 @@ fn plan_chunk(
         let mut backup = Entity::default();
         backup.merge_under(fence.as_ref(), cells);
         let current = with_lifetimes(view, &id, reader.entity(&id)?)?;
-        let Some(mut outcome) = plan(&id, [&backup, &current], reader.now_ms, overwrite) else {
+        features.require(id.collection())?;
+        let rules = features.collection(id.collection());
+        let shows_same = |one: &_, other: &_| rules.is_some_and(|it| it.shows_same(one, other));
+        let entities = [&backup, &current];
+        let Some(mut outcome) = plan(&id, entities, reader.now_ms, overwrite, shows_same) else {
             continue;
         };
         if outcome == RecoveryOutcome::Recovered {
             if id.collection() == Collection::Topics && cutoffs.is_too_old(&id, &backup)? {
                 outcome = RecoveryOutcome::Expired;
-            } else if id.collection() == Collection::Contacts
-                && !overwrite
-                && merged_into(&reader.view, id.key())?.is_some()
+            } else if let Some(rules) = rules.filter(|_| !overwrite)
+                && rules.is_replaced(view, &id)?
             {
-                // The person is not missing, and would become a duplicate again.
+                // Its content is not missing, and would be there twice.
                 outcome = RecoveryOutcome::Kept;
             }
         }

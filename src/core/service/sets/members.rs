@@ -10,7 +10,7 @@ use grapevine_model::{
 use grapevine_store::{EntityRow, Range, Rows, StoreError, group_size, list_range, read_entity};
 
 /// Returns the size and the deadlines of a set at `now_ms`.
-pub(crate) fn read_set<R: Rows + ?Sized>(
+pub fn read_set<R: Rows + ?Sized>(
     rows: &R,
     set: &SetKey,
     now_ms: u64,
@@ -57,7 +57,7 @@ pub(crate) fn list_members<R: Rows + ?Sized>(
 
 /// Returns the first `limit` members of a set after the key `after`. With `state`, expired members
 /// are left out.
-pub(crate) fn first_members(
+pub fn first_members(
     rows: &impl Rows,
     (set, state): (&SetKey, Option<&SetState>),
     after: Option<&str>,

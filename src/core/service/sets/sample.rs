@@ -24,7 +24,7 @@ const SPARE_MEMBERS: usize = 15;
 const MAX_BRANCHES: usize = 128;
 
 /// Returns `count` different members in random order, or all if the set has fewer.
-pub(crate) fn sample_members(
+pub fn sample_members(
     rows: &impl Rows,
     (set, state): (&SetKey, &SetState),
     count: usize,

@@ -1,17 +1,20 @@
 //! Typed calls from a coordinator to a replica.
 //!
-//! A request is one byte for its kind, and then CBOR. bincode cannot decode the JSON values and
-//! optional fields of commands. Requests and responses carry the hybrid logical clock.
+//! A request is one byte for its kind, and then CBOR. Requests and responses carry the hybrid
+//! logical clock.
 
 use std::{sync::Arc, time::Duration};
 
 use bytes::Bytes;
 use grapevine_cluster::calls::{CallError, MAX_CLOCK_AHEAD_MS};
 use grapevine_crdt::Timestamp;
+use grapevine_model::PartitionSet;
 use serde::{Serialize, de::DeserializeOwned};
+use tokio::time::Instant;
 use uuid::Uuid;
 
-use crate::{Service, ServiceError};
+use super::Attempts;
+use crate::{Service, ServiceError, cbor::encode};
 
 /// The time that a replica has for a call, after it has the writes that the call needs. The
 /// connection to a node that is cut off ends much earlier.
@@ -19,21 +22,24 @@ const CALL_TIMEOUT: Duration = Duration::from_secs(25);
 
 /// The first byte of a request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum CallKind {
-    Write = 1,
-    Rows = 2,
-    Changes = 3,
-    Vectors = 4,
-    Confirm = 5,
-    CountKeys = 6,
-    Messages = 9,
-    Capacity = 20,
-    Subscribers = 21,
+pub struct CallKind(pub u8);
+
+/// The calls of the core. Features use the numbers 6 and 21.
+impl CallKind {
+    pub(crate) const WRITE: Self = Self(1);
+    pub(crate) const ROWS: Self = Self(2);
+    pub(crate) const CHANGES: Self = Self(3);
+    pub(crate) const VECTORS: Self = Self(4);
+    pub(crate) const CONFIRM: Self = Self(5);
+    pub(crate) const MESSAGES: Self = Self(9);
+    pub(crate) const CAPACITY: Self = Self(20);
 }
 
 /// A request that a replica runs for a coordinator.
-pub(crate) trait Call: Serialize + DeserializeOwned + Send + Sync + 'static {
+pub trait Call: Serialize + DeserializeOwned + Send + Sync + 'static {
+    /// The number that names the request between nodes.
     const KIND: CallKind;
+    /// The result.
     type Response: Serialize + DeserializeOwned + Send + 'static;
 
     /// Runs on the replica. Returns [`ServiceError::NotReplica`] if it lacks a partition.
@@ -45,7 +51,7 @@ pub(crate) trait Call: Serialize + DeserializeOwned + Send + Sync + 'static {
 
 /// The reason why a call gave no response.
 #[derive(Clone, Debug, thiserror::Error)]
-pub(crate) enum CallFailure {
+pub enum CallFailure {
     /// The node did not run the request. Another replica may get it.
     #[error("{0}")]
     NotRun(String),
@@ -85,19 +91,68 @@ impl Service {
         call: &C,
         within: Duration,
     ) -> Result<C::Response, CallFailure> {
-        let mut request = vec![C::KIND as u8];
+        if store != self.store.identity().store_id {
+            return self.call_member(store, C::KIND, call, within).await;
+        }
+        let mut request = Vec::new();
         encode(&(self.store.clock(), call), &mut request)?;
-        let response = if store == self.store.identity().store_id {
-            Box::pin(self.respond::<C>(&request[1..])).await
-        } else {
-            let response = self.router.send(store, request.into(), within).await;
-            response.map_err(|(name, error)| match error {
-                CallError::NotRun(why) => CallFailure::NotRun(format!("{name}: {why}")),
-                CallError::NoResponse(why) => CallFailure::NoResponse(format!("{name}: {why}")),
-            })?
-        };
-        let decoded = decode(&response).map_err(|error| CallFailure::NoResponse(error.to_string()));
-        let (time, response): (_, Result<_, ServiceError>) = decoded?;
+        self.read_response(&Box::pin(self.respond::<C>(&request)).await)
+    }
+
+    /// Sends a request of this kind to another member. Waits at most `within`.
+    pub async fn call_member<T: DeserializeOwned>(
+        &self,
+        store: Uuid,
+        CallKind(kind): CallKind,
+        call: &(dyn erased_serde::Serialize + Sync),
+        within: Duration,
+    ) -> Result<T, CallFailure> {
+        let mut request = vec![kind];
+        encode(&(self.store.clock(), call), &mut request)?;
+        let response = self.router.send(store, request.into(), within).await;
+        self.read_response(&response.map_err(|(name, error)| match error {
+            CallError::NotRun(why) => CallFailure::NotRun(format!("{name}: {why}")),
+            CallError::NoResponse(why) => CallFailure::NoResponse(format!("{name}: {why}")),
+        })?)
+    }
+
+    /// Runs the call that `for_partitions` returns once for each partition of users: here, or with
+    /// a layout on some replicas. Returns all responses.
+    pub async fn call_for_all_partitions<C: Call>(
+        &self,
+        for_partitions: fn(PartitionSet) -> C,
+    ) -> Result<Vec<C::Response>, ServiceError> {
+        let mut left = PartitionSet::USER;
+        if !self.router.is_sharded() {
+            return Ok(vec![for_partitions(left).run(self).await?]);
+        }
+        let (mut attempts, mut responses) = (Attempts::new(&self.router), Vec::new());
+        while !left.is_empty() {
+            let (routes, unreachable) = attempts.plan(left).await;
+            if let Some(partition) = unreachable.iter().next() {
+                return Err(attempts.no_replica(partition));
+            }
+            for (store, partitions) in routes {
+                let (began, call) = (Instant::now(), for_partitions(partitions));
+                match self.call(store, &call, self.call_timeout()).await {
+                    Ok(response) => {
+                        responses.push(response);
+                        left = left.difference(partitions);
+                    }
+                    Err(CallFailure::Failed(error)) => return Err(error),
+                    Err(CallFailure::NotRun(_) | CallFailure::NoResponse(_)) => {
+                        attempts.failed(store, partitions, began.elapsed());
+                    }
+                }
+            }
+        }
+        Ok(responses)
+    }
+
+    fn read_response<T: DeserializeOwned>(&self, response: &[u8]) -> Result<T, CallFailure> {
+        let decoded = self.features.decode(response);
+        let (time, response): (_, Result<_, ServiceError>) =
+            decoded.map_err(|error| CallFailure::NoResponse(error.to_string()))?;
         // The call has run, so its result counts also if the clock of the replica is wrong.
         let _too_far_ahead = self.observe_time(time);
         Ok(response?)
@@ -109,11 +164,23 @@ impl Service {
     }
 
     /// Decodes and runs a request, and returns the encoded response.
-    pub(super) async fn respond<C: Call>(&self, request: &[u8]) -> Bytes {
+    pub async fn respond<C: Call>(&self, request: &[u8]) -> Bytes {
+        self.respond_with(request, |call: C| call.run(self)).await
+    }
+
+    /// Like [`Self::respond`], for a request that `run` serves.
+    pub async fn respond_with<C: DeserializeOwned, T: Serialize, F>(
+        &self,
+        request: &[u8],
+        run: impl FnOnce(C) -> F,
+    ) -> Bytes
+    where
+        F: Future<Output = Result<T, ServiceError>>,
+    {
         let response = async {
-            let (time, call): (_, C) = decode(request)?;
+            let (time, call) = self.features.decode(request)?;
             self.observe_time(time)?;
-            call.run(self).await
+            run(call).await
         };
         let response = response.await;
         let mut bytes = Vec::new();
@@ -137,14 +204,4 @@ impl Service {
         self.store.observe(time);
         Ok(())
     }
-}
-
-pub(crate) fn encode<T: Serialize>(value: &T, bytes: &mut Vec<u8>) -> Result<(), ServiceError> {
-    ciborium::into_writer(value, bytes).map_err(ServiceError::internal)
-}
-
-pub(crate) fn decode<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, ServiceError> {
-    // Some types borrow their bytes from this buffer, so it must have room for the longest.
-    let mut buffer = vec![0; bytes.len()];
-    ciborium::de::from_reader_with_buffer(bytes, &mut buffer).map_err(ServiceError::internal)
 }

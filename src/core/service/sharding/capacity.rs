@@ -52,7 +52,7 @@ impl Capacity {
 }
 
 impl Call for CapacityCall {
-    const KIND: CallKind = CallKind::Capacity;
+    const KIND: CallKind = CallKind::CAPACITY;
     type Response = Capacity;
 
     async fn run(self, service: &Service) -> Result<Capacity, ServiceError> {

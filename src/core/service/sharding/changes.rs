@@ -122,7 +122,7 @@ impl ChangeRange<'_> {
 }
 
 impl Call for ChangesCall {
-    const KIND: CallKind = CallKind::Changes;
+    const KIND: CallKind = CallKind::CHANGES;
     type Response = ChangesResponse;
 
     async fn run(self, service: &Service) -> Result<ChangesResponse, ServiceError> {

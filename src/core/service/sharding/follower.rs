@@ -238,7 +238,8 @@ impl Follower {
                     (is_known || is_ahead) && !base.vector(partition).covers(*dot)
                 };
                 let dots: Box<[Dot]> = entity.dots().into_iter().filter(is_due).collect();
-                let json = (!dots.is_empty()).then(|| render_change(id, entity, now_ms))??;
+                let json = (!dots.is_empty())
+                    .then(|| render_change(&self.service.features, id, entity, now_ms))??;
                 Some(ChangeItem::remote(id.clone(), json, dots))
             });
             self.send(items.collect(), None);

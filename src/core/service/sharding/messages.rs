@@ -57,7 +57,7 @@ impl MessagesCall {
 }
 
 impl Call for MessagesCall {
-    const KIND: CallKind = CallKind::Messages;
+    const KIND: CallKind = CallKind::MESSAGES;
     type Response = MessagesResponse;
 
     async fn run(self, service: &Service) -> Result<MessagesResponse, ServiceError> {

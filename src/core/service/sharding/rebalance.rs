@@ -82,7 +82,7 @@ impl Service {
     }
 
     /// Returns the newest entry of each store on the member list.
-    pub(crate) async fn member_entries(&self) -> Result<BTreeMap<Uuid, Member>, ServiceError> {
+    pub async fn member_entries(&self) -> Result<BTreeMap<Uuid, Member>, ServiceError> {
         let member_list = MemberList::new(self.store.clone());
         let members = long_read(move || Ok(member_list.members()?)).await?;
         let entries = members.into_iter().map(|(_, it)| (it.store_id, it));

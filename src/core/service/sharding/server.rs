@@ -7,24 +7,33 @@ use grapevine_cluster::calls::{CallHandler, Channel, serve};
 use tokio_util::sync::CancellationToken;
 
 use super::{
-    CallKind, MessagesCall, capacity::CapacityCall, changes::ChangesCall, rows::RowsCall,
-    vectors::VectorsCall,
+    CallKind, MessagesCall, capacity::CapacityCall, changes::ChangesCall, replica::WriteCall,
+    rows::RowsCall, vectors::VectorsCall,
 };
-use crate::{
-    Service,
-    commands::{CountKeys, WriteCall},
-    concern::ConfirmCall,
-    live::subscribers::SubscribersCall,
-};
+use crate::{Service, concern::ConfirmCall};
 
 /// The time between two checks for connections that nobody uses.
 const IDLE_CHECK_PERIOD: Duration = Duration::from_secs(5);
+
+/// The calls that a feature serves.
+#[async_trait::async_trait]
+pub trait FeatureCalls: Send + Sync {
+    /// Returns the response to a request; `None` if the feature has no call of this kind.
+    async fn respond(&self, kind: CallKind, request: &[u8]) -> Option<Bytes>;
+}
+
+/// Serves the calls of the core, and those of features.
+struct Server {
+    service: Arc<Service>,
+    features: Vec<Arc<dyn FeatureCalls>>,
+}
 
 impl Service {
     /// Serves the calls of other nodes and delivers hints, until `stopping` is cancelled. A node
     /// without this future cannot take part in sharding, and confirms no writes.
     pub fn serve_calls(
         self: Arc<Self>,
+        features: Vec<Arc<dyn FeatureCalls>>,
         stopping: CancellationToken,
     ) -> impl Future<Output = ()> + Send + 'static {
         self.this.get_or_init(|| Arc::downgrade(&self));
@@ -43,47 +52,41 @@ impl Service {
                 }
             });
             let known_cut = stopping.run_until_cancelled(Box::pin(self.maintain_known_cut()));
-            let calls = serve(incoming, self.clone(), stopping.clone());
+            let service = Arc::clone(&self);
+            let calls = serve(
+                incoming,
+                Arc::new(Server { service, features }),
+                stopping.clone(),
+            );
             tokio::join!(calls, close_idle, known_cut, self.deliver_hints(&stopping));
         }
     }
 }
 
 #[async_trait::async_trait]
-impl CallHandler for Service {
+impl CallHandler for Server {
     async fn handle(&self, request: Bytes) -> Bytes {
         let Some((&kind, request)) = request.split_first() else {
             return Bytes::new();
         };
-        let is = |expected: CallKind| kind == expected as u8;
-        if is(CallKind::Capacity) {
-            return self.respond::<CapacityCall>(request).await;
+        let service = &self.service;
+        match CallKind(kind) {
+            CallKind::WRITE => service.respond::<WriteCall>(request).await,
+            CallKind::ROWS => service.respond::<RowsCall>(request).await,
+            CallKind::CHANGES => service.respond::<ChangesCall>(request).await,
+            CallKind::VECTORS => service.respond::<VectorsCall>(request).await,
+            CallKind::CONFIRM => service.respond::<ConfirmCall>(request).await,
+            CallKind::MESSAGES => service.respond::<MessagesCall>(request).await,
+            CallKind::CAPACITY => service.respond::<CapacityCall>(request).await,
+            kind => {
+                for feature in &self.features {
+                    if let Some(response) = feature.respond(kind, request).await {
+                        return response;
+                    }
+                }
+                // The caller cannot decode an empty response, and reports that.
+                Bytes::new()
+            }
         }
-        if is(CallKind::Write) {
-            return self.respond::<WriteCall>(request).await;
-        }
-        if is(CallKind::Rows) {
-            return self.respond::<RowsCall>(request).await;
-        }
-        if is(CallKind::Confirm) {
-            return self.respond::<ConfirmCall>(request).await;
-        }
-        if is(CallKind::Vectors) {
-            return self.respond::<VectorsCall>(request).await;
-        }
-        if is(CallKind::Changes) {
-            return self.respond::<ChangesCall>(request).await;
-        }
-        if is(CallKind::Messages) {
-            return self.respond::<MessagesCall>(request).await;
-        }
-        if is(CallKind::Subscribers) {
-            return self.respond::<SubscribersCall>(request).await;
-        }
-        if is(CallKind::CountKeys) {
-            return self.respond::<CountKeys>(request).await;
-        }
-        // The caller cannot decode an empty response, and reports that.
-        Bytes::new()
     }
 }

@@ -58,7 +58,7 @@ pub(crate) struct StalePartitions {
 }
 
 impl Call for VectorsCall {
-    const KIND: CallKind = CallKind::Vectors;
+    const KIND: CallKind = CallKind::VECTORS;
     type Response = VectorsResponse;
 
     async fn run(self, service: &Service) -> Result<VectorsResponse, ServiceError> {

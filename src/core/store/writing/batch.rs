@@ -26,7 +26,18 @@ pub struct BatchWriter<'a, 'w> {
     spans: &'a WriteSpans,
 }
 
-impl BatchWriter<'_, '_> {
+impl<'w> BatchWriter<'_, 'w> {
+    /// Returns a writer to the same batch, with a shorter lifetime.
+    pub const fn reborrow(&mut self) -> BatchWriter<'_, 'w> {
+        BatchWriter {
+            write_batch: self.write_batch,
+            incarnation: self.incarnation,
+            now: self.now,
+            begun_at: self.begun_at,
+            spans: self.spans,
+        }
+    }
+
     /// Lets `write` use `write_batch` as `replica`, without a writer thread. Only tests call it.
     #[doc(hidden)]
     pub fn scope<T>(

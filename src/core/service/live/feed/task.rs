@@ -22,7 +22,7 @@ use tokio_util::sync::CancellationToken;
 
 use super::{Channels, Events, Feed, FeedSubject, POSITION_PERIOD, Sender, lock};
 use crate::{
-    CutView, Positions, Service,
+    CutView, Features, Positions, Service,
     fair_semaphore::pause_for,
     live::{
         changes::change_item,
@@ -101,6 +101,7 @@ struct FeedTask {
     channels: Arc<Mutex<Option<Channels>>>,
     waiting: WaitingEvents,
     service: Weak<Service>,
+    features: Features,
     /// The state after the last commit that was taken.
     reached: State,
     clock: Arc<dyn WallClock>,
@@ -122,6 +123,7 @@ impl FeedTask {
             channels: feed.channels.clone(),
             waiting: WaitingEvents::default(),
             service: Arc::downgrade(service),
+            features: service.features.clone(),
             reached: service.store.snapshot().state().clone(),
             clock: service.clock.clone(),
             positions: Arc::clone(service.checkpoints.positions()),
@@ -230,7 +232,7 @@ impl FeedTask {
             {
                 topics.entry(topic).or_default().push(message);
             }
-            if is_watched && let Some(change) = change_item(snapshot, id, now_ms) {
+            if is_watched && let Some(change) = change_item(&self.features, snapshot, id, now_ms) {
                 self.unsent_bytes += change.json.len();
                 self.unsent.push(change);
             }

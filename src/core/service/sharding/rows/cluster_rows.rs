@@ -46,7 +46,7 @@ const MAX_RESOLVED_BYTES: usize = 128 * 1_024 * 1_024;
 const MAX_READ_AHEAD_ROUNDS: usize = 6;
 
 /// The rows of the whole cluster, for one request. They are not one snapshot.
-pub(crate) struct ClusterRows {
+pub struct ClusterRows {
     service: Arc<Service>,
     runtime: Handle,
     needs: Arc<RequiredWrites>,

@@ -3,9 +3,8 @@
 use std::ops::ControlFlow;
 
 use bytes::Bytes;
-use grapevine_contacts::SCHEMA;
 use grapevine_crdt::Entity;
-use grapevine_model::{Collection, EntityId, PartitionId, PartitionSet, Partitioning};
+use grapevine_model::{Collection, EntityId, PartitionId, PartitionSet, Partitioning, Schema};
 use grapevine_store::{Listing, Rows, Snapshot, StoreError, Table, list_groups};
 use grapevine_util::codec;
 use serde::{Deserialize, Serialize};
@@ -107,34 +106,35 @@ pub(crate) struct RowsCall {
 pub(crate) struct RowPages(pub(super) Vec<RowPage>);
 
 impl Call for RowsCall {
-    const KIND: CallKind = CallKind::Rows;
+    const KIND: CallKind = CallKind::ROWS;
     type Response = RowPages;
 
     async fn run(self, service: &Service) -> Result<RowPages, ServiceError> {
         service.wait_for_needs(self.partitions, &self.needs).await?;
+        let schema = service.store.schema();
         let is_get = |query: &RowQuery| matches!(query, RowQuery::Get(..));
         if self.queries.len() <= MAX_INLINE_ROWS && self.queries.iter().all(is_get) {
-            return Ok(self.read(&service.store.snapshot())?);
+            return Ok(self.read(&service.store.snapshot(), schema)?);
         }
         let permit = REPLICA_READS.acquire().await;
         let snapshot = service.store.snapshot();
         let pages = spawn_blocking(move || {
             let _permit = permit;
-            self.read(&snapshot)
+            self.read(&snapshot, schema)
         });
         Ok(pages.await.map_err(ServiceError::internal)??)
     }
 }
 
 impl RowsCall {
-    fn read(&self, snapshot: &Snapshot) -> Result<RowPages, StoreError> {
+    fn read(&self, snapshot: &Snapshot, schema: &'static Schema) -> Result<RowPages, StoreError> {
         snapshot.require(self.partitions)?;
         let (mut pages, mut bytes) = (Vec::new(), 0);
         for query in &self.queries {
             if bytes >= MAX_RESPONSE_BYTES {
                 break;
             }
-            let mut page = RowPageBuilder::new(self.partitions, query);
+            let mut page = RowPageBuilder::new(schema, self.partitions, query);
             match query {
                 RowQuery::Get(table, key) => {
                     if let Some(value) = snapshot.get(*table, key)? {
@@ -155,6 +155,7 @@ impl RowsCall {
 
 /// Fills a page with the rows of some partitions.
 struct RowPageBuilder {
+    schema: &'static Schema,
     partitions: PartitionSet,
     limit: usize,
     page: RowPage,
@@ -163,8 +164,9 @@ struct RowPageBuilder {
 }
 
 impl RowPageBuilder {
-    fn new(partitions: PartitionSet, query: &RowQuery) -> Self {
+    fn new(schema: &'static Schema, partitions: PartitionSet, query: &RowQuery) -> Self {
         Self {
+            schema,
             partitions,
             limit: match query {
                 RowQuery::Get(..) => 1,
@@ -208,7 +210,7 @@ impl RowPageBuilder {
         match source {
             RowSource::Table(Table::Search) => {
                 snapshot.scan(Table::Search, from, false, to, &mut |key, value| {
-                    let entity = SCHEMA.indexed_entity(key);
+                    let entity = self.schema.indexed_entity(key);
                     self.add(entity.map(|id| id.partition()), key, value)
                 })
             }

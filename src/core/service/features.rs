@@ -1,0 +1,151 @@
+//! The hooks by which a feature adds commands, or a collection, to the service.
+//!
+//! A feature calls the service like any client. The hooks are for the cases where the service must
+//! call the feature: when a command arrives from another node, and when a request of the core, such
+//! as a recovery, meets an entity of the feature.
+
+use std::{fmt::Debug, sync::Arc};
+
+use grapevine_crdt::Entity;
+use grapevine_model::{
+    Collection, EntityId, OfflineEdit, OfflineOperation, Schema, kv::offline_operation,
+};
+use grapevine_store::{Rows, StoreError};
+use uuid::Uuid;
+
+use crate::{
+    EditSource, FeatureCommand, HintedChange, OfflineCommand, RecoverCommand, Reply, ServiceError,
+    Write, Writer, commands::HintEdit,
+};
+
+/// A feature that has commands.
+pub trait Feature: Debug + Send + Sync {
+    /// Decodes a command with this [tag](FeatureCommand::tag) from CBOR. Returns `None` if it is not
+    /// a command of this feature.
+    fn decode_command(&self, tag: &str, cbor: &[u8]) -> Option<Arc<dyn FeatureCommand>>;
+
+    /// Decodes a reply from CBOR. Returns `None` if it is not a reply of this feature.
+    fn decode_reply(&self, _cbor: &[u8]) -> Option<Reply> {
+        None
+    }
+
+    /// Returns the rules of `collection`, if this feature defines it.
+    fn collection(&self, _collection: Collection) -> Option<&'static dyn FeatureCollection> {
+        None
+    }
+}
+
+/// What the service must know of a collection that a feature defines. The store has its own hooks,
+/// in the [`Schema`].
+pub trait FeatureCollection: Sync {
+    /// Returns an entity as a list of changes shows it; `None` if it is deleted.
+    fn to_json(&self, key: &str, entity: &Entity) -> Option<serde_json::Value>;
+
+    /// Writes an offline edit, with [`OfflineCommand::merge`].
+    fn merge_offline(
+        &self,
+        command: &OfflineCommand,
+        id: &EntityId,
+        writer: &mut Writer<'_, '_>,
+    ) -> Result<Reply, ServiceError>;
+
+    /// Returns the offline edit for the hint with this id: see [`FeatureCommand::hint`].
+    fn read_hint(
+        &self,
+        id: Uuid,
+        change: &HintedChange,
+    ) -> Result<Arc<dyn OfflineOperation>, String>;
+
+    /// Returns true if users see no difference between two entities.
+    fn shows_same(&self, backup: &Entity, current: &Entity) -> bool;
+
+    /// Returns true if a deleted entity lives on in another one, so that a recovery leaves it out.
+    fn is_replaced(&self, rows: &dyn Rows, id: &EntityId) -> Result<bool, StoreError>;
+
+    /// Reads the rows that [`Self::is_replaced`] needs for any entity, so that they are fetched
+    /// from other nodes once.
+    fn read_ahead(&self, rows: &dyn Rows);
+
+    /// Writes an entity of a backup again, if [`RecoverCommand::plan`] says so.
+    fn recover(
+        &self,
+        command: &RecoverCommand,
+        id: &EntityId,
+        writer: &mut Writer<'_, '_>,
+    ) -> Result<Reply, ServiceError>;
+
+    /// Returns the writes that update the copies which entities keep of other entities. They are
+    /// made after a recovery: see [`Service::update_copies`](crate::Service::update_copies).
+    fn outdated_copies(&self, rows: &dyn Rows) -> Result<Vec<Write>, ServiceError>;
+}
+
+/// The features of a node. Cheap to clone.
+#[derive(Clone, Debug)]
+pub struct Features {
+    schema: &'static Schema,
+    all: Arc<[&'static dyn Feature]>,
+}
+
+impl Features {
+    /// The features `all`, on a store with this schema.
+    #[must_use]
+    pub fn new(schema: &'static Schema, all: &[&'static dyn Feature]) -> Self {
+        let all = all.into();
+        Self { schema, all }
+    }
+
+    /// Returns the rules of a collection, if a feature of this node defines it.
+    pub(crate) fn collection(
+        &self,
+        collection: Collection,
+    ) -> Option<&'static dyn FeatureCollection> {
+        self.all.iter().find_map(|it| it.collection(collection))
+    }
+
+    /// Refuses a collection that belongs to a feature which this node lacks.
+    pub(crate) fn require(&self, collection: Collection) -> Result<(), ServiceError> {
+        if collection.rules().is_of_feature && self.collection(collection).is_none() {
+            return Err(ServiceError::Unavailable(format!(
+                "this node was built without the feature `{collection}`; name another collection, \
+                 or send the request to another node"
+            )));
+        }
+        Ok(())
+    }
+
+    pub(crate) fn decode_command(&self, tag: &str, cbor: &[u8]) -> Option<Arc<dyn FeatureCommand>> {
+        self.all.iter().find_map(|it| it.decode_command(tag, cbor))
+    }
+
+    pub(crate) fn decode_reply(&self, cbor: &[u8]) -> Option<Reply> {
+        self.all.iter().find_map(|it| it.decode_reply(cbor))
+    }
+
+    /// Reads the JSON of an offline edit. The error says why it is not valid.
+    pub(crate) fn read_client_edit(&self, json: &serde_json::Value) -> Result<OfflineEdit, String> {
+        OfflineEdit::from_json(json, self.schema)
+    }
+
+    /// Reads an offline edit. The error says why it is not valid.
+    pub(crate) fn read_edit(&self, source: &EditSource) -> Result<OfflineEdit, String> {
+        let HintEdit { id, target, change } = match source {
+            EditSource::Client(json) => return self.read_client_edit(json),
+            EditSource::Hint(hint) => hint,
+        };
+        let operation = match change {
+            HintedChange::Put(value) => offline_operation(Some(value.clone())),
+            HintedChange::Delete => offline_operation(None),
+            HintedChange::Create(..) | HintedChange::Patch(_) => self
+                .collection(target.collection())
+                .ok_or("this node lacks the feature of the hint")?
+                .read_hint(*id, change)?,
+        };
+        let at_ms = i64::try_from(id.as_u64_pair().0 >> u16::BITS).unwrap_or(i64::MAX);
+        Ok(OfflineEdit::without_version(
+            *id,
+            target.clone(),
+            at_ms,
+            operation,
+        ))
+    }
+}

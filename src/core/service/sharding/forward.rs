@@ -1,0 +1,333 @@
+//! The coordinator's half of a write in a cluster with a layout: sends each write to one replica of
+//! its partition.
+//!
+//! Invariant 27: a write that may have reached a replica is sent to no other. Only reads are
+//! repeated. The writes of one partition run in their order.
+
+use std::{collections::BTreeMap, mem, sync::Arc};
+
+use futures_util::future::{BoxFuture, join_all};
+use grapevine_model::PartitionSet;
+use tokio::time::Instant;
+use uuid::Uuid;
+
+use super::{
+    Attempts, Call, CallFailure, RequiredWrites, Routes,
+    replica::{WriteCall, WriteResponse, has_references},
+};
+use crate::{
+    Caller, Command, FeatureCommand, Outcome, Reply, Service, ServiceError, Write, commands::Full,
+};
+
+/// The approximate size limit for the replies of all replicas to one request. Further writes are
+/// refused before they run.
+const MAX_GATHERED_BYTES: usize = 64 * 1_024 * 1_024;
+
+/// The number of commits that a replica makes for a request.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Commits {
+    /// None, because the commands only read. Those that do not fit in a response are not tried,
+    /// except the first of the request.
+    None,
+    /// One. The writes that do not fit are refused.
+    One,
+    /// As many as the writes need.
+    Many,
+}
+
+/// A write of a request, or the part of it that is in one partition.
+struct Part {
+    /// The index of the write in the request.
+    index: usize,
+    /// If the command was split: the whole command, and the positions of this part in it.
+    whole: Option<(Arc<dyn FeatureCommand>, Vec<usize>)>,
+    write: Write,
+    /// The reason why the last replica did not run it.
+    refusal: Option<ServiceError>,
+}
+
+/// The state of one request.
+struct Forwarding<'a> {
+    service: &'a Service,
+    caller: &'a Caller,
+    needs: &'a RequiredWrites,
+    commits: Commits,
+    attempts: Attempts<'a>,
+    /// The parts that have not run, in their order.
+    pending: Vec<Part>,
+    /// The parts that have ended; without an outcome if they were not tried.
+    ended: Vec<(Part, Option<Outcome>)>,
+    /// The further writes that the replicas ask for, each with the index of its cause.
+    follow_ups: Vec<(usize, Write)>,
+    reply_bytes: usize,
+}
+
+impl Service {
+    /// Runs authorized writes on their replicas. Returns their outcomes in the same order. Only
+    /// with [`Commits::None`] can an outcome be missing.
+    pub(crate) fn forward<'a>(
+        &'a self,
+        caller: &'a Caller,
+        needs: &'a RequiredWrites,
+        writes: Vec<Result<Write, ServiceError>>,
+        commits: Commits,
+    ) -> BoxFuture<'a, Vec<Option<Outcome>>> {
+        Box::pin(async move {
+            let mut outcomes = Vec::with_capacity(writes.len());
+            let mut pending = Vec::with_capacity(writes.len());
+            for (index, write) in writes.into_iter().enumerate() {
+                outcomes.push(
+                    write
+                        .and_then(|it| split(index, it, &mut pending))
+                        .err()
+                        .map(Err),
+                );
+            }
+            let mut forwarding = Forwarding {
+                service: self,
+                caller,
+                needs,
+                commits,
+                attempts: Attempts::new(&self.router),
+                pending,
+                ended: Vec::new(),
+                follow_ups: Vec::new(),
+                reply_bytes: 0,
+            };
+            while !forwarding.pending.is_empty() {
+                forwarding.round().await;
+            }
+            let (causes, follow_ups): (Vec<_>, Vec<_>) = forwarding.follow_ups.into_iter().unzip();
+            gather(forwarding.ended, &mut outcomes);
+            if !follow_ups.is_empty() {
+                self.follow_up(caller, needs, (causes, follow_ups), &mut outcomes)
+                    .await;
+            }
+            outcomes
+        })
+    }
+
+    /// Makes the writes to other partitions that complete some writes of a request.
+    async fn follow_up(
+        &self,
+        caller: &Caller,
+        needs: &RequiredWrites,
+        (causes, writes): (Vec<usize>, Vec<Write>),
+        outcomes: &mut [Option<Outcome>],
+    ) {
+        let commands: Vec<Command> = writes.iter().map(|it| it.command.clone()).collect();
+        let writes = writes.into_iter().map(Ok).collect();
+        let results = self.forward(caller, needs, writes, Commits::Many).await;
+        for ((index, command), result) in causes.into_iter().zip(commands).zip(results) {
+            match (&mut outcomes[index], result) {
+                (Some(Ok((_, receipts))), Some(Ok((_, more)))) => receipts.extend(more),
+                (outcome, Some(Err(error))) => {
+                    if let Some(error) = command.feature().and_then(|it| it.follow_up_failed(error))
+                    {
+                        *outcome = Some(Err(error));
+                    }
+                }
+                _ => {}
+            }
+        }
+    }
+}
+
+impl Forwarding<'_> {
+    /// Sends the pending parts to their replicas, in one call to each.
+    async fn round(&mut self) {
+        let partitions = self.pending.iter().map(|part| part.write.id.partition());
+        let (routes, _) = self.attempts.plan(partitions.collect()).await;
+        let mut groups: BTreeMap<Uuid, Vec<Part>> = BTreeMap::new();
+        for mut part in mem::take(&mut self.pending) {
+            let partition = part.write.id.partition();
+            if self.reply_bytes >= MAX_GATHERED_BYTES {
+                let detail =
+                    "not tried, because the replies before it are too large; send it again";
+                let error = ServiceError::Overloaded(detail.to_owned());
+                self.ended.push((part, Some(Err(error))));
+            } else if let Some((store, _)) = routes.iter().find(|(_, it)| it.contains(partition)) {
+                groups.entry(*store).or_default().push(part);
+            } else {
+                let error = part.refusal.take();
+                let error = error.unwrap_or_else(|| self.attempts.no_replica(partition));
+                self.ended.push((part, Some(Err(error))));
+            }
+        }
+        let this = &*self;
+        let calls = groups.into_iter().map(|(store, parts)| async move {
+            let started = Instant::now();
+            let response = this.call(store, &parts).await;
+            (store, parts, response, started.elapsed())
+        });
+        for (store, parts, response, took) in join_all(calls).await {
+            let failure = match response {
+                Ok(response) => {
+                    self.receive(store, parts, response);
+                    continue;
+                }
+                Err(failure) => failure,
+            };
+            let partitions = parts.iter().map(|it| it.write.id.partition()).collect();
+            let may_repeat = match &failure {
+                CallFailure::NotRun(_) => true,
+                CallFailure::NoResponse(_) => self.commits == Commits::None,
+                CallFailure::Failed(_) => false,
+            };
+            if !matches!(failure, CallFailure::Failed(_)) {
+                self.attempts.failed(store, partitions, took);
+            }
+            if may_repeat {
+                self.pending.extend(parts);
+            } else {
+                let error = ServiceError::from(failure);
+                let failed = parts.into_iter().map(|it| (it, Some(Err(error.clone()))));
+                self.ended.extend(failed);
+            }
+        }
+        self.pending.sort_by_key(|part| part.index);
+    }
+
+    async fn call(&self, store: Uuid, parts: &[Part]) -> Result<WriteResponse, CallFailure> {
+        let writes: Vec<Write> = parts.iter().map(|part| part.write.clone()).collect();
+        let partitions = writes.iter().flat_map(Write::partitions).collect();
+        let routes = if writes.iter().any(has_references) {
+            self.attempts.choose(PartitionSet::USER).0
+        } else {
+            Routes::new()
+        };
+        let service = self.service;
+        let call = WriteCall {
+            origin: service.origin(self.caller),
+            needs: self.needs.within(partitions),
+            routes,
+            is_read: self.commits == Commits::None,
+            is_tracked: self.caller.tracker().is_some(),
+            writes,
+        };
+        if store == service.store.identity().store_id {
+            return Ok(call.run(service).await?);
+        }
+        service.call(store, &call, service.call_timeout()).await
+    }
+
+    fn receive(&mut self, store: Uuid, parts: Vec<Part>, response: WriteResponse) {
+        if let Some(tracker) = self.caller.tracker() {
+            tracker.add_writes(&response.vectors);
+        }
+        // A full disk still accepts deletions. A write must not pass them on another replica.
+        let has_run = |(_, result): &(&Part, &Option<(Outcome, _)>)| {
+            !matches!(result, None | Some((Err(ServiceError::NoSpace(_)), _)))
+        };
+        let begun = parts.iter().zip(&response.results).filter(has_run);
+        let begun: PartitionSet = begun.map(|(part, _)| part.write.id.partition()).collect();
+        let mut results = response.results.into_iter();
+        let mut has_progressed = false;
+        for mut part in parts {
+            let Some((outcome, follow_ups)) = results.next().flatten() else {
+                match (self.commits, response.full) {
+                    (Commits::None, _) if part.index > 0 => self.ended.push((part, None)),
+                    (Commits::None | Commits::Many, _) if has_progressed => self.pending.push(part),
+                    (_, full) => {
+                        let error = full.unwrap_or(Full::Batch).error();
+                        self.ended.push((part, Some(Err(error))));
+                    }
+                }
+                continue;
+            };
+            has_progressed = true;
+            match outcome {
+                Err(error @ ServiceError::NoSpace(_))
+                    if begun.contains(part.write.id.partition()) =>
+                {
+                    self.ended.push((part, Some(Err(error))));
+                }
+                // The replica wrote nothing, and another one may accept the write.
+                Err(error @ (ServiceError::NotReplica(_) | ServiceError::NoSpace(_))) => {
+                    self.attempts
+                        .refused(store, part.write.id.partition().into());
+                    part.refusal = matches!(error, ServiceError::NoSpace(_)).then_some(error);
+                    self.pending.push(part);
+                }
+                Ok((Reply::Feature(reply), _)) if reply.is_unfinished() => {
+                    let command = part.write.command.feature();
+                    if let Some(command) = command.and_then(|it| it.resume(&*reply)) {
+                        part.write.command = Command::Feature(command);
+                        self.pending.push(part);
+                    } else {
+                        let error = ServiceError::internal("an unfinished command cannot resume");
+                        self.ended.push((part, Some(Err(error))));
+                    }
+                }
+                outcome => {
+                    if let Ok((reply, receipts)) = &outcome {
+                        self.reply_bytes += reply.bytes();
+                        part.write.note_forwarded(receipts);
+                        for receipt in receipts {
+                            self.service.note_write(store, receipt);
+                        }
+                    }
+                    let index = part.index;
+                    self.follow_ups
+                        .extend(follow_ups.into_iter().map(|it| (index, it)));
+                    self.ended.push((part, Some(outcome)));
+                }
+            }
+        }
+    }
+}
+
+/// Adds the parts of `write` to `parts`: one for each partition of its keys.
+fn split(index: usize, write: Write, parts: &mut Vec<Part>) -> Result<(), ServiceError> {
+    let part = |whole, write| Part {
+        index,
+        whole,
+        write,
+        refusal: None,
+    };
+    if write.partitions().any(|it| it != write.id.partition()) {
+        let Command::Feature(whole) = &write.command else {
+            return Err(ServiceError::CrossPartition);
+        };
+        if let Some(pieces) = whole.split()? {
+            parts.extend(pieces.into_iter().map(|piece| {
+                let piece_write = Write {
+                    id: piece.id,
+                    command: Command::Feature(piece.command),
+                    preconditions: write.preconditions.clone(),
+                };
+                part(Some((Arc::clone(whole), piece.positions)), piece_write)
+            }));
+            return Ok(());
+        }
+    }
+    parts.push(part(None, write));
+    Ok(())
+}
+
+/// Puts the outcomes of the parts together. A write fails if one of its parts does.
+fn gather(ended: Vec<(Part, Option<Outcome>)>, outcomes: &mut [Option<Outcome>]) {
+    let mut split = BTreeMap::new();
+    for (part, outcome) in ended {
+        if let Some((whole, positions)) = part.whole {
+            let (_, parts) = split.entry(part.index).or_insert((whole, Vec::new()));
+            parts.push(outcome.map(|outcome| (positions, outcome)));
+        } else {
+            outcomes[part.index] = outcome;
+        }
+    }
+    for (index, (whole, parts)) in split {
+        let parts: Option<_> = parts.into_iter().collect();
+        outcomes[index] = parts.map(|parts| join(&*whole, parts));
+    }
+}
+
+fn join(whole: &dyn FeatureCommand, parts: Vec<(Vec<usize>, Outcome)>) -> Outcome {
+    let (mut replies, mut receipts) = (Vec::new(), Vec::new());
+    for (positions, outcome) in parts {
+        let (reply, written) = outcome?;
+        replies.push((positions, reply));
+        receipts.extend(written);
+    }
+    Ok((whole.join(replies)?, receipts))
+}

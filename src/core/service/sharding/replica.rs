@@ -1,0 +1,343 @@
+//! The replica's half of a write in a cluster with a layout.
+//!
+//! A change of an entity with references may read other entities, in other partitions. The
+//! writer thread must not wait for other nodes. So such a write is undone if it misses a row, and
+//! runs again in the next commit, after the row is fetched. Changes to other entities go back to
+//! the coordinator as *follow-ups*.
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    mem,
+    sync::{Arc, Mutex, MutexGuard, PoisonError},
+};
+
+use grapevine_config::AuditLog;
+use grapevine_crdt::Rank;
+use grapevine_model::{EntityId, Grant, GrantId, PartitionSet};
+use grapevine_store::{BatchWriter, Rows, Snapshot};
+use serde::{Deserialize, Serialize};
+
+use super::{Call, CallKind, ClusterRows, DataView, RequiredWrites, Routes};
+use crate::{
+    Caller, Command, CommitContext, EditSource, Features, OtherPartitions, Outcome, Reader, Reply,
+    Service, ServiceError, Write, access::Principal, cbor, commands::Full, run_all,
+};
+
+/// The maximum number of commits for one call.
+const MAX_COMMITS: usize = 32;
+/// A response to reads ends after the reply with which it reaches this size, with the entities that
+/// were read.
+const MAX_READ_BYTES: usize = 1_024 * 1_024;
+
+/// The client of a forwarded request, and the settings of its coordinator.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(crate) struct Origin {
+    /// The access token with its id.
+    grant: Option<(String, Grant)>,
+    now_ms: u64,
+    region: Option<String>,
+}
+
+/// Runs writes in one commit, or commands that only read on one snapshot.
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) struct WriteCall {
+    pub(super) origin: Origin,
+    pub(super) needs: RequiredWrites,
+    /// The replicas from which changes of entities with references read other partitions.
+    pub(super) routes: Routes,
+    pub(super) is_read: bool,
+    /// True if the response must have the version vectors, for a write concern.
+    pub(super) is_tracked: bool,
+    pub(super) writes: Vec<Write>,
+}
+
+/// The outcome of a write, and its follow-ups.
+type WriteResult = (Outcome, Vec<Write>);
+
+/// The results of a [`WriteCall`].
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) struct WriteResponse {
+    /// One entry for each write; `None` if it was not tried.
+    pub(super) results: Vec<Option<WriteResult>>,
+    /// The reason why some writes were not tried.
+    pub(super) full: Option<Full>,
+    /// The version vectors of the partitions after the writes, if the call asks for them.
+    pub(super) vectors: RequiredWrites,
+}
+
+/// The rows that the writes of a call read from other nodes, and their follow-ups.
+#[derive(Debug)]
+struct RemoteAccess {
+    rows: ClusterRows,
+    features: Features,
+    follow_ups: Mutex<Vec<Write>>,
+}
+
+impl OtherPartitions for RemoteAccess {
+    fn rows(&self) -> &dyn Rows {
+        &self.rows
+    }
+
+    fn missed(&self) -> usize {
+        self.rows.missed()
+    }
+
+    fn require(&self, id: &EntityId) -> Result<(), ServiceError> {
+        self.rows.require(id)
+    }
+
+    fn follow_up(
+        &self,
+        id: &EntityId,
+        tag: &str,
+        command: &dyn erased_serde::Serialize,
+    ) -> Result<(), ServiceError> {
+        let mut bytes = Vec::new();
+        cbor::encode(&BTreeMap::from([(tag, command)]), &mut bytes)?;
+        let write = Write::new(id.clone(), self.features.decode::<Command>(&bytes)?);
+        self.follow_ups().push(write);
+        Ok(())
+    }
+}
+
+impl RemoteAccess {
+    fn follow_ups(&self) -> MutexGuard<'_, Vec<Write>> {
+        self.follow_ups
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+/// Returns true if `write` may read and change entities in other partitions.
+pub(super) const fn has_references(write: &Write) -> bool {
+    write.id.collection().rules().has_references
+}
+
+impl Call for WriteCall {
+    const KIND: CallKind = CallKind::WRITE;
+    type Response = WriteResponse;
+
+    async fn run(self, service: &Service) -> Result<WriteResponse, ServiceError> {
+        let caller = service.forwarded_caller(&self.origin);
+        let partitions: PartitionSet = self.writes.iter().map(|it| it.id.partition()).collect();
+        let needs = self.needs.within(partitions);
+        service.wait_for_needs(partitions, &needs).await?;
+        if self.is_read {
+            return self.read(service, caller, partitions);
+        }
+        // Another replica may accept the writes.
+        let writing = service.begin_writing();
+        let _writing = writing.map_err(|error| ServiceError::NotReplica(error.to_string()))?;
+        service
+            .router
+            .counts
+            .forwarded_writes
+            .add(self.writes.len());
+        let writes = service.prepare_forwarded(&caller, self.writes).await?;
+        let mut context = service.context(&caller);
+        context.request.now_ms = self.origin.now_ms;
+        context.request.region = self.origin.region.as_deref().map(Arc::from);
+        let mut remote = None;
+        if writes.iter().any(has_references) {
+            let shared = service.shared().ok_or_else(ServiceError::closing)?;
+            let rows = ClusterRows::for_writes(shared, self.needs, self.routes);
+            for command in writes.iter().filter_map(|it| it.command.feature()) {
+                command.read_ahead(&rows);
+            }
+            let access = Arc::new(RemoteAccess {
+                rows,
+                features: service.features.clone(),
+                follow_ups: Mutex::default(),
+            });
+            context.request.others = Some(access.clone());
+            remote = Some(access);
+        }
+        let mut response = service.commit_forwarded(writes, context, remote).await?;
+        if self.is_tracked {
+            response.vectors = RequiredWrites::from_snapshot(&service.store.snapshot(), partitions);
+        }
+        Ok(response)
+    }
+}
+
+impl WriteCall {
+    fn read(
+        self,
+        service: &Service,
+        caller: Caller,
+        partitions: PartitionSet,
+    ) -> Result<WriteResponse, ServiceError> {
+        let snapshot = service.store.snapshot();
+        snapshot.require(partitions)?;
+        let reader = Reader {
+            view: DataView::Local(snapshot),
+            caller,
+            now_ms: self.origin.now_ms,
+        };
+        let (mut results, mut bytes) = (Vec::new(), 0);
+        for write in self.writes {
+            if bytes >= MAX_READ_BYTES {
+                break;
+            }
+            let reply = write.read(&reader, &mut bytes);
+            results.push(Some((reply.map(|reply| (reply, Vec::new())), Vec::new())));
+        }
+        Ok(WriteResponse {
+            results,
+            full: None,
+            vectors: RequiredWrites::default(),
+        })
+    }
+}
+
+impl Service {
+    pub(crate) fn origin(&self, caller: &Caller) -> Origin {
+        let grant = caller.grant();
+        Origin {
+            grant: grant.map(|grant| (grant.id().to_string(), Grant::clone(grant))),
+            now_ms: self.clock.unix_ms(),
+            region: self.region.as_deref().map(str::to_owned),
+        }
+    }
+
+    /// Returns the client of a forwarded request. Its coordinator writes the audit log.
+    pub(crate) fn forwarded_caller(&self, origin: &Origin) -> Caller {
+        let mut caller = self.admit_owner();
+        caller.audit = AuditLog::Off;
+        if let Some((id, grant)) = origin.grant.clone() {
+            let id = GrantId::parse(&id).unwrap_or_default();
+            caller.principal = Principal::By(Arc::new(grant.with_id(id)));
+        }
+        caller
+    }
+
+    /// Does what depends on the data of this replica, before the commit.
+    async fn prepare_forwarded(
+        &self,
+        caller: &Caller,
+        writes: Vec<Write>,
+    ) -> Result<Vec<Write>, ServiceError> {
+        let lacking = |snapshot: &Snapshot| writes.iter().map(|it| it.lacking(snapshot)).sum();
+        let _not_here = self.wait_until(caller, lacking).await;
+        let writes: Vec<_> = writes.into_iter().map(Ok).collect();
+        self.wait_for_earlier_holders(caller, &writes).await?;
+        let mut writes: Vec<Write> = writes.into_iter().flatten().collect();
+        let mut own_by_entity = BTreeMap::new();
+        for write in &mut writes {
+            self.renew_message_id(write)?;
+            if let Command::Offline(command) = &mut write.command {
+                // The edits of one entity share the list of their writes. A hint has seen no other.
+                if let EditSource::Client(_) = command.source {
+                    let own = own_by_entity.entry(write.id.clone());
+                    command.own = Arc::clone(own.or_insert_with(|| Arc::clone(&command.own)));
+                }
+                // The horizon of the coordinator may be older.
+                let forgotten = Rank::at(self.checkpoints.horizon()?.time);
+                command.forgotten = command.forgotten.max(forgotten);
+            }
+        }
+        Ok(writes)
+    }
+
+    async fn commit_forwarded(
+        &self,
+        writes: Vec<Write>,
+        context: CommitContext,
+        remote: Option<Arc<RemoteAccess>>,
+    ) -> Result<WriteResponse, ServiceError> {
+        let mut response = WriteResponse {
+            results: writes.iter().map(|_| None).collect(),
+            full: None,
+            vectors: RequiredWrites::default(),
+        };
+        self.prefetch(writes.iter());
+        let mut pending: Vec<_> = writes.into_iter().enumerate().collect();
+        for _ in 0..MAX_COMMITS {
+            let indexes: Vec<usize> = pending.iter().map(|(index, _)| *index).collect();
+            let committed = async {
+                if let Some(remote) = remote.as_ref().filter(|it| it.missed() > 0) {
+                    remote.rows.fetch_missed().await?;
+                }
+                let writes = mem::take(&mut pending);
+                let (context, remote) = (context.clone(), remote.clone());
+                let commit = self
+                    .store
+                    .write_batch(move |it| commit(writes, &context, remote.as_deref(), it));
+                Ok::<_, ServiceError>(commit.await?)
+            };
+            let pass = match committed.await {
+                Ok(pass) => pass,
+                Err(error) => {
+                    // An error for a single write would say that nothing was written.
+                    let error = match error {
+                        ServiceError::NoSpace(detail) => ServiceError::Unavailable(detail),
+                        error => error,
+                    };
+                    for index in indexes {
+                        response.results[index] = Some((Err(error.clone()), Vec::new()));
+                    }
+                    break;
+                }
+            };
+            for (index, result) in pass.results {
+                response.results[index] = Some(result);
+            }
+            (response.full, pending) = (response.full.or(pass.full), pass.deferred);
+            if pending.is_empty() {
+                break;
+            }
+        }
+        Ok(response)
+    }
+}
+
+/// The result of one commit. Each write has its index in the call.
+struct Pass {
+    results: Vec<(usize, WriteResult)>,
+    /// The writes that missed rows of other nodes, and later writes to their entities.
+    deferred: Vec<(usize, Write)>,
+    full: Option<Full>,
+}
+
+fn commit(
+    writes: Vec<(usize, Write)>,
+    context: &CommitContext,
+    remote: Option<&RemoteAccess>,
+    batch: &mut BatchWriter<'_, '_>,
+) -> Pass {
+    let (indexes, writes): (Vec<usize>, _) =
+        writes.into_iter().map(|(at, it)| (at, Ok(it))).unzip();
+    let (mut deferred, mut deferred_ids) = (Vec::new(), BTreeSet::new());
+    let mut follow_ups = Vec::new();
+    let result = run_all(
+        writes,
+        batch,
+        usize::MAX,
+        |position, write, batch, read_bytes| {
+            let Some(remote) = remote.filter(|_| has_references(&write)) else {
+                follow_ups.push(Some(Vec::new()));
+                return write.run(context, batch, read_bytes);
+            };
+            let (missed, retry) = (remote.missed(), write.clone());
+            if !deferred_ids.contains(&retry.id) {
+                let outcome = write.run(context, batch, read_bytes);
+                let more = mem::take(&mut *remote.follow_ups());
+                if remote.missed() == missed {
+                    follow_ups.push(Some(if outcome.is_ok() { more } else { Vec::new() }));
+                    return outcome;
+                }
+            }
+            deferred_ids.insert(retry.id.clone());
+            deferred.push((indexes[position], retry));
+            follow_ups.push(None);
+            Ok((Reply::Deleted, Vec::new()))
+        },
+    );
+    let results = indexes.iter().zip(result.replies).zip(follow_ups);
+    let results = results.filter_map(|((index, outcome), more)| Some((*index, (outcome, more?))));
+    Pass {
+        results: results.collect(),
+        deferred,
+        full: result.full,
+    }
+}

@@ -1,0 +1,401 @@
+//! Reads the cards of the address book, chunk by chunk. No snapshot is held between two chunks, so
+//! neither a large address book nor a slow client takes much memory.
+
+use std::{collections::BTreeSet, ops::ControlFlow, sync::Arc, vec};
+
+use grapevine_contacts::{
+    cards::{BOOK_KEY, Program, card_name, is_group_card},
+    membership::touched_groups,
+};
+use grapevine_crdt::Entity;
+use grapevine_model::{Collection, EntityId, PartitionSet, Position, Since};
+use grapevine_store::{DeltaBudget, Listing};
+use tokio::runtime::Handle;
+
+use grapevine_contacts::{commands::contact_id, search::next_group};
+use grapevine_service::{
+    Caller, ChangesRead, DataView, Filter, Selection, Service, ServiceError, Session, ViewSource,
+    long_read,
+};
+
+use crate::{CardDav, ServedCard, service::card_id};
+
+/// A chunk ends after the card with which it reaches this size.
+const CHUNK_BYTES: usize = 256 * 1_024;
+/// The maximum number of contacts, deleted ones included, that are read from one snapshot.
+const MAX_READ_AT_ONCE: usize = 1_000;
+/// The number of named cards that are fetched from other nodes at once.
+const READ_AHEAD_CARDS: usize = 100;
+/// The maximum size in bytes of the changed contacts that are in memory at once.
+const MAX_BYTES_AT_ONCE: usize = 8 * 1_024 * 1_024;
+
+/// One event while cards are read.
+pub enum CardEvent<'a> {
+    /// A card with its name.
+    Card(&'a str, &'a ServedCard<'a>),
+    /// There is no card with this name, or no longer.
+    Missing(&'a str),
+    /// All cards were read.
+    End {
+        /// The position for the next synchronization, if changes were asked for.
+        position: Option<String>,
+        /// Whether there are more changes after this position.
+        has_more: bool,
+    },
+}
+
+/// Returns the text for an event. `Break` ends the reading.
+pub type RenderCard = Box<dyn FnMut(CardEvent<'_>) -> ControlFlow<Vec<u8>, Vec<u8>> + Send>;
+
+/// The cards that a client asks for.
+#[derive(Clone, Debug)]
+pub enum CardsRequest {
+    /// All cards.
+    All,
+    /// The cards with these names.
+    ByName(Vec<String>),
+    /// The cards that have changed since a position, or all cards if there is none.
+    Changed {
+        /// The position.
+        since: Option<Since>,
+        /// The maximum number of changes.
+        limit: Option<usize>,
+    },
+}
+
+/// The changes since a position.
+struct Changes {
+    service: Arc<Service>,
+    runtime: Handle,
+    selection: Selection,
+    /// The position that a node without a layout gives.
+    position: Position,
+    since: Option<Since>,
+    /// True if the program has no cards yet.
+    is_first: bool,
+    /// How many more the response may have.
+    remaining: usize,
+    /// The ids of the groups that may have changed, also because contacts in them have.
+    groups: BTreeSet<String>,
+}
+
+impl Changes {
+    /// Reads the next page of changed contacts. Blocks while it reads.
+    fn read_page(&self, caller: &Caller) -> Result<ChangesRead, ServiceError> {
+        let budget = DeltaBudget {
+            entities: self.remaining.min(MAX_READ_AT_ONCE),
+            bytes: MAX_BYTES_AT_ONCE,
+        };
+        let (selected, page) = ((&self.selection, caller), (self.position, self.since));
+        self.service
+            .read_changes_blocking(&self.runtime, page, budget, selected)
+    }
+}
+
+enum CardSource {
+    All {
+        prefix: String,
+        after: Option<String>,
+    },
+    /// The groups without a stored card, after the one with this id.
+    Groups(String),
+    ByName(vec::IntoIter<String>),
+    Changed(Changes),
+}
+
+/// The cards of a response, as an iterator over its chunks. Making one may block.
+pub struct Cards {
+    views: ViewSource,
+    caller: Caller,
+    source: CardSource,
+    output: Output,
+}
+
+/// The text that is not returned yet.
+struct Output {
+    caller: Caller,
+    viewer: Program,
+    /// True if lists have the groups without a stored card.
+    lists_all_groups: bool,
+    render: RenderCard,
+    chunk: Vec<u8>,
+    has_ended: bool,
+    failure: Option<ServiceError>,
+}
+
+impl Output {
+    /// Adds the text for an event. Breaks if the chunk is complete.
+    fn add(&mut self, event: CardEvent<'_>) -> ControlFlow<()> {
+        self.has_ended |= matches!(event, CardEvent::End { .. });
+        match (self.render)(event) {
+            ControlFlow::Continue(text) => self.chunk.extend(text),
+            ControlFlow::Break(text) => {
+                self.chunk.extend(text);
+                self.has_ended = true;
+            }
+        }
+        if self.has_ended || self.chunk.len() >= CHUNK_BYTES {
+            ControlFlow::Break(())
+        } else {
+            ControlFlow::Continue(())
+        }
+    }
+
+    fn add_card(
+        &mut self,
+        data: &DataView,
+        name: &str,
+        id: &str,
+        entity: &Entity,
+    ) -> ControlFlow<()> {
+        if id == BOOK_KEY {
+            return ControlFlow::Continue(());
+        }
+        match ServedCard::read(data, (&self.caller, &self.viewer), id, entity) {
+            Ok(Some(card)) => self.add(CardEvent::Card(name, &card)),
+            Ok(None) => self.add(CardEvent::Missing(name)),
+            Err(error) => {
+                self.failure = Some(error);
+                ControlFlow::Break(())
+            }
+        }
+    }
+
+    fn end(&mut self, position: Option<String>, has_more: bool) {
+        let _complete = self.add(CardEvent::End { position, has_more });
+    }
+}
+
+impl Cards {
+    /// Reads cards until there is a chunk or the limit of one snapshot is reached.
+    fn read_some(&mut self) -> Result<(), ServiceError> {
+        let data = self.views.view()?;
+        let output = &mut self.output;
+        match &mut self.source {
+            CardSource::All { prefix, after } => {
+                output.add_all(&data, prefix, after)?;
+                if after.is_none() {
+                    self.source = CardSource::Groups(String::new());
+                }
+            }
+            CardSource::Groups(after) => output.add_next_group(&data, after)?,
+            CardSource::ByName(names) => output.add_by_name(&data, &self.caller, names)?,
+            CardSource::Changed(changes) => {
+                output.add_changed(&data, &self.caller, changes)?;
+            }
+        }
+        data.check()?;
+        output.failure.take().map_or(Ok(()), Err)
+    }
+}
+
+impl Output {
+    fn add_all(
+        &mut self,
+        data: &DataView,
+        prefix: &str,
+        after: &mut Option<String>,
+    ) -> Result<(), ServiceError> {
+        let from = after.take();
+        let listing = Listing {
+            collection: Collection::Contacts,
+            prefix,
+            after: from.as_deref(),
+        };
+        let mut read = 0;
+        data.list(&listing, &mut |id, entity| {
+            read += 1;
+            let flow = if entity.is_visible() {
+                self.add_card(data, &card_name(id.key(), &entity), id.key(), &entity)
+            } else {
+                ControlFlow::Continue(())
+            };
+            if flow.is_continue() && read < MAX_READ_AT_ONCE {
+                return ControlFlow::Continue(());
+            }
+            *after = Some(id.key().to_owned());
+            ControlFlow::Break(())
+        })?;
+        Ok(())
+    }
+
+    fn add_next_group(&mut self, data: &DataView, after: &mut String) -> Result<(), ServiceError> {
+        let Some(group) = next_group(data, after)?.filter(|_| self.lists_all_groups) else {
+            self.end(None, false);
+            return Ok(());
+        };
+        after.clone_from(&group);
+        self.add_group(data, group, |entity, exists| exists && !entity.is_visible())
+    }
+
+    /// Adds the card of a group if `is_listed` returns true for its entity and whether it exists.
+    fn add_group(
+        &mut self,
+        data: &DataView,
+        group: String,
+        is_listed: impl Fn(&Entity, bool) -> bool,
+    ) -> Result<(), ServiceError> {
+        let Some(id) = contact_id(group).ok().filter(|id| self.caller.may_see(id)) else {
+            return Ok(());
+        };
+        let entity = data.entity(&id)?.unwrap_or_default();
+        if entity.is_empty() && !self.lists_all_groups {
+            return Ok(());
+        }
+        let name = card_name(id.key(), &entity);
+        let card = ServedCard::read(data, (&self.caller, &self.viewer), id.key(), &entity)?;
+        let card = card.filter(|_| self.lists_all_groups || entity.is_visible());
+        if is_listed(&entity, card.is_some()) {
+            let card = card.as_ref();
+            let _flow =
+                self.add(card.map_or(CardEvent::Missing(&name), |it| CardEvent::Card(&name, it)));
+        }
+        Ok(())
+    }
+
+    fn add_by_name(
+        &mut self,
+        data: &DataView,
+        caller: &Caller,
+        names: &mut vec::IntoIter<String>,
+    ) -> Result<(), ServiceError> {
+        let next = &names.as_slice()[..names.len().min(READ_AHEAD_CARDS)];
+        let entities = || {
+            next.iter()
+                .filter_map(|name| data.entity(&card_id(name).ok()?).ok())
+        };
+        data.read_ahead(READ_AHEAD_CARDS, || entities().count())?;
+        for name in names.by_ref().take(READ_AHEAD_CARDS) {
+            let id = card_id(&name).ok().filter(|id| caller.may_see(id));
+            let entity = id.as_ref().map(|id| data.entity(id)).transpose()?;
+            let entity = entity.flatten().unwrap_or_default();
+            let id = id.as_ref().map_or("", EntityId::key);
+            if self.add_card(data, &name, id, &entity).is_break() {
+                return Ok(());
+            }
+        }
+        if names.as_slice().is_empty() {
+            self.end(None, false);
+        }
+        Ok(())
+    }
+
+    /// Fetches the rows that the cards of `entities` need.
+    fn read_ahead(
+        &self,
+        data: &DataView,
+        entities: &[(EntityId, Entity)],
+    ) -> Result<(), ServiceError> {
+        let client = (&self.caller, &self.viewer);
+        let read =
+            |(id, entity): &(EntityId, _)| ServedCard::read(data, client, id.key(), entity).is_ok();
+        data.read_ahead(entities.len(), || {
+            entities.iter().filter(|it| read(it)).count()
+        })?;
+        Ok(())
+    }
+
+    fn add_changed(
+        &mut self,
+        data: &DataView,
+        caller: &Caller,
+        changes: &mut Changes,
+    ) -> Result<(), ServiceError> {
+        let page = changes.read_page(caller)?;
+        changes.remaining -= page.entities.len().min(changes.remaining);
+        self.read_ahead(data, &page.entities)?;
+        // A page is limited already, so all of it goes into one chunk.
+        for (id, entity) in &page.entities {
+            if is_group_card(entity) {
+                changes.groups.insert(id.key().to_owned());
+                continue;
+            }
+            let _flow = self.add_card(data, &card_name(id.key(), entity), id.key(), entity);
+            changes.groups.extend(touched_groups(entity));
+        }
+        let has_more = page.has_more();
+        if !has_more || changes.remaining == 0 {
+            for group in std::mem::take(&mut changes.groups) {
+                self.add_group(data, group, |_, exists| exists || !changes.is_first)?;
+            }
+            self.end(Some(page.since.to_text()), has_more);
+        }
+        changes.since = Some(page.since);
+        Ok(())
+    }
+}
+
+impl Iterator for Cards {
+    type Item = Result<Vec<u8>, ServiceError>;
+
+    fn next(&mut self) -> Option<Self::Item> {
+        while !self.output.has_ended && self.output.chunk.len() < CHUNK_BYTES {
+            if let Err(error) = self.read_some() {
+                self.output.has_ended = true;
+                return Some(Err(error));
+            }
+        }
+        let chunk = std::mem::take(&mut self.output.chunk);
+        (!chunk.is_empty()).then_some(Ok(chunk))
+    }
+}
+
+impl CardDav {
+    /// Reads cards. `render` makes the text of the response.
+    pub async fn cards(
+        &self,
+        caller: &Caller,
+        program: &Program,
+        request: CardsRequest,
+        render: RenderCard,
+    ) -> Result<Cards, ServiceError> {
+        self.read(caller, &Session::default()).await?;
+        let prefix = caller.narrow(Collection::Contacts, "")?;
+        let source = match request {
+            CardsRequest::All => match prefix {
+                Some(prefix) => CardSource::All {
+                    prefix,
+                    after: None,
+                },
+                None => CardSource::ByName(Vec::new().into_iter()),
+            },
+            CardsRequest::ByName(names) => CardSource::ByName(names.into_iter()),
+            CardsRequest::Changed { since, limit } => {
+                let contacts = Filter {
+                    collection: Some(Collection::Contacts),
+                    prefix: String::new(),
+                };
+                let selection = contacts.selection(caller, false);
+                self.prepare_changes(caller, since.as_ref(), (PartitionSet::USER, &selection))
+                    .await?;
+                let (_, position) = self.checkpoints().now().await?;
+                CardSource::Changed(Changes {
+                    service: Arc::clone(&self.service),
+                    runtime: Handle::current(),
+                    selection,
+                    position,
+                    since,
+                    remaining: limit.unwrap_or(usize::MAX),
+                    groups: BTreeSet::new(),
+                    is_first: since.is_none(),
+                })
+            }
+        };
+        let mut cards = Cards {
+            views: self.view_source(None),
+            caller: caller.clone(),
+            source,
+            output: Output {
+                caller: caller.clone(),
+                viewer: self.viewer(program),
+                lists_all_groups: program.wants_group_cards(),
+                render,
+                chunk: Vec::new(),
+                has_ended: false,
+                failure: None,
+            },
+        };
+        // The first read finds out whether the position is still valid.
+        long_read(move || cards.read_some().map(|()| cards)).await
+    }
+}

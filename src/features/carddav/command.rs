@@ -1,0 +1,164 @@
+//! Changes of contacts and groups by address book programs, which send whole cards.
+
+use std::sync::Arc;
+
+use grapevine_contacts::{
+    Change, ContactReply, Region,
+    cards::{CardTag, CardWrite, GroupWrite, has_uid, name_book},
+    commands::{
+        COMMAND_TAG, ContactWriter, assign_stale_groups, deleted, hide_deleted_groups, region,
+        stamp,
+    },
+};
+use grapevine_crdt::{Entity, FieldCell, VersionVector};
+use grapevine_model::EntityId;
+use grapevine_service::{
+    Feature, FeatureCommand, Preconditions, Reply, ServiceError, Tag, Tags, Writer, cbor,
+};
+use grapevine_store::Edit;
+use serde::{Deserialize, Serialize};
+
+/// The hooks of `CardDAV`, for the service.
+pub const FEATURE: &dyn Feature = &Hooks;
+
+#[derive(Debug)]
+struct Hooks;
+
+impl Feature for Hooks {
+    fn decode_command(&self, tag: &str, bytes: &[u8]) -> Option<Arc<dyn FeatureCommand>> {
+        let bytes = (tag == COMMAND_TAG).then_some(bytes)?;
+        Some(Arc::new(cbor::decode::<CardCommand>(bytes).ok()?))
+    }
+}
+
+/// A change by an address book program.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(crate) enum CardCommand {
+    /// Writes a card.
+    Card(CardOperation),
+    /// Deletes the contact of a card.
+    DeleteCard,
+    /// Gives the address book a name, or takes it away.
+    NameBook(Option<String>),
+}
+
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(crate) enum CardOperation {
+    /// Adds or replaces the card of a contact. If the flag is false, an edit of an earlier version
+    /// is refused, as RFC 9110 says.
+    Put(Box<CardWrite>, bool),
+    /// Adds or replaces the card of a group, without its members.
+    PutGroup(Box<GroupWrite>),
+}
+
+impl FeatureCommand for CardCommand {
+    fn tag(&self) -> &'static str {
+        COMMAND_TAG
+    }
+
+    fn changes(&self, id: &EntityId) -> Vec<(EntityId, &'static str)> {
+        let name = match self {
+            Self::Card(CardOperation::Put(..)) => "contacts put card",
+            Self::Card(CardOperation::PutGroup(_)) => "contacts put group card",
+            Self::DeleteCard => "contacts delete card",
+            Self::NameBook(_) => "contacts name book",
+        };
+        vec![(id.clone(), name)]
+    }
+
+    fn run(
+        self: Arc<Self>,
+        id: &EntityId,
+        preconditions: &Preconditions,
+        writer: &mut Writer<'_, '_>,
+    ) -> Result<Reply, ServiceError> {
+        let region = region(writer.context);
+        let make_cells = |edit: &Edit<'_>| match &*self {
+            Self::Card(operation) => operation.run(id, edit, preconditions, region),
+            Self::DeleteCard => {
+                preconditions.check_write(|| Ok(card_tag(edit.entity)))?;
+                deleted(edit)
+            }
+            Self::NameBook(name) => {
+                let cells = name_book(edit.entity, name.as_deref(), stamp(edit, region))?;
+                Ok((cells, ContactReply::Card { is_new: false }.into()))
+            }
+        };
+        ContactWriter::scope(writer, |writer| writer.write(id, make_cells))
+    }
+
+    fn lacking(&self, vector: &VersionVector) -> u64 {
+        let sender = match self {
+            Self::Card(CardOperation::Put(write, _)) => &write.sender,
+            Self::Card(CardOperation::PutGroup(write)) => &write.sender,
+            Self::DeleteCard | Self::NameBook(_) => return 0,
+        };
+        sender.tags().map(|tag| tag.version().lacking(vector)).sum()
+    }
+}
+
+impl CardOperation {
+    fn run(
+        &self,
+        id: &EntityId,
+        edit: &Edit<'_>,
+        preconditions: &Preconditions,
+        region: Option<Region>,
+    ) -> Result<(Vec<FieldCell>, Reply), ServiceError> {
+        let (key, entity, stamp) = (id.key(), edit.entity, stamp(edit, region));
+        let (cells, change) = match self {
+            Self::Put(write, merges) => {
+                if !merges {
+                    check_strictly(key, entity, write, preconditions)?;
+                }
+                let (mut cells, change) = write.cells(key, entity, stamp);
+                // The groups on a new card are meant, also if deleted ones have these names.
+                if write.sender.tags().next().is_some() {
+                    hide_deleted_groups(edit, &mut cells)?;
+                }
+                assign_stale_groups(edit, &mut cells)?;
+                (cells, change)
+            }
+            Self::PutGroup(write) => write.cells(key, entity, stamp),
+        };
+        let is_new = change == Change::Created;
+        Ok((cells, ContactReply::Card { is_new }.into()))
+    }
+}
+
+/// Refuses a card as the RFCs say.
+fn check_strictly(
+    id: &str,
+    entity: &Entity,
+    write: &CardWrite,
+    preconditions: &Preconditions,
+) -> Result<(), ServiceError> {
+    preconditions.check_write(|| Ok(card_tag(entity)))?;
+    let is_other = |uid| entity.is_visible() && !has_uid(id, entity, uid);
+    if write.sent.uid().is_some_and(is_other) {
+        let detail = "another contact has this card; its UID must not change";
+        return Err(ServiceError::conflict(Some("UID"), detail));
+    }
+    Ok(())
+}
+
+/// Returns the tag of a card in a precondition.
+pub(crate) fn sent_tag(preconditions: &Preconditions) -> Option<CardTag> {
+    let tags = match &preconditions.if_match {
+        Some(Tags::Listed(tags)) => tags.as_slice(),
+        Some(Tags::Any) | None => &[],
+    };
+    let mut tags = tags.iter();
+    tags.find_map(|tag| CardTag::from_text(&tag.text))
+}
+
+/// Returns `tag` as it is sent in a header.
+pub(crate) fn header_tag(tag: &CardTag) -> Tag {
+    Tag::new(tag.compact().to_text())
+}
+
+/// Returns the tag of the card that `entity` shows, if it shows one.
+fn card_tag(entity: &Entity) -> Option<Tag> {
+    let tag = || header_tag(&CardTag::from_entity(entity));
+    entity.is_visible().then(tag)
+}

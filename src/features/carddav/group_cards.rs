@@ -1,0 +1,220 @@
+//! The cards of groups, as address book programs write them. Their members are the contacts in the
+//! group.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use grapevine_contacts::{
+    cards::{
+        CardSender, Group, GroupWrite, SeenMembers, SentGroup, awaited_members, group_of_card,
+    },
+    identity::id_of_uid,
+    membership::{GroupName, MembershipChange},
+};
+use grapevine_crdt::{Entity, Timestamp};
+use grapevine_model::{Collection, EntityId, PartitionSet, Role};
+use grapevine_store::Rows;
+
+use grapevine_contacts::{
+    commands::{contact_id, membership_writes},
+    search::{contact_with_uid, derived_group, load_group, outdated_members},
+};
+use grapevine_service::{Caller, Preconditions, ServiceError, Session, Write};
+
+use crate::{
+    CardDav, CardWritten,
+    command::{CardCommand, CardOperation, header_tag},
+};
+
+/// The changes of a program to the members of a group.
+#[derive(Default)]
+struct MemberChanges {
+    /// The ids of all members on the card.
+    sent: BTreeSet<String>,
+    entering: Vec<String>,
+    leaving: Vec<String>,
+    /// The `UID`s of members that no contact has yet.
+    awaited: BTreeSet<String>,
+}
+
+impl MemberChanges {
+    /// Compares the members on the card `sent` with those that the program had read.
+    fn new(
+        rows: &dyn Rows,
+        (entity, group): (&Entity, Option<&Group>),
+        sent: &SentGroup,
+        sender: &CardSender,
+    ) -> Result<Self, ServiceError> {
+        let awaited = awaited_members(entity).map(|uid| (id_of_uid(uid), uid.to_owned()));
+        let mut awaited: BTreeMap<String, String> = awaited.collect();
+        let mut changes = Self::default();
+        let Some(uids) = &sent.members else {
+            changes.awaited = awaited.into_values().collect();
+            return Ok(changes);
+        };
+        let read = sender.read(entity);
+        let now = group.map(|group| group.tag(entity)).unwrap_or_default();
+        let seen = SeenMembers::new(&read, &now);
+        for uid in uids {
+            let (own_id, contact) = (id_of_uid(uid), contact_with_uid(rows, uid)?);
+            let is_awaited = awaited.remove(&own_id).is_some();
+            let id = contact.as_ref().unwrap_or(&own_id).clone();
+            // If the program had read it and it is gone now, somebody else has removed it.
+            if is_awaited || !(seen.contains(&id) || seen.contains(&own_id)) {
+                match contact {
+                    Some(id) => changes.entering.push(id),
+                    None => changes.awaited.extend([uid.clone()]),
+                }
+            }
+            changes.sent.insert(id);
+        }
+        awaited.retain(|id, _| !seen.contains(id));
+        changes.awaited.extend(awaited.into_values());
+        let members = group.into_iter().flat_map(|group| &group.members);
+        let leaving = members.filter(|id| seen.contains(id) && !changes.sent.contains(*id));
+        changes.leaving = leaving.cloned().collect();
+        Ok(changes)
+    }
+}
+
+impl CardDav {
+    /// Adds or replaces the card `name` of a group, and changes its members.
+    pub(super) async fn put_group_card(
+        &self,
+        caller: &Caller,
+        (mut id, name): (EntityId, &str),
+        (mut sent, sender): (SentGroup, CardSender),
+        preconditions: &Preconditions,
+    ) -> Result<CardWritten, ServiceError> {
+        caller.require(Role::Write)?;
+        caller.check_all(Collection::Contacts, "")?;
+        // An earlier attempt may have changed the members.
+        self.confirm_later(caller, PartitionSet::USER)?;
+        let (mut entity, mut group) = self.read_group(&id).await?;
+        let is_taken = entity.is_visible() && group_of_card(&entity).is_none();
+        if is_taken && !self.merges_cards {
+            let detail = "a contact has this card; it cannot become a group";
+            return Err(ServiceError::conflict(Some("UID"), detail));
+        } else if is_taken {
+            // The contact stays, and the group gets a card of its own.
+            id = contact_id(id_of_uid(&format!("\0\0group\0{name}")))?;
+            (entity, group) = self.read_group(&id).await?;
+            sent.omit_uid();
+        }
+        if !self.merges_cards {
+            let tag = group.as_ref().map(|group| header_tag(&group.tag(&entity)));
+            preconditions.check_write(|| Ok(tag))?;
+        }
+        let data = self.view()?;
+        let changes = data.resolve(|| {
+            let members = MemberChanges::new(&data, (&entity, group.as_ref()), &sent, &sender)?;
+            // A new card takes over the group that contacts have under its name.
+            let (namesake, _) = derived_group(&data, &sent.name)?;
+            let adopted = load_group(&data, &namesake, &Entity::default())?;
+            Ok((members, namesake, adopted))
+        });
+        let (mut members, namesake, adopted) = changes.await?;
+        let adopted = adopted.filter(|_| group.is_none() && entity.is_empty());
+        let adopted: Vec<String> = adopted.into_iter().flat_map(|it| it.members).collect();
+        members.entering.extend(adopted.iter().cloned());
+        drop(data);
+        let (is_new, content) = (group.is_none(), sent.content(members.sent.iter()));
+        let write = GroupWrite {
+            name: (!is_taken).then(|| name.to_owned()),
+            sent,
+            content: content.clone(),
+            sender,
+            current_name: group.map(|group| group.name),
+            awaited: members.awaited,
+        };
+        // Members leave first, so that they never get the new name.
+        self.change_members(caller, id.key(), members.leaving, &MembershipChange::Leave)
+            .await?;
+        let name = self.write_group(caller, &id, write).await?;
+        self.rename_members(caller, id.key(), name.clone()).await?;
+        let enter = MembershipChange::Enter(name);
+        self.change_members(caller, id.key(), members.entering, &enter)
+            .await?;
+        self.change_members(caller, &namesake, adopted, &MembershipChange::Leave)
+            .await?;
+        let (entity, group) = self.read_group(&id).await?;
+        let tag = group.map(|group| group.tag(&entity));
+        let tag = tag.filter(|tag| !is_taken && tag.has_same_content(&content));
+        let tag = tag.as_ref().map(header_tag);
+        Ok(CardWritten { is_new, tag })
+    }
+
+    /// Deletes the card of a group. Its members no longer show the group, until it is restored.
+    pub(super) async fn delete_group_card(
+        &self,
+        caller: &Caller,
+        (id, entity): (EntityId, &Entity),
+        group: Group,
+    ) -> Result<(), ServiceError> {
+        caller.check_all(Collection::Contacts, "")?;
+        if !entity.is_visible() {
+            // Only a stored card can be restored.
+            let sent = SentGroup::from_name(&group.name);
+            let write = GroupWrite {
+                name: None,
+                content: sent.content([].iter()),
+                sent,
+                sender: CardSender::default(),
+                current_name: Some(group.name),
+                awaited: BTreeSet::new(),
+            };
+            self.write_group(caller, &id, write).await?;
+        }
+        let deleted = GroupName {
+            text: None,
+            since: Timestamp::from_u64(self.store().clock().as_u64() + 1),
+        };
+        self.rename_members(caller, id.key(), deleted).await?;
+        let write = Write::new(id, CardCommand::DeleteCard);
+        self.write(caller, Session::default(), write).await?;
+        Ok(())
+    }
+
+    /// Writes the card of a group, and returns its name afterwards.
+    async fn write_group(
+        &self,
+        caller: &Caller,
+        id: &EntityId,
+        write: GroupWrite,
+    ) -> Result<GroupName, ServiceError> {
+        let write = Write::new(
+            id.clone(),
+            CardCommand::Card(CardOperation::PutGroup(Box::new(write))),
+        );
+        self.write(caller, Session::default(), write).await?;
+        let (_, entity) = self.view_entity(id).await?;
+        group_of_card(&entity).ok_or_else(|| {
+            let detail = "somebody has just deleted the group; send the card again";
+            ServiceError::Unavailable(detail.to_owned())
+        })
+    }
+
+    async fn rename_members(
+        &self,
+        caller: &Caller,
+        group: &str,
+        name: GroupName,
+    ) -> Result<(), ServiceError> {
+        let data = self.view()?;
+        let members = data.resolve(|| Ok(outdated_members(&data, group, &name)?));
+        let members = members.await?;
+        drop(data);
+        self.change_members(caller, group, members, &MembershipChange::Rename(name))
+            .await
+    }
+
+    async fn change_members(
+        &self,
+        caller: &Caller,
+        group: &str,
+        contacts: Vec<String>,
+        change: &MembershipChange,
+    ) -> Result<(), ServiceError> {
+        let writes = membership_writes(group, contacts, change)?;
+        self.write_in_chunks(caller, writes).await
+    }
+}

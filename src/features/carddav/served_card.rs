@@ -1,0 +1,93 @@
+//! The card of a contact or of a group, as a program gets it.
+
+use std::{borrow::Cow, cell::OnceCell, collections::BTreeSet};
+
+use grapevine_contacts::{
+    CardVersion,
+    cards::{CardTag, Group, Program, served_card, uid_of_card},
+};
+use grapevine_crdt::Entity;
+
+use grapevine_contacts::{commands::contact_id, search::load_group};
+use grapevine_service::{Caller, DataView, ServiceError, Tag};
+
+use crate::command::header_tag;
+
+/// The card of a contact or of a group.
+pub struct ServedCard<'a> {
+    data: &'a DataView,
+    id: &'a str,
+    entity: Cow<'a, Entity>,
+    /// The group, if it is the card of one.
+    group: Option<Group>,
+    tag: OnceCell<CardTag>,
+}
+
+impl<'a> ServedCard<'a> {
+    /// Reads the card `id`; `None` if there is none.
+    pub(crate) fn read(
+        data: &'a DataView,
+        (caller, viewer): (&Caller, &Program),
+        id: &'a str,
+        entity: &'a Entity,
+    ) -> Result<Option<Self>, ServiceError> {
+        let mut group = load_group(data, id, entity)?;
+        if let Some(group) = group.as_mut().filter(|_| caller.limit().is_some()) {
+            let may_see = |id: &String| contact_id(id.clone()).is_ok_and(|id| caller.may_see(&id));
+            group.members.retain(may_see);
+        }
+        let entity = view(data, viewer, entity)?;
+        let has_members = group.as_ref().is_some_and(|it| !it.members.is_empty());
+        Ok((has_members || entity.is_visible()).then(|| Self {
+            data,
+            id,
+            entity,
+            group,
+            tag: OnceCell::new(),
+        }))
+    }
+
+    fn card_tag(&self) -> &CardTag {
+        self.tag.get_or_init(|| match &self.group {
+            Some(group) => group.tag(&self.entity),
+            None => CardTag::from_entity(&self.entity),
+        })
+    }
+
+    /// Returns the tag, which names this version of the card on every node.
+    #[must_use]
+    pub fn tag(&self) -> Tag {
+        header_tag(self.card_tag())
+    }
+
+    /// Returns the card as text.
+    #[must_use]
+    pub fn text(&self, version: CardVersion) -> String {
+        let (id, entity, tag) = (self.id, &*self.entity, self.card_tag());
+        match &self.group {
+            Some(group) => group.card((id, entity), &self.uids(&group.members), tag, version),
+            None => served_card(id, entity, tag, version).unwrap_or_default(),
+        }
+    }
+
+    /// Returns the `UID`s of members. A member that cannot be read is left out, so call
+    /// [`DataView::check`] afterwards.
+    fn uids(&self, members: &BTreeSet<String>) -> Vec<String> {
+        let uid = |member: &String| {
+            let entity = self.data.entity(&contact_id(member.clone()).ok()?);
+            Some(uid_of_card(member, &entity.ok()??))
+        };
+        let uids = || members.iter().filter_map(uid).collect();
+        let complete = self.data.read_ahead(members.len(), uids);
+        complete.ok().flatten().unwrap_or_else(uids)
+    }
+}
+
+/// Returns a contact as the program `viewer` gets it.
+pub(super) fn view<'a>(
+    data: &DataView,
+    viewer: &Program,
+    entity: &'a Entity,
+) -> Result<Cow<'a, Entity>, ServiceError> {
+    viewer.view(entity, |group| Ok(data.entity(&contact_id(group)?)?))
+}

@@ -1,0 +1,80 @@
+//! The cards of one node.
+
+use std::{ops::Deref, sync::Arc};
+
+use grapevine_contacts::{
+    cards::{Group, MAX_CARD_NAME_BYTES, Program, contact_of_card},
+    commands::contact_id,
+    search::load_group,
+};
+use grapevine_crdt::Entity;
+use grapevine_model::EntityId;
+use grapevine_service::{Service, ServiceError, Tag};
+
+/// Everything that an address book program can ask of this node.
+pub struct CardDav {
+    pub(crate) service: Arc<Service>,
+    /// Whether the edit of a program is merged if it had read an earlier version of the card.
+    pub(crate) merges_cards: bool,
+}
+
+/// The result of the write of a card.
+#[derive(Clone, Debug)]
+pub struct CardWritten {
+    /// True if the card did not exist before.
+    pub is_new: bool,
+    /// The tag of the stored card, if it says the same as the one that was sent.
+    pub tag: Option<Tag>,
+}
+
+impl CardDav {
+    /// The cards in `service`, which must have the feature [`FEATURE`](crate::FEATURE) and that of
+    /// contacts. Without `merges_cards`, an edit of an earlier version of a card is refused.
+    #[must_use]
+    pub const fn new(service: Arc<Service>, merges_cards: bool) -> Self {
+        Self {
+            service,
+            merges_cards,
+        }
+    }
+
+    /// Returns the program whose view of the contacts `program` gets. Strict preconditions need the
+    /// same tags for everybody.
+    pub(super) fn viewer(&self, program: &Program) -> Program {
+        if self.merges_cards {
+            program.clone()
+        } else {
+            Program::default()
+        }
+    }
+
+    /// Returns the entity `id`, and its group if it stands for one.
+    pub(super) async fn read_group(
+        &self,
+        id: &EntityId,
+    ) -> Result<(Entity, Option<Group>), ServiceError> {
+        let (data, entity) = self.view_entity(id).await?;
+        let group = data.resolve(|| Ok(load_group(&data, id.key(), &entity)?));
+        let group = group.await?;
+        Ok((entity, group))
+    }
+}
+
+impl Deref for CardDav {
+    type Target = Service;
+
+    fn deref(&self) -> &Service {
+        &self.service
+    }
+}
+
+/// Returns the contact of the card `name`.
+pub(crate) fn card_id(name: &str) -> Result<EntityId, ServiceError> {
+    let id = contact_of_card(name).ok_or_else(|| {
+        let detail = format!(
+            "a card needs a name of 1 to {MAX_CARD_NAME_BYTES} bytes without control characters"
+        );
+        ServiceError::malformed("path", detail)
+    })?;
+    contact_id(id)
+}

@@ -1,0 +1,47 @@
+//! Writes one card of an imported file.
+
+use grapevine_contacts_model::{
+    Card, Change, Source,
+    vcard::edit::{self, CardOwner},
+};
+use grapevine_model::EntityId;
+use serde::{Deserialize, Serialize};
+
+use grapevine_service::{Reply, ServiceError};
+
+use super::{ContactReply, ContactWriter, region, stamp, writer::Arrival};
+
+/// A card of an imported file, and the contact that it belongs to.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct ImportedCard {
+    pub(crate) card: Card,
+    pub(crate) owner: CardOwner,
+    /// The cards of the file that the contact got so far.
+    pub(crate) source: Source,
+}
+
+impl ImportedCard {
+    pub(super) fn run(
+        &self,
+        id: &EntityId,
+        writer: &mut ContactWriter<'_, '_, '_>,
+    ) -> Result<Reply, ServiceError> {
+        let region = region(writer.context);
+        let change = writer.write(id, |edit| {
+            let to = (&self.owner, &self.source);
+            Ok(edit::import(
+                edit.entity,
+                &self.card,
+                to,
+                stamp(edit, region),
+            )?)
+        })?;
+        // Only a card with a `UID` can be a member that a group waits for.
+        writer.arrivals.clear();
+        if change == Change::Created && self.card.uid.is_some() {
+            let (id, was_merged) = (id.clone(), false);
+            writer.arrivals.push(Arrival { id, was_merged });
+        }
+        Ok(ContactReply::Imported(change).into())
+    }
+}

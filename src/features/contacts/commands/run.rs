@@ -1,0 +1,283 @@
+//! Runs the commands on contacts.
+
+use std::sync::Arc;
+
+use grapevine_api::CardData;
+use grapevine_contacts_model::{
+    Change, ContactDraft, ContactVersion, Creation, IndexList, NewPhoto, PhotoContent, Region,
+    WriteStamp, card_data, conflicts, edits, history, offline_patch, photo, read_contact,
+    trash::is_deleted_group,
+};
+use grapevine_crdt::{Entity, FieldCell};
+use grapevine_model::{Collection, EntityId, PartitionId, merged};
+use grapevine_service::{
+    Caller, FeatureCommand, HintedChange, IDEMPOTENCY_KEY, Preconditions, Reply, ServiceError, Tag,
+    Writer,
+};
+use grapevine_store::{Edit, Rows};
+
+use super::{
+    COMMAND_TAG, ContactCommand, ContactReply, ContactWriter, assign_stale_groups,
+    command::GroupChange,
+    common::{changed, reply, visible_contact},
+    deleted, hide_deleted_groups,
+    merges::{OtherContact, run_merge, run_unmerge, undo_merge},
+    no_contact, no_photo, region, stamp, trash,
+};
+use crate::search::read_first_rows;
+
+impl FeatureCommand for ContactCommand {
+    fn tag(&self) -> &'static str {
+        COMMAND_TAG
+    }
+
+    fn changes(&self, id: &EntityId) -> Vec<(EntityId, &'static str)> {
+        match self {
+            // An import has one entry for the whole file.
+            Self::Import(_) => Vec::new(),
+            command => vec![(id.clone(), command.name())],
+        }
+    }
+
+    fn run(
+        self: Arc<Self>,
+        id: &EntityId,
+        preconditions: &Preconditions,
+        writer: &mut Writer<'_, '_>,
+    ) -> Result<Reply, ServiceError> {
+        let command = Arc::unwrap_or_clone(self);
+        ContactWriter::scope(writer, |writer| command.write(id, preconditions, writer))
+    }
+
+    fn authorize(&self, id: &EntityId, caller: &Caller) -> Result<(), ServiceError> {
+        match self {
+            // The node chose the id, so the id does not say whether the client may write it.
+            Self::Create { .. } => caller.check_all(Collection::Contacts, ""),
+            _ => caller.check(id),
+        }
+    }
+
+    fn other_partitions(&self) -> Vec<PartitionId> {
+        match self {
+            Self::Merge(other) | Self::Unmerge(other) => vec![other.0.partition()],
+            _ => Vec::new(),
+        }
+    }
+
+    fn read_ahead(&self, rows: &dyn Rows) {
+        if let Self::Create { .. } | Self::Import(_) = self {
+            let _speculative = read_first_rows(rows, IndexList::AwaitedMembers);
+        }
+    }
+
+    fn follow_up_failed(&self, error: ServiceError) -> Option<ServiceError> {
+        let is_required = matches!(self, Self::Step(step) if step.is_required());
+        let detail = format!("only the first of the two contacts was changed: {error}");
+        is_required.then(|| match error {
+            ServiceError::Conflict { field, .. } => ServiceError::Conflict { field, detail },
+            _ => ServiceError::Unavailable(detail),
+        })
+    }
+
+    fn hint(&self) -> Option<HintedChange> {
+        match self {
+            Self::Create { draft, request } => {
+                let draft = ciborium::Value::serialized(draft).ok()?;
+                Some(HintedChange::Create(draft, *request))
+            }
+            Self::Patch(patch) => offline_patch(patch).map(|_| HintedChange::Patch(patch.clone())),
+            _ => None,
+        }
+    }
+}
+
+impl ContactCommand {
+    fn write(
+        self,
+        id: &EntityId,
+        preconditions: &Preconditions,
+        writer: &mut ContactWriter<'_, '_, '_>,
+    ) -> Result<Reply, ServiceError> {
+        let region = region(writer.context);
+        let check = |entity: &Entity| {
+            preconditions.check_write(|| {
+                read_contact(id.key(), entity)
+                    .as_ref()
+                    .map(Tag::from_json)
+                    .transpose()
+            })
+        };
+        match self {
+            Self::Create { draft, request } => writer.write(id, |edit| {
+                let cells = create(edit, &draft, request.as_ref(), region)?;
+                changed(id, edit, cells, true)
+            }),
+            Self::Put(draft) => writer.write(id, |edit| {
+                check(edit.entity)?;
+                let (cells, change) = edits::put(edit.entity, &draft, stamp(edit, region));
+                changed(id, edit, cells, change == Change::Created)
+            }),
+            Self::Patch(patch) => writer.write(id, |edit| {
+                check(edit.entity)?;
+                let draft = ContactDraft::patched(&visible_contact(id, edit)?, &patch)?;
+                let (cells, _) = edits::put(edit.entity, &draft, stamp(edit, region));
+                changed(id, edit, cells, false)
+            }),
+            Self::Delete => writer.write(id, |edit| {
+                check(edit.entity)?;
+                deleted(edit)
+            }),
+            Self::Undo | Self::Restore => {
+                let is_undo = matches!(self, Self::Undo);
+                let last: Option<ContactVersion> = writer.batch.last_change(id)?;
+                if let Some(last) = last.as_ref().filter(|_| is_undo)
+                    && let Some(reply) = undo_merge(id, last, &check, writer)?
+                {
+                    return Ok(reply);
+                }
+                writer.write(id, |edit| {
+                    check(edit.entity)?;
+                    revert(id, edit, last.as_ref(), is_undo)
+                })
+            }
+            Self::RestoreDeleted => trash::restore(id, writer).map(Reply::from),
+            Self::RestoreSince(since) => trash::restore_since(id, since, writer).map(Reply::from),
+            Self::Settle(conflict, settlement) => writer.write(id, |edit| {
+                check(edit.entity)?;
+                visible_contact(id, edit)?;
+                let cells =
+                    conflicts::settle(edit.entity, &conflict, settlement, edit.dot, edit.time);
+                let cells = cells.ok_or_else(|| {
+                    let detail = "the contact has no such conflict, or it is already settled";
+                    ServiceError::NotFound(detail.to_owned())
+                })?;
+                changed(id, edit, cells, false)
+            }),
+            Self::SetPhoto(photo) => writer.write(id, |edit| {
+                check_photo(preconditions, edit.entity)?;
+                set_photo(id, edit, &photo, region)
+            }),
+            Self::DeletePhoto => writer.write(id, |edit| {
+                check_photo(preconditions, edit.entity)?;
+                let cells = photo::remove(edit.entity, stamp(edit, region)).ok_or_else(no_photo)?;
+                Ok((cells, Reply::Deleted))
+            }),
+            Self::PutCardData(data) => writer.write(id, |edit| {
+                check(edit.entity)?;
+                put_card_data(id, edit, data)
+            }),
+            Self::Card(GroupChange::Membership(group, change)) => writer.write(id, |edit| {
+                let cells = change.cells(edit.entity, &group, edit.dot, edit.time);
+                Ok((cells, ContactReply::Card { is_new: false }.into()))
+            }),
+            Self::Import(card) => card.run(id, writer),
+            Self::Step(step) => writer.run_step(id, step).map(|()| Reply::Deleted),
+            Self::Merge(OtherContact(other)) => run_merge([id, &other], &check, writer),
+            Self::Unmerge(OtherContact(other)) => run_unmerge([id, &other], &check, writer),
+        }
+    }
+}
+
+/// Returns the tag of a photo. A photo that cannot be served has a tag too, because a precondition
+/// may refer to it.
+#[must_use]
+pub fn photo_tag(photo: &PhotoContent) -> Tag {
+    let (kind, bytes) = match photo {
+        PhotoContent::Inline { media_type, bytes } => (media_type.as_str(), bytes.as_slice()),
+        PhotoContent::Elsewhere(uri) => ("uri", uri.as_bytes()),
+        PhotoContent::Unreadable(problem) => ("problem", problem.as_bytes()),
+    };
+    Tag::from_content(&[kind.as_bytes(), b"\n", bytes].concat())
+}
+
+fn check_photo(preconditions: &Preconditions, entity: &Entity) -> Result<(), ServiceError> {
+    if !entity.is_visible() {
+        return Err(no_contact());
+    }
+    preconditions.check_write(|| Ok(photo::content(entity).as_ref().map(photo_tag)))
+}
+
+fn create(
+    edit: &Edit<'_>,
+    draft: &ContactDraft,
+    request: Option<&[u8; 32]>,
+    region: Option<Region>,
+) -> Result<Vec<FieldCell>, ServiceError> {
+    let stamp = stamp(edit, region);
+    let Some(request) = request else {
+        let stamp = WriteStamp {
+            collected: None,
+            ..stamp
+        };
+        return Ok(edits::put(edit.entity, draft, stamp).0);
+    };
+    let refused = |detail: &str| ServiceError::conflict(Some(IDEMPOTENCY_KEY), detail);
+    match edits::create(edit.entity, draft, request, stamp) {
+        Creation::Created(cells) => Ok(cells),
+        Creation::Repeated => Ok(Vec::new()),
+        Creation::Deleted => Err(refused(
+            "the contact that was created with this key was deleted; use a new key",
+        )),
+        Creation::KeyReused => Err(refused(
+            "this key was used for another request; use a new key",
+        )),
+    }
+}
+
+/// Undoes the change `last`, or brings the contact back as it was before it was deleted.
+fn revert(
+    id: &EntityId,
+    edit: &Edit<'_>,
+    last: Option<&ContactVersion>,
+    is_undo: bool,
+) -> Result<(Vec<FieldCell>, Reply), ServiceError> {
+    // No region: the phone numbers were parsed when they were first written.
+    let stamp = stamp(edit, None);
+    if !is_undo && is_deleted_group(edit.entity) {
+        return Err(no_contact());
+    }
+    let cells = if is_undo {
+        last.and_then(|last| last.undo(edit.entity, stamp))
+    } else if edit.entity.is_visible() {
+        Some(Vec::new())
+    } else {
+        history::restore(edit.entity, last, stamp)
+    };
+    let mut cells = cells.ok_or_else(|| {
+        let detail = "this node has no earlier version of this contact";
+        ServiceError::NotFound(detail.to_owned())
+    })?;
+    hide_deleted_groups(edit, &mut cells)?;
+    assign_stale_groups(edit, &mut cells)?;
+    let contact = edits::after(id.key(), edit.entity, &cells);
+    let reply = contact.map_or(Reply::Deleted, |contact| reply(contact, false));
+    Ok((cells, reply))
+}
+
+fn put_card_data(
+    id: &EntityId,
+    edit: &Edit<'_>,
+    data: CardData,
+) -> Result<(Vec<FieldCell>, Reply), ServiceError> {
+    visible_contact(id, edit)?;
+    let cells = card_data::replace(id.key(), edit.entity, data, stamp(edit, None))?;
+    changed(id, edit, cells, false)
+}
+
+fn set_photo(
+    id: &EntityId,
+    edit: &Edit<'_>,
+    photo: &NewPhoto,
+    region: Option<Region>,
+) -> Result<(Vec<FieldCell>, Reply), ServiceError> {
+    let cells = photo::set(edit.entity, photo, stamp(edit, region))?;
+    let after = merged(edit.entity, &cells);
+    let photo = read_contact(id.key(), &after).and_then(|contact| contact.photo);
+    let (Some(photo), Some(content)) = (photo, photo::content(&after)) else {
+        return Err(ServiceError::internal(
+            "a photo is missing after it was set",
+        ));
+    };
+    let (tag, is_new) = (photo_tag(&content), !photo::has_photo(edit.entity));
+    Ok((cells, ContactReply::Photo { photo, tag, is_new }.into()))
+}

@@ -1,0 +1,142 @@
+//! What the core calls when it meets a contact.
+
+use std::{ops::ControlFlow, sync::Arc};
+
+use grapevine_contacts_model::{
+    IndexList, membership::MembershipChange, offline_creation, offline_patch, read_contact,
+    recovery,
+};
+use grapevine_crdt::Entity;
+use grapevine_model::{Collection, EntityId, OfflineOperation};
+use grapevine_service::{
+    Feature, FeatureCollection, FeatureCommand, HintedChange, OfflineCommand, RecoverCommand,
+    Reply, ServiceError, Write, Writer, cbor,
+};
+use grapevine_store::{Rows, StoreError};
+use serde_json::{Value, json};
+use uuid::Uuid;
+
+use crate::{
+    commands::{
+        COMMAND_TAG, ContactCommand, ContactReply, ContactWriter, assign_groups_at,
+        assign_stale_groups, membership_writes, restore, stamp,
+    },
+    search::{merged_into, read_first_rows, renamed_groups},
+};
+
+/// The client of an edit that arrives within this time was online, and knew of earlier renames of
+/// groups (milliseconds).
+const MAX_ONLINE_DELAY_MS: u64 = 10_000;
+
+/// The hooks of the address book, for the service.
+pub const FEATURE: &dyn Feature = &Hooks;
+
+#[derive(Debug)]
+struct Hooks;
+
+impl Feature for Hooks {
+    fn decode_command(&self, tag: &str, bytes: &[u8]) -> Option<Arc<dyn FeatureCommand>> {
+        let bytes = (tag == COMMAND_TAG).then_some(bytes)?;
+        Some(Arc::new(cbor::decode::<ContactCommand>(bytes).ok()?))
+    }
+
+    fn decode_reply(&self, bytes: &[u8]) -> Option<Reply> {
+        cbor::decode::<ContactReply>(bytes).ok().map(Reply::from)
+    }
+
+    fn collection(&self, collection: Collection) -> Option<&'static dyn FeatureCollection> {
+        (collection == Collection::Contacts).then_some(&Self)
+    }
+}
+
+impl FeatureCollection for Hooks {
+    fn to_json(&self, key: &str, entity: &Entity) -> Option<Value> {
+        read_contact(key, entity).map(|contact| json!(contact))
+    }
+
+    fn merge_offline(
+        &self,
+        command: &OfflineCommand,
+        id: &EntityId,
+        writer: &mut Writer<'_, '_>,
+    ) -> Result<Reply, ServiceError> {
+        let (context, time) = (writer.context, command.requested_time);
+        let was_online = context.now_ms.saturating_sub(time.unix_ms()) <= MAX_ONLINE_DELAY_MS;
+        ContactWriter::scope(writer, |writer| {
+            let (reply, written) = writer.write(id, |edit| {
+                command.merge(edit, context, |cells| {
+                    if was_online {
+                        Ok(assign_groups_at(edit, cells, time)?)
+                    } else {
+                        Ok(assign_stale_groups(edit, cells)?)
+                    }
+                })
+            })?;
+            command.note_written(written);
+            Ok(reply)
+        })
+    }
+
+    fn read_hint(
+        &self,
+        id: Uuid,
+        change: &HintedChange,
+    ) -> Result<Arc<dyn OfflineOperation>, String> {
+        let operation = match change {
+            HintedChange::Create(draft, request) => {
+                let request = request.unwrap_or_else(|| blake3::hash(id.as_bytes()).into());
+                let draft = draft.deserialized().ok();
+                draft.map(|draft| offline_creation(draft, request))
+            }
+            HintedChange::Patch(patch) => offline_patch(patch),
+            HintedChange::Put(_) | HintedChange::Delete => None,
+        };
+        operation.ok_or_else(|| "the change of the contact cannot be read".to_owned())
+    }
+
+    fn shows_same(&self, backup: &Entity, current: &Entity) -> bool {
+        recovery::shows_same(backup, current)
+    }
+
+    /// A person who was merged into another contact is not missing, and would become a duplicate
+    /// again.
+    fn is_replaced(&self, rows: &dyn Rows, id: &EntityId) -> Result<bool, StoreError> {
+        Ok(merged_into(rows, id.key())?.is_some())
+    }
+
+    fn read_ahead(&self, rows: &dyn Rows) {
+        let _speculative = read_first_rows(rows, IndexList::Merged);
+    }
+
+    fn recover(
+        &self,
+        command: &RecoverCommand,
+        id: &EntityId,
+        writer: &mut Writer<'_, '_>,
+    ) -> Result<Reply, ServiceError> {
+        let outcome = match command.plan(id, writer, recovery::shows_same)? {
+            ControlFlow::Continue(outcome) => outcome,
+            ControlFlow::Break(outcome) => return Ok(Reply::Recovered(outcome)),
+        };
+        ContactWriter::scope(writer, |writer| {
+            // The trash may have a newer version. This puts it into the history of the contact.
+            restore(id, writer)?;
+            writer.write(id, |edit| {
+                let mut cells = recovery::recover(edit.entity, &command.backup, stamp(edit, None));
+                assign_stale_groups(edit, &mut cells)?;
+                Ok((cells, Reply::Recovered(outcome)))
+            })
+        })
+    }
+
+    /// Each member keeps the name of its group. These writes give all members of renamed and
+    /// restored groups the present names.
+    fn outdated_copies(&self, rows: &dyn Rows) -> Result<Vec<Write>, ServiceError> {
+        let mut writes = Vec::new();
+        for group in renamed_groups(rows)? {
+            let change = MembershipChange::Rename(group.name);
+            writes.extend(membership_writes(&group.id, group.members, &change)?);
+        }
+        Ok(writes)
+    }
+}

@@ -1,0 +1,39 @@
+//! `GET /v1/contacts/duplicates`: lists possible duplicate contacts.
+
+use axum::extract::State;
+use grapevine_api::{Duplicates, Page};
+
+use super::state::ContactsState;
+use grapevine_http::{
+    openapi::describe::SessionTokenHeader,
+    request::{
+        api_request::{ApiRequest, ApiResult},
+        body::{page, to_json},
+        cursor::ListKind,
+        query::PageQuery,
+    },
+};
+
+/// Groups of possible duplicate contacts.
+const DUPLICATES: ListKind = ListKind::Feature(0xf5);
+
+/// List possible duplicate contacts
+///
+/// Contacts of a group share a name, a phone number or an e-mail address. A number or an address
+/// counts only if it is personal, or if the names fit each other.
+#[utoipa::path(
+    get, path = "/v1/contacts/duplicates", tag = "contacts", operation_id = "listDuplicates",
+    params(PageQuery, SessionTokenHeader),
+    responses((status = 200, description = "A page of groups", body = Page<Duplicates>))
+)]
+pub(crate) async fn list(
+    State(contacts): ContactsState,
+    request: ApiRequest<PageQuery>,
+) -> ApiResult {
+    let query = &request.query;
+    let after = query.cursor.decode(DUPLICATES)?;
+    let limit = query.limit.0;
+    let (caller, session) = (&request.caller, &request.session);
+    let groups = contacts.duplicates(caller, session, after, limit, to_json);
+    page(DUPLICATES, groups.await?)
+}

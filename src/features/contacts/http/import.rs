@@ -1,0 +1,282 @@
+//! `/v1/contacts/import`: imports vCards or CSV, with a result for every card.
+//!
+//! The body is first written to a temporary file, so an interrupted upload changes nothing.
+
+use axum::extract::State;
+use std::time::Duration;
+
+use axum::{
+    body::Bytes,
+    http::{HeaderMap, HeaderValue, StatusCode, header},
+    response::Response,
+};
+use grapevine_api::{CardReport, CardStatus, ImportLine, ImportReport};
+use grapevine_contacts_model::UnreadableFile;
+use grapevine_service::Caller;
+use serde::Deserialize;
+use serde_json::json;
+use tokio::sync::mpsc;
+use utoipa::IntoParams;
+
+use super::state::ContactsState;
+use crate::{Contacts, Import, ImportError, ImportFormat};
+use grapevine_http::{
+    openapi::describe::SessionTokenHeader,
+    problem::{Problem, ProblemKind},
+    request::{
+        api_request::{ApiRequest, ApiResult},
+        body::{self, JSON_LINES, with_token},
+        streamed::relayed,
+    },
+    spool,
+};
+
+/// The longest that an import may take after its file has arrived.
+pub(crate) const MAX_CONTACTS_IMPORT_TIME: Duration = Duration::from_secs(60 * 60);
+/// The maximum number of cards that a report lists. The limit applies separately to rejected cards
+/// and to the others.
+const MAX_CARDS_REPORTED: usize = 20_000;
+/// The maximum number of batches of report lines that wait for the client.
+const MAX_CHUNKS_WAITING: usize = 1;
+
+#[derive(Deserialize, IntoParams)]
+#[serde(deny_unknown_fields)]
+#[into_params(parameter_in = Query)]
+pub(crate) struct ImportQuery {
+    /// For CSV: the fields of columns whose headers are not known, such as
+    /// `Nom=name;Tel=phone:home`.
+    #[param(max_length = 4096)]
+    map: Option<String>,
+}
+
+/// Import contacts from vCards or CSV
+///
+/// A second import of the same file changes nothing, on any node. With
+/// `Accept: application/x-ndjson`, the answer has one line for each card as soon as it is imported.
+#[utoipa::path(
+    post, path = "/v1/contacts/import", tag = "contacts", operation_id = "importContacts",
+    params(ImportQuery, SessionTokenHeader),
+    request_body(
+        content(
+            (
+                String = "text/vcard",
+                example = json!(
+                    "BEGIN:VCARD\r\nVERSION:4.0\r\n\
+                        UID:urn:uuid:2f6e0a3c-5f6b-4f0e-9d52-2a8f0c1b7e11\r\nFN:Grace Hopper\r\nTEL:+1 202 555 0100\r\nEND:VCARD\r\n"
+                )
+            ),
+            (
+                String = "text/csv",
+                example = json!(
+                    "Name,E-mail,Phone\r\nGrace Hopper,grace@example.org,+1 202 555 0100\r\n"
+                )
+            )
+        ),
+        description = "vCards (2.1, 3.0 or 4.0), one after another, or CSV rows under a header"
+    ),
+    responses(
+        (status = 200, description = "The result of each card", body = ImportReport),
+        (status = 415, description = ""),
+        (status = 422, description = "")
+    )
+)]
+pub(crate) async fn import(
+    State(contacts): ContactsState,
+    mut request: ApiRequest<ImportQuery>,
+) -> ApiResult {
+    let query = &request.query;
+    let format = format_of(request.headers(), query.map.as_deref())?;
+    let is_streamed = accepts_lines(request.headers());
+    let (state, body) = (request.state.clone(), request.take_body());
+    let permit = contacts.permit_import(&request.caller)?;
+    let max_bytes = state.limits.max_import_bytes;
+    let file = spool(&state.spool, body, "contacts", max_bytes).await?;
+    let import = contacts.import_contacts(permit, request.session, file, format);
+    let mut import = import.await?;
+    if is_streamed {
+        let (sender, lines) = mpsc::channel(MAX_CHUNKS_WAITING);
+        tokio::spawn(async move { stream(&contacts, &request.caller, import, &sender).await });
+        let mut response = Response::new(relayed(lines));
+        let headers = response.headers_mut();
+        headers.insert(header::CONTENT_TYPE, HeaderValue::from_static(JSON_LINES));
+        return Ok(response);
+    }
+    let mut report = ImportReport::default();
+    let mut listed = [0; 2];
+    while let Some(cards) = next(&mut import).await? {
+        for card in cards {
+            list(&mut report, &mut listed, card);
+        }
+    }
+    let (counts, token) = contacts.end_import(import);
+    report.counts = counts;
+    Ok(with_token(body::json(StatusCode::OK, &report)?, &token))
+}
+
+/// Adds a card to the report, if there is space. `listed` has the numbers of rejected and of other
+/// cards.
+fn list(report: &mut ImportReport, listed: &mut [usize; 2], card: CardReport) {
+    let listed = &mut listed[usize::from(card.status != CardStatus::Rejected)];
+    if *listed == MAX_CARDS_REPORTED {
+        report.cards_left_out += 1;
+    } else {
+        *listed += 1;
+        report.cards.push(card);
+    }
+}
+
+/// Imports the next cards. An error says how many contacts were already imported.
+async fn next(import: &mut Import) -> Result<Option<Vec<CardReport>>, Problem> {
+    import.next().await.map_err(|error| {
+        let counts = import.counts();
+        let taken = counts.created + counts.updated + counts.unchanged;
+        let problem = Problem::from(error);
+        if taken == 0 {
+            return problem;
+        }
+        problem.after(&format!(
+            "{taken} contacts were already imported; importing them again changes nothing"
+        ))
+    })
+}
+
+/// Imports all cards, and sends a line of JSON for each. Stops if the client is gone.
+async fn stream(
+    contacts: &Contacts,
+    caller: &Caller,
+    mut import: Import,
+    sender: &mpsc::Sender<Bytes>,
+) {
+    let last = loop {
+        match next(&mut import).await {
+            Ok(Some(cards)) => {
+                let lines = cards.into_iter().map(ImportLine::Card);
+                if sender.send(lines_of(lines)).await.is_err() {
+                    return;
+                }
+            }
+            Ok(None) => {
+                let (summary, token) = contacts.end_import(import);
+                let unconfirmed = contacts.confirm(caller).await.err();
+                break ImportLine::End {
+                    summary,
+                    token: Some(token),
+                    problem: unconfirmed.map(|error| Problem::from(error).into_parts().1),
+                };
+            }
+            Err(problem) => {
+                break ImportLine::End {
+                    summary: import.counts().clone(),
+                    token: None,
+                    problem: Some(problem.into_parts().1),
+                };
+            }
+        }
+    };
+    let _gone = sender.send(lines_of([last])).await;
+}
+
+/// Encodes each value as a line of JSON.
+fn lines_of(values: impl IntoIterator<Item = ImportLine>) -> Bytes {
+    let mut lines = Vec::new();
+    for value in values {
+        serde_json::to_writer(&mut lines, &value).expect("a report can always be encoded as JSON");
+        lines.push(b'\n');
+    }
+    lines.into()
+}
+
+/// Returns the format of the body. `map` is the parameter of that name.
+fn format_of(headers: &HeaderMap, map: Option<&str>) -> Result<ImportFormat, Problem> {
+    let charset = charset(headers);
+    if is_csv(headers)? {
+        return Ok(ImportFormat::csv(charset, map.unwrap_or_default())?);
+    }
+    if map.is_some() {
+        let detail = "map is only for CSV; send `Content-Type: text/csv`";
+        return Err(Problem::malformed("map", detail));
+    }
+    Ok(ImportFormat::Cards { charset })
+}
+
+/// Returns true if the client accepts one line of JSON for each card.
+fn accepts_lines(headers: &HeaderMap) -> bool {
+    let values = headers.get_all(header::ACCEPT).iter();
+    values
+        .filter_map(|value| value.to_str().ok())
+        .flat_map(|ranges| ranges.split(','))
+        .filter_map(|range| range.split(';').next())
+        .any(|range| range.trim().eq_ignore_ascii_case(JSON_LINES))
+}
+
+impl From<ImportError> for Problem {
+    fn from(error: ImportError) -> Self {
+        let detail = error.to_string();
+        match error {
+            ImportError::File(UnreadableFile::Charset(_)) => {
+                Self::new(ProblemKind::UnsupportedMediaType, detail).about("Content-Type")
+            }
+            ImportError::File(UnreadableFile::TooManyCards(_)) => {
+                Self::too_large(detail).about("body")
+            }
+            ImportError::File(UnreadableFile::NoCard) => Self::invalid("body", detail),
+            ImportError::Csv(error) => Self::invalid("body", detail)
+                .with("line", json!(error.line))
+                .with("column", json!(error.column)),
+            ImportError::Service(error) => error.into(),
+        }
+    }
+}
+
+/// Returns true if the content type is CSV, and false if the body is read as vCards. vCards may
+/// also have the generic types that clients send with a file: `curl --data-binary` sends the type
+/// of a form. Fails for any other type.
+fn is_csv(headers: &HeaderMap) -> Result<bool, Problem> {
+    let Some(media_type) = body::media_type(headers)? else {
+        return Ok(false);
+    };
+    if ["text/csv", "application/csv", "text/comma-separated-values"].contains(&media_type.as_str())
+    {
+        return Ok(true);
+    }
+    let accepted = media_type.starts_with("text/")
+        || media_type == "application/octet-stream"
+        || media_type == "application/vcard"
+        || media_type == "application/x-www-form-urlencoded";
+    if accepted {
+        return Ok(false);
+    }
+    let detail = format!("{media_type} is not supported; send text/vcard or text/csv");
+    Err(Problem::new(ProblemKind::UnsupportedMediaType, detail).about("Content-Type"))
+}
+
+/// Returns the charset of the content type, if it has one.
+fn charset(headers: &HeaderMap) -> Option<String> {
+    let value = headers.get(header::CONTENT_TYPE)?.to_str().ok()?;
+    value.split(';').skip(1).find_map(|parameter| {
+        let (name, charset) = parameter.split_once('=')?;
+        let named = name.trim().eq_ignore_ascii_case("charset");
+        named.then(|| charset.trim().trim_matches('"').to_owned())
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_full_report_still_lists_rejected_cards() {
+        let (mut report, mut listed) = (ImportReport::default(), [0; 2]);
+        let card = |index, status: &str| {
+            let card = json!({"index": index, "status": status, "taken": [], "kept": []});
+            serde_json::from_value(card).expect("it is a report")
+        };
+        for index in 0..MAX_CARDS_REPORTED + 5 {
+            list(&mut report, &mut listed, card(index, "created"));
+        }
+        let rejected = card(MAX_CARDS_REPORTED + 5, "rejected");
+        list(&mut report, &mut listed, rejected);
+        assert_eq!(report.cards_left_out, 5);
+        assert_eq!(report.cards.len(), MAX_CARDS_REPORTED + 1);
+    }
+}

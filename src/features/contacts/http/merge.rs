@@ -1,0 +1,116 @@
+//! `/v1/contacts/{id}/merge`: previews a merge of contacts, makes it, and undoes it.
+
+use axum::extract::State;
+use axum::http::StatusCode;
+use grapevine_api::{Contact, Nothing};
+use serde::Deserialize;
+use utoipa::IntoParams;
+
+use super::contact::{ContactPath, contact_id};
+use super::state::ContactsState;
+use grapevine_http::{
+    openapi::describe::{ConditionalHeaders, SessionTokenHeader},
+    request::{
+        api_request::{ApiRequest, ApiResult, PathOf},
+        body::json,
+    },
+};
+
+/// Merge another contact into this one
+///
+/// The other contact is removed, on all nodes.
+#[utoipa::path(
+    post, path = "/v1/contacts/{id}/merge/{other}", tag = "contacts", operation_id = "mergeContact",
+    params(
+        ContactPath,
+        (
+            "other" = String, Path,
+            description = "The contact to merge into this one; it is removed", example = "ada-2",
+            min_length = 1, max_length = 128, pattern = "^[a-zA-Z0-9_~@-][a-zA-Z0-9_.~@-]*$"
+        ),
+        ConditionalHeaders, SessionTokenHeader
+    ),
+    request_body(content = Option<Nothing>),
+    responses(
+        (status = 200, description = "The merged contact", body = Contact),
+        (status = 404, description = "")
+    )
+)]
+pub(crate) async fn post(
+    State(contacts): ContactsState,
+    PathOf((id, other)): PathOf<(String, String)>,
+    mut request: ApiRequest,
+) -> ApiResult {
+    let ids = [contact_id(&id)?, contact_id(&other)?];
+    let preconditions = request.preconditions()?;
+    let Nothing {} = request.json_or_default().await?;
+    let merged = contacts.merge_contacts(&request.caller, request.session, ids, preconditions);
+    let (reply, token) = merged.await?;
+    request.state.respond(&reply, &token)
+}
+
+/// Undo a merge
+///
+/// The other contact is restored. This contact loses the values that it got from the merge, unless
+/// somebody has changed them since. It works on every node, as long as deletions are remembered.
+#[utoipa::path(
+    delete, path = "/v1/contacts/{id}/merge/{other}", tag = "contacts",
+    operation_id = "unmergeContact",
+    params(
+        ContactPath,
+        (
+            "other" = String, Path,
+            description = "The contact that was merged into this one", example = "ada-2",
+            min_length = 1, max_length = 128, pattern = "^[a-zA-Z0-9_~@-][a-zA-Z0-9_.~@-]*$"
+        ),
+        ConditionalHeaders, SessionTokenHeader
+    ),
+    responses(
+        (status = 200, description = "This contact after the undo", body = Contact),
+        (status = 404, description = "")
+    )
+)]
+pub(crate) async fn delete(
+    State(contacts): ContactsState,
+    PathOf((id, other)): PathOf<(String, String)>,
+    request: ApiRequest,
+) -> ApiResult {
+    let ids = [contact_id(&id)?, contact_id(&other)?];
+    let preconditions = request.preconditions()?;
+    let unmerged = contacts.unmerge_contacts(&request.caller, request.session, ids, preconditions);
+    let (reply, token) = unmerged.await?;
+    request.state.respond(&reply, &token)
+}
+
+#[derive(Deserialize, IntoParams)]
+#[serde(deny_unknown_fields)]
+#[into_params(parameter_in = Query)]
+pub(crate) struct PreviewQuery {
+    /// The ids of up to 100 contacts to merge into this one, in order, separated by commas.
+    #[param(example = "ada-2", pattern = "^[a-zA-Z0-9_~@-][a-zA-Z0-9_.~@,-]*$")]
+    with: String,
+}
+
+/// Preview a merge
+///
+/// The response is the contact as it would be after the merge. Nothing is changed.
+#[utoipa::path(
+    get, path = "/v1/contacts/{id}/merge", tag = "contacts", operation_id = "previewMerge",
+    params(ContactPath, PreviewQuery, SessionTokenHeader),
+    responses(
+        (status = 200, description = "The contact after the merge", body = Contact),
+        (status = 404, description = ""),
+        (status = 422, description = "The merged contact would be too large")
+    )
+)]
+pub(crate) async fn preview(
+    State(contacts): ContactsState,
+    PathOf(id): PathOf<String>,
+    request: ApiRequest<PreviewQuery>,
+) -> ApiResult {
+    let others = request.query.with.split(',').map(contact_id);
+    let others = others.collect::<Result<_, _>>()?;
+    let (caller, session) = (&request.caller, &request.session);
+    let preview = contacts.preview_merge(caller, session, contact_id(&id)?, others);
+    json(StatusCode::OK, &preview.await?)
+}

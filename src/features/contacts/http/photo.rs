@@ -1,0 +1,153 @@
+//! `/v1/contacts/{id}/photo`: the photo of a contact.
+//!
+//! The bytes and the media type come from users and may be an SVG image with scripts. The headers
+//! on every response (`headers`) stop browsers from running them. If the photo is at another
+//! address, the node neither fetches it nor redirects to it: the response names the URI, and the
+//! client decides.
+
+use axum::extract::State;
+use axum::{
+    body::Body,
+    http::{HeaderValue, header},
+    response::Response,
+};
+use grapevine_api::Photo;
+use grapevine_contacts_model::{InvalidPhoto, MAX_PHOTO_BYTES, NewPhoto, PhotoContent};
+
+use super::contact::{ContactPath, contact_id};
+use super::state::ContactsState;
+use crate::{ContactCommand, photo_tag};
+use grapevine_http::{
+    openapi::describe::{ConditionalHeaders, SessionTokenHeader},
+    problem::{Problem, ProblemKind},
+    request::{
+        api_request::{ApiRequest, ApiResult, PathOf},
+        body::media_type,
+        conditions::tagged_response,
+    },
+};
+
+/// Get the photo of a contact
+///
+/// An imported vCard may name a photo at another address. Then the answer is a problem with its
+/// `uri`; the node does not fetch it.
+#[utoipa::path(
+    get, path = "/v1/contacts/{id}/photo", tag = "contacts", operation_id = "getPhoto",
+    params(ContactPath, ConditionalHeaders, SessionTokenHeader),
+    responses(
+        (
+            status = 200,
+            description = "The photo, with its media type, or `application/octet-stream` if the \
+                type is unknown",
+            content(("*/*"))
+        ),
+        (
+            status = 404,
+            description = "The contact has no photo, or the photo is at another address (`uri`) or \
+                cannot be read"
+        )
+    )
+)]
+pub(crate) async fn get(
+    State(contacts): ContactsState,
+    PathOf(id): PathOf<String>,
+    request: ApiRequest,
+) -> ApiResult {
+    let id = contact_id(&id)?;
+    let preconditions = request.preconditions()?;
+    let photo = contacts
+        .photo(&request.caller, &request.session, &id)
+        .await?;
+    let tag = photo_tag(&photo);
+    let (media_type, bytes) = match photo {
+        PhotoContent::Inline { media_type, bytes } => (media_type, bytes),
+        PhotoContent::Elsewhere(uri) => {
+            let detail = format!("the photo is not stored here; it is at {uri}");
+            return Err(Problem::not_found(detail).with("uri", uri.into()));
+        }
+        PhotoContent::Unreadable(problem) => {
+            let detail = format!("the photo from the imported vCard cannot be read: {problem}");
+            return Err(Problem::not_found(detail));
+        }
+    };
+    let media_type =
+        HeaderValue::try_from(media_type).map_err(|error| Problem::internal(&error))?;
+    tagged_response(&preconditions, &tag, || {
+        let mut response = Response::new(Body::from(bytes));
+        response
+            .headers_mut()
+            .insert(header::CONTENT_TYPE, media_type);
+        response
+    })
+}
+
+/// Set the photo of a contact
+///
+/// The body is the image, at most 393,024 bytes. The node does not check that it is an image, and
+/// drops the parameters of the media type. If two clients set a photo at the same time on different
+/// nodes, one photo is shown and the other is a conflict.
+#[utoipa::path(
+    put, path = "/v1/contacts/{id}/photo", tag = "contacts", operation_id = "putPhoto",
+    params(ContactPath, ConditionalHeaders, SessionTokenHeader),
+    request_body(
+        content(
+            ("image/*"),
+            (String = "image/x-portable-bitmap", example = json!("P1\n2 2\n1 0\n0 1\n"))
+        )
+    ),
+    responses(
+        (
+            status = 200, description = "The photo is replaced", body = Photo,
+            example = json!({
+                "media_type": "image/png", "bytes": 31415, "href": "/v1/contacts/ada/photo"
+            })
+        ),
+        (status = 201, description = "The photo is added", body = Photo),
+        (status = 404, description = ""),
+        (status = 415, description = "The content type is not an image type"),
+        (
+            status = 422,
+            description = "The contact would be too large, together with the data kept from an \
+                imported vCard"
+        )
+    )
+)]
+pub(crate) async fn put(PathOf(id): PathOf<String>, mut request: ApiRequest) -> ApiResult {
+    let id = contact_id(&id)?;
+    let preconditions = request.preconditions()?;
+    let media_type = media_type(request.headers())?.unwrap_or_default();
+    let max_bytes = request.state.limits.max_body_bytes.min(MAX_PHOTO_BYTES);
+    let photo = NewPhoto::new(&media_type, &request.bytes(max_bytes).await?);
+    let photo = photo.map_err(|error| photo_problem(&error))?;
+    request
+        .write(id, ContactCommand::SetPhoto(photo), preconditions)
+        .await
+}
+
+/// Remove the photo of a contact
+///
+/// If an imported vCard had several photos, all are removed.
+#[utoipa::path(
+    delete, path = "/v1/contacts/{id}/photo", tag = "contacts", operation_id = "deletePhoto",
+    params(ContactPath, ConditionalHeaders, SessionTokenHeader),
+    responses(
+        (status = 204, description = "The photo is removed"),
+        (status = 404, description = "")
+    )
+)]
+pub(crate) async fn delete(PathOf(id): PathOf<String>, request: ApiRequest) -> ApiResult {
+    let id = contact_id(&id)?;
+    let preconditions = request.preconditions()?;
+    request
+        .write(id, ContactCommand::DeletePhoto, preconditions)
+        .await
+}
+
+fn photo_problem(error: &InvalidPhoto) -> Problem {
+    let (kind, field) = match error {
+        InvalidPhoto::MediaType => (ProblemKind::UnsupportedMediaType, "Content-Type"),
+        InvalidPhoto::Empty => (ProblemKind::MalformedRequest, "body"),
+        InvalidPhoto::TooLarge => (ProblemKind::TooLarge, "body"),
+    };
+    Problem::new(kind, error.to_string()).about(field)
+}

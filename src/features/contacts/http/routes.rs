@@ -1,0 +1,106 @@
+//! Lists the routes of the address book for the server.
+
+use std::sync::Arc;
+
+use axum::http::Method;
+use serde_json::{Map, Value, json};
+
+use super::{
+    card_data, conflicts, contact, duplicates, export, history,
+    import::{self, MAX_CONTACTS_IMPORT_TIME},
+    list, merge, photo, summary, trash, writes,
+};
+use crate::Contacts;
+use grapevine_http::{
+    FeatureRoutes, PathRules, WriteHooks,
+    openapi::{DescriptionOptions, OperationTag, describe_hinted},
+    operations,
+};
+
+const TAGS: &[OperationTag] = &[
+    OperationTag {
+        name: "contacts",
+        description: "The address book",
+        before: "counters",
+    },
+    OperationTag {
+        name: "conflicts",
+        description: "Conflicting values of contacts, and how to resolve them",
+        before: "counters",
+    },
+];
+
+/// Returns the routes of `/v1/contacts`, `/v1/conflicts` and `/v1/trash`.
+pub fn routes(contacts: Arc<Contacts>) -> FeatureRoutes {
+    let operations = operations![
+        list::{list},
+        contact::{create, get, put, patch, delete},
+        import::{import},
+        export::{get},
+        duplicates::{list},
+        summary::{get},
+        photo::{get, put, delete},
+        card_data::{get, put},
+        history::{history, undo, restore},
+        trash::{list, restore},
+        merge::{post, delete, preview},
+        conflicts::{list_all, list, choose, dismiss},
+    ];
+    let options = DescriptionOptions {
+        tags: TAGS,
+        amend,
+        has_write_concern: true,
+    };
+    let hooks = WriteHooks {
+        parse: writes::parse,
+        render: writes::render,
+    };
+    FeatureRoutes::described(contacts, operations, options)
+        .with_path_rules(path_rules)
+        .with_write_hooks(hooks)
+}
+
+fn path_rules(method: &Method, path: &str) -> Option<PathRules> {
+    (path == "/v1/contacts/import").then(|| PathRules {
+        extra_time: MAX_CONTACTS_IMPORT_TIME,
+        is_spooled: true,
+        ..PathRules::new(method)
+    })
+}
+
+fn amend(operation: &mut Value, schemas: &Value) {
+    let id = &operation["operationId"];
+    let (is_create, is_patch) = (id == "createContact", id == "patchContact");
+    if is_create || is_patch {
+        describe_hinted(operation);
+    }
+    if is_patch {
+        describe_contact_patch(operation, schemas);
+    }
+}
+
+/// Describes the patch of a contact: each list of entries may also be an object of patches by id.
+fn describe_contact_patch(operation: &mut Value, schemas: &Value) {
+    let mut schema = schemas["ContactBody"].clone();
+    for (list, entry) in [
+        ("phones", "PhoneBody"),
+        ("emails", "EmailBody"),
+        ("urls", "UrlBody"),
+        ("addresses", "AddressBody"),
+    ] {
+        let by_id = json!({
+            "type": "object",
+            "description": "Patches by entry id. A new id adds an entry, and null removes one.",
+            "additionalProperties": {
+                "type": ["object", "null"],
+                "properties": schemas[entry]["properties"],
+            },
+        });
+        let property = &mut schema["properties"][list];
+        *property = json!({"oneOf": [property.take(), by_id]});
+    }
+    let contents = operation["requestBody"]["content"].as_object_mut();
+    for content in contents.into_iter().flat_map(Map::values_mut) {
+        content["schema"] = schema.clone();
+    }
+}

@@ -1,0 +1,120 @@
+//! `/v1/trash`: lists deleted contacts and groups, and restores them.
+
+use axum::extract::State;
+use axum::http::StatusCode;
+use grapevine_api::{RestoreBody, RestoreResult, TrashPage};
+use grapevine_crdt::Timestamp;
+use grapevine_model::read_instant;
+use serde::Deserialize;
+use utoipa::IntoParams;
+
+use super::contact::entity_id;
+use super::state::ContactsState;
+use crate::TrashSelection;
+use grapevine_http::{
+    openapi::describe::SessionTokenHeader,
+    problem::Problem,
+    request::{
+        api_request::{ApiRequest, ApiResult},
+        body::{json, json_bytes, page_json, to_json, with_token},
+        cursor::{self, ListKind},
+        query::{Cursor, Limit},
+    },
+};
+
+/// Deleted contacts and groups, the latest deletion first.
+const TRASH: ListKind = ListKind::Feature(0xe0);
+
+#[derive(Deserialize, IntoParams)]
+#[serde(deny_unknown_fields)]
+#[into_params(parameter_in = Query)]
+pub(crate) struct TrashQuery {
+    /// Search text, as in the list of contacts.
+    #[param(example = "lov", max_length = 64)]
+    q: Option<String>,
+    /// List only what was deleted at this time (RFC 3339) or later.
+    #[param(example = "2025-06-01T12:00:00Z", format = DateTime)]
+    since: Option<String>,
+    /// The maximum number of items in a page; the default is 100.
+    #[serde(default)]
+    #[param(value_type = u16, example = 10, minimum = 1, maximum = 1000)]
+    limit: Limit,
+    /// The `next` of the previous page. Send it back unchanged.
+    #[serde(default)]
+    #[param(value_type = String, max_length = 16384)]
+    cursor: Cursor,
+}
+
+/// List or search deleted contacts and groups
+///
+/// The latest deletion comes first. Every node has the same trash. An entry stays for as long as
+/// deletions are remembered.
+#[utoipa::path(
+    get, path = "/v1/trash", tag = "contacts", operation_id = "listTrash",
+    params(TrashQuery, SessionTokenHeader),
+    responses((status = 200, description = "A page of the trash", body = TrashPage))
+)]
+pub(crate) async fn list(
+    State(contacts): ContactsState,
+    request: ApiRequest<TrashQuery>,
+) -> ApiResult {
+    let query = &request.query;
+    let since = query.since.as_deref().map(read_since).transpose()?;
+    let filter = (
+        query.q.as_deref().unwrap_or_default(),
+        since.unwrap_or_default(),
+    );
+    let page_request = query.cursor.page(TRASH, query.limit.0)?;
+    let page = contacts.trash(
+        &request.caller,
+        &request.session,
+        filter,
+        page_request,
+        to_json,
+    );
+    let retention = format!(",\"retention_s\":{}", contacts.trash_retention_s());
+    let body = page_json(TRASH, page.await?, &retention)?;
+    Ok(json_bytes(StatusCode::OK, body))
+}
+
+/// Restore deleted contacts and groups
+///
+/// They come back as they were, with photos and members. With `since`, one request restores at most
+/// 500: repeat it with `cursor` until `next` is null. Visible contacts stay unchanged.
+#[utoipa::path(
+    post, path = "/v1/trash/restore", tag = "contacts", operation_id = "restoreFromTrash",
+    params(SessionTokenHeader),
+    request_body(content = RestoreBody, example = json!({"since": "2025-06-01T12:00:00Z"})),
+    responses(
+        (status = 200, description = "What was restored", body = RestoreResult),
+        (status = 404, description = "One of the `ids` is not in the trash; nothing is restored")
+    )
+)]
+pub(crate) async fn restore(State(contacts): ContactsState, mut request: ApiRequest) -> ApiResult {
+    let selection = selection(request.json().await?)?;
+    let restored = contacts.restore_from_trash(&request.caller, request.session, selection);
+    let (mut result, token) = restored.await?;
+    result.next = (result.next).map(|next| cursor::write(TRASH, next.as_bytes()));
+    Ok(with_token(json(StatusCode::OK, &result)?, &token))
+}
+
+fn selection(body: RestoreBody) -> Result<TrashSelection, Problem> {
+    match (body.ids, body.since, body.cursor) {
+        (Some(ids), None, None) => {
+            let ids = ids.into_iter().map(entity_id);
+            Ok(TrashSelection::Ids(ids.collect::<Result<_, _>>()?))
+        }
+        (None, Some(since), cursor) => Ok(TrashSelection::Since {
+            since: read_since(&since)?,
+            after: Cursor(cursor).page(TRASH, 0)?.after,
+        }),
+        _ => Err(Problem::malformed("body", "give either ids or since")),
+    }
+}
+
+fn read_since(text: &str) -> Result<Timestamp, Problem> {
+    let unix_ms = read_instant(&text.into()).ok_or_else(|| {
+        Problem::malformed("since", "since must be a time such as 2025-06-01T12:00:00Z")
+    })?;
+    Ok(Timestamp::from_unix_ms(u64::try_from(unix_ms).unwrap_or(0)))
+}

@@ -1,0 +1,36 @@
+//! Finds the name of the node that made a write, for conflicts, histories and the trash.
+
+use std::collections::BTreeMap;
+
+use grapevine_cluster::Member;
+use grapevine_crdt::ReplicaId;
+use grapevine_service::{Service, ServiceError};
+use grapevine_store::has_store_mark;
+use uuid::Uuid;
+
+/// The members, by their current incarnations and by their stores.
+pub(super) struct NodeNames {
+    current: BTreeMap<ReplicaId, String>,
+    stores: BTreeMap<Uuid, Member>,
+}
+
+impl NodeNames {
+    /// Returns `None` if the node is no longer a member.
+    pub(super) fn get(&self, replica: ReplicaId) -> Option<String> {
+        let name = self.current.get(&replica).or_else(|| {
+            let mut members = self.stores.values();
+            let member = members.find(|member| has_store_mark(replica, member.store_id))?;
+            Some(&member.name)
+        });
+        name.cloned()
+    }
+
+    pub(super) async fn read(service: &Service) -> Result<Self, ServiceError> {
+        let members = service.cluster().members().await.into_iter();
+        let mut current: BTreeMap<_, _> = members.map(|it| (it.replica, it.name)).collect();
+        let here = service.cluster().node();
+        current.extend(here.replica.map(|replica| (replica, here.name)));
+        let stores = service.member_entries().await?;
+        Ok(Self { current, stores })
+    }
+}

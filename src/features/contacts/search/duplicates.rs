@@ -1,0 +1,148 @@
+//! Finds contacts that may be the same person: they share a phone number, an e-mail address or a
+//! name. [`duplicate_groups`] decides which of them belong together.
+
+use std::{mem, ops::ControlFlow};
+
+use grapevine_api::{ContactName, DuplicateReason as Reason, Duplicates};
+use grapevine_contacts_model::{Contact, IndexList, duplicate_groups, read_contact};
+use grapevine_store::{Rows, StoreError};
+use serde::{Deserialize, Serialize};
+
+use super::walk::{
+    Budget, CONTACT_WORK, FoundContact, VisitOutcome, after_prefix, load_contact, walk,
+};
+
+/// Maximum number of contacts that one group lists.
+pub(crate) const MAX_DUPLICATES_PER_GROUP: usize = 100;
+
+const fn list(reason: Reason) -> IndexList {
+    match reason {
+        Reason::Phone => IndexList::Phones,
+        Reason::Email => IndexList::Emails,
+        Reason::Name => IndexList::Names,
+    }
+}
+
+/// The end of a page: all groups up to `value` were visited.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct DuplicateCursor {
+    reason: Reason,
+    value: String,
+    /// The number of visited groups of the next value.
+    visited: usize,
+}
+
+/// Calls `visit` for each group after `after`: first by phone number, then by e-mail address, then
+/// by name. Returns the cursor after which the next page begins, or `None` if this was the last
+/// page.
+///
+/// Cost: one index row for each number, address and name, and one seek for each contact that is
+/// listed.
+pub fn list_duplicates<E: From<StoreError>>(
+    rows: &dyn Rows,
+    mut after: Option<DuplicateCursor>,
+    visit: &mut dyn FnMut(Duplicates) -> Result<VisitOutcome, E>,
+) -> Result<Option<DuplicateCursor>, E> {
+    let mut budget = Budget::new();
+    let first = after.as_ref().map(|cursor| cursor.reason);
+    for reason in Reason::ALL {
+        if first.is_some_and(|first| reason < first) {
+            continue;
+        }
+        let mut cursor = after.take().unwrap_or(DuplicateCursor {
+            reason,
+            value: String::new(),
+            visited: 0,
+        });
+        while let Some(step) = next_shared(rows, &cursor, &mut budget)? {
+            let value = match step {
+                Step::Shared(value) => value,
+                Step::Spent(value) => return Ok(Some(DuplicateCursor { value, ..cursor })),
+            };
+            let groups = read_groups(rows, reason, &value, &mut budget)?;
+            for group in groups.into_iter().skip(cursor.visited) {
+                if visit(group)? == VisitOutcome::Full {
+                    return Ok(Some(cursor));
+                }
+                cursor.visited += 1;
+            }
+            (cursor.value, cursor.visited) = (value, 0);
+        }
+    }
+    Ok(None)
+}
+
+/// The result of the search for the next value that several contacts share.
+enum Step {
+    /// The value that was found.
+    Shared(String),
+    /// The page has used up its work. All values up to this one were checked.
+    Spent(String),
+}
+
+/// Finds the next value after `cursor` that several contacts share.
+fn next_shared(
+    rows: &dyn Rows,
+    cursor: &DuplicateCursor,
+    budget: &mut Budget,
+) -> Result<Option<Step>, StoreError> {
+    let list = list(cursor.reason);
+    let from = after_prefix(&list.start(&cursor.value, false));
+    let end = after_prefix(&list.start("", true));
+    let mut current = cursor.value.clone();
+    walk(rows, &from, &end, &mut |_, row| {
+        // Contacts without a name do not share one.
+        if row.first.is_empty() {
+            return Ok(ControlFlow::Continue(()));
+        }
+        if row.first == current {
+            return Ok(ControlFlow::Break(Step::Shared(mem::take(&mut current))));
+        }
+        if !budget.spend(1) {
+            return Ok(ControlFlow::Break(Step::Spent(mem::take(&mut current))));
+        }
+        row.first.clone_into(&mut current);
+        Ok::<_, StoreError>(ControlFlow::Continue(()))
+    })
+}
+
+/// Returns the groups among the contacts that share `value`.
+fn read_groups(
+    rows: &dyn Rows,
+    reason: Reason,
+    value: &str,
+    budget: &mut Budget,
+) -> Result<Vec<Duplicates>, StoreError> {
+    let start = list(reason).start(value, false);
+    let mut contacts = Vec::new();
+    let more = walk(rows, &start, &after_prefix(&start), &mut |_, row| {
+        if contacts.len() == MAX_DUPLICATES_PER_GROUP {
+            return Ok(ControlFlow::Break(()));
+        }
+        budget.spend(CONTACT_WORK);
+        let found = load_contact(rows, row.id, budget)?.filter(|found| has(found, reason, value));
+        contacts.extend(found.and_then(|found| read_contact(found.id.key(), &found.entity)));
+        Ok::<_, StoreError>(ControlFlow::Continue(()))
+    })?;
+    let name = |contact: &Contact| ContactName {
+        id: contact.id.clone(),
+        name: contact.name.clone(),
+    };
+    let groups = duplicate_groups(&contacts, reason, value).into_iter();
+    let groups = groups.map(|group| Duplicates {
+        reason,
+        value: value.to_owned(),
+        more: more.is_some() && group.len() == contacts.len(),
+        contacts: group.into_iter().map(name).collect(),
+    });
+    Ok(groups.collect())
+}
+
+fn has(contact: &FoundContact, reason: Reason, value: &str) -> bool {
+    let terms = &contact.terms;
+    match reason {
+        Reason::Phone => terms.phones.contains(value),
+        Reason::Email => terms.emails.contains(value),
+        Reason::Name => terms.name == value,
+    }
+}

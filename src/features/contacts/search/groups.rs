@@ -1,0 +1,187 @@
+//! Finds groups and their members in the index.
+
+use std::{collections::BTreeSet, ops::ControlFlow};
+
+use grapevine_contacts_model::{
+    IndexList,
+    cards::{Group, former_names, group_of_card},
+    membership::{GroupName, group_id},
+};
+use grapevine_crdt::{Entity, Timestamp};
+use grapevine_model::{Collection, EntityId};
+use grapevine_store::{Rows, StoreError, read_entity};
+
+use super::walk::{after_prefix, walk};
+
+/// The number of ids that are always tried for a name. An earlier one may be free again.
+const MIN_ID_ATTEMPTS: u32 = 8;
+/// The maximum number of ids that are tried for a name. Then the last one is used again.
+const MAX_ID_ATTEMPTS: u32 = 1_000;
+
+/// Returns the group `id`, whose entity is `entity`; `None` if it has no card and no members.
+pub fn load_group(rows: &dyn Rows, id: &str, entity: &Entity) -> Result<Option<Group>, StoreError> {
+    let stored = group_of_card(entity);
+    if stored.is_none() && entity.is_visible() {
+        return Ok(None);
+    }
+    let (mut newest, mut members) = (None, BTreeSet::new());
+    let start = IndexList::Memberships.start(id, false);
+    walk(rows, &start, &after_prefix(&start), &mut |_, row| {
+        if let Some(name) = GroupName::from_index(row.name).and_then(|it| it.text) {
+            newest = Some(name);
+            members.insert(row.id.to_owned());
+        }
+        Ok::<_, StoreError>(ControlFlow::<()>::Continue(()))
+    })?;
+    let name = stored.and_then(|it| it.text).or(newest);
+    Ok(name.map(|name| Group { name, members }))
+}
+
+/// Returns the first id after `after` of a group that contacts name.
+pub fn next_group(rows: &dyn Rows, after: &str) -> Result<Option<String>, StoreError> {
+    let list = IndexList::Memberships;
+    let from = after_prefix(&list.start(after, false));
+    let end = after_prefix(&list.start("", true));
+    walk(rows, &from, &end, &mut |_, row| {
+        Ok(ControlFlow::Break(row.first.to_owned()))
+    })
+}
+
+/// Returns the id and the current name of the group that a writer means by `name`. It may be a new
+/// one. The writer does not know of renames since `unknown_since`.
+pub(crate) fn find_group(
+    rows: &dyn Rows,
+    name: &str,
+    unknown_since: Timestamp,
+) -> Result<(String, GroupName), StoreError> {
+    for id in ids(rows, IndexList::GroupCards, name)? {
+        if let Some(current) = group_of_card(&entity(rows, &id)?) {
+            return Ok((id, current));
+        }
+    }
+    let (id, has_members) = derived_group(rows, name)?;
+    if !has_members {
+        for id in ids(rows, IndexList::FormerGroupNames, name)? {
+            let entity = entity(rows, &id)?;
+            let is_meant = former_names(&entity).any(|it| it.0 == name && it.1 >= unknown_since);
+            if let Some(current) = group_of_card(&entity).filter(|_| is_meant) {
+                return Ok((id, current));
+            }
+        }
+    }
+    Ok((id, GroupName::first(name)))
+}
+
+/// Returns the id of the group without a stored card that has `name`, and true. If there is none,
+/// returns an unused id and false.
+pub fn derived_group(rows: &dyn Rows, name: &str) -> Result<(String, bool), StoreError> {
+    let mut free = None;
+    for attempt in 0..MAX_ID_ATTEMPTS {
+        if attempt >= MIN_ID_ATTEMPTS && free.is_some() {
+            break;
+        }
+        let id = group_id(name, attempt);
+        let (entity, copies) = (entity(rows, &id)?, name_copies(rows, &id)?);
+        if !entity.is_visible()
+            && copies
+                .iter()
+                .any(|(it, _)| it.text.as_deref() == Some(name))
+        {
+            return Ok((id, true));
+        }
+        if entity.is_empty() && copies.is_empty() {
+            free.get_or_insert(id);
+        }
+    }
+    Ok((
+        free.unwrap_or_else(|| group_id(name, MAX_ID_ATTEMPTS)),
+        false,
+    ))
+}
+
+/// Returns the ids of the contacts whose copy of the name of `group` is replaced by `name`.
+pub fn outdated_members(
+    rows: &dyn Rows,
+    group: &str,
+    name: &GroupName,
+) -> Result<Vec<String>, StoreError> {
+    let mut members = Vec::new();
+    for (copy, start) in name_copies(rows, group)? {
+        if name.replaces(&copy) {
+            walk(rows, &start, &after_prefix(&start), &mut |_, row| {
+                members.push(row.id.to_owned());
+                Ok::<_, StoreError>(ControlFlow::<()>::Continue(()))
+            })?;
+        }
+    }
+    Ok(members)
+}
+
+/// A group whose members do not all have its present name.
+#[derive(Debug)]
+pub struct RenamedGroup {
+    /// The id of the group.
+    pub id: String,
+    /// Its present name.
+    pub name: GroupName,
+    /// The ids of the members with an older name.
+    pub members: Vec<String>,
+}
+
+/// Returns the groups that were renamed or restored, and have members that do not show it yet.
+///
+/// Cost: for each stored group, a few seeks in the index.
+pub fn renamed_groups(rows: &dyn Rows) -> Result<Vec<RenamedGroup>, StoreError> {
+    let start = IndexList::GroupNames.start("", true);
+    let mut groups = Vec::new();
+    walk(rows, &start, &after_prefix(&start), &mut |_, row| {
+        groups.extend(GroupName::from_index(row.first).map(|name| (row.id.to_owned(), name)));
+        Ok::<_, StoreError>(ControlFlow::<()>::Continue(()))
+    })?;
+    let mut renamed = Vec::new();
+    for (id, name) in groups {
+        let members = outdated_members(rows, &id, &name)?;
+        if !members.is_empty() {
+            renamed.push(RenamedGroup { id, name, members });
+        }
+    }
+    Ok(renamed)
+}
+
+/// Returns the ids of the groups that wait for a contact with this `UID`.
+pub(crate) fn awaiting_groups(rows: &dyn Rows, uid: &str) -> Result<BTreeSet<String>, StoreError> {
+    ids(rows, IndexList::AwaitedMembers, uid)
+}
+
+/// Returns the different names that the members of `group` have for it, each with the prefix of
+/// their rows. Cost: one seek for each name.
+fn name_copies(rows: &dyn Rows, group: &str) -> Result<Vec<(GroupName, Vec<u8>)>, StoreError> {
+    let start = IndexList::Memberships.start(group, false);
+    let (mut from, end) = (start.clone(), after_prefix(&start));
+    let mut copies = Vec::new();
+    while let Some(part) = walk(rows, &from, &end, &mut |_, row| {
+        Ok::<_, StoreError>(ControlFlow::Break(row.name.to_owned()))
+    })? {
+        let prefix = [&start, part.as_bytes(), &[0]].concat();
+        from = after_prefix(&prefix);
+        copies.extend(GroupName::from_index(&part).map(|name| (name, prefix)));
+    }
+    Ok(copies)
+}
+
+fn entity(rows: &dyn Rows, id: &str) -> Result<Entity, StoreError> {
+    let Ok(id) = EntityId::new(Collection::Contacts, id) else {
+        return Ok(Entity::default());
+    };
+    Ok(read_entity(rows, &id)?.unwrap_or_default())
+}
+
+fn ids(rows: &dyn Rows, list: IndexList, first: &str) -> Result<BTreeSet<String>, StoreError> {
+    let start = list.start(first, false);
+    let mut ids = BTreeSet::new();
+    walk(rows, &start, &after_prefix(&start), &mut |_, row| {
+        ids.insert(row.id.to_owned());
+        Ok::<_, StoreError>(ControlFlow::<()>::Continue(()))
+    })?;
+    Ok(ids)
+}

@@ -1,0 +1,160 @@
+//! Lists contacts in sorted order: all of them, or those of one group.
+
+use std::{collections::VecDeque, ops::ControlFlow};
+
+use grapevine_contacts_model::{ContactOrder, IndexList, OrderRow};
+use grapevine_crdt::Entity;
+use grapevine_model::EntityId;
+use grapevine_store::{Rows, StoreError, Table};
+
+use super::walk::{
+    Budget, CONTACT_WORK, FoundContact, VisitOutcome, after_prefix, load_contact, walk,
+};
+
+/// A group of at most this many contacts is read and sorted on request. For a larger group, the
+/// sorted list of all contacts is read and filtered.
+const MAX_SORTED: usize = 1_000;
+/// How many rows of a list are read at once.
+const ROWS_AT_ONCE: usize = 64;
+
+/// Calls `visit` for each contact after the sort key `after` in `order`; with a `group`, only for
+/// its contacts. Returns the sort key after which the next page begins, or `None` if this was the
+/// last page.
+///
+/// Cost: one seek, and one for each contact. For a small group: one for each contact of the group.
+pub fn list_contacts<E: From<StoreError>>(
+    rows: &dyn Rows,
+    order: ContactOrder,
+    group: Option<&str>,
+    after: Option<&[u8]>,
+    visit: &mut dyn FnMut(&EntityId, &Entity) -> Result<VisitOutcome, E>,
+) -> Result<Option<Vec<u8>>, E> {
+    let mut budget = Budget::new();
+    let after = after.unwrap_or_default();
+    let mut sort_keys = match group {
+        Some(group) => SortKeys::for_group(rows, order, group, after, &mut budget)?,
+        None => None,
+    }
+    .unwrap_or_else(|| SortKeys::all(order, after));
+    let mut last = after.to_vec();
+    loop {
+        let Some(sort_key) = sort_keys.next(rows, &mut budget)? else {
+            return Ok(sort_keys.reached().map(|reached| reached.max(last)));
+        };
+        if !budget.spend(CONTACT_WORK) {
+            return Ok(Some(last));
+        }
+        let contact = contact_at(rows, &sort_key, &mut budget)?
+            .filter(|contact| group.is_none_or(|group| contact.terms.groups.contains(group)));
+        if let Some(contact) = contact
+            && visit(&contact.id, &contact.entity)? == VisitOutcome::Full
+        {
+            return Ok(Some(last));
+        }
+        last = sort_key;
+    }
+}
+
+fn contact_at(
+    rows: &dyn Rows,
+    sort_key: &[u8],
+    budget: &mut Budget,
+) -> Result<Option<FoundContact>, StoreError> {
+    let id = sort_key.iter().position(|byte| *byte == 0);
+    let id = id.and_then(|zero| core::str::from_utf8(&sort_key[zero + 1..]).ok());
+    id.map_or(Ok(None), |id| load_contact(rows, id, budget))
+}
+
+/// The sort keys of contacts in sorted order.
+struct SortKeys {
+    order: ContactOrder,
+    /// The sort keys that were read, and not yet returned.
+    buffer: VecDeque<Vec<u8>>,
+    /// The last row that was read; `None` if there are no more.
+    from: Option<Vec<u8>>,
+}
+
+impl SortKeys {
+    fn all(order: ContactOrder, after: &[u8]) -> Self {
+        Self {
+            order,
+            buffer: VecDeque::new(),
+            from: Some(OrderRow::after(order.by, after)),
+        }
+    }
+
+    /// The sort keys of a group's contacts; `None` if the group is too large to be sorted on
+    /// request.
+    fn for_group(
+        rows: &dyn Rows,
+        order: ContactOrder,
+        group: &str,
+        after: &[u8],
+        budget: &mut Budget,
+    ) -> Result<Option<Self>, StoreError> {
+        let start = IndexList::Groups.start(group, false);
+        let mut ids = Vec::new();
+        let full = walk(rows, &start, &after_prefix(&start), &mut |_, row| {
+            if ids.len() == MAX_SORTED {
+                return Ok(ControlFlow::Break(()));
+            }
+            ids.push(row.id.to_owned());
+            Ok::<_, StoreError>(ControlFlow::Continue(()))
+        })?;
+        if full.is_some() {
+            return Ok(None);
+        }
+        let mut buffer = Vec::new();
+        for id in ids {
+            budget.spend(1);
+            let sort_key = load_contact(rows, &id, budget)?
+                .map(|contact| order.sort_key(&id, &contact.entity));
+            buffer.extend(sort_key.filter(|sort_key| sort_key.as_slice() > after));
+        }
+        buffer.sort_unstable();
+        Ok(Some(Self {
+            order,
+            buffer: buffer.into(),
+            from: None,
+        }))
+    }
+
+    /// Returns the next sort key; `None` at the end, or if the page has used up its work.
+    fn next(
+        &mut self,
+        rows: &dyn Rows,
+        budget: &mut Budget,
+    ) -> Result<Option<Vec<u8>>, StoreError> {
+        while self.buffer.is_empty()
+            && self.from.is_some()
+            && budget.spend(ROWS_AT_ONCE)
+            && let Some(from) = self.from.take()
+        {
+            self.read(rows, &from)?;
+        }
+        Ok(self.buffer.pop_front())
+    }
+
+    /// Returns the sort key up to which all rows were read; `None` if there are no more rows.
+    fn reached(&self) -> Option<Vec<u8>> {
+        let row = self.from.as_deref().map(OrderRow::read);
+        row.map(|row| row.map_or_else(Vec::new, |row| row.sort_key.to_vec()))
+    }
+
+    /// Reads the next rows, and keeps those of the language.
+    fn read(&mut self, rows: &dyn Rows, from: &[u8]) -> Result<(), StoreError> {
+        let mut read = 0;
+        let end = after_prefix(&OrderRow::after(self.order.by, &[]));
+        rows.scan(Table::Search, from, true, &end, &mut |key, _| {
+            read += 1;
+            if let Some(row) = OrderRow::read(key).filter(|row| row.is_in(self.order.locale)) {
+                self.buffer.push_back(row.sort_key.to_vec());
+            }
+            if read < ROWS_AT_ONCE {
+                return ControlFlow::Continue(());
+            }
+            self.from = Some(key.to_vec());
+            ControlFlow::Break(())
+        })
+    }
+}

@@ -1,0 +1,169 @@
+//! The trash: lists deleted contacts and groups, and restores them.
+
+use grapevine_api::{RestoreResult, TrashEntry};
+use grapevine_contacts_model::{
+    ContactQuery, ContactTerms, read_contact,
+    trash::{Deletion, before_deletion},
+};
+use grapevine_crdt::{Entity, Timestamp};
+use grapevine_model::{Collection, EntityId, PartitionSet, Role, rfc3339};
+
+use grapevine_service::{
+    Caller, MAX_PAGE_LIMIT, Page, PageBuilder, PageRequest, ServiceError, Session, Write, Writes,
+};
+
+use crate::{ContactCommand, ContactReply, Contacts, node_names::NodeNames, search::list_trash};
+
+/// The maximum number of contacts and groups that one request restores by the time of deletion.
+const MAX_RESTORED_PER_REQUEST: usize = 500;
+
+/// The entries to restore from the trash.
+#[derive(Clone, Debug)]
+pub enum TrashSelection {
+    /// These contacts and groups.
+    Ids(Vec<EntityId>),
+    /// All that was deleted at this time or later, except merged contacts.
+    Since {
+        /// The earliest time of deletion.
+        since: Timestamp,
+        /// The `next` of the previous result.
+        after: Option<String>,
+    },
+}
+
+impl Contacts {
+    /// Returns how long deletions are remembered now, in seconds.
+    #[must_use]
+    pub fn trash_retention_s(&self) -> u64 {
+        let view = self.checkpoints().positions().view();
+        self.checkpoints().keeping(&view.state).good_for_ms / 1_000
+    }
+
+    /// Lists what was deleted at `since` or later and matches `search`, the latest deletion first.
+    pub async fn trash(
+        &self,
+        caller: &Caller,
+        session: &Session,
+        (search, since): (&str, Timestamp),
+        request: PageRequest,
+        show: impl Fn(&TrashEntry) -> Result<Vec<u8>, ServiceError> + Send + 'static,
+    ) -> Result<Page, ServiceError> {
+        caller.check_all(Collection::Contacts, "")?;
+        let query = ContactQuery::read(search);
+        let query = query.map_err(|error| ServiceError::malformed("q", error.to_string()))?;
+        let reader = self.read(caller, session).await?;
+        let names = NodeNames::read(self).await?;
+        let item = move |id: &EntityId, entity: &Entity, deletion: Deletion| {
+            let entity = before_deletion(entity);
+            if !matches(&query, &entity, &deletion.name) {
+                return Ok(None);
+            }
+            let entry = TrashEntry {
+                id: id.key().to_owned(),
+                name: deletion.name,
+                deleted_at: rfc3339(deletion.at),
+                node: names.get(deletion.by),
+                author: deletion.author,
+                merged_into: deletion.merged_into,
+                contact: read_contact(id.key(), &entity),
+            };
+            show(&entry).map(Some)
+        };
+        reader
+            .page(request.limit, move |reader| {
+                let page = PageBuilder::new(request.limit);
+                let after = request.after.as_deref();
+                list_trash(&reader.view, since, after, page, &item)
+            })
+            .await
+    }
+
+    /// Restores contacts and groups, and returns the result and the new session token. A contact
+    /// that is not deleted stays unchanged, so the request can be repeated.
+    pub async fn restore_from_trash(
+        &self,
+        caller: &Caller,
+        session: Session,
+        selection: TrashSelection,
+    ) -> Result<(RestoreResult, String), ServiceError> {
+        caller.require(Role::Write)?;
+        let since = match selection {
+            TrashSelection::Ids(_) => None,
+            TrashSelection::Since { since, .. } => Some(since),
+        };
+        // An earlier attempt may have restored what is no longer in the trash.
+        self.confirm_later(caller, PartitionSet::USER)?;
+        let (ids, next) = self.select_deleted(caller, &session, selection).await?;
+        let command = since.map_or(ContactCommand::RestoreDeleted, ContactCommand::RestoreSince);
+        let writes = ids.into_iter().map(|id| Write::new(id, command.clone()));
+        let mut written = Writes::default();
+        let replies = self
+            .write_in_commits(caller, &session, writes.collect(), &mut written)
+            .await?;
+        let mut result = RestoreResult {
+            next,
+            ..RestoreResult::default()
+        };
+        for reply in replies {
+            if let Some(ContactReply::Restored { contacts, groups }) = reply?.as_feature() {
+                result.contacts += contacts;
+                result.groups += groups;
+            }
+        }
+        self.update_copies(caller, Collection::Contacts).await?;
+        Ok((result, self.token_after(session, written)))
+    }
+
+    /// Returns the ids that one request restores, and the cursor of the rest.
+    async fn select_deleted(
+        &self,
+        caller: &Caller,
+        session: &Session,
+        selection: TrashSelection,
+    ) -> Result<(Vec<EntityId>, Option<String>), ServiceError> {
+        caller.check_all(Collection::Contacts, "")?;
+        let reader = self.read(caller, session).await?;
+        reader
+            .page(MAX_RESTORED_PER_REQUEST, move |reader| match &selection {
+                TrashSelection::Ids(ids) => {
+                    if ids.len() > MAX_PAGE_LIMIT {
+                        let detail = format!("ids must have at most {MAX_PAGE_LIMIT} items");
+                        return Err(ServiceError::malformed("ids", detail));
+                    }
+                    let mut missing = None;
+                    for id in ids {
+                        let entity = reader.entity(id)?;
+                        if !entity.is_visible() && Deletion::from_entity(&entity).is_none() {
+                            missing.get_or_insert(id);
+                        }
+                    }
+                    if let Some(id) = missing {
+                        let detail = format!("{} is not in the trash", id.key());
+                        return Err(ServiceError::NotFound(detail));
+                    }
+                    Ok((ids.clone(), None))
+                }
+                TrashSelection::Since { since, after } => {
+                    let page = PageBuilder::new(MAX_RESTORED_PER_REQUEST);
+                    let key = |id: &EntityId, _: &Entity, deletion: Deletion| {
+                        let is_selected = deletion.merged_into.is_none();
+                        Ok(is_selected.then(|| id.key().as_bytes().to_vec()))
+                    };
+                    let page = list_trash(&reader.view, *since, after.as_deref(), page, &key)?;
+                    let ids = page.items.iter().map(|key| {
+                        let id = EntityId::new(Collection::Contacts, String::from_utf8_lossy(key));
+                        id.map_err(ServiceError::internal)
+                    });
+                    Ok((ids.collect::<Result<_, _>>()?, page.next))
+                }
+            })
+            .await
+    }
+}
+
+/// Returns true if `query` is empty or finds `entity`. A group is found by its `name`.
+fn matches(query: &ContactQuery, entity: &Entity, name: &str) -> bool {
+    let terms =
+        || ContactTerms::from_entity(entity).unwrap_or_else(|| ContactTerms::from_name(name));
+    query.readings().is_empty() || query.finds(&terms()).is_some()
+}

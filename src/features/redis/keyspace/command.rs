@@ -1,0 +1,285 @@
+//! Commands on keys, and the rights that they need.
+
+use std::collections::BTreeMap;
+
+use bytes::Bytes;
+use grapevine_model::{
+    Collection, EntityId, KEY_COLLECTIONS, Role,
+    kv::{self, DEFAULT_CONTENT_TYPE, EncodedValue, InvalidValue},
+    map::{self, FieldValue},
+    set::{InvalidSet, MAX_MEMBER_BYTES, SetKey},
+};
+use serde::{Deserialize, Serialize};
+
+use grapevine_service::{Caller, FeatureReply, ServiceError};
+
+use super::{KeyQuery, KeyReply, lookup::at};
+
+/// The content type of a value that is a text. All others are bytes.
+const TEXT: &str = "text/plain; charset=utf-8";
+
+/// A command on one key or several. The ids name them in [`Collection::Kv`].
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct KeysCommand(pub Vec<(EntityId, KeyOperation)>);
+
+/// The reply to a [`KeysCommand`].
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub enum KeysReply {
+    /// One result for each operation.
+    Keys(Vec<KeyReply>),
+    /// The command has removed a part of a large set, and has done nothing else. It must run again in
+    /// this form, before later writes.
+    Unfinished(KeysCommand),
+}
+
+impl FeatureReply for KeysReply {
+    fn bytes(&self) -> usize {
+        match self {
+            Self::Keys(replies) => replies.iter().map(KeyReply::bytes).sum(),
+            Self::Unfinished(_) => 0,
+        }
+    }
+
+    fn is_unfinished(&self) -> bool {
+        matches!(self, Self::Unfinished(_))
+    }
+}
+
+/// What a command does with a key.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub enum KeyOperation {
+    /// Reads something of it.
+    Read(KeyQuery),
+    /// Skips the later operations of the command if the key exists.
+    RequireAbsent,
+    /// Stores a value: see [`Self::set`].
+    Set {
+        /// The encoded value.
+        encoded: EncodedValue,
+        /// Whether the key must exist, or must not.
+        exists: Option<bool>,
+    },
+    /// Stores a value that expires when the one before would have expired.
+    Replace {
+        /// The value.
+        bytes: Bytes,
+        /// Whether the key must exist, or must not.
+        exists: Option<bool>,
+    },
+    /// Adds bytes at the end of the value.
+    Append(Bytes),
+    /// Overwrites the value from this offset on. A gap is filled with zero bytes.
+    Overwrite(usize, Bytes),
+    /// Adds to the number, which may be negative. A key without a value stands at 0.
+    Add(i64),
+    /// Sets fields of a map, or deletes those without a value: see [`Self::change_fields`].
+    ChangeFields(BTreeMap<String, Option<FieldValue>>),
+    /// Sets a field of a map, unless it has a value.
+    CreateField(String, Bytes),
+    /// Adds to the number in a field of a map. A missing field stands at 0.
+    AddToField(String, i64),
+    /// Adds members to a set.
+    AddMembers(SetKey, Vec<Bytes>),
+    /// Removes members from a set.
+    RemoveMembers(SetKey, Vec<Bytes>),
+    /// Removes so many random members from a set, and returns them.
+    PopMembers(SetKey, u64),
+    /// Deletes the key.
+    Delete,
+    /// Changes when the key expires.
+    Expire {
+        /// The new time (milliseconds since 1970); `None` for never.
+        expires_ms: Option<u64>,
+        /// The condition for the change.
+        only_if: ExpiryCondition,
+    },
+    /// The key of the last member that an [unfinished](KeysReply::Unfinished) command has removed. It
+    /// is the last operation, and has no result.
+    Resume(String),
+}
+
+/// A condition for a change of the time at which a key expires. A key that never expires counts as
+/// the latest.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum ExpiryCondition {
+    /// None.
+    Always,
+    /// The key never expires.
+    Never,
+    /// The key expires.
+    Expires,
+    /// The new time is later.
+    Later,
+    /// The new time is earlier.
+    Earlier,
+    /// The key expires, and the new time is earlier.
+    ExpiresAndEarlier,
+}
+
+impl KeyOperation {
+    /// Returns the operation that stores `bytes`. They expire at `expires_ms` (milliseconds since
+    /// 1970), if that is given. `exists` says whether the key must exist, or must not.
+    pub fn set(
+        bytes: &[u8],
+        expires_ms: Option<u64>,
+        exists: Option<bool>,
+    ) -> Result<Self, ServiceError> {
+        let encoded = encode(bytes, expires_ms)?;
+        Ok(Self::Set { encoded, exists })
+    }
+
+    /// Returns the operation that sets fields of a map, or deletes those without a value. Its
+    /// result is the number of fields that it creates or deletes.
+    pub fn change_fields(
+        changes: impl Iterator<Item = (String, Option<Vec<u8>>)>,
+    ) -> Result<Self, ServiceError> {
+        let checked = changes.map(|(name, value)| {
+            map::check_field(&name)?;
+            Ok((name, value.map(FieldValue::Bytes)))
+        });
+        checked
+            .collect::<Result<_, ServiceError>>()
+            .map(Self::ChangeFields)
+    }
+
+    /// Returns the operation that adds members to a set. Its result is the number of those that
+    /// were not in it.
+    pub fn add_members(set: SetKey, members: Vec<Bytes>) -> Result<Self, ServiceError> {
+        if members.iter().any(|member| member.len() > MAX_MEMBER_BYTES) {
+            return Err(InvalidSet::LongMember.into());
+        }
+        Ok(Self::AddMembers(set, members))
+    }
+
+    /// Returns the keys that the operation reads beside its own.
+    pub(super) fn other_keys(&self) -> &[EntityId] {
+        match self {
+            Self::Read(KeyQuery::Combined(_, others)) => others,
+            _ => &[],
+        }
+    }
+
+    /// Returns the name of the operation in the audit log; `None` if it changes nothing.
+    const fn name(&self) -> Option<&'static str> {
+        Some(match self {
+            Self::Read(_) | Self::RequireAbsent | Self::Resume(_) => return None,
+            Self::Set { .. } | Self::Replace { .. } | Self::Overwrite(..) => "keys set",
+            Self::Append(_) => "keys append",
+            Self::Add(_) | Self::AddToField(..) => "keys increment",
+            Self::ChangeFields(_) | Self::CreateField(..) => "keys change fields",
+            Self::AddMembers(..) => "keys add members",
+            Self::RemoveMembers(..) | Self::PopMembers(..) => "keys remove members",
+            Self::Delete => "keys delete",
+            Self::Expire { .. } => "keys expire",
+        })
+    }
+
+    /// Returns the collection that an access token must allow. `only` is the one that it is limited
+    /// to.
+    const fn collection(&self, only: Collection) -> Collection {
+        match self {
+            Self::Read(query) => query.collection(only),
+            Self::ChangeFields(_) | Self::CreateField(..) | Self::AddToField(..) => {
+                Collection::Maps
+            }
+            Self::AddMembers(..) | Self::RemoveMembers(..) | Self::PopMembers(..) => {
+                Collection::Sets
+            }
+            Self::Add(_) if matches!(only, Collection::Counters) => only,
+            Self::Expire { .. } if matches!(only, Collection::Maps | Collection::Sets) => only,
+            Self::Delete | Self::RequireAbsent | Self::Resume(_) => only,
+            Self::Set { .. }
+            | Self::Replace { .. }
+            | Self::Append(_)
+            | Self::Overwrite(..)
+            | Self::Add(_)
+            | Self::Expire { .. } => Collection::Kv,
+        }
+    }
+}
+
+/// Returns what has the key `id` in `collection`, which is one of [`KEY_COLLECTIONS`]. Of a set, it
+/// is the id that stands for the whole set.
+fn id_in(id: &EntityId, collection: Collection) -> Result<EntityId, ServiceError> {
+    match collection {
+        Collection::Sets => Ok(SetKey::new(id.key())?.id()),
+        other => Ok(at(id, other)),
+    }
+}
+
+impl KeysCommand {
+    /// Returns true if the command changes nothing.
+    #[must_use]
+    pub fn is_read(&self) -> bool {
+        let Self(operations) = self;
+        let mut operations = operations.iter();
+        operations.all(|(_, operation)| matches!(operation, KeyOperation::Read(_)))
+    }
+
+    /// Returns true if the result for one key depends on another key.
+    pub(super) fn is_indivisible(&self) -> bool {
+        let Self(operations) = self;
+        let mut operations = operations.iter().map(|(_, operation)| operation);
+        operations
+            .any(|it| matches!(it, KeyOperation::RequireAbsent) || !it.other_keys().is_empty())
+    }
+
+    /// Returns true if the command deletes a key.
+    pub(super) fn deletes(&self) -> bool {
+        let mut operations = self.0.iter();
+        operations.any(|(_, operation)| matches!(operation, KeyOperation::Delete))
+    }
+
+    /// Returns the entities that the keys may have, except the members of sets.
+    pub(super) fn stored_entities(&self) -> impl Iterator<Item = EntityId> {
+        let collections = [Collection::Kv, Collection::Maps, Collection::Counters];
+        let ids = self.0.iter().map(|(id, _)| id);
+        ids.flat_map(move |id| collections.map(|collection| at(id, collection)))
+    }
+
+    /// Returns the role that a client needs. `only` is the collection that its access token is
+    /// limited to.
+    pub(super) fn required_role(&self, only: Option<Collection>) -> Role {
+        let Self(operations) = self;
+        let role = |operation: &KeyOperation| match operation {
+            KeyOperation::Read(_) => Role::Read,
+            // As over HTTP, where such a token counts up by one.
+            KeyOperation::Add(1) if only == Some(Collection::Counters) => Role::Add,
+            _ => Role::Write,
+        };
+        let roles = operations.iter().map(|(_, operation)| role(operation));
+        roles.max().unwrap_or(Role::Write)
+    }
+
+    /// Refuses a command that the access token does not allow.
+    pub(super) fn check_access(&self, caller: &Caller) -> Result<(), ServiceError> {
+        let Some(only) = caller.limit().map(|limit| limit.collection) else {
+            return Ok(());
+        };
+        let Self(operations) = self;
+        operations.iter().try_for_each(|(id, operation)| {
+            let collection = operation.collection(only);
+            let is_key = KEY_COLLECTIONS.contains(&collection);
+            let collection = if is_key { collection } else { Collection::Kv };
+            let mut ids = [id].into_iter().chain(operation.other_keys());
+            ids.try_for_each(|id| caller.check(&id_in(id, collection)?))
+        })
+    }
+
+    /// Returns what the command changes, each with the name of the operation.
+    pub(super) fn audited(&self) -> impl Iterator<Item = (EntityId, &'static str)> {
+        let Self(operations) = self;
+        operations.iter().filter_map(|(id, operation)| {
+            let name = operation.name()?;
+            let target = id_in(id, operation.collection(Collection::Kv));
+            Some((target.unwrap_or_else(|_| id.clone()), name))
+        })
+    }
+}
+
+/// Encodes a value with the content type that its bytes suggest.
+pub(super) fn encode(bytes: &[u8], expires_ms: Option<u64>) -> Result<EncodedValue, InvalidValue> {
+    let is_text = str::from_utf8(bytes).is_ok();
+    let content_type = if is_text { TEXT } else { DEFAULT_CONTENT_TYPE };
+    kv::encode(content_type, bytes, expires_ms)
+}

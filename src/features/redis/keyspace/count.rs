@@ -1,0 +1,114 @@
+//! Counts the keys without reading them.
+//!
+//! The store has the number of keys of each partition. It includes keys that have expired, until
+//! they are cleaned up. The expiry index finds those.
+
+use std::{collections::BTreeSet, ops::ControlFlow};
+
+use grapevine_crdt::Entity;
+use grapevine_model::{Collection, EntityId, ExpiryRow, KEY_COLLECTIONS, PartitionSet, Role};
+use grapevine_store::{Rows, Snapshot, Table, has_key};
+use serde::{Deserialize, Serialize};
+
+use grapevine_service::{Call, CallKind, Caller, Service, ServiceError, long_read};
+
+use super::lookup::{KeyData, KeyEntities, LookupScope};
+
+/// Maximum number of keys that a count reads. Further expired keys count until their clean-up, as
+/// they do in Redis.
+const MAX_DUE_KEYS: usize = 20_000;
+
+/// Asks a replica for the number of keys in some partitions.
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) struct CountKeys(PartitionSet);
+
+impl Call for CountKeys {
+    const KIND: CallKind = CallKind(6);
+    type Response = u64;
+
+    async fn run(self, service: &Service) -> Result<u64, ServiceError> {
+        let Self(partitions) = self;
+        let snapshot = service.store().snapshot();
+        snapshot.require(partitions)?;
+        let stored = partitions.iter().map(|it| snapshot.state().partition(it));
+        let stored: u64 = stored.map(|state| state.keys.distinct).sum();
+        let now_ms = service.now_ms();
+        let expired = long_read(move || count_expired(&snapshot, now_ms, partitions));
+        Ok(stored.saturating_sub(expired.await?))
+    }
+}
+
+/// A snapshot, without the limits of an access token.
+struct Unlimited<'a> {
+    snapshot: &'a Snapshot,
+    now_ms: u64,
+}
+
+impl KeyData for Unlimited<'_> {
+    fn now_ms(&self) -> u64 {
+        self.now_ms
+    }
+
+    fn only(&self) -> Option<Collection> {
+        None
+    }
+
+    fn entity(&mut self, id: &EntityId) -> Result<Entity, ServiceError> {
+        Ok(self.snapshot.entity(id)?.unwrap_or_default())
+    }
+
+    fn rows(&self) -> &impl Rows {
+        self.snapshot
+    }
+
+    fn note_read(&mut self, _bytes: usize) {}
+}
+
+/// Counts the keys that are stored, but show nothing.
+fn count_expired(
+    snapshot: &Snapshot,
+    now_ms: u64,
+    partitions: PartitionSet,
+) -> Result<u64, ServiceError> {
+    let mut due = BTreeSet::new();
+    // A deleted number is due at the time of its write, which a faster clock may have given.
+    let latest_ms = now_ms.max(snapshot.state().clock().unix_ms());
+    let [from, to] = [0, latest_ms.saturating_add(1)].map(ExpiryRow::bound);
+    snapshot.scan(Table::Search, &from, false, &to, &mut |key, _| {
+        due.extend(ExpiryRow::read(key).and_then(|ExpiryRow { id, .. }| {
+            let group = id.collection().rules().partitioning.group_of(id.key());
+            let key = EntityId::new(Collection::Kv, group.unwrap_or(id.key())).ok()?;
+            partitions.contains(key.partition()).then_some(key)
+        }));
+        if due.len() < MAX_DUE_KEYS {
+            ControlFlow::Continue(())
+        } else {
+            ControlFlow::Break(())
+        }
+    })?;
+    let mut expired = 0;
+    for id in due {
+        let mut is_stored = false;
+        for collection in KEY_COLLECTIONS {
+            is_stored = is_stored || has_key(snapshot, id.partition(), collection, id.key())?;
+        }
+        let source = &mut Unlimited { snapshot, now_ms };
+        let entities = KeyEntities::find(&id, source, LookupScope::Visible)?;
+        expired += u64::from(is_stored && entities.visible().key_type().is_none());
+    }
+    Ok(expired)
+}
+
+/// Returns the number of keys; `None` if the access token is limited, so that only a list of its keys
+/// can tell.
+pub(crate) async fn count_keys(
+    service: &Service,
+    caller: &Caller,
+) -> Result<Option<u64>, ServiceError> {
+    caller.require(Role::Read)?;
+    if caller.limit().is_some() {
+        return Ok(None);
+    }
+    let counts = Box::pin(service.call_for_all_partitions(CountKeys)).await?;
+    Ok(Some(counts.into_iter().sum()))
+}

@@ -1,0 +1,135 @@
+//! Deletes all key-values, maps and sets, as `FLUSHDB` does in Redis.
+//!
+//! It deletes what this node has observed, page by page. Counters, keys that are bound to a lease,
+//! topics and contacts stay.
+
+use futures_util::future::BoxFuture;
+use grapevine_crdt::OrMap;
+use grapevine_model::{
+    Collection, EntityId, Role,
+    set::{Member, SetKey},
+};
+
+use grapevine_service::{
+    Caller, Command, KvCommand, MAX_PAGE_LIMIT, MapCommand, Page, PageRequest, Service,
+    ServiceError, Session, SetCommand, Write, Writes,
+};
+
+/// Deletes the key-values, maps and sets that `caller` may change. That takes many commits.
+/// After an error, the deletions so far stay.
+pub(crate) fn flush_keys<'a>(
+    service: &'a Service,
+    caller: &'a Caller,
+) -> BoxFuture<'a, Result<(), ServiceError>> {
+    Box::pin(async move {
+        caller.require(Role::Write)?;
+        // The log records it like a change by an admin, so by default.
+        let audited = caller.begin(Role::Admin, "keys flush");
+        let result = async {
+            for collection in [Collection::Kv, Collection::Maps, Collection::Sets] {
+                flush_collection(service, caller, collection).await?;
+            }
+            Ok(())
+        };
+        let result = result.await;
+        audited.end(&result);
+        result
+    })
+}
+
+async fn flush_collection(
+    service: &Service,
+    caller: &Caller,
+    collection: Collection,
+) -> Result<(), ServiceError> {
+    match caller.limit() {
+        Some(limit) if limit.collection != collection => return Ok(()),
+        Some(limit) if limit.is_exact && collection == Collection::Sets => {
+            let set = SetKey::new(limit.prefix.trim_end_matches('\0'))?;
+            let deleted = service.delete_set(caller, Session::default(), set);
+            return deleted.await.map(drop);
+        }
+        Some(limit) if limit.is_exact => {
+            let key = limit.prefix.clone().into_bytes();
+            return delete_items(service, caller, collection, vec![key]).await;
+        }
+        Some(_) | None => {}
+    }
+    let mut after = None;
+    loop {
+        let Page { items, next } = list_items(service, caller, collection, after).await?;
+        delete_items(service, caller, collection, items).await?;
+        if next.is_none() {
+            return Ok(());
+        }
+        after = next;
+    }
+}
+
+/// Lists the keys that have data, expired data included. The item of a member is the key of its
+/// set, a zero byte, and the member.
+async fn list_items(
+    service: &Service,
+    caller: &Caller,
+    collection: Collection,
+    after: Option<String>,
+) -> Result<Page, ServiceError> {
+    let request = PageRequest {
+        prefix: String::new(),
+        after,
+        limit: MAX_PAGE_LIMIT,
+    };
+    let reader = service.read(caller, &Session::default()).await?;
+    let page = reader.list(collection, request, move |_, id, entity| {
+        if entity.fence().is_some() || !OrMap::new(entity).has_data() {
+            return Ok(None);
+        }
+        Ok(match collection {
+            Collection::Sets => Member::read(id.key(), entity)
+                .and_then(|it| Some([it.set.as_bytes(), &[0], &it.bytes?].concat())),
+            _ => Some(id.key().as_bytes().to_vec()),
+        })
+    });
+    service.unless_closing(page).await?
+}
+
+async fn delete_items(
+    service: &Service,
+    caller: &Caller,
+    collection: Collection,
+    items: Vec<Vec<u8>>,
+) -> Result<(), ServiceError> {
+    let writes = items.iter().map(|item| deletion(collection, item));
+    let writes = writes.collect::<Result<_, _>>()?;
+    let (session, mut written) = (Session::default(), Writes::default());
+    let replies = service.write_in_commits(caller, &session, writes, &mut written);
+    replies
+        .await?
+        .into_iter()
+        .try_for_each(|reply| match reply {
+            // The map has expired, or the key is bound to a lease.
+            Ok(_) | Err(ServiceError::NotFound(_) | ServiceError::LeaseNotHeld { .. }) => Ok(()),
+            Err(error) => Err(error),
+        })
+}
+
+/// Returns the write that deletes an item of [`list_items`].
+fn deletion(collection: Collection, item: &[u8]) -> Result<Write, ServiceError> {
+    let (id, command): (_, Command) = if collection == Collection::Sets {
+        let mut parts = item.splitn(2, |byte| *byte == 0);
+        let set = SetKey::new(String::from_utf8_lossy(parts.next().unwrap_or_default()))?;
+        let members = parts.map(<[u8]>::to_vec).collect();
+        (set.id(), SetCommand::Remove(set, members).into())
+    } else {
+        let id = EntityId::new(collection, String::from_utf8_lossy(item));
+        let command = match collection {
+            Collection::Maps => MapCommand::Delete.into(),
+            _ => KvCommand::Delete.into(),
+        };
+        (
+            id.map_err(|error| ServiceError::key("key", error))?,
+            command,
+        )
+    };
+    Ok(Write::new(id, command))
+}

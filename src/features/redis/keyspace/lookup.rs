@@ -1,0 +1,314 @@
+//! Looks for a key in all collections, and says which type it has.
+
+use grapevine_crdt::{Entity, Timestamp};
+use grapevine_model::{
+    Collection, EntityId, GroupSize, counter,
+    kv::KeyValue,
+    map::Map,
+    set::{SetKey, SetState},
+};
+use grapevine_store::{Rows, group_size};
+
+use grapevine_service::{Reader, ServiceError, Writer, bytes_of, first_members};
+
+use super::KeyType;
+
+/// Returns the entity with the same key in another collection, but not in [`Collection::Sets`]. It
+/// is in the same partition.
+pub(super) fn at(id: &EntityId, collection: Collection) -> EntityId {
+    let at = EntityId::in_partition(id.partition(), collection, id.key());
+    at.expect("the keys of these collections are alike")
+}
+
+/// What a command reads: a snapshot, or the batch that it is a part of.
+pub(super) trait KeyData {
+    fn now_ms(&self) -> u64;
+
+    /// Returns the only collection that the client may see, if its access token is limited to one.
+    fn only(&self) -> Option<Collection>;
+
+    fn entity(&mut self, id: &EntityId) -> Result<Entity, ServiceError>;
+
+    fn rows(&self) -> &impl Rows;
+
+    /// Counts bytes that were read through [`Self::rows`].
+    fn note_read(&mut self, bytes: usize);
+
+    /// Refuses to read another key if too much was read, unless [`Self::entity`] does that.
+    fn check(&self) -> Result<(), ServiceError> {
+        Ok(())
+    }
+}
+
+/// Returns the time of a set: that of its first member in the order of the list. So it is the same
+/// on every node that has the same members.
+fn set_time(
+    source: &mut impl KeyData,
+    set: &SetKey,
+    state: &SetState,
+) -> Result<Timestamp, ServiceError> {
+    let first = first_members(source.rows(), (set, Some(state)), None, 1)?;
+    let first = first.first().map(|id| source.entity(id)).transpose()?;
+    let times = first.iter().flat_map(Entity::cells);
+    let latest = times.map(|(_, cell)| cell.rank.time()).max();
+    Ok(latest.unwrap_or_default())
+}
+
+impl KeyData for Writer<'_, '_> {
+    fn now_ms(&self) -> u64 {
+        self.context.now_ms
+    }
+
+    fn only(&self) -> Option<Collection> {
+        self.context.only
+    }
+
+    fn entity(&mut self, id: &EntityId) -> Result<Entity, ServiceError> {
+        self.entity(id)
+    }
+
+    fn rows(&self) -> &impl Rows {
+        self.batch.rows()
+    }
+
+    fn note_read(&mut self, bytes: usize) {
+        self.read_bytes += bytes;
+    }
+}
+
+/// The approximate size limit for the entities that a command reads from a snapshot. Other clients
+/// wait meanwhile.
+pub(super) const MAX_READ_BYTES: usize = 32 * 1_024 * 1_024;
+
+/// A snapshot, and the size of the entities that were read from it.
+pub(super) struct SnapshotData<'a> {
+    pub(super) reader: &'a Reader,
+    pub(super) read_bytes: &'a mut usize,
+}
+
+impl KeyData for SnapshotData<'_> {
+    fn check(&self) -> Result<(), ServiceError> {
+        if *self.read_bytes > MAX_READ_BYTES {
+            let detail = "the keys hold too much data together; ask for fewer keys at a time";
+            return Err(ServiceError::too_large(None, detail));
+        }
+        Ok(())
+    }
+
+    fn now_ms(&self) -> u64 {
+        self.reader.now_ms
+    }
+
+    fn only(&self) -> Option<Collection> {
+        self.reader.caller.limit().map(|limit| limit.collection)
+    }
+
+    fn entity(&mut self, id: &EntityId) -> Result<Entity, ServiceError> {
+        let entity = self.reader.view.entity(id)?.unwrap_or_default();
+        *self.read_bytes += bytes_of(&entity);
+        Ok(entity)
+    }
+
+    fn rows(&self) -> &impl Rows {
+        &self.reader.view
+    }
+
+    fn note_read(&mut self, bytes: usize) {
+        *self.read_bytes += bytes;
+    }
+}
+
+/// The entities of all collections under one key, without those that the client may not see.
+pub(super) struct KeyEntities {
+    pub(super) value: Entity,
+    pub(super) map: Entity,
+    pub(super) set: Option<SetSummary>,
+    pub(super) counter: Entity,
+    now_ms: u64,
+}
+
+/// A set that has members. They may have expired.
+#[derive(Debug)]
+pub(super) struct SetSummary {
+    pub(super) key: SetKey,
+    pub(super) state: SetState,
+    /// Its time, if there is also a value or a map.
+    time: Timestamp,
+}
+
+/// What a key shows.
+#[derive(Clone, Debug)]
+pub(super) enum VisibleValue<'a> {
+    Value(KeyValue<'a>),
+    Map(Map<'a>),
+    Set(&'a SetSummary),
+    Counter(i128),
+    Nothing,
+}
+
+/// How much a command must know of a key.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum LookupScope {
+    /// Only the value that the key shows.
+    Visible,
+    /// The entities of all collections.
+    All,
+    /// The same, but not the value if there is nothing else. The command reads the value when it
+    /// changes it.
+    Others,
+    /// Like [`Self::Others`], for a command that changes the map.
+    OthersThanMap,
+}
+
+impl KeyEntities {
+    /// Looks for the key `id`.
+    pub(super) fn find(
+        id: &EntityId,
+        source: &mut impl KeyData,
+        needed: LookupScope,
+    ) -> Result<Self, ServiceError> {
+        let only = source.only();
+        let sees = |collection| only.is_none_or(|only| only == collection);
+        let mut entities = Self {
+            value: Entity::default(),
+            map: Entity::default(),
+            set: None,
+            counter: Entity::default(),
+            now_ms: source.now_ms(),
+        };
+        if sees(Collection::Maps) && needed != LookupScope::OthersThanMap {
+            entities.map = source.entity(&at(id, Collection::Maps))?;
+        }
+        if sees(Collection::Counters) && needed != LookupScope::Visible {
+            entities.counter = source.entity(&at(id, Collection::Counters))?;
+        }
+        let mut size = GroupSize::default();
+        if sees(Collection::Sets) {
+            size = group_size(source.rows(), id.partition(), Collection::Sets, id.key())?;
+        }
+        let has_others =
+            !size.is_empty() || !entities.map.is_empty() || !entities.counter.is_empty();
+        if sees(Collection::Kv) && (has_others || needed != LookupScope::Others) {
+            entities.value = source.entity(id)?;
+        }
+        if sees(Collection::Maps)
+            && needed == LookupScope::OthersThanMap
+            && (has_others || !entities.value.is_empty())
+        {
+            entities.map = source.entity(&at(id, Collection::Maps))?;
+        }
+        if !size.is_empty() {
+            let key = SetKey::new(id.key())?;
+            let state = SetState::new(size, source.entity(&key.id())?, entities.now_ms);
+            let time = match entities.visible() {
+                VisibleValue::Value(_) | VisibleValue::Map(_) if state.size() > 0 => {
+                    set_time(source, &key, &state)?
+                }
+                _ => Timestamp::ZERO,
+            };
+            entities.set = Some(SetSummary { key, state, time });
+        }
+        if sees(Collection::Counters)
+            && needed == LookupScope::Visible
+            // A look-up costs less than a view of a large map.
+            && (!entities.map.is_empty() || matches!(entities.visible(), VisibleValue::Nothing))
+        {
+            entities.counter = source.entity(&at(id, Collection::Counters))?;
+        }
+        Ok(entities)
+    }
+
+    /// Returns the latest of the value, the map and the set. A counter is shown if there is nothing
+    /// else.
+    pub(super) fn visible(&self) -> VisibleValue<'_> {
+        let all = [
+            KeyValue::read(&self.value, self.now_ms).map(VisibleValue::Value),
+            Map::read(&self.map, self.now_ms).map(VisibleValue::Map),
+            self.set
+                .as_ref()
+                .filter(|set| set.state.size() > 0)
+                .map(VisibleValue::Set),
+        ];
+        let latest = all.into_iter().flatten().reduce(|one, other| {
+            if one.time() > other.time() {
+                one
+            } else {
+                other
+            }
+        });
+        match latest {
+            Some(visible) => visible,
+            None if self.counter.is_visible() => {
+                VisibleValue::Counter(counter::value(&self.counter))
+            }
+            None => VisibleValue::Nothing,
+        }
+    }
+
+    pub(super) const fn now_ms(&self) -> u64 {
+        self.now_ms
+    }
+}
+
+impl VisibleValue<'_> {
+    /// Returns the time of the last write.
+    fn time(&self) -> Timestamp {
+        match self {
+            Self::Value(value) => value.updated,
+            Self::Map(map) => map.updated(),
+            Self::Set(set) => set.time,
+            Self::Counter(_) | Self::Nothing => Timestamp::ZERO,
+        }
+    }
+
+    pub(super) const fn key_type(&self) -> Option<KeyType> {
+        match self {
+            Self::Value(_) | Self::Counter(_) => Some(KeyType::String),
+            Self::Map(_) => Some(KeyType::Hash),
+            Self::Set(_) => Some(KeyType::Set),
+            Self::Nothing => None,
+        }
+    }
+
+    /// Returns true if the key exists and does not have the type `expected`.
+    pub(super) fn has_other_type(&self, expected: Option<KeyType>) -> bool {
+        expected.is_some() && self.key_type().is_some_and(|it| Some(it) != expected)
+    }
+
+    /// Returns the collection that has what the key shows.
+    pub(super) const fn collection(&self) -> Option<Collection> {
+        match self {
+            Self::Value(_) => Some(Collection::Kv),
+            Self::Map(_) => Some(Collection::Maps),
+            Self::Set(_) => Some(Collection::Sets),
+            Self::Counter(_) => Some(Collection::Counters),
+            Self::Nothing => None,
+        }
+    }
+
+    pub(super) const fn set(&self) -> Option<&SetSummary> {
+        match self {
+            Self::Set(set) => Some(*set),
+            Self::Value(_) | Self::Map(_) | Self::Counter(_) | Self::Nothing => None,
+        }
+    }
+
+    /// Returns the text, the bytes or the number of a string.
+    pub(super) fn bytes(&self) -> Vec<u8> {
+        match self {
+            Self::Value(value) => value.bytes.to_vec(),
+            Self::Counter(number) => number.to_string().into_bytes(),
+            Self::Map(_) | Self::Set(_) | Self::Nothing => Vec::new(),
+        }
+    }
+
+    /// Returns when the key expires.
+    pub(super) fn expires_ms(&self) -> Option<u64> {
+        match self {
+            Self::Value(value) => value.expires_ms,
+            Self::Map(map) => map.expires_ms,
+            Self::Set(set) => set.state.expires_ms(),
+            Self::Counter(_) | Self::Nothing => None,
+        }
+    }
+}

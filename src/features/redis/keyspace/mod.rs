@@ -1,0 +1,37 @@
+//! The key space of Redis, on top of key-values, maps, sets and counters: a key holds a value of one
+//! type, and one command may name several keys.
+//!
+//! A [`KeysCommand`] takes effect as a whole, except that it shrinks large sets before it deletes
+//! them. Its operations run in order, and nothing comes between them. Those that only read also run
+//! on a snapshot, without a write. `lookup` looks for a key in all collections, `operation` changes
+//! it, and `query` reads it. `docs/decisions/one-key-space.md` has the rules.
+//!
+//! `shared_commits` commits the commands of all clients together.
+
+mod command;
+mod count;
+mod flush;
+mod hot_keys;
+mod listing;
+mod lookup;
+mod members;
+mod operation;
+mod query;
+mod random;
+mod reply;
+mod run;
+mod shared_commits;
+
+pub use self::{
+    command::{ExpiryCondition, KeyOperation, KeysCommand, KeysReply},
+    members::SetOperation,
+    query::KeyQuery,
+    reply::{KeyReply, KeyType},
+    run::FEATURE,
+};
+pub(crate) use self::{
+    count::{CountKeys, count_keys},
+    flush::flush_keys,
+    listing::{can_be_set, key_names},
+    shared_commits::SharedCommits,
+};

@@ -1,0 +1,345 @@
+//! Changes of a key.
+
+use std::collections::BTreeMap;
+
+use grapevine_crdt::{CounterError, OrMap};
+use grapevine_model::{
+    Collection, Direction, EntityId, counter,
+    kv::{self, AddError, EncodedValue, InvalidValue, MAX_VALUE_BYTES},
+    map::{self, FieldValue},
+    set::SetKey,
+};
+
+use grapevine_service::{ServiceError, Writer, commands::sets, delete_value, map_edit};
+
+use super::{
+    ExpiryCondition, KeyOperation, KeyReply, KeyType,
+    command::encode,
+    lookup::{KeyEntities, LookupScope, VisibleValue, at},
+    members::random_members,
+};
+
+type Result<T> = core::result::Result<T, ServiceError>;
+
+impl KeyOperation {
+    /// Returns the type that the key must have, if it exists.
+    const fn expected_type(&self) -> Option<KeyType> {
+        match self {
+            Self::Append(_) | Self::Overwrite(..) | Self::Add(_) => Some(KeyType::String),
+            Self::ChangeFields(_) | Self::CreateField(..) | Self::AddToField(..) => {
+                Some(KeyType::Hash)
+            }
+            Self::AddMembers(..) | Self::RemoveMembers(..) | Self::PopMembers(..) => {
+                Some(KeyType::Set)
+            }
+            Self::Read(_)
+            | Self::RequireAbsent
+            | Self::Resume(_)
+            | Self::Set { .. }
+            | Self::Replace { .. }
+            | Self::Delete
+            | Self::Expire { .. } => None,
+        }
+    }
+
+    pub(super) fn run(&self, id: &EntityId, writer: &mut Writer<'_, '_>) -> Result<KeyReply> {
+        let needed = match self {
+            Self::Read(_) | Self::RequireAbsent => LookupScope::Visible,
+            Self::Set { exists: None, .. } | Self::Add(_) => LookupScope::Others,
+            Self::ChangeFields(_) | Self::AddToField(..) => LookupScope::OthersThanMap,
+            _ => LookupScope::All,
+        };
+        let entities = KeyEntities::find(id, writer, needed)?;
+        let visible = entities.visible();
+        let key_type = visible.key_type();
+        if visible.has_other_type(self.expected_type()) {
+            return Ok(KeyReply::WrongType);
+        }
+        let is_refused = |exists: Option<bool>| exists.is_some_and(|it| it != key_type.is_some());
+        let replace = |bytes: &[u8], writer: &mut Writer<'_, '_>| {
+            put(id, encode(bytes, visible.expires_ms())?, &entities, writer)?;
+            Ok(KeyReply::count(bytes.len()))
+        };
+        match self {
+            Self::Read(query) => query.evaluate(id, &entities, writer),
+            Self::RequireAbsent => Ok(key_type.map_or(KeyReply::Done, |_| KeyReply::Nothing)),
+            Self::Set { exists, .. } | Self::Replace { exists, .. } if is_refused(*exists) => {
+                Ok(KeyReply::Nothing)
+            }
+            Self::Set { encoded, .. } => {
+                put(id, encoded.clone(), &entities, writer).map(|()| KeyReply::Done)
+            }
+            Self::Replace { bytes, .. } => replace(bytes, writer).map(|_| KeyReply::Done),
+            Self::Append(more) => replace(&[&visible.bytes()[..], more].concat(), writer),
+            Self::Overwrite(_, part) if part.is_empty() => {
+                Ok(KeyReply::count(visible.bytes().len()))
+            }
+            Self::Overwrite(offset, part) => {
+                replace(&overwritten(visible.bytes(), *offset, part)?, writer)
+            }
+            Self::Add(by) => add(id, *by, &entities, writer),
+            Self::Delete => {
+                entities.clear(id, None, writer)?;
+                Ok(key_type.map_or(KeyReply::Nothing, |_| KeyReply::Done))
+            }
+            Self::Expire {
+                expires_ms,
+                only_if,
+            } => expire_if(id, (*expires_ms, *only_if), &entities, writer),
+            Self::ChangeFields(changes) => change_fields(id, changes, &entities, writer),
+            Self::CreateField(name, _) if matches!(&visible, VisibleValue::Map(map) if map.get(name).is_some()) => {
+                Ok(KeyReply::Number(0))
+            }
+            Self::CreateField(name, value) => {
+                map::check_field(name)?;
+                let changes = [(name.clone(), Some(FieldValue::Bytes(value.to_vec())))];
+                change_fields(id, &changes.into(), &entities, writer)
+            }
+            Self::AddToField(name, by) => add_to_field(id, (name, *by), &entities, writer),
+            Self::AddMembers(set, members) => {
+                entities.clear(id, Some(KeyType::Set), writer)?;
+                sets::add(set, members, writer).map(KeyReply::count)
+            }
+            Self::RemoveMembers(set, members) => {
+                let members = members.iter().map(|member| set.member_id(member));
+                sets::remove(set, members, writer).map(KeyReply::count)
+            }
+            Self::PopMembers(set, count) => pop(set, *count, &visible, writer),
+            Self::Resume(_) => Err(ServiceError::internal("a cursor is no operation")),
+        }
+    }
+}
+
+/// Returns `bytes` with `part` at `offset`.
+fn overwritten(mut bytes: Vec<u8>, offset: usize, part: &[u8]) -> Result<Vec<u8>> {
+    let end = offset.saturating_add(part.len());
+    if end > MAX_VALUE_BYTES {
+        return Err(InvalidValue::TooLarge.into());
+    }
+    bytes.resize(end.max(bytes.len()), 0);
+    bytes[offset..end].copy_from_slice(part);
+    Ok(bytes)
+}
+
+/// Removes random members, and returns them.
+fn pop(
+    set: &SetKey,
+    count: u64,
+    visible: &VisibleValue<'_>,
+    writer: &mut Writer<'_, '_>,
+) -> Result<KeyReply> {
+    let count = count.min(visible.set().map_or(0, |set| set.state.size()));
+    if count > sets::MAX_CLEARED_MEMBERS {
+        let max = sets::MAX_CLEARED_MEMBERS;
+        let detail = format!("a command can pop at most {max} members");
+        return Err(ServiceError::too_large(None, detail));
+    }
+    let members = random_members(visible.set(), count.cast_signed(), writer)?;
+    sets::remove(set, members.iter().map(|it| set.member_id(it)), writer)?;
+    Ok(KeyReply::Members(members))
+}
+
+/// Changes when a key expires, if it exists and the condition holds.
+fn expire_if(
+    id: &EntityId,
+    (expires_ms, only_if): (Option<u64>, ExpiryCondition),
+    entities: &KeyEntities,
+    writer: &mut Writer<'_, '_>,
+) -> Result<KeyReply> {
+    let visible = entities.visible();
+    if only_if.holds(visible.expires_ms(), expires_ms) {
+        return expire(id, expires_ms, entities, writer);
+    }
+    let is_persist = expires_ms.is_none() && only_if == ExpiryCondition::Expires;
+    let is_counter = matches!(visible, VisibleValue::Counter(_));
+    if is_persist && !is_counter && entities.value.fence().or(entities.map.fence()).is_none() {
+        // A part of the key may expire, or another node may set a lifetime now.
+        expire(id, None, entities, writer)?;
+    }
+    Ok(KeyReply::Nothing)
+}
+
+/// Sets or deletes fields. The result is the number of those that it creates or deletes.
+fn change_fields(
+    id: &EntityId,
+    changes: &BTreeMap<String, Option<FieldValue>>,
+    entities: &KeyEntities,
+    writer: &mut Writer<'_, '_>,
+) -> Result<KeyReply> {
+    let now_ms = entities.now_ms();
+    let (count, deletes_nothing) = writer.write(&at(id, Collection::Maps), |edit| {
+        let write = map_edit(edit, now_ms);
+        let is_changed =
+            |(name, value): &(&String, &Option<_>)| write.get(name).is_some() != value.is_some();
+        let count = changes.iter().filter(is_changed).count();
+        let deletes_nothing = count == 0 && changes.values().all(Option::is_none);
+        Ok((write.change(changes), (count, deletes_nothing)))
+    })?;
+    if !deletes_nothing {
+        entities.clear(id, Some(KeyType::Hash), writer)?;
+    }
+    Ok(KeyReply::count(count))
+}
+
+/// Adds to the number in a field.
+fn add_to_field(
+    id: &EntityId,
+    (name, by): (&str, i64),
+    entities: &KeyEntities,
+    writer: &mut Writer<'_, '_>,
+) -> Result<KeyReply> {
+    map::check_field(name)?;
+    let now_ms = entities.now_ms();
+    let reply = writer.write(&at(id, Collection::Maps), |edit| {
+        Ok(match map_edit(edit, now_ms).add(name, by) {
+            Ok((cells, number)) => (cells, KeyReply::Number(number)),
+            Err(error) => (Vec::new(), KeyReply::NotAdded(error)),
+        })
+    })?;
+    if matches!(reply, KeyReply::Number(_)) {
+        entities.clear(id, Some(KeyType::Hash), writer)?;
+    }
+    Ok(reply)
+}
+
+/// Stores an encoded value, and removes what the other collections hold under the key.
+fn put(
+    id: &EntityId,
+    encoded: EncodedValue,
+    entities: &KeyEntities,
+    writer: &mut Writer<'_, '_>,
+) -> Result<()> {
+    entities.clear(id, Some(KeyType::String), writer)?;
+    writer.write(id, |edit| {
+        let cells = kv::put(edit.entity, encoded, edit.dot, edit.time);
+        Ok((cells, ()))
+    })
+}
+
+/// Adds to a number, or counts on a counter.
+fn add(
+    id: &EntityId,
+    by: i64,
+    entities: &KeyEntities,
+    writer: &mut Writer<'_, '_>,
+) -> Result<KeyReply> {
+    let only_counters = writer.context.only == Some(Collection::Counters);
+    if only_counters || matches!(entities.visible(), VisibleValue::Counter(_)) {
+        return count(&at(id, Collection::Counters), by, writer);
+    }
+    let now_ms = entities.now_ms();
+    let reply = writer.write(id, |edit| {
+        Ok(
+            match kv::add(edit.entity, by, now_ms, edit.dot, edit.time) {
+                Ok((cells, number)) => (cells, KeyReply::Number(number)),
+                Err(error) => (Vec::new(), KeyReply::NotAdded(error)),
+            },
+        )
+    })?;
+    if matches!(reply, KeyReply::Number(_)) {
+        entities.clear(id, Some(KeyType::String), writer)?;
+    }
+    Ok(reply)
+}
+
+/// Counts on a counter, up or down.
+fn count(id: &EntityId, by: i64, writer: &mut Writer<'_, '_>) -> Result<KeyReply> {
+    let direction = match by {
+        0.. => Direction::Increment,
+        _ => Direction::Decrement,
+    };
+    let counted = writer.write(id, |edit| {
+        let cells = match counter::count(edit.entity, direction, by.unsigned_abs(), edit.dot) {
+            Err(CounterError::OutOfRange) => return Ok((Vec::new(), None)),
+            cells => cells?,
+        };
+        let after = counter::value_after(edit.entity, &cells);
+        match i64::try_from(after) {
+            Ok(after) => Ok((cells, Some(after))),
+            Err(_) => Ok((Vec::new(), None)),
+        }
+    });
+    Ok(counted?.map_or(KeyReply::NotAdded(AddError::OutOfRange), KeyReply::Number))
+}
+
+/// Changes when an existing key expires.
+fn expire(
+    id: &EntityId,
+    expires_ms: Option<u64>,
+    entities: &KeyEntities,
+    writer: &mut Writer<'_, '_>,
+) -> Result<KeyReply> {
+    let now_ms = entities.now_ms();
+    match entities.visible() {
+        VisibleValue::Value(_) => writer.write(id, |edit| {
+            let map = OrMap::new(edit.entity);
+            let cells = map
+                .write(edit.dot, edit.time, now_ms)
+                .expire(expires_ms.into())
+                .finish();
+            Ok((cells, ()))
+        })?,
+        VisibleValue::Map(_) => writer.write(&at(id, Collection::Maps), |edit| {
+            let cells = map_edit(edit, now_ms).expire(expires_ms);
+            Ok((cells, ()))
+        })?,
+        VisibleValue::Set(set) => sets::expire(&set.key, expires_ms, writer)?,
+        // A counter never expires, so it becomes a number that does.
+        visible @ VisibleValue::Counter(_) => {
+            put(id, encode(&visible.bytes(), expires_ms)?, entities, writer)?;
+        }
+        VisibleValue::Nothing => return Ok(KeyReply::Nothing),
+    }
+    Ok(KeyReply::Done)
+}
+
+impl KeyEntities {
+    /// Deletes what the collections hold under the key, but not what has the type `retained`.
+    fn clear(
+        &self,
+        id: &EntityId,
+        retained: Option<KeyType>,
+        writer: &mut Writer<'_, '_>,
+    ) -> Result<()> {
+        // A deletion of the key also counts against a value that has not arrived yet.
+        let deletes_unknown = retained.is_none()
+            && self.value.fence().is_none()
+            && writer
+                .context
+                .only
+                .is_none_or(|only| only == Collection::Kv);
+        if deletes_unknown
+            || (retained != Some(KeyType::String) && OrMap::new(&self.value).has_data())
+        {
+            delete_value(id, writer, |_| Ok(()))?;
+        }
+        if self.counter.is_visible() {
+            writer.write(&at(id, Collection::Counters), |edit| {
+                Ok((counter::delete(edit.entity, edit.dot), ()))
+            })?;
+        }
+        if retained != Some(KeyType::Hash) && OrMap::new(&self.map).has_data() {
+            writer.write(&at(id, Collection::Maps), |edit| {
+                Ok((map_edit(edit, self.now_ms()).delete(), ()))
+            })?;
+        }
+        if let Some(set) = self.set.as_ref().filter(|_| retained != Some(KeyType::Set)) {
+            sets::clear(&set.key, &set.state, writer)?;
+        }
+        Ok(())
+    }
+}
+
+impl ExpiryCondition {
+    fn holds(self, current: Option<u64>, new: Option<u64>) -> bool {
+        let [current_at, new_at] = [current, new].map(|at| at.unwrap_or(u64::MAX));
+        match self {
+            Self::Always => true,
+            Self::Never => current.is_none(),
+            Self::Expires => current.is_some(),
+            Self::Later => new_at > current_at,
+            Self::Earlier => new_at < current_at,
+            Self::ExpiresAndEarlier => current.is_some() && new_at < current_at,
+        }
+    }
+}

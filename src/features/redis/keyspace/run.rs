@@ -1,0 +1,184 @@
+//! Runs a command on keys: in a commit, or on a snapshot. With a layout, the keys of each partition
+//! go to their own replica.
+
+use std::{any::Any, collections::BTreeMap, sync::Arc};
+
+use grapevine_model::{Collection, EntityId, PartitionId, Role};
+use grapevine_service::{
+    Caller, CommandPart, Feature, FeatureCommand, FeatureReply, Preconditions, Reader, Reply,
+    ServiceError, Writer, cbor, check_reply_size,
+    commands::sets::{self, Progress},
+};
+
+use super::{
+    KeyOperation, KeyReply, KeysCommand, KeysReply,
+    lookup::{KeyData, KeyEntities, LookupScope, SnapshotData},
+};
+
+/// The tag under which a command on keys is sent to another node.
+const COMMAND_TAG: &str = "Keys";
+
+/// The hooks of Redis, for the service.
+pub const FEATURE: &dyn Feature = &Hooks;
+
+#[derive(Debug)]
+struct Hooks;
+
+impl Feature for Hooks {
+    fn decode_command(&self, tag: &str, bytes: &[u8]) -> Option<Arc<dyn FeatureCommand>> {
+        let bytes = (tag == COMMAND_TAG).then_some(bytes)?;
+        Some(Arc::new(cbor::decode::<KeysCommand>(bytes).ok()?))
+    }
+
+    fn decode_reply(&self, bytes: &[u8]) -> Option<Reply> {
+        cbor::decode::<KeysReply>(bytes).ok().map(Reply::from)
+    }
+}
+
+impl FeatureCommand for KeysCommand {
+    fn tag(&self) -> &'static str {
+        COMMAND_TAG
+    }
+
+    fn changes(&self, _id: &EntityId) -> Vec<(EntityId, &'static str)> {
+        self.audited().collect()
+    }
+
+    fn run(
+        self: Arc<Self>,
+        _id: &EntityId,
+        _preconditions: &Preconditions,
+        writer: &mut Writer<'_, '_>,
+    ) -> Result<Reply, ServiceError> {
+        let (operations, cursor) = match self.0.split_last() {
+            Some(((_, KeyOperation::Resume(cursor)), rest)) => (rest, Some(cursor.as_str())),
+            Some(_) | None => (&self.0[..], None),
+        };
+        let replies = run_once(operations, writer)?;
+        let reply = match sets::make_room(cursor, self.deletes(), writer)? {
+            Progress::Finished => KeysReply::Keys(replies),
+            Progress::Unfinished(cursor) => {
+                let resume = cursor.map(|it| (operations[0].0.clone(), KeyOperation::Resume(it)));
+                KeysReply::Unfinished(Self(operations.iter().cloned().chain(resume).collect()))
+            }
+        };
+        Ok(reply.into())
+    }
+
+    fn read(&self, reader: &Reader, read_bytes: &mut usize) -> Result<Reply, ServiceError> {
+        let mut source = SnapshotData { reader, read_bytes };
+        self.check_access(&reader.caller)?;
+        let replies = collect(self.0.iter().map(|(id, operation)| match operation {
+            KeyOperation::Read(query) => {
+                source.check()?;
+                let entities = KeyEntities::find(id, &mut source, LookupScope::Visible)?;
+                query.evaluate(id, &entities, &mut source)
+            }
+            _ => Err(ServiceError::internal("a read must change nothing")),
+        }));
+        Ok(KeysReply::Keys(replies?).into())
+    }
+
+    fn role(&self, only: Option<Collection>) -> Role {
+        self.required_role(only)
+    }
+
+    fn authorize(&self, _id: &EntityId, caller: &Caller) -> Result<(), ServiceError> {
+        self.check_access(caller)
+    }
+
+    fn entities<'a>(&'a self, _id: &'a EntityId) -> Box<dyn Iterator<Item = EntityId> + 'a> {
+        Box::new(self.stored_entities())
+    }
+
+    fn other_partitions(&self) -> Vec<PartitionId> {
+        let keys = self
+            .0
+            .iter()
+            .flat_map(|(id, it)| [id].into_iter().chain(it.other_keys()));
+        // The first key is that of the write.
+        keys.skip(1).map(EntityId::partition).collect()
+    }
+
+    fn split(&self) -> Result<Option<Vec<CommandPart>>, ServiceError> {
+        if self.is_indivisible() {
+            return Err(ServiceError::CrossPartition);
+        }
+        let mut by_partition: BTreeMap<_, (Vec<usize>, Vec<_>)> = BTreeMap::new();
+        for (position, operation) in self.0.iter().enumerate() {
+            let (positions, operations) = by_partition.entry(operation.0.partition()).or_default();
+            positions.push(position);
+            operations.push(operation.clone());
+        }
+        let parts = by_partition
+            .into_values()
+            .map(|(positions, operations)| CommandPart {
+                positions,
+                id: operations[0].0.clone(),
+                command: Arc::new(Self(operations)),
+            });
+        Ok(Some(parts.collect()))
+    }
+
+    fn join(&self, parts: Vec<(Vec<usize>, Reply)>) -> Result<Reply, ServiceError> {
+        let mut replies = BTreeMap::new();
+        for (positions, reply) in parts {
+            let Some(KeysReply::Keys(more)) = reply.into_feature() else {
+                return Err(ServiceError::internal(
+                    "a command on keys has another reply",
+                ));
+            };
+            replies.extend(positions.into_iter().zip(more));
+        }
+        let reply = KeysReply::Keys(replies.into_values().collect());
+        check_reply_size(reply.bytes())?;
+        Ok(reply.into())
+    }
+
+    fn resume(&self, reply: &dyn FeatureReply) -> Option<Arc<dyn FeatureCommand>> {
+        match (reply as &dyn Any).downcast_ref()? {
+            KeysReply::Unfinished(command) => Some(Arc::new(command.clone())),
+            KeysReply::Keys(_) => None,
+        }
+    }
+}
+
+/// Runs the operations. The sets that are too large to be deleted stay as they are.
+fn run_once(
+    operations: &[(EntityId, KeyOperation)],
+    writer: &mut Writer<'_, '_>,
+) -> Result<Vec<KeyReply>, ServiceError> {
+    // The result of all further changes, once the command has failed to read a key or has found
+    // one that must be absent.
+    let mut skipped: Option<KeyReply> = None;
+    collect(operations.iter().map(|(id, operation)| {
+        if let Some(reply) = &skipped
+            && !matches!(operation, KeyOperation::Read(_))
+        {
+            return Ok(reply.clone());
+        }
+        let reply = operation.run(id, writer)?;
+        if let (KeyReply::WrongType, _) | (KeyReply::Nothing, KeyOperation::RequireAbsent) =
+            (&reply, operation)
+        {
+            skipped = Some(reply.clone());
+        }
+        Ok(reply)
+    }))
+}
+
+/// Collects the results of the operations of one command. Fails if the values are too large
+/// together.
+fn collect(
+    replies: impl ExactSizeIterator<Item = Result<KeyReply, ServiceError>>,
+) -> Result<Vec<KeyReply>, ServiceError> {
+    let mut bytes = 0;
+    let mut collected = Vec::with_capacity(replies.len());
+    for reply in replies {
+        let reply = reply?;
+        bytes += reply.bytes();
+        check_reply_size(bytes)?;
+        collected.push(reply);
+    }
+    Ok(collected)
+}

@@ -1,0 +1,140 @@
+//! Counts the clients that are subscribed to channels and patterns.
+//!
+//! Each node counts its own. Libraries use the numbers to know how many replies a message will get,
+//! so a request for them asks all members.
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::{Arc, Mutex, MutexGuard, PoisonError},
+    time::Duration,
+};
+
+use bytes::Bytes;
+use futures_util::future::join_all;
+use grapevine_model::{Channel, Role};
+use serde::{Deserialize, Serialize};
+
+use grapevine_service::{CallKind, Caller, Service, ServiceError};
+
+/// The subscribers of a member that does not respond in this time are left out.
+const CALL_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// Maximum number of comparisons of characters for the reply to one message.
+const MAX_MATCH_STEPS: usize = 4_000_000;
+
+/// The subject of a subscription.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub(crate) enum Subject {
+    /// One channel.
+    Channel(Bytes),
+    /// All channels that match a pattern.
+    Pattern(Bytes),
+}
+
+/// The number of subscribers of each subject that has any.
+pub(crate) type Counts = BTreeMap<Subject, u64>;
+
+/// The subscribers of one node.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Subscribers(Arc<Mutex<Counts>>);
+
+/// A subscription. It counts until this is dropped.
+#[derive(Debug)]
+pub(crate) struct SubscriberGuard(Subscribers, Subject);
+
+impl Subscribers {
+    /// Counts a subscription.
+    pub(crate) fn add(&self, subject: Subject) -> SubscriberGuard {
+        *self.lock().entry(subject.clone()).or_default() += 1;
+        SubscriberGuard(self.clone(), subject)
+    }
+
+    /// Returns the number of subscriptions that get a message in `channel`. `matches` gets each
+    /// pattern. Patterns beyond a limit of work do not count.
+    pub(crate) fn receivers(&self, channel: &Bytes, matches: impl Fn(&[u8]) -> bool) -> u64 {
+        let counts = self.lock();
+        let patterns = counts.range(Subject::Pattern(Bytes::new())..);
+        let mut steps_left = MAX_MATCH_STEPS;
+        let patterns = patterns.filter(|(subject, _)| {
+            let (Subject::Pattern(pattern) | Subject::Channel(pattern)) = subject;
+            // Only what follows a star is compared more than once.
+            let after_star = pattern.iter().skip_while(|byte| **byte != b'*').count();
+            let left = steps_left.checked_sub(pattern.len() + after_star * channel.len());
+            steps_left = left.unwrap_or(steps_left);
+            left.is_some() && matches(pattern)
+        });
+        let direct = counts.get(&Subject::Channel(channel.clone()));
+        patterns.map(|(_, count)| count).chain(direct).sum()
+    }
+
+    /// Returns the numbers of channels and of patterns that have subscribers.
+    pub(crate) fn subjects(&self) -> (usize, usize) {
+        let counts = self.lock();
+        let patterns = counts.range(Subject::Pattern(Bytes::new())..).count();
+        (counts.len() - patterns, patterns)
+    }
+
+    fn lock(&self) -> MutexGuard<'_, Counts> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+impl Drop for SubscriberGuard {
+    fn drop(&mut self) {
+        let Self(subscribers, subject) = self;
+        let mut counts = subscribers.lock();
+        match counts.get_mut(subject) {
+            Some(count @ 2..) => *count -= 1,
+            Some(_) | None => drop(counts.remove(subject)),
+        }
+    }
+}
+
+/// Asks a member for its subscribers: of these subjects, or of all.
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) struct SubscribersCall(Option<BTreeSet<Subject>>);
+
+impl SubscribersCall {
+    pub(crate) const KIND: CallKind = CallKind(21);
+
+    pub(crate) fn read(&self, subscribers: &Subscribers) -> Counts {
+        let counts = subscribers.lock();
+        let Self(Some(subjects)) = self else {
+            return counts.clone();
+        };
+        let count = |subject: &Subject| Some((subject.clone(), *counts.get(subject)?));
+        subjects.iter().filter_map(count).collect()
+    }
+}
+
+impl Subscribers {
+    /// Counts the subscribers on all members that respond: of the subjects `only`, or of all.
+    /// Channels that `caller` may not read are left out.
+    pub(crate) async fn count_on_members(
+        &self,
+        service: &Service,
+        caller: &Caller,
+        only: Option<BTreeSet<Subject>>,
+    ) -> Result<Counts, ServiceError> {
+        caller.require(Role::Read)?;
+        caller.check_sees_cluster()?;
+        let (call, ours) = (SubscribersCall(only), service.store().identity().store_id);
+        let statuses = service.cluster().members().await;
+        let is_alive = |name: &str| statuses.iter().any(|it| it.alive && it.name == name);
+        let mut members = service.member_entries().await?;
+        members.retain(|store, member| *store != ours && is_alive(&member.name));
+        let calls = members.keys().map(|it| {
+            service.call_member::<Counts>(*it, SubscribersCall::KIND, &call, CALL_TIMEOUT)
+        });
+        let mut counts = call.read(self);
+        for (subject, count) in join_all(calls).await.into_iter().flatten().flatten() {
+            *counts.entry(subject).or_default() += count;
+        }
+        counts.retain(|subject, _| match subject {
+            Subject::Channel(name) => Channel::new(name)
+                .is_ok_and(|channel| caller.may_see(&channel.topic().settings_id())),
+            Subject::Pattern(_) => true,
+        });
+        Ok(counts)
+    }
+}

@@ -1,0 +1,365 @@
+//! Runs steps on nodes in memory, and compares every node with the reference model after each.
+
+use std::sync::Arc;
+
+use grapevine_contacts::SCHEMA;
+use grapevine_crdt::{Rank, Timestamp, VersionVector};
+use grapevine_model::{EntityVersion, OfflineEdit};
+use grapevine_service::{Command, EditSource, OfflineCommand};
+use serde_json::{Value, json};
+use uuid::Uuid;
+
+use super::{
+    node::{KEY, NAMES, Node, Protocol},
+    reference::{DataType, Event, EventSet, History, NEVER, Name, Operation},
+};
+
+/// A lifetime that ends in a [`Step::Wait`].
+pub(super) const SHORT_MS: u64 = 1_000;
+/// A lifetime that ends in three of them.
+pub(super) const LONG_MS: u64 = 3_000;
+/// How far the clock of each node is ahead. A step takes 10 ms, so timestamps can be equal.
+const CLOCK_OFFSETS_MS: [u64; 3] = [10, 0, 40];
+
+/// An operation whose values the cluster chooses. The numbers are lifetimes in milliseconds.
+#[derive(Clone, Copy, Debug)]
+pub(super) enum Request {
+    Put(Name, u64),
+    /// Stores a value that is not a number.
+    PutText(Name, u64),
+    Set(Name),
+    Add(Name),
+    Remove(Name),
+    Delete,
+    Expire(u64),
+}
+
+/// The numbers are indexes of nodes.
+#[derive(Clone, Debug)]
+pub(super) enum Step {
+    Run(usize, Request, Protocol),
+    /// The first node pulls from the second.
+    Pull(usize, usize),
+    /// All nodes exchange everything.
+    Sync,
+    Wait,
+    Restart(usize),
+    CleanUp(usize),
+    CollectGarbage(usize),
+    /// The offline client reads the key, with its version or without, and makes edits.
+    EditOffline(usize, bool, Vec<Request>),
+    /// The offline client sends its edits.
+    Merge(usize),
+}
+
+struct OfflineClient {
+    /// The version of each of [`NAMES`].
+    versions: [EntityVersion; 2],
+    observed: EventSet,
+    edits: Vec<(u64, Operation)>,
+    missed_clean_up: bool,
+}
+
+pub(super) struct Cluster {
+    pub(super) nodes: Vec<Node>,
+    pub(super) now_ms: u64,
+    history: History,
+    client: Option<OfflineClient>,
+    steps: Vec<Step>,
+}
+
+impl Cluster {
+    pub(super) fn new(data_type: DataType, size: u8) -> Self {
+        Self {
+            nodes: (1..=size)
+                .map(|replica| Node::new(data_type, replica))
+                .collect(),
+            now_ms: 1_000_000,
+            history: History::new(data_type),
+            client: None,
+            steps: Vec::new(),
+        }
+    }
+
+    pub(super) fn run(&mut self, steps: &[Step]) {
+        for step in steps {
+            self.now_ms += 10;
+            self.steps.push(step.clone());
+            self.step(step);
+            self.check();
+        }
+    }
+
+    fn step(&mut self, step: &Step) {
+        match *step {
+            Step::Run(node, request, protocol) => self.request(node, request, protocol),
+            Step::Pull(node, peer) => {
+                if let Ok([node, peer]) = self.nodes.get_disjoint_mut([node, peer]) {
+                    node.pull(peer);
+                }
+            }
+            Step::Sync => {
+                let (first, others) = self.nodes.split_first_mut().expect("there are nodes");
+                for other in &*others {
+                    first.pull(other);
+                }
+                for other in others {
+                    other.pull(first);
+                    let roots = [&*first, other].map(|node| node.batch.state().root());
+                    assert_eq!(roots[0], roots[1], "after {:?}", self.steps);
+                }
+            }
+            Step::Wait => self.now_ms += SHORT_MS + 100,
+            Step::Restart(node) => self.nodes[node].replica += 3,
+            Step::CleanUp(node) => {
+                if let Some(stable) = self.stable(node)
+                    && self.nodes[node].clean_up(&stable, self.now_ms)
+                    && let Some(client) = &mut self.client
+                {
+                    client.missed_clean_up = true;
+                }
+            }
+            // Deletions are remembered for as long as offline edits are accepted.
+            Step::CollectGarbage(node) => {
+                if let Some(stable) = self.stable(node).filter(|_| self.client.is_none()) {
+                    self.nodes[node].collect_garbage(stable);
+                }
+            }
+            Step::EditOffline(node, has_version, ref requests) => {
+                self.edit_offline(node, has_version, requests);
+            }
+            Step::Merge(node) => self.merge(node),
+        }
+    }
+
+    /// Returns the writes that all nodes have, if `node` has the writes of all others.
+    fn stable(&self, node: usize) -> Option<VersionVector> {
+        let ours = self.nodes[node].vector();
+        let mut vectors = self.nodes.iter().map(Node::vector);
+        vectors.try_fold(ours.clone(), |stable, it| {
+            ours.includes(it).then(|| stable.meet(it))
+        })
+    }
+
+    /// Returns true if a node has an offline edit, but not all that its client had read. The
+    /// rules define its state only once it has caught up.
+    fn is_behind(&self, node: usize) -> bool {
+        let known = &self.nodes[node].known;
+        known
+            .iter()
+            .any(|event| !self.history.events[*event].observed.is_subset(known))
+    }
+
+    fn check(&self) {
+        for (index, node) in self
+            .nodes
+            .iter()
+            .enumerate()
+            .filter(|(it, _)| !self.is_behind(*it))
+        {
+            let now_ms = self.now_ms + CLOCK_OFFSETS_MS[index];
+            let mut states = [
+                node.visible(now_ms),
+                self.history.visible(&node.known, now_ms),
+            ];
+            // An edit of a contact that has come back writes all fields again. The rules do not
+            // say which conflicts are left then.
+            if self.history.data_type == DataType::Contact
+                && self
+                    .history
+                    .events
+                    .iter()
+                    .any(|it| it.operation == Operation::Delete)
+            {
+                states
+                    .iter_mut()
+                    .flatten()
+                    .for_each(|state| state.conflicts.clear());
+            }
+            assert_eq!(
+                states[0], states[1],
+                "node {index} and the model, after {:?}",
+                self.steps
+            );
+        }
+    }
+
+    /// Gives a request values that no other request has.
+    fn operation(&self, request: Request, now_ms: u64) -> Operation {
+        let deadline = |ttl_ms| now_ms.saturating_add(ttl_ms);
+        let number = self.now_ms.to_string();
+        let serial = i64::try_from(self.steps.len()).expect("few steps");
+        match (request, self.history.data_type) {
+            (Request::Put(..), DataType::Contact) => {
+                Operation::Put(NAMES.map(|name| (name, number.clone())).into(), NEVER)
+            }
+            (Request::Set(name), DataType::Set) => Operation::Set(name, String::new()),
+            (Request::Put(name, ttl_ms), _) => {
+                Operation::Put(vec![(name, number)], deadline(ttl_ms))
+            }
+            (Request::PutText(name, ttl_ms), _) => {
+                Operation::Put(vec![(name, number + "th")], deadline(ttl_ms))
+            }
+            (Request::Set(name), _) => Operation::Set(name, number),
+            (Request::Add(name), _) => Operation::Add(name, serial.pow(2) * (serial % 3 * 2 - 1)),
+            (Request::Remove(name), _) => Operation::Remove(name),
+            (Request::Delete, _) => Operation::Delete,
+            (Request::Expire(ttl_ms), _) => Operation::Expire(deadline(ttl_ms)),
+        }
+    }
+
+    fn request(&mut self, index: usize, request: Request, protocol: Protocol) {
+        let now_ms = self.now_ms + CLOCK_OFFSETS_MS[index];
+        let operation = self.operation(request, now_ms);
+        let before = self.history.visible(&self.nodes[index].known, now_ms);
+        let value = |name: Name| before.as_ref().and_then(|it| it.values.get(name));
+        let has_no_target = match request {
+            Request::Put(..) => false,
+            Request::Remove(name) => value(name).is_none(),
+            _ => before.is_none(),
+        };
+        if self.is_behind(index) || (self.history.data_type == DataType::Contact && has_no_target) {
+            return;
+        }
+        let adds_to_text = matches!(request, Request::Add(name) if value(name).is_some_and(|it| it.parse::<i64>().is_err()));
+        let node = &mut self.nodes[index];
+        assert_eq!(
+            node.apply(&operation, protocol, now_ms),
+            !adds_to_text,
+            "{:?}",
+            self.steps
+        );
+        if !adds_to_text {
+            let timestamp = node.batch.state().clock().as_u64();
+            let observed = node.known.clone();
+            node.known.insert(self.history.events.len());
+            self.history.push(&Event {
+                operation,
+                replica: node.replica,
+                timestamp,
+                arrival: timestamp,
+                arrival_ms: now_ms,
+                now_ms,
+                observed,
+                offline: None,
+            });
+        }
+    }
+
+    fn edit_offline(&mut self, node: usize, has_version: bool, requests: &[Request]) {
+        if self.is_behind(node) {
+            return;
+        }
+        let node = &self.nodes[node];
+        let has_version = has_version && node.visible(self.now_ms).is_some();
+        let version = |name| has_version.then(|| EntityVersion::from_entity(&node.entity(name)));
+        let mut client = OfflineClient {
+            versions: NAMES.map(|name| version(name).unwrap_or_default()),
+            observed: if has_version {
+                node.known.clone()
+            } else {
+                EventSet::new()
+            },
+            edits: Vec::new(),
+            // The node may have yet to receive a clean-up.
+            missed_clean_up: self
+                .steps
+                .iter()
+                .any(|step| matches!(step, Step::CleanUp(_)))
+                && self
+                    .nodes
+                    .iter()
+                    .any(|other| !node.vector().includes(other.vector())),
+        };
+        // Each edit has a millisecond for itself, later than all clocks were at the reading.
+        for request in requests {
+            self.now_ms += 50;
+            client
+                .edits
+                .push((self.now_ms - 5, self.operation(*request, self.now_ms)));
+        }
+        self.client = Some(client);
+    }
+
+    fn merge(&mut self, index: usize) {
+        let Some(mut client) = self.client.take().filter(|it| self.is_exact(it, index)) else {
+            return;
+        };
+        let (own, has_version) = (NAMES.map(|_| Arc::default()), !client.observed.is_empty());
+        for (at_ms, operation) in client.edits {
+            let data_type = self.history.data_type;
+            let member = usize::from(
+                data_type == DataType::Set
+                    && matches!(operation, Operation::Set(name, _) | Operation::Remove(name) if name == NAMES[1]),
+            );
+            let (node, mut json) = (&mut self.nodes[index], offline_json(data_type, &operation));
+            if json["op"] == "remove" && !has_version {
+                continue;
+            }
+            json["id"] = json!(Uuid::from_u128(at_ms.into()));
+            json["collection"] = json!(node.id("").collection().name());
+            (json["at"], json["key"]) = (json!(at_ms), json!(KEY));
+            json["version"] = json!(client.versions[member].to_text());
+            let edit = OfflineEdit::from_json(&json, SCHEMA).expect("a valid edit");
+            let (id, time) = (edit.target.clone(), Timestamp::from_unix_ms(at_ms));
+            let command = OfflineCommand {
+                edit,
+                source: EditSource::Client(json),
+                requested_time: time,
+                forgotten: Rank::default(),
+                until: Timestamp::MAX,
+                own: Arc::clone(&own[member]),
+            };
+            let reply = node.run(
+                id,
+                Command::Offline(Box::new(command)),
+                self.now_ms + CLOCK_OFFSETS_MS[index],
+            );
+            reply.expect("the edit is accepted");
+            let event = Event {
+                operation,
+                replica: node.replica,
+                timestamp: time.as_u64(),
+                arrival: node.batch.state().clock().as_u64(),
+                arrival_ms: self.now_ms + CLOCK_OFFSETS_MS[index],
+                now_ms: at_ms,
+                observed: client.observed.clone(),
+                offline: Some((node.known.clone(), has_version)),
+            };
+            node.known.insert(self.history.events.len());
+            client.observed.insert(self.history.events.len());
+            self.history.push(&event);
+        }
+    }
+
+    /// Returns false in the cases that "Limits" in `docs/merging.md` names for offline edits.
+    fn is_exact(&self, client: &OfflineClient, node: usize) -> bool {
+        let mut events = self.history.events.iter().enumerate();
+        let missed_renewal = events.any(|(id, event)| {
+            matches!(event.operation, Operation::Expire(_)) && !client.observed.contains(&id)
+        });
+        !self.is_behind(node)
+            && match self.history.data_type {
+                DataType::KeyValue | DataType::Counter => true,
+                DataType::Map => !(missed_renewal && client.missed_clean_up),
+                DataType::Set | DataType::Contact => {
+                    client.observed.is_subset(&self.nodes[node].known)
+                }
+            }
+    }
+}
+
+fn offline_json(data_type: DataType, operation: &Operation) -> Value {
+    match (data_type, operation.clone()) {
+        (DataType::KeyValue, Operation::Delete) => json!({"op": "delete"}),
+        (DataType::Set, Operation::Set(name, _)) => json!({"op": "add", "member": name}),
+        (DataType::Set, Operation::Remove(name)) => json!({"op": "remove", "member": name}),
+        (_, Operation::Put(values, _)) => json!({"op": "put", "text": values[0].1}),
+        (_, Operation::Set(name, value)) => json!({"op": "patch", "patch": {name: value}}),
+        (_, Operation::Remove(name)) => json!({"op": "patch", "patch": {name: null}}),
+        (_, Operation::Add(_, by @ 0..)) => json!({"op": "increment", "by": by}),
+        (_, Operation::Add(_, by)) => json!({"op": "decrement", "by": -by}),
+        (_, Operation::Delete) => json!({"op": "remove"}),
+        (_, Operation::Expire(_)) => panic!("no offline edit changes a lifetime"),
+    }
+}

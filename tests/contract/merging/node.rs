@@ -1,0 +1,396 @@
+//! A node in memory: the real commands on the real storage kernel, without threads or a disk.
+
+use std::{
+    convert::Infallible,
+    sync::{Arc, LazyLock},
+};
+
+use grapevine_contacts::{
+    ContactCommand, ContactDraft, SCHEMA, conflicts::conflicts, read_contact,
+};
+use grapevine_crdt::{Entity, OrMap, ReplicaId, VersionVector};
+use grapevine_model::{
+    Claim, Collection, Direction, EntityId, Op, counter, kv::KeyValue, map::Map, set::SetKey,
+};
+use grapevine_redis::keyspace::{ExpiryCondition, KeyOperation, KeyReply, KeysCommand, KeysReply};
+use grapevine_service::{
+    Command, CommitContext, CounterCommand, Features, KvCommand, MapCommand, Reply, RequestContext,
+    ServiceError, SetCleanUp, SetCommand, Write, cbor, read_set,
+};
+use grapevine_store::{
+    BatchWriter, DeltaBudget, Snapshot, Store, StoreOptions, WriteBatch, read_delta,
+};
+use grapevine_util::clock::SystemClock;
+use serde_json::{Value, json};
+
+use super::reference::{DataType, EventSet, NEVER, Name, Operation, Visible};
+
+pub(super) const KEY: &str = "k";
+/// The fields of maps and contacts, and the members of sets.
+pub(super) const NAMES: [Name; 2] = ["title", "note"];
+
+/// An empty store. Each node is a write batch on top of it that is never committed.
+static EMPTY: LazyLock<Arc<Snapshot>> = LazyLock::new(|| {
+    let directory = tempfile::tempdir().expect("a temporary directory");
+    let store = Store::open(
+        StoreOptions::new(directory.path(), SCHEMA),
+        Arc::new(SystemClock),
+    );
+    Box::leak(Box::new(store.expect("a new store opens"))).snapshot()
+});
+
+/// The protocol whose commands a client uses, where both have the operation.
+#[derive(Clone, Copy, Debug)]
+pub(super) enum Protocol {
+    Http,
+    Redis,
+}
+
+pub(super) struct Node {
+    data_type: DataType,
+    pub(super) batch: WriteBatch<'static, Snapshot>,
+    pub(super) replica: u8,
+    /// The events that the node has received.
+    pub(super) known: EventSet,
+}
+
+fn id(collection: Collection) -> EntityId {
+    EntityId::new(collection, KEY).expect("a valid key")
+}
+
+fn set_key() -> SetKey {
+    SetKey::new(KEY).expect("a valid key")
+}
+
+impl Node {
+    pub(super) fn new(data_type: DataType, replica: u8) -> Self {
+        let batch = WriteBatch::new(&**EMPTY, EMPTY.state().clone(), SCHEMA);
+        Self {
+            data_type,
+            batch,
+            replica,
+            known: EventSet::new(),
+        }
+    }
+
+    /// Returns the id of the entity that has the field or the member `name`.
+    pub(super) fn id(&self, name: Name) -> EntityId {
+        match self.data_type {
+            DataType::KeyValue => id(Collection::Kv),
+            DataType::Map => id(Collection::Maps),
+            DataType::Set => set_key().member_id(name.as_bytes()),
+            DataType::Counter => id(Collection::Counters),
+            DataType::Contact => id(Collection::Contacts),
+        }
+    }
+
+    /// Returns the ids of all entities that the key can have.
+    pub(super) fn ids(&self) -> Vec<EntityId> {
+        let lifetimes = (self.data_type == DataType::Set).then(|| set_key().id());
+        lifetimes
+            .into_iter()
+            .chain(NAMES.map(|name| self.id(name)))
+            .collect()
+    }
+
+    pub(super) fn entity(&self, name: Name) -> Entity {
+        self.batch.entity(&self.id(name)).expect("the row is valid")
+    }
+
+    pub(super) fn vector(&self) -> &VersionVector {
+        &self.batch.state().partition(self.id("").partition()).vector
+    }
+
+    pub(super) fn run(
+        &mut self,
+        id: EntityId,
+        command: Command,
+        now_ms: u64,
+    ) -> Result<Reply, ServiceError> {
+        let context = CommitContext {
+            request: RequestContext {
+                now_ms,
+                ..RequestContext::default()
+            },
+            features: Features::new(
+                SCHEMA,
+                &[grapevine_contacts::FEATURE, grapevine_redis::FEATURE],
+            ),
+        };
+        let write = Write::new(id, command);
+        // Each second node gets its writes from a coordinator. Offline edits share their list of
+        // earlier writes with the test, so they stay as they are.
+        let write =
+            if self.replica.is_multiple_of(2) && !matches!(write.command, Command::Offline(_)) {
+                let mut bytes = Vec::new();
+                cbor::encode(&write, &mut bytes)?;
+                context.features.decode(&bytes)?
+            } else {
+                write
+            };
+        let replica = ReplicaId::from_bytes([self.replica; 16]);
+        BatchWriter::scope(&mut self.batch, replica, now_ms, |batch| {
+            write.run(&context, batch, &mut 0).map(|(reply, _)| reply)
+        })
+    }
+
+    /// Runs the command for `operation`. Returns false if it adds to a text.
+    pub(super) fn apply(&mut self, operation: &Operation, protocol: Protocol, now_ms: u64) -> bool {
+        let http = || http_command(self.data_type, operation);
+        let redis = || {
+            let operation = redis_operation(self.data_type, operation)?;
+            Some(Command::from(KeysCommand(vec![(
+                id(Collection::Kv),
+                operation,
+            )])))
+        };
+        let command = match protocol {
+            Protocol::Http => http().or_else(redis),
+            Protocol::Redis => redis().or_else(http),
+        };
+        match self.run(
+            self.id(""),
+            command.expect("the type has this operation"),
+            now_ms,
+        ) {
+            Ok(reply) => {
+                !matches!(reply.as_feature(), Some(KeysReply::Keys(replies)) if matches!(replies[0], KeyReply::NotAdded(_)))
+            }
+            Err(ServiceError::NotFound(_)) => true,
+            Err(ServiceError::Conflict { .. }) => false,
+            Err(error) => panic!("{operation:?} failed: {error}"),
+        }
+    }
+
+    /// Pulls everything that this node lacks from `peer`.
+    pub(super) fn pull(&mut self, peer: &Self) {
+        let partition = self.id("").partition();
+        let state = peer.batch.state();
+        let budget = DeltaBudget {
+            entities: usize::MAX,
+            bytes: usize::MAX,
+        };
+        let page = read_delta(
+            &peer.batch,
+            partition,
+            state.partition(partition),
+            self.vector(),
+            None,
+            budget,
+        );
+        let page = page.expect("the rows are valid");
+        let claim = Claim::Absorb {
+            vector: page.vector,
+            frontier: page.frontier.expect("the page is the last"),
+        };
+        let op = Op {
+            partition,
+            entities: page.entities,
+            claim,
+        };
+        for cell in op.entities.iter().flat_map(|entity| &entity.cells) {
+            assert_eq!(cell.check(), Ok(()), "{cell:?}");
+        }
+        self.batch
+            .apply(op, state.clock())
+            .expect("the delta is valid");
+        self.known.extend(&peer.known);
+    }
+
+    /// Removes what had expired by `before_ms`. Returns true if there was anything.
+    pub(super) fn clean_up(&mut self, stable: &VersionVector, before_ms: u64) -> bool {
+        let replica = ReplicaId::from_bytes([self.replica; 16]);
+        if self.data_type == DataType::Set {
+            let mut clean_up = SetCleanUp::new(set_key(), stable.clone(), before_ms);
+            let before = self.vector().clone();
+            BatchWriter::scope(&mut self.batch, replica, before_ms, |batch| {
+                while !clean_up.step(batch, &mut 1).expect("the rows are valid") {}
+            });
+            return *self.vector() != before;
+        }
+        let written = self.batch.write(&self.id(""), replica, before_ms, |edit| {
+            Ok::<_, Infallible>(
+                OrMap::new(edit.entity).clean_up(stable, before_ms, edit.dot, edit.time),
+            )
+        });
+        matches!(written.expect("the row is valid"), Ok(Some(_)))
+    }
+
+    pub(super) fn collect_garbage(&mut self, stable: VersionVector) {
+        let claim = Claim::Collect {
+            stable,
+            ids: self.ids(),
+        };
+        let op = Op {
+            partition: self.id("").partition(),
+            entities: Vec::new(),
+            claim,
+        };
+        self.batch
+            .apply(op, self.batch.state().clock())
+            .expect("the rows are valid");
+    }
+
+    pub(super) fn visible(&self, now_ms: u64) -> Option<Visible> {
+        let text = |bytes: Vec<u8>| String::from_utf8(bytes).expect("the value is a text");
+        let (entity, mut visible) = (self.entity(""), Visible::default());
+        match self.data_type {
+            DataType::KeyValue => {
+                let value = KeyValue::read(&entity, now_ms)?;
+                visible
+                    .values
+                    .insert(String::new(), text(value.bytes.to_vec()));
+                visible.deadline = value.expires_ms;
+            }
+            DataType::Map => {
+                let map = Map::read(&entity, now_ms)?;
+                visible.values.extend(
+                    map.fields()
+                        .map(|(name, it)| (name.to_owned(), text(it.into_bytes()))),
+                );
+                let conflicts = map.conflicts().into_iter();
+                visible
+                    .conflicts
+                    .extend(conflicts.map(|it| (it.field.to_owned(), text(it.value.into_bytes()))));
+                visible.deadline = map.expires_ms;
+            }
+            DataType::Set => {
+                let state = read_set(&self.batch, &set_key(), now_ms).expect("the rows are valid");
+                let members = NAMES
+                    .into_iter()
+                    .filter(|name| state.contains(&self.entity(name)));
+                visible
+                    .values
+                    .extend(members.map(|name| (name.to_owned(), String::new())));
+                assert_eq!(state.size(), visible.values.len() as u64);
+                visible.values.first_key_value()?;
+                visible.deadline = state.expires_ms();
+            }
+            DataType::Counter => {
+                let counter = entity.is_visible().then(|| counter::value(&entity))?;
+                visible.values.insert(String::new(), counter.to_string());
+            }
+            DataType::Contact => {
+                let contact = json!(read_contact(KEY, &entity)?);
+                let field = |name: &str, value: &Value| {
+                    NAMES
+                        .contains(&name)
+                        .then_some((name.to_owned(), value.as_str()?.to_owned()))
+                };
+                visible
+                    .values
+                    .extend(NAMES.iter().filter_map(|name| field(name, &contact[name])));
+                visible.conflicts.extend(
+                    conflicts(&entity)
+                        .iter()
+                        .filter_map(|it| field(&it.field, &it.lost.value)),
+                );
+            }
+        }
+        Some(visible)
+    }
+}
+
+fn expires_ms(deadline: u64) -> Option<u64> {
+    (deadline != NEVER).then_some(deadline)
+}
+
+fn object(values: &[(Name, String)]) -> serde_json::Map<String, Value> {
+    values
+        .iter()
+        .map(|(name, value)| ((*name).to_owned(), json!(value)))
+        .collect()
+}
+
+fn http_command(data_type: DataType, operation: &Operation) -> Option<Command> {
+    Some(match (data_type, operation.clone()) {
+        (DataType::KeyValue, Operation::Put(values, deadline)) => {
+            let encoded =
+                grapevine_model::kv::encode("a/b", values[0].1.as_bytes(), expires_ms(deadline));
+            KvCommand::Put(encoded.expect("a valid value")).into()
+        }
+        (DataType::KeyValue, Operation::Add(_, by)) => KvCommand::Add(by).into(),
+        (DataType::KeyValue, Operation::Delete) => KvCommand::Delete.into(),
+        (DataType::Map, Operation::Put(values, deadline)) => MapCommand::Put {
+            fields: object(&values),
+            expires_ms: expires_ms(deadline),
+        }
+        .into(),
+        (DataType::Map, Operation::Set(name, value)) => {
+            MapCommand::PutField(name.into(), value.into()).into()
+        }
+        (DataType::Map, Operation::Add(name, by)) => MapCommand::Add(name.into(), by).into(),
+        (DataType::Map, Operation::Remove(name)) => MapCommand::DeleteField(name.into()).into(),
+        (DataType::Map, Operation::Delete) => MapCommand::Delete.into(),
+        (DataType::Map, Operation::Expire(deadline)) if deadline != NEVER => MapCommand::Patch {
+            patch: object(&[]),
+            expires_ms: Some(deadline),
+        }
+        .into(),
+        (DataType::Set, Operation::Set(name, _)) => {
+            SetCommand::Add(set_key(), vec![name.into()]).into()
+        }
+        (DataType::Set, Operation::Remove(name)) => {
+            SetCommand::Remove(set_key(), vec![name.into()]).into()
+        }
+        (DataType::Counter, Operation::Add(_, by)) => {
+            let direction = if by < 0 {
+                Direction::Decrement
+            } else {
+                Direction::Increment
+            };
+            CounterCommand::Count {
+                direction,
+                by: by.unsigned_abs(),
+                key: None,
+            }
+            .into()
+        }
+        (DataType::Counter, Operation::Remove(_)) => CounterCommand::Reset.into(),
+        (DataType::Counter, Operation::Delete) => CounterCommand::Delete.into(),
+        (DataType::Contact, Operation::Put(mut values, _)) => {
+            values.push(("name", "Ada".to_owned()));
+            let draft = ContactDraft::from_json(Some(KEY), &object(&values).into());
+            ContactCommand::Put(Box::new(draft.expect("a valid contact"))).into()
+        }
+        (DataType::Contact, Operation::Set(name, value)) => {
+            ContactCommand::Patch(json!({ name: value })).into()
+        }
+        (DataType::Contact, Operation::Remove(name)) => {
+            ContactCommand::Patch(json!({ name: null })).into()
+        }
+        (DataType::Contact, Operation::Delete) => ContactCommand::Delete.into(),
+        _ => return None,
+    })
+}
+
+fn redis_operation(data_type: DataType, operation: &Operation) -> Option<KeyOperation> {
+    let change =
+        |name: Name, value| KeyOperation::change_fields([(name.into(), value)].into_iter());
+    Some(match (data_type, operation.clone()) {
+        (DataType::Contact, _) => return None,
+        (_, Operation::Delete) => KeyOperation::Delete,
+        (_, Operation::Expire(NEVER)) => KeyOperation::Expire {
+            expires_ms: None,
+            only_if: ExpiryCondition::Expires,
+        },
+        (_, Operation::Expire(deadline)) => KeyOperation::Expire {
+            expires_ms: Some(deadline),
+            only_if: ExpiryCondition::Always,
+        },
+        (DataType::KeyValue, Operation::Put(values, deadline)) => {
+            KeyOperation::set(values[0].1.as_bytes(), expires_ms(deadline), None).ok()?
+        }
+        (DataType::KeyValue, Operation::Add(_, by)) => KeyOperation::Add(by),
+        (DataType::Map, Operation::Set(name, value)) => change(name, Some(value.into())).ok()?,
+        (DataType::Map, Operation::Add(name, by)) => KeyOperation::AddToField(name.into(), by),
+        (DataType::Map, Operation::Remove(name)) => change(name, None).ok()?,
+        (DataType::Set, Operation::Set(name, _)) => {
+            KeyOperation::AddMembers(set_key(), vec![name.into()])
+        }
+        (DataType::Set, Operation::Remove(name)) => {
+            KeyOperation::RemoveMembers(set_key(), vec![name.into()])
+        }
+        _ => return None,
+    })
+}
