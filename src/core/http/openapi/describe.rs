@@ -21,6 +21,17 @@
 
 use utoipa::{IntoParams, ToSchema};
 
+use super::headers::{self, CompiledOnce};
+
+/// The header `Grapevine-Token`.
+pub type SessionTokenHeader = CompiledOnce<headers::SessionToken>;
+/// The headers `If-Match` and `If-None-Match`.
+pub type ConditionalHeaders = CompiledOnce<headers::Conditions>;
+/// The header `Idempotency-Key`.
+pub type IdempotencyKeyHeader = CompiledOnce<headers::IdempotencyKey>;
+/// The headers `Grapevine-Lease` and `Grapevine-Fencing-Token`.
+pub(crate) type FencingHeaders = CompiledOnce<headers::Fencing>;
+
 /// The counter that a path names.
 #[derive(IntoParams)]
 #[into_params(parameter_in = Path)]
@@ -133,67 +144,6 @@ pub(crate) struct TopicPath {
         pattern = "^[^/\\x00-\\x1f\\x7f-\\x9f]+$"
     )]
     topic: String,
-}
-
-/// The session of a client.
-#[derive(IntoParams)]
-#[into_params(parameter_in = Header)]
-pub struct SessionTokenHeader {
-    /// The `Grapevine-Token` of your last answer. The node waits until it holds the writes that the
-    /// token names, or answers 503 and writes nothing. Leave it out to begin a new session.
-    #[param(rename = "Grapevine-Token", max_length = 500)]
-    token: Option<String>,
-}
-
-/// The conditions of a request. They are checked against the data of the answering node.
-#[derive(IntoParams)]
-#[into_params(parameter_in = Header)]
-pub struct ConditionalHeaders {
-    /// A list of entity tags, or `*`. The request is done only if the current tag is one of them;
-    /// otherwise the answer is 412.
-    #[param(
-        rename = "If-Match",
-        example = "*",
-        pattern = r#"^(\*|((W/)?"[^"]*" *, *)*((W/)?"[^"]*")?)$"#
-    )]
-    if_match: Option<String>,
-    /// A list of entity tags, or `*`. The request is done only if the current tag is none of them;
-    /// otherwise a read answers 304, and a write 412.
-    #[param(
-        rename = "If-None-Match",
-        example = "\"another\"",
-        pattern = r#"^(\*|((W/)?"[^"]*" *, *)*((W/)?"[^"]*")?)$"#
-    )]
-    if_none_match: Option<String>,
-}
-
-/// A write to a key-value or a map under a lease.
-#[derive(IntoParams)]
-#[into_params(parameter_in = Header)]
-pub(crate) struct FencingHeaders {
-    /// The name of a lease that you hold. From then on, only holders of this lease can write to the
-    /// key, and a write of an earlier holder never replaces that of a later one. Percent-encoded.
-    #[param(rename = "Grapevine-Lease", min_length = 1, max_length = 768)]
-    lease: Option<String>,
-    /// Your fencing token. It is needed with `Grapevine-Lease`.
-    #[param(rename = "Grapevine-Fencing-Token", minimum = 1)]
-    fencing_token: Option<u64>,
-}
-
-/// A request that takes effect only once.
-#[derive(IntoParams)]
-#[into_params(parameter_in = Header)]
-pub struct IdempotencyKeyHeader {
-    /// A key that the client chooses: 1 to 255 visible ASCII characters. The same request with the
-    /// same key takes effect only once, on any node.
-    #[param(
-        rename = "Idempotency-Key",
-        example = "4f5a2c1e",
-        min_length = 1,
-        max_length = 255,
-        pattern = "^[!-~]+$"
-    )]
-    key: Option<String>,
 }
 
 /// An error (RFC 9457). It may have more fields.
