@@ -8,9 +8,9 @@
 //! operation begins.
 
 use grapevine_config::AuditLog;
-use grapevine_model::{EntityId, Role};
+use grapevine_model::EntityId;
 
-use super::{Caller, RequestSource, ServiceError};
+use super::{RequestSource, ServiceError};
 use crate::access::Principal;
 
 /// An operation of a client, with its entry in the log. The entry is written when this value is
@@ -19,37 +19,28 @@ use crate::access::Principal;
 #[must_use]
 pub struct AuditEntry {
     /// `None` if the log does not record this operation.
-    caller: Option<Caller>,
+    client: Option<(RequestSource, Principal)>,
     operation: &'static str,
     id: Option<EntityId>,
     outcome: &'static str,
 }
 
-impl Caller {
-    /// Returns true if the log records operations that need `role`.
-    pub(super) fn is_audited(&self, role: Role) -> bool {
-        match self.audit {
-            AuditLog::Off => false,
-            AuditLog::Admin => role == Role::Admin,
-            AuditLog::Writes => role >= Role::Write,
-        }
-    }
-
-    /// Begins an operation that needs `role`.
-    pub fn begin(&self, role: Role, operation: &'static str) -> AuditEntry {
-        AuditEntry {
-            caller: self.is_audited(role).then(|| self.clone()),
+impl AuditEntry {
+    pub(crate) const fn new(
+        client: Option<(RequestSource, Principal)>,
+        operation: &'static str,
+    ) -> Self {
+        Self {
+            client,
             operation,
             id: None,
             outcome: "unknown",
         }
     }
-}
 
-impl AuditEntry {
     /// Names the entity that the operation changes.
     pub fn with_entity(mut self, id: &EntityId) -> Self {
-        if self.caller.is_some() {
+        if self.client.is_some() {
             self.id = Some(id.clone());
         }
         self
@@ -62,7 +53,7 @@ impl AuditEntry {
 
     /// Forgets an operation that was not tried. It writes no entry.
     pub(super) fn forget(mut self) {
-        self.caller = None;
+        self.client = None;
     }
 
     /// Ends the operation.
@@ -73,10 +64,9 @@ impl AuditEntry {
 
 impl Drop for AuditEntry {
     fn drop(&mut self) {
-        if let Some(caller) = &self.caller {
-            let by = Some(&caller.principal);
+        if let Some((source, principal)) = &self.client {
             let id = self.id.as_ref();
-            write(&caller.source, by, self.operation, id, self.outcome);
+            write(source, Some(principal), self.operation, id, self.outcome);
         }
     }
 }

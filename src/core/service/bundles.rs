@@ -42,7 +42,7 @@ impl Service {
         caller: &Caller,
     ) -> Result<impl Iterator<Item = Result<Vec<u8>, ServiceError>> + use<>, ServiceError> {
         caller.require(Role::Admin)?;
-        let Ok(permit) = self.backups.clone().try_acquire_owned() else {
+        let Ok(permit) = self.limits.backups.clone().try_acquire_owned() else {
             let detail = "another backup is being made; try again later";
             return Err(ServiceError::Unavailable(detail.to_owned()));
         };
@@ -85,7 +85,7 @@ impl Service {
         });
         let file_key = file_key.transpose()?;
         drop(self.begin_writing()?);
-        let Ok(permit) = self.bundle_imports.try_acquire() else {
+        let Ok(permit) = self.limits.bundle_imports.try_acquire() else {
             let detail = "another bundle is being imported; try again later";
             return Err(ServiceError::Unavailable(detail.to_owned()));
         };
@@ -104,13 +104,13 @@ impl Service {
 
     /// Seals a file with the secret that this node sends with.
     fn seal(&self, export: Export) -> Result<Export, ServiceError> {
-        let keys = self.keyring.keys();
+        let keys = self.access.keyring.keys();
         Ok(export.sealed_with(keys.first().and_then(Option::as_ref))?)
     }
 
     /// Returns the keys for files. A file needs the same secrets as a peer.
     pub(super) fn file_keys(&self) -> FileKeys {
-        let keys = self.keyring.keys();
+        let keys = self.access.keyring.keys();
         FileKeys {
             secrets: keys.iter().flatten().cloned().collect(),
             file_key: None,

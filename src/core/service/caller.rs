@@ -6,7 +6,7 @@ use grapevine_config::AuditLog;
 use grapevine_model::{Collection, EntityId, Grant, Limit, Role};
 use grapevine_util::clock::WallClock;
 
-use super::{RequestSource, ServiceError, WriteTracker, audit};
+use super::{AuditEntry, RequestSource, ServiceError, WriteTracker, audit};
 use crate::access::{AccessEnded, Guard, Principal};
 
 /// A client that was admitted, with its rights. Every operation of the service checks them.
@@ -168,6 +168,21 @@ impl Caller {
             Principal::By(grant) => grant.id().digest(),
             Principal::Open | Principal::Owner => [0; 2],
         }
+    }
+
+    /// Returns true if the log records operations that need `role`.
+    pub(super) fn is_audited(&self, role: Role) -> bool {
+        match self.audit {
+            AuditLog::Off => false,
+            AuditLog::Admin => role == Role::Admin,
+            AuditLog::Writes => role >= Role::Write,
+        }
+    }
+
+    /// Begins an operation that needs `role`.
+    pub fn begin(&self, role: Role, operation: &'static str) -> AuditEntry {
+        let client = || (self.source.clone(), self.principal.clone());
+        AuditEntry::new(self.is_audited(role).then(client), operation)
     }
 
     fn outside(&self, limit: &Limit, id: Option<&EntityId>) -> ServiceError {

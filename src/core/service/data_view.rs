@@ -1,22 +1,15 @@
 //! The data of users as one request reads it: a local snapshot, or the rows of the whole cluster.
-//!
-//! This file chooses between the two for every read of keys and lists.
 
-use std::{
-    ops::ControlFlow,
-    sync::{Arc, Weak},
-};
+use std::{ops::ControlFlow, sync::Arc};
 
 use bytes::Bytes;
 use grapevine_crdt::Entity;
-use grapevine_model::{Collection, EntityId, PartitionId, PartitionSet, Role};
-use grapevine_positions::RequiredWrites;
+use grapevine_model::{Collection, EntityId, PartitionId, PartitionSet};
 use grapevine_store::{
     Listing, Rows, Snapshot, Store, StoreError, Table, Visit, list_groups, read_entity,
 };
-use tokio::runtime::Handle;
 
-use crate::{Caller, Service, ServiceError, Session, sharding::ClusterRows};
+use crate::{ServiceError, sharding::ClusterRows};
 
 type VisitEntity<'a> = dyn FnMut(EntityId, Entity) -> ControlFlow<()> + 'a;
 
@@ -29,91 +22,9 @@ pub enum DataView {
     Cluster(Arc<ClusterRows>),
 }
 
-/// Makes a new view for each part of a long response, so that none is kept for long.
-#[derive(Clone)]
-pub struct ViewSource {
-    store: Store,
-    service: Weak<Service>,
-    runtime: Handle,
-    needs: Arc<RequiredWrites>,
-}
-
-impl Service {
-    /// Waits until this node has the writes of the session. With a layout, it returns those to
-    /// `partitions` instead, and their replicas wait.
-    pub async fn begin_reading(
-        &self,
-        caller: &Caller,
-        session: &Session,
-        partitions: PartitionSet,
-    ) -> Result<Option<RequiredWrites>, ServiceError> {
-        caller.require(Role::Read)?;
-        if self.is_sharded() {
-            return Box::pin(self.needs(caller, session, partitions))
-                .await
-                .map(Some);
-        }
-        self.wait_for_session(caller, session).await.map(|()| None)
-    }
-
-    /// Returns the data now. A replica serves it once it has the writes in `needs`.
-    pub fn view_with(&self, needs: Option<RequiredWrites>) -> Result<DataView, ServiceError> {
-        self.choose_view(|service| {
-            ClusterRows::new(service, Handle::current(), needs.unwrap_or_default().into())
-        })
-    }
-
-    /// Returns a snapshot of this node. With a layout, it returns the result of `cluster_rows`.
-    fn choose_view(
-        &self,
-        cluster_rows: impl FnOnce(Arc<Self>) -> ClusterRows,
-    ) -> Result<DataView, ServiceError> {
-        let snapshot = self.store.snapshot();
-        if !self.is_sharded() {
-            return DataView::from_complete(snapshot);
-        }
-        let service = self.shared().ok_or_else(ServiceError::closing)?;
-        Ok(DataView::Cluster(Arc::new(cluster_rows(service))))
-    }
-
-    /// Returns the data now, for a request without a session.
-    pub fn view(&self) -> Result<DataView, ServiceError> {
-        self.view_with(None)
-    }
-
-    /// Like [`Self::view`], and fetches the entity `id`.
-    pub async fn view_entity(&self, id: &EntityId) -> Result<(DataView, Entity), ServiceError> {
-        let view = self.view()?;
-        let entity = view.resolve(|| Ok(view.entity(id)?)).await?;
-        Ok((view, entity.unwrap_or_default()))
-    }
-
-    /// Returns a source of views that show the writes in `needs`.
-    pub fn view_source(&self, needs: Option<RequiredWrites>) -> ViewSource {
-        ViewSource {
-            store: self.store.clone(),
-            service: self.this.get().cloned().unwrap_or_default(),
-            runtime: Handle::current(),
-            needs: needs.unwrap_or_default().into(),
-        }
-    }
-}
-
-impl ViewSource {
-    /// Returns the data now.
-    pub fn view(&self) -> Result<DataView, ServiceError> {
-        let Some(service) = self.service.upgrade() else {
-            return DataView::from_complete(self.store.snapshot());
-        };
-        service.choose_view(|service| {
-            ClusterRows::new(service, self.runtime.clone(), Arc::clone(&self.needs))
-        })
-    }
-}
-
 impl DataView {
     /// Refuses a snapshot that lacks a partition, because a first layout has just moved it.
-    fn from_complete(snapshot: Arc<Snapshot>) -> Result<Self, ServiceError> {
+    pub(crate) fn from_complete(snapshot: Arc<Snapshot>) -> Result<Self, ServiceError> {
         snapshot.require(PartitionSet::ALL)?;
         Ok(Self::Local(snapshot))
     }

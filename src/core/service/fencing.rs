@@ -4,56 +4,10 @@
 //! every other write. The merge alone keeps the order, on nodes that know of no later holder too
 //! ([`Fence`]). The checks here only tell a client early that its write would be lost.
 
-use std::collections::BTreeSet;
-
 use grapevine_crdt::{Entity, Fence, MAX_LEASE_BYTES};
-use grapevine_model::{Collection, EntityId, PartitionId, Role, TOKEN_LIMIT};
-use grapevine_telemetry::metrics::Exposition;
+use grapevine_model::{Collection, EntityId, Role, TOKEN_LIMIT};
 
-use super::{Caller, Service, ServiceError, Write};
-
-/// What the service needs of the feature `lease`.
-#[async_trait::async_trait]
-pub trait LeaseHook: Send + Sync {
-    /// Waits until this node has what earlier holders of `lease` wrote to `partitions`.
-    async fn wait_for_earlier_holders(
-        &self,
-        service: &Service,
-        caller: &Caller,
-        lease: String,
-        partitions: BTreeSet<PartitionId>,
-    ) -> Result<(), ServiceError>;
-
-    /// Adds the metrics of the leases.
-    fn measure(&self, out: &mut Exposition);
-}
-
-impl Service {
-    /// Waits for the writes of earlier holders, before a later one first writes to an entity. That
-    /// write replaces the entity by what this node has.
-    pub(super) async fn wait_for_earlier_holders(
-        &self,
-        caller: &Caller,
-        writes: &[Result<Write, ServiceError>],
-    ) -> Result<(), ServiceError> {
-        let (mut lease, mut partitions) = (None, BTreeSet::new());
-        for write in writes.iter().flatten() {
-            // All writes of a request name the same lease.
-            if let Some(fence) = &write.preconditions.lease {
-                let stored = self.store.snapshot().entity(&write.id)?;
-                if stored.is_none_or(|entity| entity.fence() < Some(fence)) {
-                    lease = Some(fence.lease.clone());
-                    partitions.insert(write.id.partition());
-                }
-            }
-        }
-        let (Some(hook), Some(lease)) = (&self.lease_hook, lease) else {
-            return Ok(());
-        };
-        hook.wait_for_earlier_holders(self, caller, lease, partitions)
-            .await
-    }
-}
+use super::{Caller, ServiceError};
 
 /// Refuses a lease that cannot guard a write to `id`, or that the access token does not allow.
 pub(super) fn authorize(caller: &Caller, id: &EntityId, fence: &Fence) -> Result<(), ServiceError> {

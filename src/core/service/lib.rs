@@ -3,9 +3,11 @@
 //! A protocol parses a request, calls the service and formats the result. Nothing here knows HTTP
 //! or a status code.
 
+mod access_control;
 mod audit;
 mod bundles;
 mod caller;
+mod calls;
 pub mod cbor;
 mod cluster;
 pub mod commands;
@@ -16,6 +18,7 @@ mod fair_semaphore;
 mod features;
 mod fencing;
 mod hints;
+mod limits;
 mod live;
 mod long_read;
 mod maps;
@@ -23,6 +26,7 @@ mod offline;
 mod page;
 mod preconditions;
 mod reader;
+mod reads;
 mod recovery;
 mod request;
 #[allow(
@@ -37,7 +41,6 @@ mod tag;
 mod to_api;
 mod tokens;
 mod topics;
-mod waiters;
 pub mod worker;
 mod written;
 
@@ -45,6 +48,7 @@ pub use access::AccessEnded;
 pub use audit::AuditEntry;
 pub use bundles::BundleImport;
 pub use caller::{Caller, author};
+pub use calls::{Call, CallFailure, CallKind, FeatureCalls};
 pub use cluster::{Convergence, HealthCheck};
 pub use commands::{
     Command, CommandPart, CommitContext, CommitResult, CounterCommand, EditSource, FeatureCommand,
@@ -54,10 +58,10 @@ pub use commands::{
     value_tag,
 };
 pub use concern::WriteTracker;
-pub use data_view::{DataView, ViewSource};
+pub use data_view::DataView;
 pub use error::{IDEMPOTENCY_KEY, ServiceError};
 pub use features::{Feature, FeatureCollection, Features};
-pub use fencing::{LeaseHook, check_lease, check_lease_text};
+pub use fencing::{check_lease, check_lease_text};
 pub use grapevine_access as access;
 pub use grapevine_positions::{
     ChangesRead, Checkpoints, CutView, PositionError, Positions, RequiredWrites, TombstoneRetention,
@@ -73,12 +77,13 @@ pub(crate) use page::MAX_SCANNED_PER_PAGE;
 pub use page::{MAX_PAGE_LIMIT, Page, PageBuilder, PageRequest};
 pub use preconditions::{ListedTag, Preconditions, Tags};
 pub use reader::Reader;
+pub use reads::ViewSource;
 pub use recovery::Recovery;
 pub use request::{ClientAddress, RequestId, RequestSource};
-pub use service::{Service, ServiceOptions};
+pub use service::{LeaseHook, Service, ServiceOptions};
 pub use session::{Session, behind};
 pub use sets::{SetCleanUp, first_members, read_set, sample_members};
-pub use sharding::{Call, CallFailure, CallKind, FeatureCalls};
+pub use sharding::Coordinator;
 pub use tag::Tag;
 
 pub use written::{WriteReceipt, Writes};

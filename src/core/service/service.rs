@@ -1,6 +1,7 @@
 //! The service of one node.
 
 use std::{
+    collections::BTreeSet,
     future::Future,
     net::{Ipv4Addr, SocketAddr},
     path::PathBuf,
@@ -11,25 +12,40 @@ use std::{
 use grapevine_cluster::{ClusterView, NodeStatus};
 use grapevine_config::{AuditLog, NodeConfig};
 use grapevine_crdt::HybridClock;
-use grapevine_model::{Retention, WriteConcern};
+use grapevine_model::{PartitionId, Retention, WriteConcern};
 use grapevine_secret::Keyring;
 use grapevine_store::Store;
+use grapevine_telemetry::metrics::Exposition;
 use grapevine_util::clock::{SystemClock, WallClock};
-use tokio::sync::{RwLock, RwLockReadGuard, Semaphore};
+use tokio::sync::{RwLock, RwLockReadGuard};
 use tokio_util::sync::CancellationToken;
 
-use super::{
-    Caller, Checkpoints, Feed, Hints, RequestSource, ServiceError, TombstoneRetention, audit,
-    concern::Confirmations, fair_semaphore::FairSemaphore, fencing::LeaseHook, sharding::Router,
-    waiters::SessionWaiters,
-};
 use crate::{
-    Feature, Features,
-    access::{Grants, Guard, Principal, Refusal},
+    Caller, Checkpoints, Feature, Features, Feed, Hints, RequestSource, ServiceError,
+    TombstoneRetention,
+    access::{Principal, Refusal},
+    access_control::AccessControl,
+    audit,
+    calls::Router,
+    concern::Confirmations,
+    limits::Limits,
 };
 
-/// The maximum number of reads that wait for counters at once.
-const MAX_WAITING_FOR_COUNTERS: usize = 2_048;
+/// What the service needs of the feature `lease`.
+#[async_trait::async_trait]
+pub trait LeaseHook: Send + Sync {
+    /// Waits until this node has what earlier holders of `lease` wrote to `partitions`.
+    async fn wait_for_earlier_holders(
+        &self,
+        service: &Service,
+        caller: &Caller,
+        lease: String,
+        partitions: BTreeSet<PartitionId>,
+    ) -> Result<(), ServiceError>;
+
+    /// Adds the metrics of the leases.
+    fn measure(&self, out: &mut Exposition);
+}
 
 /// The settings of a service, and the parts that a node shares with it.
 pub struct ServiceOptions {
@@ -96,6 +112,13 @@ impl From<&NodeConfig> for ServiceOptions {
     }
 }
 
+/// The settings that several kinds of requests read: see [`ServiceOptions`].
+pub(crate) struct Settings {
+    pub(crate) region: Option<Arc<str>>,
+    pub(crate) retention: Retention,
+    pub(crate) token_wait: Duration,
+}
+
 /// Everything that a client can ask of this node.
 pub struct Service {
     pub(crate) store: Store,
@@ -104,10 +127,9 @@ pub struct Service {
     pub(crate) clock: Arc<dyn WallClock>,
     /// The checkpoints, to which the positions of clients refer.
     pub(crate) checkpoints: Arc<Checkpoints>,
-    pub(crate) guard: Arc<Guard>,
-    pub(super) grants: Grants,
-    /// The cluster secrets, which seal bundles and backups.
-    pub(super) keyring: Keyring,
+    pub(crate) access: AccessControl,
+    pub(crate) settings: Settings,
+    pub(crate) limits: Limits,
     /// Chooses the replicas of partitions, and calls them.
     pub(crate) router: Router,
     /// The default write concern, and the metrics of confirmations.
@@ -116,26 +138,10 @@ pub struct Service {
     pub(crate) hints: Hints,
     /// The leases, if the program keeps any.
     pub(super) lease_hook: Option<Arc<dyn LeaseHook>>,
-    /// The changes that the audit log records.
-    pub(crate) audit: AuditLog,
-    /// The region of this node, as a code of ISO 3166-1. Features read values by its rules.
-    pub(crate) region: Option<Arc<str>>,
-    /// How many messages a topic keeps at most, and for how long.
-    pub(crate) retention: Retention,
-    /// How long a request waits for the writes that its session token names.
-    pub(crate) token_wait: Duration,
-    /// The requests that wait for writes from other nodes.
-    pub(super) waiting: SessionWaiters,
     /// The clock for the ids of messages that are posted on this node.
     pub(super) message_times: Mutex<HybridClock>,
     /// Sends changes to the clients that listen.
     pub(crate) feed: Feed,
-    /// Limits the reads that wait for a counter to reach a value.
-    pub(super) counting: FairSemaphore,
-    /// Allows one import of a bundle at a time.
-    pub(super) bundle_imports: Semaphore,
-    /// Allows one backup at a time, because each pins a snapshot.
-    pub(super) backups: Arc<Semaphore>,
     /// Writes in progress hold it for reading. A node that leaves its cluster holds it for writing,
     /// so no write is acknowledged that the others do not get.
     pub(super) writing: RwLock<()>,
@@ -158,18 +164,7 @@ impl Service {
                 tombstone_retention,
             ))
         });
-        let guard = Guard::new(store.clone(), options.is_open);
-        let keyring = options
-            .peers
-            .clone()
-            .unwrap_or_else(Keyring::without_secret);
-        let (grants, guard) = match options.peers {
-            Some(peers) => {
-                let grants = Grants::for_node(store.clone(), peers.clone());
-                (grants, guard.with_secrets(peers))
-            }
-            None => (Grants::new(store.clone()), guard),
-        };
+        let access = AccessControl::new(&store, options.peers, options.is_open, options.audit);
         options.hints.resume_clock(&store);
         Self {
             features: Features::new(store.schema(), &options.features),
@@ -180,23 +175,19 @@ impl Service {
             confirmations: Confirmations::new(options.write_concern, options.write_concern_timeout),
             hints: options.hints,
             checkpoints,
-            guard: Arc::new(guard),
-            grants,
-            keyring,
+            access,
+            settings: Settings {
+                region: options.region,
+                retention: options.retention,
+                token_wait: options.token_wait,
+            },
+            limits: Limits::default(),
             lease_hook: options.lease_hook,
-            audit: options.audit,
             store,
             cluster,
             clock,
-            region: options.region,
-            retention: options.retention,
-            token_wait: options.token_wait,
-            waiting: SessionWaiters::default(),
             message_times: Mutex::default(),
             feed: Feed::new(options.max_listeners, options.heartbeat),
-            counting: FairSemaphore::new(MAX_WAITING_FOR_COUNTERS),
-            bundle_imports: Semaphore::new(1),
-            backups: Arc::new(Semaphore::new(1)),
             writing: RwLock::new(()),
             closing: CancellationToken::new(),
             this: OnceLock::new(),
@@ -236,7 +227,7 @@ impl Service {
     /// Returns the region of this node, for values that depend on one.
     #[must_use]
     pub fn region(&self) -> Option<&str> {
-        self.region.as_deref()
+        self.settings.region.as_deref()
     }
 
     /// Returns true if the cluster has a layout.
@@ -267,14 +258,17 @@ impl Service {
     /// Admits a client with the token `token`, or with none.
     pub fn admit(&self, token: Option<&str>, source: RequestSource) -> Result<Caller, Refusal> {
         let now_ms = self.clock.unix_ms();
-        let principal = self.guard.admit(token, source.client.ip(), now_ms);
+        let principal = self.access.guard.admit(token, source.client.ip(), now_ms);
         self.caller(principal, source)
     }
 
     /// Admits a client that opens a live stream with a ticket.
     pub fn admit_ticket(&self, ticket: &str, source: RequestSource) -> Result<Caller, Refusal> {
         let now_ms = self.clock.unix_ms();
-        let principal = self.guard.admit_ticket(ticket, source.client.ip(), now_ms);
+        let principal = self
+            .access
+            .guard
+            .admit_ticket(ticket, source.client.ip(), now_ms);
         self.caller(principal, source)
     }
 
@@ -284,14 +278,14 @@ impl Service {
         source: RequestSource,
     ) -> Result<Caller, Refusal> {
         if let Err(Refusal::BadToken | Refusal::Expired) = principal {
-            audit::refused(self.audit, &source, None, None);
+            audit::refused(self.access.audit, &source, None, None);
         }
         Ok(Caller {
             principal: principal?,
             source,
-            guard: self.guard.clone(),
+            guard: self.access.guard.clone(),
             clock: self.clock.clone(),
-            audit: self.audit,
+            audit: self.access.audit,
             tracker: None,
         })
     }

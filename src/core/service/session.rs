@@ -9,7 +9,7 @@
 //! *moment* instead: a commit of this node, which stands for everything that the node has at that
 //! time. Other nodes learn from this node's next checkpoint what the moment includes.
 //!
-//! With a layout, the replicas wait instead of this node: see `sharding::needs`.
+//! With a layout, the replicas wait instead of this node: see `sharding::sessions`.
 
 use std::collections::BTreeSet;
 
@@ -17,7 +17,7 @@ use grapevine_model::{Moment, PartitionId, SessionToken};
 use grapevine_store::Snapshot;
 use tokio::time::{Instant, sleep_until};
 
-use super::{Caller, Service, ServiceError, Writes, waiters::SYNC_REQUEST_PERIOD};
+use super::{Caller, Service, ServiceError, Writes, limits::SYNC_REQUEST_PERIOD};
 
 /// The name of the session token in errors.
 const FIELD: &str = "Grapevine-Token";
@@ -64,11 +64,11 @@ impl Service {
         if lacking(&self.store.snapshot()) == 0 {
             return Ok(());
         }
-        let Some(permit) = self.waiting.try_acquire(caller) else {
+        let Some(permit) = self.limits.sessions.try_acquire(caller) else {
             let detail = "too many requests wait for writes from other nodes; try again";
             return Err(behind(detail.to_owned()));
         };
-        let deadline = Instant::now() + self.token_wait;
+        let deadline = Instant::now() + self.settings.token_wait;
         let mut commits = self.store.changes();
         loop {
             commits.borrow_and_update();
@@ -80,7 +80,7 @@ impl Service {
             if now >= deadline {
                 return Err(behind(missing_writes(missing)));
             }
-            self.waiting.request_sync(&*self.cluster);
+            self.limits.sessions.request_sync(&*self.cluster);
             tokio::select! {
                 Ok(()) = commits.changed() => permit.pause().await,
                 () = self.closing.cancelled() => return Err(ServiceError::closing()),

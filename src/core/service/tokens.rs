@@ -35,7 +35,7 @@ impl Service {
         audit_creation(
             caller,
             CREATE,
-            self.grants.create_first(self.clock.unix_ms()),
+            self.access.grants.create_first(self.clock.unix_ms()),
         )
         .await
     }
@@ -73,7 +73,8 @@ impl Service {
     }
 
     fn grants_for(&self, caller: &Caller) -> Grants {
-        self.grants
+        self.access
+            .grants
             .for_request(caller.grant().map(|grant| &**grant))
     }
 
@@ -85,7 +86,7 @@ impl Service {
         render: impl Fn(&TokenInfo) -> Result<Vec<u8>, ServiceError> + Send + 'static,
     ) -> Result<Page, ServiceError> {
         caller.require(Role::Admin)?;
-        let (tokens, epoch) = (self.reader(caller), self.grants.epoch()?);
+        let (tokens, epoch) = (self.reader(caller), self.access.grants.epoch()?);
         let tokens = tokens.list(Collection::Tokens, request, move |_, id, entity| {
             let grant = GrantId::parse(id.key()).and_then(|id| Grant::read(id, entity));
             let info = grant.map(|grant| info(&grant, grant.is_suspended(epoch)));
@@ -97,14 +98,20 @@ impl Service {
     /// Returns an access token.
     pub fn token(&self, caller: &Caller, id: GrantId) -> Result<TokenInfo, ServiceError> {
         caller.require(Role::Admin)?;
-        let grant = self.grants.find(id)?.ok_or_else(no_token)?;
-        Ok(info(&grant, grant.is_suspended(self.grants.epoch()?)))
+        let grant = self.access.grants.find(id)?.ok_or_else(no_token)?;
+        Ok(info(
+            &grant,
+            grant.is_suspended(self.access.grants.epoch()?),
+        ))
     }
 
     /// Creates a ticket, with which the client opens live streams for a short time.
     pub fn create_ticket(&self, caller: &Caller) -> Result<Ticket, ServiceError> {
         caller.require(Role::Read)?;
-        let (ticket, expires_ms) = self.guard.ticket(&caller.principal, self.clock.unix_ms());
+        let (ticket, expires_ms) = self
+            .access
+            .guard
+            .ticket(&caller.principal, self.clock.unix_ms());
         Ok(Ticket {
             ticket,
             expires_at: rfc3339(Timestamp::from_unix_ms(expires_ms)),

@@ -11,7 +11,7 @@ use std::collections::BTreeSet;
 use futures_util::future::BoxFuture;
 use grapevine_crdt::{Dot, Origin};
 use grapevine_model::{PartitionSet, SessionToken};
-use grapevine_service::{Caller, RequiredWrites, Service};
+use grapevine_service::{Caller, Coordinator, RequiredWrites, Service};
 
 /// Raises the known cut to the writes of all reachable replicas. Returns the further writes of
 /// the last holder, whose release has recorded `released`.
@@ -20,7 +20,7 @@ pub(crate) async fn gather_for_new_holder(
     caller: &Caller,
     released: Option<String>,
 ) -> SessionToken {
-    service.raise_known_cut().await;
+    Coordinator::new(service).raise_known_cut().await;
     let released = Box::pin(async { released });
     released_elsewhere(service, caller, released, PartitionSet::USER).await
 }
@@ -32,7 +32,9 @@ pub(crate) async fn writes_of_earlier_holders(
     released: BoxFuture<'_, Option<String>>,
     partitions: PartitionSet,
 ) -> RequiredWrites {
-    let mut writes = service.writes_of_all_replicas(partitions).await;
+    let mut writes = Coordinator::new(service)
+        .writes_of_all_replicas(partitions)
+        .await;
     let elsewhere = released_elsewhere(service, caller, released, partitions).await;
     for (partition, vector) in elsewhere.writes() {
         writes.insert(partition, vector);
@@ -51,7 +53,7 @@ fn released_elsewhere<'a>(
         let mut members = service.cluster().members().await;
         members.retain(|member| member.alive);
         let alive: BTreeSet<Origin> = members.iter().map(|it| it.replica.into()).collect();
-        members.retain(|member| !service.is_connected_to(&member.name));
+        members.retain(|member| !Coordinator::new(service).is_connected_to(&member.name));
         let mut token = SessionToken::default();
         if members.is_empty() {
             return token;
@@ -60,7 +62,9 @@ fn released_elsewhere<'a>(
         let released = released.and_then(|text| SessionToken::from_text(&text).ok());
         let mut released = released.unwrap_or_default();
         released.retain(|origin| alive.contains(&origin));
-        let writes = service.resolve(caller, &released, partitions).await;
+        let writes = Coordinator::new(service)
+            .resolve_token(caller, &released, partitions)
+            .await;
         for (partition, vector) in writes.unwrap_or_default().0 {
             for (writer, seq) in vector.iter() {
                 if members.iter().any(|member| member.replica == writer) {

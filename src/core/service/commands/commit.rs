@@ -14,9 +14,8 @@ use super::{
     run_all,
 };
 use crate::{
-    Caller, Service, ServiceError, Session, Writes,
-    audit::AuditEntry,
-    sharding::{Commits, RequiredWrites},
+    Caller, Coordinator, RequiredWrites, Service, ServiceError, Session, Writes, audit::AuditEntry,
+    sharding::Commits,
 };
 
 /// The number of writes that [`Service::write_in_chunks`] commits at once.
@@ -62,13 +61,15 @@ impl Service {
             ));
         }
         let needs = self.prepare_writes(caller, &session, &partitions).await?;
-        if needs.is_none() {
+        let mut hints = Vec::new();
+        if needs.is_some() {
+            hints = self.prepare_hints(caller, &writes);
+        } else {
             self.wait_for_earlier_holders(caller, &writes).await?;
             for write in writes.iter_mut().flatten() {
                 self.renew_message_id(write)?;
             }
         }
-        let hints = self.prepare_hints(caller, &writes);
         let commit = self.commit(caller, needs.as_ref(), writes, Commits::One);
         let mut result = commit.await?;
         if let Some(full) = result.full {
@@ -212,9 +213,9 @@ impl Service {
         session: &Session,
         partitions: &BTreeSet<PartitionId>,
     ) -> Result<Option<RequiredWrites>, ServiceError> {
-        if self.router.is_sharded() {
+        if self.is_sharded() {
             let partitions = partitions.iter().copied().collect();
-            return Box::pin(self.needs(caller, session, partitions))
+            return Box::pin(Coordinator::new(self).required_writes(caller, session, partitions))
                 .await
                 .map(Some);
         }
@@ -222,9 +223,34 @@ impl Service {
         waiting.await.map(|()| None)
     }
 
+    /// Waits for the writes of earlier holders, before a later one first writes to an entity. That
+    /// write replaces the entity by what this node has.
+    pub(crate) async fn wait_for_earlier_holders(
+        &self,
+        caller: &Caller,
+        writes: &[Result<Write, ServiceError>],
+    ) -> Result<(), ServiceError> {
+        let (mut lease, mut partitions) = (None, BTreeSet::new());
+        for write in writes.iter().flatten() {
+            // All writes of a request name the same lease.
+            if let Some(fence) = &write.preconditions.lease {
+                let stored = self.store.snapshot().entity(&write.id)?;
+                if stored.is_none_or(|entity| entity.fence() < Some(fence)) {
+                    lease = Some(fence.lease.clone());
+                    partitions.insert(write.id.partition());
+                }
+            }
+        }
+        let (Some(hook), Some(lease)) = (&self.lease_hook, lease) else {
+            return Ok(());
+        };
+        hook.wait_for_earlier_holders(self, caller, lease, partitions)
+            .await
+    }
+
     /// Like [`Self::prepare_writes`], for a request without a session.
     fn without_session(&self) -> Option<RequiredWrites> {
-        self.router.is_sharded().then(RequiredWrites::default)
+        self.is_sharded().then(RequiredWrites::default)
     }
 
     /// Makes authorized writes in one durable commit, until it is full. With `needs`, it sends all
@@ -295,7 +321,7 @@ impl Service {
     pub(crate) fn context(&self, caller: &Caller) -> CommitContext {
         let request = RequestContext {
             now_ms: self.clock.unix_ms(),
-            region: self.region.clone(),
+            region: self.settings.region.clone(),
             writer: caller.writer(),
             only: caller.limit().map(|limit| limit.collection),
             grant: caller.grant().cloned(),

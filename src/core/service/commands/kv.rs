@@ -11,7 +11,7 @@ use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
 use super::{Reply, Writer};
-use crate::{Preconditions, Service, ServiceError, Tag};
+use crate::{Preconditions, ServiceError, Tag};
 
 /// The maximum lifetime of a value: a hundred years, in seconds.
 pub const MAX_TTL_S: u64 = 3_153_600_000;
@@ -25,30 +25,6 @@ pub enum KvCommand {
     Delete,
     /// Adds to the number, which may be negative. A key without a value stands at 0.
     Add(i64),
-}
-
-impl Service {
-    /// Returns the command that stores `bytes` with a media type and a lifetime in seconds.
-    pub fn put_value(
-        &self,
-        content_type: &str,
-        bytes: &[u8],
-        ttl_s: Option<u64>,
-    ) -> Result<KvCommand, ServiceError> {
-        let expires_ms = self.expires_ms(ttl_s)?;
-        Ok(KvCommand::Put(kv::encode(content_type, bytes, expires_ms)?))
-    }
-
-    /// Returns the time at which something with a lifetime of `ttl_s` seconds expires (milliseconds
-    /// since 1970).
-    pub fn expires_ms(&self, ttl_s: Option<u64>) -> Result<Option<u64>, ServiceError> {
-        if ttl_s.is_some_and(|seconds| !(1..=MAX_TTL_S).contains(&seconds)) {
-            let detail = format!("ttl must be a whole number of seconds from 1 to {MAX_TTL_S}");
-            return Err(ServiceError::invalid("ttl", detail));
-        }
-        let now_ms = self.clock.unix_ms();
-        Ok(ttl_s.map(|seconds| now_ms.saturating_add(seconds.saturating_mul(1_000))))
-    }
 }
 
 impl KvCommand {

@@ -11,6 +11,7 @@
 //!
 //! A feature adds commands of its own with the trait in `feature_command`.
 
+mod builders;
 mod command;
 mod commit;
 mod counters;

@@ -5,21 +5,20 @@
 //! key, where a retry finds it. Two nodes that do not know of each other's record may each post a
 //! message; then the record decides which one is listed.
 
-use grapevine_api::{Message, MessageBody, RetentionBody};
+use grapevine_api::Message;
 use grapevine_crdt::LwwMap;
 use grapevine_model::{
-    Channel, EntityId, MessageDraft, MessageId, PostRecord, Retention, Topic, TopicEntity,
-    read_topic_key,
+    EntityId, MessageDraft, MessageId, PostRecord, Retention, Topic, TopicEntity, read_topic_key,
 };
 use serde::{Deserialize, Serialize};
 
-use super::{Command, Reply, Write, Writer};
-use crate::{IDEMPOTENCY_KEY, Preconditions, Service, ServiceError, Tag, to_api};
+use super::{Reply, Writer};
+use crate::{IDEMPOTENCY_KEY, Preconditions, ServiceError, Tag, to_api};
 
 /// A change of a topic.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub enum TopicCommand {
-    /// Posts a message: see [`Service::post_message`].
+    /// Posts a message: see [`post_message`](crate::Service::post_message).
     Post {
         /// The content.
         draft: MessageDraft,
@@ -29,95 +28,8 @@ pub enum TopicCommand {
     },
     /// Deletes a message.
     Delete,
-    /// Sets how many messages the topic keeps: see [`Service::set_retention`].
+    /// Sets how many messages the topic keeps: see [`set_retention`](crate::Service::set_retention).
     SetRetention(Retention),
-}
-
-impl Service {
-    /// Returns the write that posts a message to `topic`. `request` is the digest of the
-    /// idempotency key.
-    pub fn post_message(
-        &self,
-        topic: &Topic,
-        message: MessageBody,
-        request: Option<[u8; 16]>,
-    ) -> Result<Write, ServiceError> {
-        let draft = MessageDraft::new(message.author, message.body)?;
-        Ok(Write {
-            id: self.next_message_id(topic)?,
-            command: Command::Topic(TopicCommand::Post { draft, request }),
-            preconditions: Preconditions::default(),
-        })
-    }
-
-    /// Returns the write that posts any bytes to the topic of `channel`.
-    pub fn publish(
-        &self,
-        channel: Channel<'_>,
-        author: String,
-        payload: &[u8],
-    ) -> Result<Write, ServiceError> {
-        let draft = MessageDraft::published(author, channel, payload)?;
-        let request = None;
-        Ok(Write {
-            id: self.next_message_id(&channel.topic())?,
-            command: Command::Topic(TopicCommand::Post { draft, request }),
-            preconditions: Preconditions::default(),
-        })
-    }
-
-    /// Gives a post a new id, so that it sorts after the messages that its session has waited for.
-    pub(crate) fn renew_message_id(&self, write: &mut Write) -> Result<(), ServiceError> {
-        if let Command::Topic(TopicCommand::Post { .. }) = write.command {
-            let (topic, _) = message_id(&write.id)?;
-            write.id = self.next_message_id(&topic)?;
-        } else if let Command::Transaction(writes) = &mut write.command {
-            for write in writes {
-                self.renew_message_id(write)?;
-            }
-        }
-        Ok(())
-    }
-
-    fn next_message_id(&self, topic: &Topic) -> Result<EntityId, ServiceError> {
-        // A wrong time would stay in `message_times`, the clock for message ids.
-        self.check_clock()?;
-        let heard = self.store.snapshot().state().clock();
-        let mut times = self.message_times.lock().expect("no holder panics");
-        times.observe(heard);
-        let time = times.tick(self.clock.unix_ms());
-        let id = MessageId::new(time.map_err(ServiceError::internal)?, rand::random());
-        Ok(topic.message_id(&id))
-    }
-
-    /// Returns the write that sets how many messages `topic` keeps, and for how long. The limits of
-    /// the node are the highest values.
-    pub fn set_retention(
-        &self,
-        topic: &Topic,
-        body: RetentionBody,
-        preconditions: Preconditions,
-    ) -> Result<Write, ServiceError> {
-        let RetentionBody {
-            retain_count: count,
-            retain_seconds: seconds,
-        } = body;
-        for (field, value, max) in [
-            ("retain_count", count, self.retention.count),
-            ("retain_seconds", seconds, self.retention.seconds),
-        ] {
-            let max = max.unwrap_or(u64::MAX);
-            if value.is_some_and(|value| !(1..=max).contains(&value)) {
-                let detail = format!("{field} must be null or a whole number from 1 to {max}");
-                return Err(ServiceError::invalid(field, detail));
-            }
-        }
-        Ok(Write {
-            id: topic.settings_id(),
-            command: Command::Topic(TopicCommand::SetRetention(Retention { count, seconds })),
-            preconditions,
-        })
-    }
 }
 
 impl TopicCommand {
@@ -228,7 +140,7 @@ pub fn message_tag(message: &Message) -> Tag {
     Tag::new(message.id.clone())
 }
 
-fn message_id(id: &EntityId) -> Result<(Topic, MessageId), ServiceError> {
+pub(super) fn message_id(id: &EntityId) -> Result<(Topic, MessageId), ServiceError> {
     match read_topic_key(id.key()) {
         Some((topic, TopicEntity::Message(message))) => Ok((topic, message)),
         Some((_, TopicEntity::Settings | TopicEntity::Request)) | None => Err(no_message()),

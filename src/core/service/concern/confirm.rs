@@ -7,10 +7,7 @@ use grapevine_positions::RequiredWrites;
 use serde::{Deserialize, Serialize};
 use tokio::time::{Instant, interval_at};
 
-use crate::{
-    Service, ServiceError,
-    sharding::{Call, CallKind},
-};
+use crate::{Call, CallKind, Service, ServiceError};
 
 /// Writes arrive by push. After this time without them, the replica asks its peers.
 const PROBE_PERIOD: Duration = Duration::from_millis(200);
@@ -43,7 +40,7 @@ impl Call for ConfirmCall {
             drop(snapshot);
             tokio::select! {
                 changed = commits.changed() => changed.map_err(|_| ServiceError::closing())?,
-                _ = probes.tick() => service.waiting.request_sync(&*service.cluster),
+                _ = probes.tick() => service.limits.sessions.request_sync(&*service.cluster),
             }
         }
     }

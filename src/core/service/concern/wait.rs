@@ -23,7 +23,7 @@ use super::{
     replicas::{RETRY_AFTER, Replicas},
     tracker::TrackedWrites,
 };
-use crate::{Caller, Service, ServiceError, sharding::Call as _};
+use crate::{Call as _, Caller, Service, ServiceError};
 
 impl Service {
     /// Returns the write concern of requests that name none.

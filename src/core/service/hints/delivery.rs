@@ -13,8 +13,8 @@ use tokio_util::sync::CancellationToken;
 
 use super::{HintedWrite, file::StoredHint, id::HintId};
 use crate::{
-    Caller, EditSource, Reply, Service, ServiceError, Write, offline::OfflineWindow,
-    sharding::Commits, sharding::RequiredWrites,
+    Caller, EditSource, Reply, RequiredWrites, Service, ServiceError, Write,
+    offline::OfflineWindow, sharding::Commits,
 };
 
 /// The pause after a round that leaves hints behind. It doubles with each further one.
@@ -51,141 +51,147 @@ impl From<Result<Reply, ServiceError>> for Delivery {
     }
 }
 
-impl Service {
-    /// Delivers hints until `stopping` is cancelled, and then closes their file.
-    pub(crate) async fn deliver_hints(&self, stopping: &CancellationToken) {
-        stopping.run_until_cancelled(self.keep_delivering()).await;
-        self.hints.close().await;
-    }
+/// Delivers hints until `stopping` is cancelled, and then closes their file.
+pub(crate) async fn deliver_hints(service: &Service, stopping: &CancellationToken) {
+    stopping.run_until_cancelled(keep_delivering(service)).await;
+    service.hints.close().await;
+}
 
-    async fn keep_delivering(&self) {
-        let (mut totals, mut shards) = (self.hints.totals.subscribe(), self.router.changes());
-        let mut pause = MIN_RETRY_AFTER;
-        while totals.wait_for(|it| it.range.is_some()).await.is_ok() {
-            shards.mark_unchanged();
-            let newest = totals.borrow().range.map(|(_, newest)| newest);
-            if let Err(error) = Box::pin(self.deliver_all()).await {
-                tracing::warn!(%error, "cannot deliver hints");
+async fn keep_delivering(service: &Service) {
+    let (mut totals, mut shards) = (service.hints.totals.subscribe(), service.router.changes());
+    let mut pause = MIN_RETRY_AFTER;
+    while totals.wait_for(|it| it.range.is_some()).await.is_ok() {
+        shards.mark_unchanged();
+        let newest = totals.borrow().range.map(|(_, newest)| newest);
+        if let Err(error) = Box::pin(deliver_all(service)).await {
+            tracing::warn!(%error, "cannot deliver hints");
+        }
+        sleep(MIN_RETRY_AFTER).await;
+        let new_hint = totals.wait_for(|it| it.range.map(|(_, id)| id) != newest);
+        pause = tokio::select! {
+            () = sleep(pause.saturating_sub(MIN_RETRY_AFTER)) => MAX_RETRY_AFTER.min(pause * 2),
+            Ok(()) = shards.changed() => MIN_RETRY_AFTER,
+            true = async { new_hint.await.is_ok() } => MIN_RETRY_AFTER,
+        };
+    }
+}
+
+/// Sends each hint whose partition has a replica once.
+async fn deliver_all(service: &Service) -> Result<(), ServiceError> {
+    let mut partitions: PartitionSet = service
+        .hints
+        .totals
+        .borrow()
+        .counts
+        .keys()
+        .copied()
+        .collect();
+    let mut after = None;
+    loop {
+        let reachable = partitions
+            .iter()
+            .filter(|it| !service.router.candidates(*it).is_empty());
+        partitions = reachable.collect();
+        if partitions.is_empty() {
+            return Ok(());
+        }
+        let read = service
+            .hints
+            .with_file(move |file| file.read(after, partitions));
+        let hints = read.await?;
+        let Some(last) = hints.last() else {
+            return Ok(());
+        };
+        after = Some(last.id);
+        let refusals = hints
+            .iter()
+            .filter_map(|it| Some((it.id, it.refusal.clone()?)));
+        let refusals = refusals.collect();
+        let results = deliver(service, hints).await?;
+        record_deliveries(service, results, &refusals).await?;
+    }
+}
+
+/// Sends hints to their replicas, each in the name of the client that wrote it.
+async fn deliver(
+    service: &Service,
+    hints: Vec<StoredHint<HintedWrite>>,
+) -> Result<Vec<(HintId, Delivery)>, ServiceError> {
+    let mut by_client: BTreeMap<_, (Caller, Vec<HintId>, Vec<_>)> = BTreeMap::new();
+    let (mut results, window) = (Vec::new(), service.offline_window()?);
+    for StoredHint { id, write, .. } in hints {
+        let Some(write) = write else {
+            results.push((id, Delivery::Refused(UNREADABLE.to_owned())));
+            continue;
+        };
+        let caller = service.forwarded_caller(&write.origin);
+        match write_of_hint(service, id, write, &window) {
+            Ok(write) => {
+                let client = by_client.entry(caller.grant().map(|grant| grant.id()));
+                let (_, ids, writes) = client.or_insert((caller, Vec::new(), Vec::new()));
+                ids.push(id);
+                writes.push(Ok(write));
             }
-            sleep(MIN_RETRY_AFTER).await;
-            let new_hint = totals.wait_for(|it| it.range.map(|(_, id)| id) != newest);
-            pause = tokio::select! {
-                () = sleep(pause.saturating_sub(MIN_RETRY_AFTER)) => MAX_RETRY_AFTER.min(pause * 2),
-                Ok(()) = shards.changed() => MIN_RETRY_AFTER,
-                true = async { new_hint.await.is_ok() } => MIN_RETRY_AFTER,
-            };
+            Err(result) => results.push((id, result)),
         }
     }
+    for (caller, ids, writes) in by_client.into_values() {
+        let needs = RequiredWrites::default();
+        let committed = service.commit(&caller, Some(&needs), writes, Commits::Many);
+        let replies = committed.await?.replies.into_iter();
+        let replies = replies.map(|outcome| outcome.map(|(reply, _)| reply).into());
+        results.extend(ids.into_iter().zip(replies));
+    }
+    Ok(results)
+}
 
-    /// Sends each hint whose partition has a replica once.
-    async fn deliver_all(&self) -> Result<(), ServiceError> {
-        let mut partitions: PartitionSet =
-            self.hints.totals.borrow().counts.keys().copied().collect();
-        let mut after = None;
-        loop {
-            let reachable = partitions
-                .iter()
-                .filter(|it| !self.router.candidates(*it).is_empty());
-            partitions = reachable.collect();
-            if partitions.is_empty() {
-                return Ok(());
-            }
-            let read = self
-                .hints
-                .with_file(move |file| file.read(after, partitions));
-            let hints = read.await?;
-            let Some(last) = hints.last() else {
-                return Ok(());
-            };
-            after = Some(last.id);
-            let refusals = hints
-                .iter()
-                .filter_map(|it| Some((it.id, it.refusal.clone()?)));
-            let refusals = refusals.collect();
-            let results = self.deliver(hints).await?;
-            self.record_deliveries(results, &refusals).await?;
-        }
+/// Returns the offline edit of a hint, or the result if it cannot be sent. The edit keeps the
+/// time of the hint (invariant 28).
+fn write_of_hint(
+    service: &Service,
+    id: HintId,
+    hint: HintedWrite,
+    window: &OfflineWindow,
+) -> Result<Write, Delivery> {
+    // A replica would lower a time that its clock has not passed. The call moves that clock.
+    if service.logical_now_ms() <= id.unix_ms() {
+        return Err(Delivery::Postponed);
     }
+    service
+        .store
+        .observe(Timestamp::from_unix_ms(id.unix_ms() + 1));
+    let source = EditSource::Hint(hint.into_edit(id));
+    let edit = service
+        .features
+        .read_edit(&source)
+        .map_err(|_| Delivery::Refused(UNREADABLE.to_owned()))?;
+    let time = Timestamp::from_unix_ms(id.unix_ms());
+    let write = window.write(edit, source, time, Arc::default());
+    write.ok_or_else(|| Delivery::Refused(TOO_OLD.to_owned()))
+}
 
-    /// Sends hints to their replicas, each in the name of the client that wrote it.
-    async fn deliver(
-        &self,
-        hints: Vec<StoredHint<HintedWrite>>,
-    ) -> Result<Vec<(HintId, Delivery)>, ServiceError> {
-        let mut by_client: BTreeMap<_, (Caller, Vec<HintId>, Vec<_>)> = BTreeMap::new();
-        let (mut results, window) = (Vec::new(), self.offline_window()?);
-        for StoredHint { id, write, .. } in hints {
-            let Some(write) = write else {
-                results.push((id, Delivery::Refused(UNREADABLE.to_owned())));
-                continue;
-            };
-            let caller = self.forwarded_caller(&write.origin);
-            match self.write_of_hint(id, write, &window) {
-                Ok(write) => {
-                    let client = by_client.entry(caller.grant().map(|grant| grant.id()));
-                    let (_, ids, writes) = client.or_insert((caller, Vec::new(), Vec::new()));
-                    ids.push(id);
-                    writes.push(Ok(write));
-                }
-                Err(result) => results.push((id, result)),
-            }
+/// Deletes the merged hints, and stores the refusals that are not in `stored`.
+async fn record_deliveries(
+    service: &Service,
+    results: Vec<(HintId, Delivery)>,
+    stored: &BTreeMap<HintId, String>,
+) -> Result<(), ServiceError> {
+    let (mut done, mut refused) = (Vec::new(), Vec::new());
+    for (id, result) in results {
+        match result {
+            Delivery::Merged => done.push(id),
+            Delivery::Refused(why) if stored.get(&id) != Some(&why) => refused.push((id, why)),
+            Delivery::Refused(_) | Delivery::Postponed => {}
         }
-        for (caller, ids, writes) in by_client.into_values() {
-            let needs = RequiredWrites::default();
-            let committed = self.commit(&caller, Some(&needs), writes, Commits::Many);
-            let replies = committed.await?.replies.into_iter();
-            let replies = replies.map(|outcome| outcome.map(|(reply, _)| reply).into());
-            results.extend(ids.into_iter().zip(replies));
-        }
-        Ok(results)
     }
-
-    /// Returns the offline edit of a hint, or the result if it cannot be sent. The edit keeps the
-    /// time of the hint (invariant 28).
-    fn write_of_hint(
-        &self,
-        id: HintId,
-        hint: HintedWrite,
-        window: &OfflineWindow,
-    ) -> Result<Write, Delivery> {
-        // A replica would lower a time that its clock has not passed. The call moves that clock.
-        if self.logical_now_ms() <= id.unix_ms() {
-            return Err(Delivery::Postponed);
-        }
-        self.store
-            .observe(Timestamp::from_unix_ms(id.unix_ms() + 1));
-        let source = EditSource::Hint(hint.into_edit(id));
-        let edit = self
-            .features
-            .read_edit(&source)
-            .map_err(|_| Delivery::Refused(UNREADABLE.to_owned()))?;
-        let time = Timestamp::from_unix_ms(id.unix_ms());
-        let write = window.write(edit, source, time, Arc::default());
-        write.ok_or_else(|| Delivery::Refused(TOO_OLD.to_owned()))
+    if !done.is_empty() || !refused.is_empty() {
+        let update = service
+            .hints
+            .with_file(move |file| file.update(&done, &refused));
+        service
+            .hints
+            .delivered
+            .fetch_add(update.await?, Ordering::Relaxed);
     }
-
-    /// Deletes the merged hints, and stores the refusals that are not in `stored`.
-    async fn record_deliveries(
-        &self,
-        results: Vec<(HintId, Delivery)>,
-        stored: &BTreeMap<HintId, String>,
-    ) -> Result<(), ServiceError> {
-        let (mut done, mut refused) = (Vec::new(), Vec::new());
-        for (id, result) in results {
-            match result {
-                Delivery::Merged => done.push(id),
-                Delivery::Refused(why) if stored.get(&id) != Some(&why) => refused.push((id, why)),
-                Delivery::Refused(_) | Delivery::Postponed => {}
-            }
-        }
-        if !done.is_empty() || !refused.is_empty() {
-            let update = self
-                .hints
-                .with_file(move |file| file.update(&done, &refused));
-            self.hints
-                .delivered
-                .fetch_add(update.await?, Ordering::Relaxed);
-        }
-        Ok(())
-    }
+    Ok(())
 }

@@ -15,7 +15,8 @@ use crate::{Caller, Page, PageRequest, Replies, Reply, Service, ServiceError, Wr
 const MAX_CLOCK_WAIT: Duration = Duration::from_secs(2);
 
 impl Service {
-    /// Returns the writes that may become hints, each with its index. Call it before they are sent.
+    /// Returns the writes that may become hints, each with its index. Call it before they are
+    /// forwarded.
     pub(crate) fn prepare_hints(
         &self,
         caller: &Caller,
@@ -24,7 +25,7 @@ impl Service {
         let allows_hints = caller
             .tracker()
             .is_some_and(|it| it.concern() == WriteConcern::Any);
-        if !allows_hints || !self.router.is_sharded() {
+        if !allows_hints {
             return Vec::new();
         }
         let origin = self.origin(caller);

@@ -15,6 +15,7 @@ mod hint;
 mod id;
 mod store;
 
+pub(crate) use delivery::deliver_hints;
 pub use file::HintFileError;
 pub(crate) use hint::HintedWrite;
 pub use store::Hints;

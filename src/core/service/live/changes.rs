@@ -18,8 +18,8 @@ use serde_json::json;
 use tokio::runtime::Handle;
 
 use crate::{
-    Caller, ChangeItem, ChangesRead, CutView, Features, Filter, PositionError, Positions, Service,
-    ServiceError, Session,
+    Caller, ChangeItem, ChangesRead, Coordinator, CutView, Features, Filter, PositionError,
+    Positions, Service, ServiceError, Session,
     live::filter::Selection,
     long_read,
     long_read::begin_remote_read,
@@ -56,7 +56,10 @@ impl Service {
             .await?;
         if let Some(needs) = needs {
             let lacking = |view: &CutView| needs.lacking_in(&view.state);
-            let waited = self.wait_for_cut(caller, PartitionSet::USER, lacking).await;
+            let coordinator = Coordinator::new(self);
+            let waited = coordinator
+                .wait_for_cut(caller, PartitionSet::USER, lacking)
+                .await;
             waited.map_err(|missing| behind(missing_writes(missing)))?;
         }
         let budget = DeltaBudget {
@@ -90,7 +93,9 @@ impl Service {
         render: impl FnOnce(ChangesRead) -> T + Send + 'static,
     ) -> Result<T, ServiceError> {
         if view.is_sharded() {
-            let page = self.read_sharded((&view, position), since, budget, (&selection, caller));
+            let coordinator = Coordinator::new(self);
+            let page =
+                coordinator.read_page((&view, position), since, budget, (&selection, caller));
             let page = page.await?;
             return long_read(move || Ok(render(page))).await;
         }
@@ -122,7 +127,8 @@ impl Service {
         begin_remote_read(runtime)?;
         runtime.block_on(async {
             let (view, position) = self.checkpoints.now().await?;
-            self.read_sharded((&view, position), since, budget, (selection, caller))
+            Coordinator::new(self)
+                .read_page((&view, position), since, budget, (selection, caller))
                 .await
         })
     }
@@ -140,7 +146,8 @@ impl Service {
                 self.wait_for_position(caller, since).await?;
             }
             if self.is_sharded() {
-                self.prepare_known_cut(caller, since, (partitions, selection))
+                Coordinator::new(self)
+                    .prepare_known_cut(caller, since, (partitions, selection))
                     .await?;
             }
             Ok(())

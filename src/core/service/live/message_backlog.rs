@@ -11,7 +11,7 @@ use grapevine_store::Snapshot;
 
 use super::messages::{MessageRange, PAGE, first_key, message_item, missed_ids, scan_page};
 use crate::{
-    ChangeItem, CutView, Service, ServiceError, long_read,
+    ChangeItem, Coordinator, CutView, Service, ServiceError, long_read,
     sharding::{MessagesCall, require_base},
 };
 
@@ -120,7 +120,7 @@ impl MessageBacklog {
                 .await
             }
             Self::Remote(call) => {
-                let (items, next) = service.read_messages(*call).await?;
+                let (items, next) = Coordinator::new(service).read_messages(*call).await?;
                 Ok((items, next.map(Box::new).map(Self::Remote)))
             }
         }

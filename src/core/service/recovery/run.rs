@@ -58,7 +58,7 @@ impl Service {
             // An earlier attempt may have recovered what is now unchanged.
             self.confirm_later(caller, PartitionSet::USER)?;
         }
-        let Ok(permit) = self.bundle_imports.try_acquire() else {
+        let Ok(permit) = self.limits.bundle_imports.try_acquire() else {
             let detail = "another backup or bundle is being read; try again later";
             return Err(ServiceError::Unavailable(detail.to_owned()));
         };
@@ -107,7 +107,10 @@ impl Recovery<'_> {
         let mut report = RecoveryReport::default();
         let mut written = Writes::default();
         while let Some(chunk) = chunks.recv().await {
-            let (reader, retention) = (service.read(caller, &session).await?, service.retention);
+            let (reader, retention) = (
+                service.read(caller, &session).await?,
+                service.settings.retention,
+            );
             let (features, overwrite) = (service.features.clone(), self.options.overwrite);
             let planned =
                 long_read(move || plan_chunk(&reader, &features, chunk, retention, overwrite));

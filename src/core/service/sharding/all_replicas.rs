@@ -6,13 +6,13 @@ use grapevine_model::{PartitionId, PartitionSet};
 use grapevine_positions::LOWER_AFTER;
 use tokio::time::{Instant, sleep};
 
-use crate::Service;
+use super::Coordinator;
 
 /// Maximum time for which a request waits until the known cut has dropped lost writes.
 const MAX_LOWERING_WAIT: Duration = LOWER_AFTER.saturating_mul(3);
 const LOWERING_CHECK_PERIOD: Duration = Duration::from_millis(100);
 
-impl Service {
+impl Coordinator<'_> {
     /// Raises the known cut to the writes of all reachable replicas. Only with a layout.
     pub async fn raise_known_cut(&self) {
         let known = &self.router.known;

@@ -6,8 +6,10 @@ use grapevine_model::{PartitionId, PartitionSet};
 use tokio::time::{Instant, sleep};
 use uuid::Uuid;
 
-use super::{Router, Routes, failures::RECONNECT_WITHIN};
-use crate::ServiceError;
+use crate::{
+    ServiceError,
+    calls::{RECONNECT_WITHIN, Router, Routes},
+};
 
 /// The time for which a request tries replicas again that have refused it. While a partition moves,
 /// the shard map is out of date for a moment.

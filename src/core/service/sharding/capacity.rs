@@ -6,19 +6,18 @@ use grapevine_cluster::Route;
 use grapevine_model::{LayoutId, PartitionId, PartitionSet};
 use serde::{Deserialize, Serialize};
 
-use super::{Call, CallKind};
-use crate::{Service, ServiceError};
+use crate::{Call, CallKind, Service, ServiceError};
 
 /// The longest wait for the response of a member to a rebalance.
 pub(super) const CAPACITY_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Asks a member for its [`Capacity`].
 #[derive(Debug, Serialize, Deserialize)]
-pub(super) struct CapacityCall;
+pub(crate) struct CapacityCall;
 
 /// The facts about one member that a rebalance needs.
 #[derive(Debug, Serialize, Deserialize)]
-pub(super) struct Capacity {
+pub(crate) struct Capacity {
     /// The partitions of user data that it has in full.
     pub(super) present: PartitionSet,
     /// The layout that it has stored.

@@ -19,8 +19,11 @@ use serde::{Deserialize, Serialize};
 use tokio::{sync::Semaphore, task::spawn_blocking, time::Instant};
 use uuid::Uuid;
 
-use super::{Attempts, Call, CallFailure, CallKind, needs::require_writes};
-use crate::{Service, ServiceError, live::filter::Selection};
+use super::{
+    Attempts, Coordinator,
+    sessions::{require_writes, wait_for_required},
+};
+use crate::{Call, CallFailure, CallKind, Selection, Service, ServiceError};
 
 /// Each further round of calls for one page covers this many times more writes.
 const ROUND_GROWTH: u64 = 4;
@@ -41,7 +44,7 @@ pub(super) struct PageStart {
 
 /// Asks for one page of the changes in some partitions.
 #[derive(Debug, Serialize, Deserialize)]
-pub(super) struct ChangesCall {
+pub(crate) struct ChangesCall {
     partitions: PartitionSet,
     /// The writes that the client has; `None` in a first reading.
     base: Option<RequiredWrites>,
@@ -55,7 +58,7 @@ pub(super) struct ChangesCall {
 
 /// One page of changes.
 #[derive(Debug, Default, Serialize, Deserialize)]
-pub(super) struct ChangesResponse {
+pub(crate) struct ChangesResponse {
     /// The current entities, in the order of their partitions.
     pub(super) entities: Vec<(EntityId, Entity)>,
     /// `None` after the last page.
@@ -126,7 +129,7 @@ impl Call for ChangesCall {
     type Response = ChangesResponse;
 
     async fn run(self, service: &Service) -> Result<ChangesResponse, ServiceError> {
-        service.wait_for_needs(self.partitions, &self.needs).await?;
+        wait_for_required(service, self.partitions, &self.needs).await?;
         let snapshot = service.store.snapshot();
         let positions = Arc::clone(service.checkpoints.positions());
         let store = service.store.identity().store_id;
@@ -200,7 +203,7 @@ pub(super) async fn change_read<T: Send + 'static>(
 /// The entities of one partition, and the start of its next page if they are not all.
 type PartitionPage = (Vec<(EntityId, Entity)>, Option<PageStart>);
 
-impl Service {
+impl Coordinator<'_> {
     /// Returns the page of `range` that begins at `start`, with the entities that `includes`
     /// accepts. Each round calls the replicas of as many partitions as may fill the page.
     pub(super) async fn gather_changes(
@@ -309,7 +312,9 @@ impl Service {
         replica: Uuid,
         call: C,
     ) -> Result<C::Response, CallFailure> {
-        self.call(replica, &call, self.call_timeout()).await
+        self.service
+            .call(replica, &call, self.service.call_timeout())
+            .await
     }
 }
 

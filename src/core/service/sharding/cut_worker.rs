@@ -11,8 +11,8 @@ use grapevine_positions::{CutRefresher, LOWER_AFTER};
 use tokio::time::sleep;
 use uuid::Uuid;
 
-use super::router::Routes;
-use crate::Service;
+use super::Coordinator;
+use crate::{Service, calls::Routes};
 
 /// The pause between two attempts doubles from the first value to the second.
 const MIN_RETRY_DELAY: Duration = Duration::from_millis(50);
@@ -24,13 +24,16 @@ impl CutRefresher for Service {
     }
 
     fn refresh_all(&self) -> BoxFuture<'_, bool> {
-        Box::pin(async { self.refresh(PartitionSet::USER).await.is_empty() })
+        Box::pin(async {
+            let stale = Coordinator::new(self).refresh(PartitionSet::USER).await;
+            stale.is_empty()
+        })
     }
 }
 
-impl Service {
+impl Coordinator<'_> {
     /// Runs until the driver stops.
-    pub(super) async fn maintain_known_cut(&self) {
+    pub(crate) async fn maintain_known_cut(&self) {
         if self
             .router
             .changes()

@@ -15,7 +15,7 @@ use tokio::time::{Instant, sleep, sleep_until};
 use uuid::Uuid;
 
 use super::{
-    MessagesCall,
+    Coordinator, MessagesCall,
     changes::{ChangeRange, PageStart},
 };
 use crate::{
@@ -198,7 +198,7 @@ impl Follower {
             return Ok(());
         };
         // Another replica may become the source.
-        self.service.refresh(changed).await;
+        self.coordinator().refresh(changed).await;
         Err(failure.unwrap_or_else(|| router.no_replica(unread)))
     }
 
@@ -217,7 +217,7 @@ impl Follower {
         );
         loop {
             let call = range.call(partitions, start, PAGE);
-            let page = self.service.read_changes_on(replica, call).await?;
+            let page = self.coordinator().read_changes_on(replica, call).await?;
             // Only a partition that one snapshot has given in full is complete up to its vector.
             let is_whole = |id: &PartitionId| {
                 (*id != start.partition || start.after.is_none())
@@ -262,7 +262,7 @@ impl Follower {
             (seen != *known).then(|| MessagesCall::new(topic, seen, known.clone(), None));
         while let Some(call) = next {
             let items;
-            (items, next) = self.service.read_messages(call).await?;
+            (items, next) = self.coordinator().read_messages(call).await?;
             let is_last = next.is_none() && !items.is_empty();
             self.send(items, is_last.then(|| self.position_text(view)).flatten());
         }
@@ -289,6 +289,10 @@ impl Follower {
             .feed
             .send(&self.listeners, view.number, changes);
         true
+    }
+
+    fn coordinator(&self) -> Coordinator<'_> {
+        Coordinator::new(&self.service)
     }
 
     fn position_text(&self, view: &CutView) -> Option<String> {

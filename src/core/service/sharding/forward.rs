@@ -12,11 +12,12 @@ use tokio::time::Instant;
 use uuid::Uuid;
 
 use super::{
-    Attempts, Call, CallFailure, RequiredWrites, Routes,
+    Attempts, Coordinator,
     replica::{WriteCall, WriteResponse, has_references},
 };
 use crate::{
-    Caller, Command, FeatureCommand, Outcome, Reply, Service, ServiceError, Write, commands::Full,
+    Call, CallFailure, Caller, Command, FeatureCommand, Outcome, Reply, RequiredWrites, Service,
+    ServiceError, Write, calls::Routes, commands::Full,
 };
 
 /// The approximate size limit for the replies of all replicas to one request. Further writes are
@@ -264,7 +265,7 @@ impl Forwarding<'_> {
                         self.reply_bytes += reply.bytes();
                         part.write.note_forwarded(receipts);
                         for receipt in receipts {
-                            self.service.note_write(store, receipt);
+                            Coordinator::new(self.service).note_write(store, receipt);
                         }
                     }
                     let index = part.index;

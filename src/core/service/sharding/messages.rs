@@ -6,9 +6,13 @@ use grapevine_model::{Collection, EntityId, PartitionId, PartitionSet, Topic};
 use grapevine_positions::{PositionError, RequiredWrites, retains_deletions_in};
 use serde::{Deserialize, Serialize};
 
-use super::{Call, CallFailure, CallKind, changes::change_read, needs::require_writes};
+use super::{
+    Coordinator,
+    changes::change_read,
+    sessions::{require_writes, wait_for_required},
+};
 use crate::{
-    ChangeItem, Service, ServiceError,
+    Call, CallFailure, CallKind, ChangeItem, Service, ServiceError,
     live::messages::{MessageRange, first_page, scan_page},
 };
 
@@ -64,7 +68,7 @@ impl Call for MessagesCall {
         let (topic, partition) = self.topic()?;
         let partitions = PartitionSet::from(partition);
         let needs = RequiredWrites::from_vectors(partitions, |_| &self.upto);
-        service.wait_for_needs(partitions, &needs).await?;
+        wait_for_required(service, partitions, &needs).await?;
         let snapshot = service.store.snapshot();
         require_writes(&snapshot, partitions, &needs)?;
         let positions = service.checkpoints.positions().clone();
@@ -93,7 +97,7 @@ impl Call for MessagesCall {
     }
 }
 
-impl Service {
+impl Coordinator<'_> {
     /// Returns a page of messages from a replica, and the call for the next page.
     pub(crate) async fn read_messages(
         &self,

@@ -14,11 +14,11 @@ use grapevine_positions::{LOST_AFTER, begin_page, last_position, loss_count_of};
 use grapevine_store::DeltaBudget;
 use tokio::time::{Instant, sleep_until};
 
-use super::changes::{ChangeRange, PageStart};
-use crate::{
-    Caller, ChangesRead, CutView, PositionError, Positions, Service, ServiceError,
-    live::filter::Selection,
+use super::{
+    Coordinator,
+    changes::{ChangeRange, PageStart},
 };
+use crate::{Caller, ChangesRead, CutView, PositionError, Positions, Selection, ServiceError};
 
 /// The time between two refreshes while a request waits for the known cut.
 const REFRESH_PERIOD: Duration = Duration::from_millis(50);
@@ -26,7 +26,7 @@ const REFRESH_PERIOD: Duration = Duration::from_millis(50);
 /// moment.
 const REROUTE_WAIT: Duration = Duration::from_secs(1);
 
-impl Service {
+impl Coordinator<'_> {
     /// Refreshes `partitions` until `lacking` counts no missing write, for a limited time. Returns
     /// the count if the time is not enough.
     pub(crate) async fn wait_for_cut(
@@ -39,9 +39,9 @@ impl Service {
         if lacking() == 0 {
             return Ok(());
         }
-        let deadline = Instant::now() + self.token_wait;
-        let permit = self.waiting.try_acquire(caller);
-        let mut commits = self.store.changes();
+        let deadline = Instant::now() + self.service.settings.token_wait;
+        let permit = self.service.limits.sessions.try_acquire(caller);
+        let mut commits = self.service.store.changes();
         loop {
             self.refresh(partitions).await;
             let next_refresh = Instant::now() + REFRESH_PERIOD;
@@ -54,10 +54,13 @@ impl Service {
                 let Some(permit) = permit.as_ref().filter(|_| Instant::now() < deadline) else {
                     return Err(missing);
                 };
-                self.waiting.request_sync(&*self.cluster);
+                self.service
+                    .limits
+                    .sessions
+                    .request_sync(&*self.service.cluster);
                 tokio::select! {
                     Ok(()) = commits.changed() => permit.pause().await,
-                    () = self.closing.cancelled() => return Err(missing),
+                    () = self.service.closing.cancelled() => return Err(missing),
                     () = sleep_until(next_refresh) => {}
                 }
             }
@@ -94,7 +97,7 @@ impl Service {
                 return Err(self.router.no_replica(partition));
             }
             if let Some(partition) = stale.lagging.iter().next()
-                && began.elapsed() >= self.token_wait
+                && began.elapsed() >= self.service.settings.token_wait
             {
                 return Err(ServiceError::Unavailable(format!(
                     "the replicas of partition {partition} lack writes that this node has seen; \
@@ -102,7 +105,7 @@ impl Service {
                 )));
             }
             let pause = sleep_until(Instant::now() + REFRESH_PERIOD);
-            self.unless_closing(pause).await?;
+            self.service.unless_closing(pause).await?;
             stale = self.refresh(stale.lagging.union(stale.unreachable)).await;
         }
         Ok(())
@@ -193,7 +196,7 @@ impl Service {
             owners.any(|owner| owner.name == name)
         };
         let is_writer = |replica: ReplicaId| writers.contains(&replica.into());
-        let is_awaited = self.cluster.members().await.iter().any(|member| {
+        let is_awaited = self.service.cluster.members().await.iter().any(|member| {
             let was_here = member.last_heard.is_some_and(|ago| ago < LOST_AFTER);
             if member.alive {
                 is_writer(member.replica)
@@ -206,7 +209,7 @@ impl Service {
 
     /// Reads the next page of changes after `since` from the replicas. `position` is that of
     /// `view`.
-    pub(crate) fn read_sharded<'a>(
+    pub(crate) fn read_page<'a>(
         &'a self,
         (view, position): (&'a CutView, Position),
         since: Option<Since>,

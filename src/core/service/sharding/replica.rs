@@ -17,10 +17,11 @@ use grapevine_model::{EntityId, Grant, GrantId, PartitionSet};
 use grapevine_store::{BatchWriter, Rows, Snapshot};
 use serde::{Deserialize, Serialize};
 
-use super::{Call, CallKind, ClusterRows, DataView, RequiredWrites, Routes};
+use super::{ClusterRows, sessions::wait_for_required};
 use crate::{
-    Caller, Command, CommitContext, EditSource, Features, OtherPartitions, Outcome, Reader, Reply,
-    Service, ServiceError, Write, access::Principal, cbor, commands::Full, run_all,
+    Call, CallKind, Caller, Command, CommitContext, DataView, EditSource, Features,
+    OtherPartitions, Outcome, Reader, Reply, RequiredWrites, Service, ServiceError, Write,
+    access::Principal, calls::Routes, cbor, commands::Full, run_all,
 };
 
 /// The maximum number of commits for one call.
@@ -121,7 +122,7 @@ impl Call for WriteCall {
         let caller = service.forwarded_caller(&self.origin);
         let partitions: PartitionSet = self.writes.iter().map(|it| it.id.partition()).collect();
         let needs = self.needs.within(partitions);
-        service.wait_for_needs(partitions, &needs).await?;
+        wait_for_required(service, partitions, &needs).await?;
         if self.is_read {
             return self.read(service, caller, partitions);
         }
@@ -196,7 +197,7 @@ impl Service {
         Origin {
             grant: grant.map(|grant| (grant.id().to_string(), Grant::clone(grant))),
             now_ms: self.clock.unix_ms(),
-            region: self.region.as_deref().map(str::to_owned),
+            region: self.settings.region.as_deref().map(str::to_owned),
         }
     }
 

@@ -14,8 +14,8 @@ use serde::{Deserialize, Serialize};
 use tokio::time::{Instant, timeout_at};
 use uuid::Uuid;
 
-use super::{Call, CallFailure, CallKind, RequiredWrites, router::Routes};
-use crate::{Service, ServiceError};
+use super::Coordinator;
+use crate::{Call, CallFailure, CallKind, RequiredWrites, Service, ServiceError, calls::Routes};
 
 /// The time for a response that does not wait.
 const VECTORS_TIMEOUT: Duration = Duration::from_secs(5);
@@ -24,7 +24,7 @@ const MAX_CHANGE_WAIT: Duration = LONG_POLL.saturating_mul(5);
 
 /// Asks for the partitions that have changed.
 #[derive(Debug, Serialize, Deserialize)]
-pub(super) struct VectorsCall {
+pub(crate) struct VectorsCall {
     partitions: PartitionSet,
     /// One for each partition, in ascending order.
     fingerprints: Vec<u64>,
@@ -33,7 +33,7 @@ pub(super) struct VectorsCall {
 }
 
 #[derive(Debug, Serialize, Deserialize)]
-pub(super) struct VectorsResponse {
+pub(crate) struct VectorsResponse {
     changed: BTreeMap<PartitionId, PartitionReport>,
     /// The partitions of the request that the node does not have.
     absent: PartitionSet,
@@ -131,7 +131,7 @@ impl StalePartitions {
 
 type ReportedStates = Vec<(PartitionId, Arc<PartitionState>)>;
 
-impl Service {
+impl Coordinator<'_> {
     /// Updates the known vectors of `partitions`, each from the first replica that includes it.
     /// That is one round of calls while the sources respond.
     pub(crate) fn refresh(&self, partitions: PartitionSet) -> BoxFuture<'_, StalePartitions> {
@@ -245,7 +245,7 @@ impl Service {
             let VectorsResponse {
                 mut changed,
                 absent,
-            } = self.call(replica, &call, within).await?;
+            } = self.service.call(replica, &call, within).await?;
             let present = partitions.iter().zip(earlier);
             let present = present.filter(|(id, _)| !absent.contains(*id));
             let reports = present.map(|(id, earlier)| {

@@ -5,7 +5,7 @@ use std::{collections::BTreeMap, ops::Bound, sync::Arc};
 use bytes::Bytes;
 use grapevine_store::Table;
 
-use super::fetch::{Row, RowPage, RowQuery, RowSource};
+use super::query::{Row, RowPage, RowQuery, RowSource};
 
 /// The approximate memory of an entry without its key and value.
 const ENTRY_BYTES: usize = 96;

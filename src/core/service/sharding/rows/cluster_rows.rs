@@ -20,12 +20,13 @@ use uuid::Uuid;
 use super::{
     RowsCall,
     cache::{Coverage, RowCache, Segment},
-    fetch::{RowPage, RowPages, RowQuery, RowSource, restored},
+    query::{RowPage, RowPages, RowQuery, RowSource, restored},
 };
 use crate::{
-    Service, ServiceError,
+    CallFailure, RequiredWrites, ServiceError,
+    calls::{Router, Routes},
     long_read::begin_remote_read,
-    sharding::{Attempts, Call, CallFailure, RequiredWrites, router::Routes},
+    sharding::Attempts,
 };
 
 /// The number of rows that each replica sends for the first page of a scan. Each further page has
@@ -45,9 +46,18 @@ const MAX_RESOLVED_BYTES: usize = 128 * 1_024 * 1_024;
 /// The maximum number of rounds that read ahead.
 const MAX_READ_AHEAD_ROUNDS: usize = 6;
 
+/// The nodes that have the rows, which may include this one.
+pub(crate) trait RowReplicas: Send + Sync {
+    /// Returns the router, which chooses among them.
+    fn router(&self) -> &Router;
+
+    /// Runs `call` on the node with this store.
+    fn fetch(&self, store: Uuid, call: RowsCall) -> BoxFuture<'_, Result<RowPages, CallFailure>>;
+}
+
 /// The rows of the whole cluster, for one request. They are not one snapshot.
 pub struct ClusterRows {
-    service: Arc<Service>,
+    replicas: Arc<dyn RowReplicas>,
     runtime: Handle,
     needs: Arc<RequiredWrites>,
     /// For a write, the replicas that its coordinator has chosen. Such rows always speculate,
@@ -68,9 +78,13 @@ struct FetchState {
 }
 
 impl ClusterRows {
-    pub(crate) fn new(service: Arc<Service>, runtime: Handle, needs: Arc<RequiredWrites>) -> Self {
+    pub(crate) fn new(
+        replicas: Arc<dyn RowReplicas>,
+        runtime: Handle,
+        needs: Arc<RequiredWrites>,
+    ) -> Self {
         Self {
-            service,
+            replicas,
             runtime,
             needs,
             coordinator_routes: None,
@@ -79,8 +93,12 @@ impl ClusterRows {
     }
 
     /// Returns the rows that the writes of one call read outside their own partitions.
-    pub(crate) fn for_writes(service: Arc<Service>, needs: RequiredWrites, routes: Routes) -> Self {
-        let mut rows = Self::new(service, Handle::current(), Arc::new(needs));
+    pub(crate) fn for_writes(
+        replicas: Arc<dyn RowReplicas>,
+        needs: RequiredWrites,
+        routes: Routes,
+    ) -> Self {
+        let mut rows = Self::new(replicas, Handle::current(), Arc::new(needs));
         rows.coordinator_routes = Some(routes);
         rows.state().misses = Some(Vec::new());
         rows
@@ -105,7 +123,7 @@ impl ClusterRows {
     /// Refuses to use an entity that was read as empty because its partition has no replica.
     pub(crate) fn require(&self, id: &EntityId) -> Result<(), ServiceError> {
         if self.state().unreachable.contains(id.partition()) {
-            return Err(self.service.router.no_replica(id.partition()));
+            return Err(self.replicas.router().no_replica(id.partition()));
         }
         Ok(())
     }
@@ -279,8 +297,8 @@ impl ClusterRows {
             let partitions = queries.iter().map(RowQuery::partitions);
             let partitions = partitions.fold(PartitionSet::EMPTY, PartitionSet::union);
             let mut attempts = match &self.coordinator_routes {
-                Some(routes) => Attempts::preferring(&self.service.router, routes),
-                None => Attempts::new(&self.service.router),
+                Some(routes) => Attempts::preferring(self.replicas.router(), routes),
+                None => Attempts::new(self.replicas.router()),
             };
             loop {
                 let (routes, unreachable) =
@@ -330,12 +348,12 @@ impl ClusterRows {
                 queries,
             };
             let started = Instant::now();
-            let response = self.call(store, call).await;
+            let response = self.replicas.fetch(store, call).await;
             (store, partitions, indexes, response, started.elapsed())
         });
         let mut all: Vec<_> = queries.iter().map(|_| Some(Vec::new())).collect();
         let mut has_failed = false;
-        self.service.router.counts.read_rounds.add(1);
+        self.replicas.router().counts.read_rounds.add(1);
         for (store, partitions, indexes, response, took) in join_all(calls).await {
             let mut pages = match response {
                 Ok(RowPages(pages)) => pages.into_iter(),
@@ -354,14 +372,6 @@ impl ClusterRows {
             }
         }
         Ok((!has_failed).then_some(all))
-    }
-
-    async fn call(&self, store: Uuid, call: RowsCall) -> Result<RowPages, CallFailure> {
-        let service = &*self.service;
-        if store == service.store.identity().store_id {
-            return Ok(call.run(service).await?);
-        }
-        service.call(store, &call, service.call_timeout()).await
     }
 }
 

@@ -3,16 +3,21 @@
 use std::ops::ControlFlow;
 
 use bytes::Bytes;
+use futures_util::future::BoxFuture;
 use grapevine_crdt::Entity;
 use grapevine_model::{Collection, EntityId, PartitionId, PartitionSet, Partitioning, Schema};
 use grapevine_store::{Listing, Rows, Snapshot, StoreError, Table, list_groups};
 use grapevine_util::codec;
-use serde::{Deserialize, Serialize};
 use tokio::{sync::Semaphore, task::spawn_blocking};
+use uuid::Uuid;
 
+use super::{
+    cluster_rows::RowReplicas,
+    query::{RowPage, RowPages, RowQuery, RowSource, RowsCall, inverted, restored},
+};
 use crate::{
-    Service, ServiceError,
-    sharding::{Call, CallKind, RequiredWrites},
+    Call, CallFailure, CallKind, Service, ServiceError, calls::Router,
+    sharding::sessions::wait_for_required,
 };
 
 /// A page ends after the row with which it reaches this size.
@@ -27,90 +32,27 @@ const MAX_INLINE_ROWS: usize = 4;
 /// Limits the calls that have a thread of their own.
 static REPLICA_READS: Semaphore = Semaphore::const_new(16);
 
-/// A key and its value.
-pub(super) type Row = (Bytes, Bytes);
+impl RowReplicas for Service {
+    fn router(&self) -> &Router {
+        &self.router
+    }
 
-/// Rows in the order of their keys.
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-pub(super) enum RowSource {
-    /// The rows of a table.
-    Table(Table),
-    /// The rows of a table from the first key to the second, exclusive, in descending order. Their
-    /// keys are inverted.
-    Reversed(Table, Bytes, Bytes),
-    /// The encoded entities of all partitions, by their own keys.
-    Entities {
-        collection: Collection,
-        prefix: String,
-        only_conflicting: bool,
-    },
-    /// The names of the groups of all partitions, each with its separator. The value is the number
-    /// of the partition.
-    Groups {
-        collection: Collection,
-        prefix: String,
-    },
-}
-
-/// The rows that a request lacks.
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-pub(super) enum RowQuery {
-    /// One row of a table whose keys begin with their partition.
-    Get(Table, Bytes),
-    /// At most `limit` rows with `from <= key < to`. An empty `to` means no upper bound.
-    Scan {
-        source: RowSource,
-        from: Bytes,
-        to: Bytes,
-        limit: usize,
-    },
-}
-
-impl RowQuery {
-    /// Returns the partitions that have its rows.
-    pub(super) fn partitions(&self) -> PartitionSet {
-        let key = match self {
-            Self::Get(_, key) => key,
-            Self::Scan { source, from, .. } => match source {
-                RowSource::Table(Table::Search)
-                | RowSource::Entities { .. }
-                | RowSource::Groups { .. } => {
-                    return PartitionSet::USER;
-                }
-                RowSource::Table(_) => from,
-                RowSource::Reversed(_, from, _) => from,
-            },
-        };
-        PartitionId::new(key.first().copied().unwrap_or_default()).into()
+    fn fetch(&self, store: Uuid, call: RowsCall) -> BoxFuture<'_, Result<RowPages, CallFailure>> {
+        Box::pin(async move {
+            if store == self.store.identity().store_id {
+                return Ok(call.run(self).await?);
+            }
+            self.call(store, &call, self.call_timeout()).await
+        })
     }
 }
-
-/// The rows that one replica has for a query.
-#[derive(Debug, Default, Serialize, Deserialize)]
-pub(super) struct RowPage {
-    pub(super) rows: Vec<Row>,
-    /// The first key that was not read; `None` if the page has all rows of the query.
-    pub(super) stopped_at: Option<Bytes>,
-}
-
-/// Asks for the rows that some partitions have.
-#[derive(Clone, Debug, Serialize, Deserialize)]
-pub(crate) struct RowsCall {
-    pub(super) partitions: PartitionSet,
-    pub(super) needs: RequiredWrites,
-    pub(super) queries: Vec<RowQuery>,
-}
-
-/// The pages for the first queries of a call: for at least one, and for all unless they are large.
-#[derive(Debug, Serialize, Deserialize)]
-pub(crate) struct RowPages(pub(super) Vec<RowPage>);
 
 impl Call for RowsCall {
     const KIND: CallKind = CallKind::ROWS;
     type Response = RowPages;
 
     async fn run(self, service: &Service) -> Result<RowPages, ServiceError> {
-        service.wait_for_needs(self.partitions, &self.needs).await?;
+        wait_for_required(service, self.partitions, &self.needs).await?;
         let schema = service.store.schema();
         let is_get = |query: &RowQuery| matches!(query, RowQuery::Get(..));
         if self.queries.len() <= MAX_INLINE_ROWS && self.queries.iter().all(is_get) {
@@ -288,16 +230,4 @@ impl RowPageBuilder {
 fn resume_after(from: &[u8]) -> Option<String> {
     let after = from.strip_suffix(&[0])?;
     Some(String::from_utf8_lossy(after).into_owned())
-}
-
-/// Returns a key that sorts in the opposite order. That holds for keys without a zero byte after
-/// their first two.
-fn inverted(key: &[u8]) -> Vec<u8> {
-    key.iter().map(|byte| !byte).chain([u8::MAX]).collect()
-}
-
-/// Undoes [`inverted`]; `None` for an empty key.
-pub(super) fn restored(key: &[u8]) -> Option<Vec<u8>> {
-    let (_, bytes) = key.split_last()?;
-    Some(bytes.iter().map(|byte| !byte).collect())
 }

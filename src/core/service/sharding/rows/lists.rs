@@ -7,7 +7,7 @@ use grapevine_model::{EntityId, PartitionId, Partitioning};
 use grapevine_store::{Listing, StoreError, Table};
 use grapevine_util::codec;
 
-use super::{ClusterRows, fetch::RowSource};
+use super::{ClusterRows, query::RowSource};
 
 impl ClusterRows {
     /// Calls `visit` for the entities of `listing` in the order of their keys, until it breaks.

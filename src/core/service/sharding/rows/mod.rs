@@ -1,7 +1,7 @@
 //! Reads of the rows of other nodes.
 //!
 //! `cluster_rows` reads them from replicas, `lists` makes lists of them, `cache` keeps them for the
-//! request, and `fetch` has the call.
+//! request, and `fetch` runs its `query` on a replica.
 //!
 //! Invariant 22: a scan takes each partition from one replica, and never reads past the earliest
 //! key at which a replica stopped.
@@ -10,6 +10,7 @@ mod cache;
 mod cluster_rows;
 mod fetch;
 mod lists;
+mod query;
 
 pub(crate) use cluster_rows::ClusterRows;
-pub(crate) use fetch::RowsCall;
+pub(crate) use query::RowsCall;

@@ -6,15 +6,16 @@ use grapevine_positions::RequiredWrites;
 use grapevine_store::Snapshot;
 use uuid::Uuid;
 
+use super::Coordinator;
 use crate::{
     Caller, CutView, Service, ServiceError, Session, WriteReceipt,
     session::{MAX_CHARS_LACKING, behind, missing_writes},
 };
 
-impl Service {
-    /// On a coordinator: returns the writes of `session` to `partitions`. Also makes sure that the
+impl Coordinator<'_> {
+    /// Returns the writes of `session` to `partitions`. Also makes sure that the
     /// next token of the session is short enough.
-    pub(crate) async fn needs(
+    pub(crate) async fn required_writes(
         &self,
         caller: &Caller,
         session: &Session,
@@ -33,12 +34,12 @@ impl Service {
             let waited = self.wait_for_cut(caller, PartitionSet::USER, excess).await;
             waited.map_err(|missing| behind(missing_writes(missing)))?;
         }
-        self.resolve(caller, token, partitions).await
+        self.resolve_token(caller, token, partitions).await
     }
 
     /// Returns the writes to `partitions` that the dots and the moments of `token` stand for. Waits
     /// for the checkpoints of the moments, for a limited time.
-    pub async fn resolve(
+    pub async fn resolve_token(
         &self,
         caller: &Caller,
         token: &SessionToken,
@@ -86,27 +87,12 @@ impl Service {
         token.lacking(vector).max(1)
     }
 
-    /// On a coordinator: adds a write that `replica` has run to the known cut. Later requests go to
+    /// Adds a write that `replica` has run to the known cut. Later requests go to
     /// that replica until a preferred one has the write too.
     pub(crate) fn note_write(&self, replica: Uuid, receipt: &WriteReceipt) {
         for (partition, dot) in receipt.dots() {
             self.router.known.note(replica, partition, [dot]);
         }
-    }
-
-    /// On a replica: refuses a call unless this node has all of `partitions`. Then waits for the
-    /// writes that the call needs, for a limited time.
-    pub(crate) async fn wait_for_needs(
-        &self,
-        partitions: PartitionSet,
-        needs: &RequiredWrites,
-    ) -> Result<(), ServiceError> {
-        self.store.snapshot().require(partitions)?;
-        if needs.0.is_empty() {
-            return Ok(());
-        }
-        let lacking = |snapshot: &Snapshot| needs.lacking(snapshot);
-        self.wait_until(&self.admit_owner(), lacking).await
     }
 }
 
@@ -121,4 +107,19 @@ pub(super) fn require_writes(
         0 => Ok(()),
         missing => Err(behind(missing_writes(missing))),
     }
+}
+
+/// On a replica: refuses a call unless this node has all of `partitions`. Then waits for the
+/// writes that the call needs, for a limited time.
+pub(super) async fn wait_for_required(
+    service: &Service,
+    partitions: PartitionSet,
+    needs: &RequiredWrites,
+) -> Result<(), ServiceError> {
+    service.store.snapshot().require(partitions)?;
+    if needs.0.is_empty() {
+        return Ok(());
+    }
+    let lacking = |snapshot: &Snapshot| needs.lacking(snapshot);
+    service.wait_until(&service.admit_owner(), lacking).await
 }

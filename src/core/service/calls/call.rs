@@ -13,8 +13,8 @@ use serde::{Serialize, de::DeserializeOwned};
 use tokio::time::Instant;
 use uuid::Uuid;
 
-use super::Attempts;
-use crate::{Service, ServiceError, cbor::encode};
+use super::CallFailure;
+use crate::{Service, ServiceError, cbor::encode, sharding::Attempts};
 
 /// The time that a replica has for a call, after it has the writes that the call needs. The
 /// connection to a node that is cut off ends much earlier.
@@ -47,39 +47,6 @@ pub trait Call: Serialize + DeserializeOwned + Send + Sync + 'static {
         self,
         service: &Service,
     ) -> impl Future<Output = Result<Self::Response, ServiceError>> + Send;
-}
-
-/// The reason why a call gave no response.
-#[derive(Clone, Debug, thiserror::Error)]
-pub enum CallFailure {
-    /// The node did not run the request. Another replica may get it.
-    #[error("{0}")]
-    NotRun(String),
-    /// The node may have run the request. A write must not go to another replica.
-    #[error("{0}")]
-    NoResponse(String),
-    /// The node ran the request and returned this error.
-    #[error("{0}")]
-    Failed(ServiceError),
-}
-
-impl From<CallFailure> for ServiceError {
-    fn from(failure: CallFailure) -> Self {
-        match failure {
-            CallFailure::NotRun(detail) => Self::NoReplica(detail),
-            CallFailure::NoResponse(detail) => Self::Timeout(detail),
-            CallFailure::Failed(error) => error,
-        }
-    }
-}
-
-impl From<ServiceError> for CallFailure {
-    fn from(error: ServiceError) -> Self {
-        match error {
-            ServiceError::NotReplica(detail) => Self::NotRun(detail),
-            error => Self::Failed(error),
-        }
-    }
 }
 
 impl Service {
@@ -123,7 +90,7 @@ impl Service {
         for_partitions: fn(PartitionSet) -> C,
     ) -> Result<Vec<C::Response>, ServiceError> {
         let mut left = PartitionSet::USER;
-        if !self.router.is_sharded() {
+        if !self.is_sharded() {
             return Ok(vec![for_partitions(left).run(self).await?]);
         }
         let (mut attempts, mut responses) = (Attempts::new(&self.router), Vec::new());
@@ -160,7 +127,7 @@ impl Service {
 
     /// Returns the time after which a coordinator gives up a read or a write.
     pub(crate) fn call_timeout(&self) -> Duration {
-        self.token_wait + CALL_TIMEOUT
+        self.settings.token_wait + CALL_TIMEOUT
     }
 
     /// Decodes and runs a request, and returns the encoded response.

@@ -17,9 +17,9 @@ impl Count {
 /// The counts of calls on one node.
 #[derive(Debug, Default)]
 pub(crate) struct CallCounts {
-    pub(super) sent: Count,
-    pub(super) failed: Count,
-    pub(super) read_rounds: Count,
+    pub(crate) sent: Count,
+    pub(crate) failed: Count,
+    pub(crate) read_rounds: Count,
     pub(crate) forwarded_writes: Count,
 }
 

@@ -6,11 +6,13 @@ use bytes::Bytes;
 use grapevine_cluster::calls::{CallHandler, Channel, serve};
 use tokio_util::sync::CancellationToken;
 
-use super::{
-    CallKind, MessagesCall, capacity::CapacityCall, changes::ChangesCall, replica::WriteCall,
-    rows::RowsCall, vectors::VectorsCall,
+use super::CallKind;
+use crate::{
+    Coordinator, Service,
+    concern::ConfirmCall,
+    hints::deliver_hints,
+    sharding::{CapacityCall, ChangesCall, MessagesCall, RowsCall, VectorsCall, WriteCall},
 };
-use crate::{Service, concern::ConfirmCall};
 
 /// The time between two checks for connections that nobody uses.
 const IDLE_CHECK_PERIOD: Duration = Duration::from_secs(5);
@@ -51,14 +53,21 @@ impl Service {
                     client.close_idle();
                 }
             });
-            let known_cut = stopping.run_until_cancelled(Box::pin(self.maintain_known_cut()));
+            let coordinator = Coordinator::new(&self);
+            let known_cut =
+                stopping.run_until_cancelled(Box::pin(coordinator.maintain_known_cut()));
             let service = Arc::clone(&self);
             let calls = serve(
                 incoming,
                 Arc::new(Server { service, features }),
                 stopping.clone(),
             );
-            tokio::join!(calls, close_idle, known_cut, self.deliver_hints(&stopping));
+            tokio::join!(
+                calls,
+                close_idle,
+                known_cut,
+                deliver_hints(&self, &stopping)
+            );
         }
     }
 }

@@ -14,8 +14,8 @@ use tokio::sync::watch;
 use uuid::Uuid;
 
 use super::{
-    call_counts::CallCounts,
-    failures::{MapChange, Suspects},
+    counts::CallCounts,
+    suspects::{MapChange, Suspects},
 };
 use crate::ServiceError;
 
@@ -24,11 +24,11 @@ pub(crate) type Routes = BTreeMap<Uuid, PartitionSet>;
 
 /// Chooses replicas, and has the connections to them.
 pub(crate) struct Router {
-    pub(super) client: Option<CallClient>,
+    pub(crate) client: Option<CallClient>,
     shards: watch::Receiver<Option<Arc<ShardMap>>>,
     pub(crate) known: Arc<KnownCut>,
-    pub(super) suspects: Suspects,
-    pub(super) map_change: MapChange,
+    pub(crate) suspects: Suspects,
+    pub(crate) map_change: MapChange,
     pub(crate) counts: CallCounts,
 }
 
@@ -123,7 +123,7 @@ impl Router {
     }
 
     /// Sends an encoded request. An error comes with the name of the node.
-    pub(super) async fn send(
+    pub(crate) async fn send(
         &self,
         store: Uuid,
         request: Bytes,

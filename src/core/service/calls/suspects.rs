@@ -12,23 +12,23 @@ use uuid::Uuid;
 
 /// The time for which requests wait for an owner after the shard map has changed. A node that
 /// begins a new incarnation drops its links, and opens them again at once.
-pub(super) const RECONNECT_WITHIN: Duration = Duration::from_secs(2);
+pub(crate) const RECONNECT_WITHIN: Duration = Duration::from_secs(2);
 /// The time for which requests prefer other replicas to a node that may be cut off. After it, the shard map shows
 /// whether the node is down.
 const AVOID_FOR: Duration = Duration::from_secs(15);
 
 /// The nodes that did not respond lately, each with the time of its failure.
 #[derive(Debug, Default)]
-pub(super) struct Suspects(Mutex<BTreeMap<Uuid, Instant>>);
+pub(crate) struct Suspects(Mutex<BTreeMap<Uuid, Instant>>);
 
 impl Suspects {
-    pub(super) fn current(&self) -> Vec<Uuid> {
+    pub(crate) fn current(&self) -> Vec<Uuid> {
         let mut suspects = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         suspects.retain(|_, since| since.elapsed() < AVOID_FOR);
         suspects.keys().copied().collect()
     }
 
-    pub(super) fn insert(&self, store: Uuid) {
+    pub(crate) fn insert(&self, store: Uuid) {
         let mut suspects = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         suspects.insert(store, Instant::now());
     }
@@ -37,10 +37,10 @@ impl Suspects {
 /// The newest shard map in which a request found no replica, and the time of the first such
 /// request.
 #[derive(Debug, Default)]
-pub(super) struct MapChange(Mutex<Option<(Arc<ShardMap>, Instant)>>);
+pub(crate) struct MapChange(Mutex<Option<(Arc<ShardMap>, Instant)>>);
 
 impl MapChange {
-    pub(super) fn is_recent(&self, current: impl FnOnce() -> Option<Arc<ShardMap>>) -> bool {
+    pub(crate) fn is_recent(&self, current: impl FnOnce() -> Option<Arc<ShardMap>>) -> bool {
         let mut last = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         let map = current();
         if last.as_ref().map(|(last, _)| last) != map.as_ref() {

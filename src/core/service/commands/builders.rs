@@ -1,0 +1,116 @@
+//! Builds the commands that need the clock or the settings of this node.
+
+use grapevine_api::{MessageBody, RetentionBody};
+use grapevine_model::{Channel, EntityId, MessageDraft, MessageId, Retention, Topic, kv};
+
+use super::{Command, KvCommand, MAX_TTL_S, TopicCommand, Write, topics::message_id};
+use crate::{Preconditions, Service, ServiceError};
+
+impl Service {
+    /// Returns the command that stores `bytes` with a media type and a lifetime in seconds.
+    pub fn put_value(
+        &self,
+        content_type: &str,
+        bytes: &[u8],
+        ttl_s: Option<u64>,
+    ) -> Result<KvCommand, ServiceError> {
+        let expires_ms = self.expires_ms(ttl_s)?;
+        Ok(KvCommand::Put(kv::encode(content_type, bytes, expires_ms)?))
+    }
+
+    /// Returns the time at which something with a lifetime of `ttl_s` seconds expires (milliseconds
+    /// since 1970).
+    pub fn expires_ms(&self, ttl_s: Option<u64>) -> Result<Option<u64>, ServiceError> {
+        if ttl_s.is_some_and(|seconds| !(1..=MAX_TTL_S).contains(&seconds)) {
+            let detail = format!("ttl must be a whole number of seconds from 1 to {MAX_TTL_S}");
+            return Err(ServiceError::invalid("ttl", detail));
+        }
+        let now_ms = self.clock.unix_ms();
+        Ok(ttl_s.map(|seconds| now_ms.saturating_add(seconds.saturating_mul(1_000))))
+    }
+
+    /// Returns the write that posts a message to `topic`. `request` is the digest of the
+    /// idempotency key.
+    pub fn post_message(
+        &self,
+        topic: &Topic,
+        message: MessageBody,
+        request: Option<[u8; 16]>,
+    ) -> Result<Write, ServiceError> {
+        let draft = MessageDraft::new(message.author, message.body)?;
+        Ok(Write {
+            id: self.next_message_id(topic)?,
+            command: Command::Topic(TopicCommand::Post { draft, request }),
+            preconditions: Preconditions::default(),
+        })
+    }
+
+    /// Returns the write that posts any bytes to the topic of `channel`.
+    pub fn publish(
+        &self,
+        channel: Channel<'_>,
+        author: String,
+        payload: &[u8],
+    ) -> Result<Write, ServiceError> {
+        let draft = MessageDraft::published(author, channel, payload)?;
+        let request = None;
+        Ok(Write {
+            id: self.next_message_id(&channel.topic())?,
+            command: Command::Topic(TopicCommand::Post { draft, request }),
+            preconditions: Preconditions::default(),
+        })
+    }
+
+    /// Gives a post a new id, so that it sorts after the messages that its session has waited for.
+    pub(crate) fn renew_message_id(&self, write: &mut Write) -> Result<(), ServiceError> {
+        if let Command::Topic(TopicCommand::Post { .. }) = write.command {
+            let (topic, _) = message_id(&write.id)?;
+            write.id = self.next_message_id(&topic)?;
+        } else if let Command::Transaction(writes) = &mut write.command {
+            for write in writes {
+                self.renew_message_id(write)?;
+            }
+        }
+        Ok(())
+    }
+
+    fn next_message_id(&self, topic: &Topic) -> Result<EntityId, ServiceError> {
+        // A wrong time would stay in `message_times`, the clock for message ids.
+        self.check_clock()?;
+        let heard = self.store.snapshot().state().clock();
+        let mut times = self.message_times.lock().expect("no holder panics");
+        times.observe(heard);
+        let time = times.tick(self.clock.unix_ms());
+        let id = MessageId::new(time.map_err(ServiceError::internal)?, rand::random());
+        Ok(topic.message_id(&id))
+    }
+
+    /// Returns the write that sets how many messages `topic` keeps, and for how long. The limits of
+    /// the node are the highest values.
+    pub fn set_retention(
+        &self,
+        topic: &Topic,
+        body: RetentionBody,
+        preconditions: Preconditions,
+    ) -> Result<Write, ServiceError> {
+        let RetentionBody {
+            retain_count: count,
+            retain_seconds: seconds,
+        } = body;
+        for (field, value, max) in [
+            ("retain_count", count, self.settings.retention.count),
+            ("retain_seconds", seconds, self.settings.retention.seconds),
+        ] {
+            let max = max.unwrap_or(u64::MAX);
+            if value.is_some_and(|value| !(1..=max).contains(&value)) {
+                let detail = format!("{field} must be null or a whole number from 1 to {max}");
+                return Err(ServiceError::invalid(field, detail));
+            }
+        }
+        Ok(Write {
+            id: topic.settings_id(),
+            command: Command::Topic(TopicCommand::SetRetention(Retention { count, seconds })),
+            preconditions,
+        })
+    }
+}

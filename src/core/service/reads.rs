@@ -1,0 +1,214 @@
+//! Begins reads: waits for the writes of the session, and gives the request its view of the data.
+//!
+//! This file chooses between this node and the replicas for every read of keys and lists.
+
+use std::{
+    sync::{Arc, Weak},
+    time::Duration,
+};
+
+use grapevine_api::Counter;
+use grapevine_crdt::Entity;
+use grapevine_model::{EntityId, PartitionId, PartitionSet, Role, set::SetKey};
+use grapevine_positions::RequiredWrites;
+use grapevine_store::Store;
+use tokio::{
+    runtime::Handle,
+    time::{Instant, timeout_at},
+};
+
+use crate::{
+    Caller, Coordinator, DataView, Reader, Service, ServiceError, Session, read_set,
+    sharding::ClusterRows,
+};
+
+impl Service {
+    /// Returns a reader for lists. It shows the writes of the session.
+    pub async fn read(&self, caller: &Caller, session: &Session) -> Result<Reader, ServiceError> {
+        self.read_partitions(caller, session, PartitionSet::USER)
+            .await
+    }
+
+    /// Like [`Self::read`], for lists within one partition, such as the members of a set.
+    pub async fn read_partition(
+        &self,
+        caller: &Caller,
+        session: &Session,
+        partition: PartitionId,
+    ) -> Result<Reader, ServiceError> {
+        self.read_partitions(caller, session, partition.into())
+            .await
+    }
+
+    /// Like [`Self::read`], for the entity `id`. If that belongs to a set, the reader has its state.
+    pub async fn read_entity(
+        &self,
+        caller: &Caller,
+        session: &Session,
+        id: &EntityId,
+    ) -> Result<Reader, ServiceError> {
+        let reader = self.read_partition(caller, session, id.partition()).await?;
+        let view = &reader.view;
+        if matches!(view, DataView::Cluster(_)) {
+            // A refused client must not learn which partitions are reachable.
+            caller.check(id)?;
+            view.resolve(|| {
+                if let Some(set) = SetKey::from_id(id) {
+                    read_set(view, &set, reader.now_ms)?;
+                }
+                Ok(view.entity(id).map(drop)?)
+            })
+            .await?;
+        }
+        Ok(reader)
+    }
+
+    async fn read_partitions(
+        &self,
+        caller: &Caller,
+        session: &Session,
+        partitions: PartitionSet,
+    ) -> Result<Reader, ServiceError> {
+        let needs = self.begin_reading(caller, session, partitions).await?;
+        Ok(Reader {
+            view: self.view_with(needs)?,
+            caller: caller.clone(),
+            now_ms: self.clock.unix_ms(),
+        })
+    }
+
+    /// Waits until this node has the writes of the session. With a layout, it returns those to
+    /// `partitions` instead, and their replicas wait.
+    pub async fn begin_reading(
+        &self,
+        caller: &Caller,
+        session: &Session,
+        partitions: PartitionSet,
+    ) -> Result<Option<RequiredWrites>, ServiceError> {
+        caller.require(Role::Read)?;
+        if self.is_sharded() {
+            return Box::pin(Coordinator::new(self).required_writes(caller, session, partitions))
+                .await
+                .map(Some);
+        }
+        self.wait_for_session(caller, session).await.map(|()| None)
+    }
+
+    /// Returns the data now. A replica serves it once it has the writes in `needs`.
+    pub fn view_with(&self, needs: Option<RequiredWrites>) -> Result<DataView, ServiceError> {
+        self.choose_view(|service| {
+            ClusterRows::new(service, Handle::current(), needs.unwrap_or_default().into())
+        })
+    }
+
+    /// Returns a snapshot of this node. With a layout, it returns the result of `cluster_rows`.
+    fn choose_view(
+        &self,
+        cluster_rows: impl FnOnce(Arc<Self>) -> ClusterRows,
+    ) -> Result<DataView, ServiceError> {
+        let snapshot = self.store.snapshot();
+        if !self.is_sharded() {
+            return DataView::from_complete(snapshot);
+        }
+        let service = self.shared().ok_or_else(ServiceError::closing)?;
+        Ok(DataView::Cluster(Arc::new(cluster_rows(service))))
+    }
+
+    /// Returns the data now, for a request without a session.
+    pub fn view(&self) -> Result<DataView, ServiceError> {
+        self.view_with(None)
+    }
+
+    /// Like [`Self::view`], and fetches the entity `id`.
+    pub async fn view_entity(&self, id: &EntityId) -> Result<(DataView, Entity), ServiceError> {
+        let view = self.view()?;
+        let entity = view.resolve(|| Ok(view.entity(id)?)).await?;
+        Ok((view, entity.unwrap_or_default()))
+    }
+
+    /// Returns a source of views that show the writes in `needs`.
+    pub fn view_source(&self, needs: Option<RequiredWrites>) -> ViewSource {
+        ViewSource {
+            store: self.store.clone(),
+            service: self.this.get().cloned().unwrap_or_default(),
+            runtime: Handle::current(),
+            needs: needs.unwrap_or_default().into(),
+        }
+    }
+
+    /// Returns the data of this node now. With a layout, that includes only some partitions.
+    pub(super) fn reader(&self, caller: &Caller) -> Reader {
+        Reader {
+            view: DataView::Local(self.store.snapshot()),
+            caller: caller.clone(),
+            now_ms: self.clock.unix_ms(),
+        }
+    }
+
+    /// Waits until a counter stands at `least` or higher, at most for `wait`, and returns it.
+    pub async fn wait_for_counter(
+        &self,
+        caller: &Caller,
+        id: &EntityId,
+        least: i128,
+        wait: Duration,
+    ) -> Result<Counter, ServiceError> {
+        let deadline = Instant::now() + wait;
+        let mut commits = self.store.changes();
+        let Some(permit) = self.limits.counters.try_acquire(caller) else {
+            let detail = "too many requests wait for counters of this node; try again";
+            return Err(ServiceError::Overloaded(detail.to_owned()));
+        };
+        let (known, partitions) = (&self.router.known, PartitionSet::from(id.partition()));
+        let (mut shards, mut advances) = (self.router.changes(), known.advances(partitions));
+        let mut following = None;
+        loop {
+            commits.mark_unchanged();
+            advances.mark_unchanged();
+            if following.is_none() && shards.borrow_and_update().is_some() {
+                following = Some(known.follow(partitions));
+            }
+            let counter = self
+                .read_entity(caller, &Session::default(), id)
+                .await?
+                .counter(id)?;
+            if counter.value >= least {
+                return Ok(counter);
+            }
+            let changed = timeout_at(deadline, async {
+                permit.pause().await;
+                tokio::select! {
+                    changed = commits.changed(), if following.is_none() => changed,
+                    Ok(()) = shards.changed(), if following.is_none() => Ok(()),
+                    changed = advances.changed() => changed,
+                }
+            });
+            let changed = self.unless_closing(changed).await?;
+            if !matches!(changed, Ok(Ok(()))) {
+                let (value, expected) = (counter.value, least);
+                return Err(ServiceError::NotReached { value, expected });
+            }
+        }
+    }
+}
+
+/// Makes a new view for each part of a long response, so that none is kept for long.
+#[derive(Clone)]
+pub struct ViewSource {
+    store: Store,
+    service: Weak<Service>,
+    runtime: Handle,
+    needs: Arc<RequiredWrites>,
+}
+
+impl ViewSource {
+    /// Returns the data now.
+    pub fn view(&self) -> Result<DataView, ServiceError> {
+        let Some(service) = self.service.upgrade() else {
+            return DataView::from_complete(self.store.snapshot());
+        };
+        service.choose_view(|service| {
+            ClusterRows::new(service, self.runtime.clone(), Arc::clone(&self.needs))
+        })
+    }
+}
