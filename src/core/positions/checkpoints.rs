@@ -313,7 +313,8 @@ impl Checkpoints {
             let replica = self.replica().await?;
             self.cover_earlier_token(published, replica).await?;
             let put = move |edit: Edit<'_>| {
-                // If the incarnation has ended meanwhile, the checkpoint would belong to the wrong one.
+                // If the incarnation has ended meanwhile, the checkpoint would belong to the wrong
+                // one.
                 let is_same = edit.dot.replica == replica;
                 let cell = is_same.then(|| checkpoint.put(edit.dot, edit.time));
                 Ok((cell.into_iter().collect(), is_same))

@@ -47,9 +47,9 @@ impl ChangesRead {
     }
 }
 
-/// Reads the next page of changes after `begins`, with the entities that `includes` accepts. `state`
-/// is the state of `rows`, and `position` the position of a client that has read all of them. `cut`
-/// returns what was held at a moment.
+/// Reads the next page of changes after `begins`, with the entities that `includes` accepts.
+/// `state` is the state of `rows`, and `position` the position of a client that has read all of
+/// them. `cut` returns what was held at a moment.
 pub fn read_since<R: Rows + ?Sized>(
     rows: &R,
     (state, position): (&State, Position),

@@ -7,8 +7,8 @@ use crate::ServiceError;
 
 /// Appends `value` to `bytes`.
 ///
-/// The type of `value` is erased, so the program has one copy of the encoder, and not one inside the
-/// code of each type.
+/// The type of `value` is erased, so the program has one copy of the encoder, and not one inside
+/// the code of each type.
 pub fn encode(
     value: &dyn erased_serde::Serialize,
     bytes: &mut Vec<u8>,

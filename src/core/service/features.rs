@@ -20,8 +20,8 @@ use crate::{
 
 /// A feature that has commands.
 pub trait Feature: Debug + Send + Sync {
-    /// Decodes a command with this [tag](FeatureCommand::tag) from CBOR. Returns `None` if it is not
-    /// a command of this feature.
+    /// Decodes a command with this [tag](FeatureCommand::tag) from CBOR. Returns `None` if it is
+    /// not a command of this feature.
     fn decode_command(&self, tag: &str, cbor: &[u8]) -> Option<Arc<dyn FeatureCommand>>;
 
     /// Decodes a reply from CBOR. Returns `None` if it is not a reply of this feature.

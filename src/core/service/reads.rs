@@ -40,7 +40,8 @@ impl Service {
             .await
     }
 
-    /// Like [`Self::read`], for the entity `id`. If that belongs to a set, the reader has its state.
+    /// Like [`Self::read`], for the entity `id`. If that belongs to a set, the reader has its
+    /// state.
     pub async fn read_entity(
         &self,
         caller: &Caller,

@@ -13,8 +13,8 @@ use uuid::Uuid;
 /// The time for which requests wait for an owner after the shard map has changed. A node that
 /// begins a new incarnation drops its links, and opens them again at once.
 pub(crate) const RECONNECT_WITHIN: Duration = Duration::from_secs(2);
-/// The time for which requests prefer other replicas to a node that may be cut off. After it, the shard map shows
-/// whether the node is down.
+/// The time for which requests prefer other replicas to a node that may be cut off. After it, the
+/// shard map shows whether the node is down.
 const AVOID_FOR: Duration = Duration::from_secs(15);
 
 /// The nodes that did not respond lately, each with the time of its failure.

@@ -129,8 +129,8 @@ impl Write {
         }
     }
 
-    /// Returns the change as a hint. Returns `None` if it needs the stored data, or has a condition,
-    /// a lease or a lifetime.
+    /// Returns the change as a hint. Returns `None` if it needs the stored data, or has a
+    /// condition, a lease or a lifetime.
     pub(crate) fn hint(&self) -> Option<HintedChange> {
         match &self.command {
             _ if self.preconditions != Preconditions::default() => None,

@@ -1,8 +1,8 @@
 //! Takes the writes of a request to a durable commit.
 //!
 //! [`Service::prepare_writes`] makes the one choice between "here" and "forward". Without a layout,
-//! the writer thread of this node runs the writes. With one, `sharding::forward` sends them to their
-//! replicas.
+//! the writer thread of this node runs the writes. With one, `sharding::forward` sends them to
+//! their replicas.
 
 use std::collections::{BTreeSet, VecDeque};
 
@@ -114,7 +114,8 @@ impl Service {
         Ok(replies)
     }
 
-    /// Makes any number of writes that belong to no session. Stops after a chunk in which one fails.
+    /// Makes any number of writes that belong to no session. Stops after a chunk in which one
+    /// fails.
     pub async fn write_in_chunks(
         &self,
         caller: &Caller,
@@ -146,7 +147,8 @@ impl Service {
     }
 
     /// Makes writes that belong to no session: as many as fit in one commit. With a layout, all get
-    /// a reply. Without one, `commit_here` makes the commit, so it can share it with other requests.
+    /// a reply. Without one, `commit_here` makes the commit, so it can share it with other
+    /// requests.
     pub async fn write_some<F: Future<Output = Result<CommitResult, ServiceError>>>(
         &self,
         caller: &Caller,

@@ -1,8 +1,8 @@
 //! Changes of sets.
 //!
 //! A command removes a bounded number of members when it deletes or replaces sets. It notes the
-//! sets beyond that in its [`Writer`]. It can then [shrink](make_room) them in commits of their own,
-//! and run again.
+//! sets beyond that in its [`Writer`]. It can then [shrink](make_room) them in commits of their
+//! own, and run again.
 
 use grapevine_api::SetChange;
 use grapevine_crdt::GenerationId;
@@ -196,8 +196,8 @@ pub(super) fn refuse_large_sets(deletes: bool, writer: &Writer<'_, '_>) -> Resul
     Ok(())
 }
 
-/// Removes as many members of `sets` as fit in a commit. The first member of each set stays, so that
-/// the key keeps its type. `cursor` is the result of the step before.
+/// Removes as many members of `sets` as fit in a commit. The first member of each set stays, so
+/// that the key keeps its type. `cursor` is the result of the step before.
 fn shrink(
     sets: impl Iterator<Item = SetKey>,
     cursor: Option<&str>,

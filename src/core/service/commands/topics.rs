@@ -28,7 +28,8 @@ pub enum TopicCommand {
     },
     /// Deletes a message.
     Delete,
-    /// Sets how many messages the topic keeps: see [`set_retention`](crate::Service::set_retention).
+    /// Sets how many messages the topic keeps: see
+    /// [`set_retention`](crate::Service::set_retention).
     SetRetention(Retention),
 }
 

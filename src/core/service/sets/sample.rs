@@ -1,7 +1,7 @@
 //! Chooses random members of a set.
 //!
-//! The store cannot find the n-th member. So only the choice from a small set is uniform. In a large
-//! set, the choice begins at a random key, and each member has some chance.
+//! The store cannot find the n-th member. So only the choice from a small set is uniform. In a
+//! large set, the choice begins at a random key, and each member has some chance.
 
 use std::{collections::BTreeSet, ops::ControlFlow};
 

@@ -1,5 +1,5 @@
 //! Requests in a cluster with a layout: this node coordinates, and the replicas of a partition
-//! decide. A request without a layout does not come here.
+//! decide. Without a layout, reads and writes do not come here.
 //!
 //! `attempts` chooses a replica for each partition. A replica trusts its coordinator, which has
 //! checked the rights, and never forwards a call. `rows` reads data, `forward` and `replica` write
