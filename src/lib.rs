@@ -29,14 +29,22 @@
 //! | feature | what it adds |
 //! |---|---|
 //! | `cli` (default) | the program `grapevine`, and `servers` |
-//! | `servers` | `Node`, which serves HTTP, `CardDAV` and Redis clients |
+//! | `servers` | `Node`, which serves HTTP |
+//! | `contacts` (default) | the address book |
+//! | `carddav` (default) | the address book for phones, and `servers` |
+//! | `redis` (default) | the Redis protocol, and `servers` |
+//! | `lease` (default) | leases |
+//! | `web` (default) | the web page, and `servers` |
 //! | `otlp` | traces |
 //!
-//! With `default-features = false`, the build has no axum and no clap.
+//! With `default-features = false`, the build has no axum, clap, ICU, phonenumber or openraft. Such
+//! a node still stores and passes on all data of its cluster. [`NodeConfig::features`] turns
+//! features off at run time.
 
 pub use grapevine_api as api;
 pub use grapevine_api::WriteConcern;
 pub use grapevine_config::{ConfigError, LinkKind, NodeConfig};
+pub use grapevine_model::{FeatureName, FeatureSet};
 #[cfg(feature = "servers")]
 pub use grapevine_node::Node;
 pub use grapevine_node::{EmbeddedNode, Handle, NodeCore, NodeError, Watcher, runtime_builder};

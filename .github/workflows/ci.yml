@@ -50,6 +50,7 @@ jobs:
           - balancer
           - carddav
           - deb
+          - features
           - fuzz
           - laptop
           - libraries

@@ -5,7 +5,7 @@ use std::{process::ExitCode, time::Duration};
 use clap::{CommandFactory as _, FromArgMatches as _, Parser, Subcommand};
 
 use super::{
-    batch, bundle, cert, cluster, completions, contacts, counter, dev,
+    batch, bundle, cert, cluster, completions, counter, dev,
     dump::{self, load},
     health, kv, lease, lock, man, map, ping, recover, secret, serve, set,
     store::{backup, compact, repair_clock, verify},
@@ -59,7 +59,8 @@ struct Cli {
 enum Command {
     Serve(serve::Serve),
     Dev(dev::Dev),
-    Contacts(contacts::Contacts),
+    #[cfg(feature = "contacts")]
+    Contacts(super::contacts::Contacts),
     Counter(counter::CounterCommand),
     Kv(kv::Kv),
     Map(map::MapCommand),
@@ -117,6 +118,7 @@ pub fn run() -> ExitCode {
         match cli.command {
             Command::Serve(serve) => done(serve.run().await),
             Command::Dev(dev) => done(dev.run().await),
+            #[cfg(feature = "contacts")]
             Command::Contacts(contacts) => done(contacts.run().await),
             Command::Counter(counter) => done(counter.run().await),
             Command::Kv(kv) => done(kv.run().await),

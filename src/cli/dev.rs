@@ -14,7 +14,6 @@ use grapevine_api::RebalanceBody;
 use grapevine_config::{
     ConfigError, Layers, LogConfig, NodeConfig, Origin, Setting, logging::Logging,
 };
-use grapevine_lease::{Token, VOTER_COUNTS};
 use grapevine_model::MAX_REPLICATION_FACTOR;
 use grapevine_node::Node;
 use grapevine_secret::{Secret, Secrets};
@@ -88,10 +87,12 @@ impl Dev {
             log = layers.log()?;
             // The path may not be text.
             let data = self.data.join(name(index));
-            configs.push(NodeConfig {
+            let mut config = NodeConfig {
                 data,
                 ..layers.node()?
-            });
+            };
+            config.redis = config.redis.filter(|_| cfg!(feature = "redis"));
+            configs.push(config);
         }
         Logging::new(&log, "warn").start();
         let mut stop = Stop::catch()?;
@@ -111,6 +112,7 @@ impl Dev {
         if timeout(JOIN_WAIT, joined(&nodes)).await.is_err() {
             tracing::warn!("some nodes have not found each other yet");
         }
+        #[cfg(feature = "lease")]
         name_voters(&nodes).await;
         if let Some(copies) = self.replication_factor {
             if let Err(error) = shard(&nodes[0].node, copies).await {
@@ -262,11 +264,13 @@ async fn joined(nodes: &[DevNode]) {
 }
 
 /// Makes the first nodes the voters for leases, unless there are voters already.
+#[cfg(feature = "lease")]
 async fn name_voters(nodes: &[DevNode]) {
-    let Some(first) = nodes.first() else {
+    use grapevine_lease::{Token, VOTER_COUNTS};
+
+    let Some(leasing) = nodes.first().and_then(|first| first.node.leasing()) else {
         return;
     };
-    let leasing = first.node.leasing();
     if leasing.status().await.id.is_some() {
         return;
     }
@@ -330,22 +334,26 @@ fn welcome(nodes: &[DevNode]) -> String {
     }
     let of = |index: usize| &nodes[index.min(nodes.len() - 1)];
     let node = |index: usize| url(of(index));
-    format!(
-        "{table}\n\n\
-         Open {} in a browser.\n\n\
-         Write to one node, read from another, show the cluster:\n\n  \
+    let mut parts = vec![table.to_string()];
+    if cfg!(feature = "web") {
+        parts.push(format!("Open {} in a browser.", node(0)));
+    }
+    parts.push(format!(
+        "Write to one node, read from another, show the cluster:\n\n  \
          curl -X PUT {}/v1/kv/greeting -H 'content-type: text/plain' -d 'hello'\n  \
          curl {}/v1/kv/greeting\n  \
-         curl {}/v1/cluster\n\n\
-         Or use a Redis client:\n\n  \
-         redis-cli -u redis://{} get greeting\n\n\
-         Ctrl-C stops the nodes. The next run uses the same data.",
-        node(0),
+         curl {}/v1/cluster",
         node(0),
         node(1),
         node(2),
-        redis(of(0)),
-    )
+    ));
+    if let Some(address) = of(0).node.redis_addr() {
+        parts.push(format!(
+            "Or use a Redis client:\n\n  redis-cli -u redis://{address} get greeting"
+        ));
+    }
+    parts.push("Ctrl-C stops the nodes. The next run uses the same data.".to_owned());
+    parts.join("\n\n")
 }
 
 fn url(running: &DevNode) -> String {

@@ -8,12 +8,18 @@
 //! its causes. This crate does not know how a node works: it starts and stops nodes, and talks to
 //! running nodes through the client.
 
+#![cfg_attr(
+    not(feature = "contacts"),
+    allow(dead_code, reason = "only the commands for contacts use some helpers")
+)]
+
 mod batch;
 mod bundle;
 mod cert;
 mod cluster;
 mod command;
 mod completions;
+#[cfg(feature = "contacts")]
 mod contacts;
 mod counter;
 mod dev;

@@ -9,9 +9,9 @@ use std::{
 use anyhow::Context as _;
 use clap::{Args, Subcommand, ValueEnum};
 use grapevine_client::{Client, ClientError, NewToken, TokenDraft, TokenInfo};
-use grapevine_contacts::SCHEMA;
 use grapevine_model as model;
 use grapevine_model::{Bearer, Collection, Grant, GrantDraft, GrantId, Limit};
+use grapevine_node::{BUILT_FEATURES, schema};
 use grapevine_service::access::{GrantError, Grants, random_token};
 use grapevine_store::{Store, StoreError, StoreOptions};
 use grapevine_util::clock::{SystemClock, WallClock as _};
@@ -375,7 +375,7 @@ async fn create_offline(
     mut output: Output,
     create: impl AsyncFnOnce(Grants) -> Result<(Grant, Bearer), GrantError>,
 ) -> anyhow::Result<ExitCode> {
-    let options = StoreOptions::new(data.to_owned(), SCHEMA);
+    let options = StoreOptions::new(data.to_owned(), schema(BUILT_FEATURES));
     let opened = spawn_blocking(move || Store::open(options, Arc::new(SystemClock))).await;
     let store = match opened.unwrap_or(Err(StoreError::Closed)) {
         Ok(store) => store,

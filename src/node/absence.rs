@@ -19,7 +19,7 @@ use uuid::Uuid;
 /// When each member was last alive. For a member that was never seen alive, this is the start of
 /// this node or the time at which the member joined the list.
 #[derive(Debug, Default)]
-pub(super) struct Absence {
+pub(super) struct AbsenceTracker {
     heard: BTreeMap<ReplicaId, Duration>,
     /// The time of the newest report of each member.
     reported: BTreeMap<ReplicaId, u64>,
@@ -32,14 +32,14 @@ pub(super) struct Absence {
 
 /// The state of this node, with which bundles are compared.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Present {
+pub(super) struct LocalProgress {
     pub(super) uptime: Duration,
     pub(super) unix_ms: u64,
     /// The number of writes of its incarnation.
     pub(super) written: u64,
 }
 
-impl Absence {
+impl AbsenceTracker {
     /// Records which members are alive at `uptime`, and forgets those that left the member list.
     pub(super) fn note<'a>(
         &mut self,
@@ -64,7 +64,7 @@ impl Absence {
     pub(super) fn note_reports(
         &mut self,
         reports: impl Iterator<Item = (ReplicaId, u64)>,
-        now: Present,
+        now: LocalProgress,
     ) {
         let before = std::mem::replace(&mut self.reported, reports.collect());
         for (member, unix_ms) in &self.reported {
@@ -82,7 +82,7 @@ impl Absence {
     pub(super) fn note_bundles(
         &mut self,
         absent: impl Iterator<Item = (ReplicaId, Uuid, Option<BundleLiveness>)>,
-        now: Present,
+        now: LocalProgress,
     ) {
         let sighted = std::mem::take(&mut self.sighted);
         let acknowledged = std::mem::take(&mut self.acknowledged);
@@ -130,7 +130,7 @@ mod tests {
 
     #[test]
     fn a_cluster_that_was_switched_off_evicts_nobody_at_its_start() {
-        let mut absence = Absence::default();
+        let mut absence = AbsenceTracker::default();
         absence.note([ANN, BOB].iter(), &BTreeSet::new(), Duration::ZERO);
         assert_eq!(absence.longer_than(LIMIT, Duration::ZERO), []);
         assert_eq!(absence.longer_than(LIMIT, DAY * 29), []);
@@ -138,7 +138,7 @@ mod tests {
 
     #[test]
     fn a_member_that_is_silent_for_too_long_is_evicted() {
-        let mut absence = Absence::default();
+        let mut absence = AbsenceTracker::default();
         let alive = BTreeSet::from([BOB]);
         for days in 0..30 {
             assert_eq!(absence.longer_than(LIMIT, DAY * days), []);
@@ -152,7 +152,7 @@ mod tests {
     /// once a day.
     fn evicted_on(bundle: impl Fn(u32) -> (u8, u32, u32)) -> Option<u32> {
         let unix_ms = |day: u32| u64::from(day) * 86_400_000;
-        let mut absence = Absence::default();
+        let mut absence = AbsenceTracker::default();
         (0..100).find(|day| {
             let (incarnation, exported, acknowledged) = bundle(*day);
             let member = ReplicaId::from_bytes([incarnation; 16]);
@@ -160,7 +160,7 @@ mod tests {
                 exported_unix_ms: unix_ms(exported),
                 acknowledged: acknowledged.into(),
             };
-            let now = Present {
+            let now = LocalProgress {
                 uptime: DAY * *day,
                 unix_ms: unix_ms(*day),
                 written: u64::from(*day) + 1,
@@ -173,9 +173,9 @@ mod tests {
 
     #[test]
     fn a_member_that_is_never_reachable_lives_as_long_as_its_reports_come() {
-        let mut absence = Absence::default();
+        let mut absence = AbsenceTracker::default();
         let evicted_on = (0..100_u32).find(|day| {
-            let now = Present {
+            let now = LocalProgress {
                 uptime: DAY * *day,
                 unix_ms: u64::from(*day) * 86_400_000,
                 written: 0,
@@ -209,7 +209,7 @@ mod tests {
 
     #[test]
     fn the_silence_of_a_new_member_counts_from_its_arrival() {
-        let mut absence = Absence::default();
+        let mut absence = AbsenceTracker::default();
         absence.note([ANN].iter(), &BTreeSet::new(), Duration::ZERO);
         absence.note([ANN, BOB].iter(), &BTreeSet::new(), DAY * 20);
         assert_eq!(absence.longer_than(LIMIT, DAY * 30), [ANN]);

@@ -44,13 +44,13 @@ pub(super) struct CensusTotals {
 }
 
 /// The result of the last round, shared with its readers. `None` until the first round ends.
-pub(super) type LastCount = Arc<Mutex<Option<CensusTotals>>>;
+pub(super) type LastCensus = Arc<Mutex<Option<CensusTotals>>>;
 
 /// The counting task.
 pub(super) struct Census {
     pub(super) store: Store,
     pub(super) clock: Arc<dyn WallClock>,
-    pub(super) last: LastCount,
+    pub(super) last: LastCensus,
 }
 
 impl Worker for Census {

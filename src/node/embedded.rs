@@ -5,7 +5,7 @@ use std::{ops::Deref, sync::Arc};
 use grapevine_config::NodeConfig;
 use grapevine_util::clock::SystemClock;
 
-use super::{NodeCore, NodeError, addresses::PeerAddresses};
+use super::{NodeCore, NodeError, addresses::PeerAddresses, features};
 
 /// A full member of a cluster that only its own program uses, through [`NodeCore::handle`].
 #[derive(Debug)]
@@ -14,10 +14,12 @@ pub struct EmbeddedNode(NodeCore);
 impl EmbeddedNode {
     /// Opens the data directory, and joins the seeds in the background. It binds only the address
     /// `peer`, and does not use the settings for HTTP, Redis and TLS.
-    pub async fn start(config: NodeConfig) -> Result<Self, NodeError> {
+    pub async fn start(mut config: NodeConfig) -> Result<Self, NodeError> {
         config.validate()?;
+        config.redis = None;
+        features::select(&mut config)?;
         let addresses = PeerAddresses::bind(&config).await?;
-        let core = NodeCore::start(&config, addresses, None, None, Arc::new(SystemClock));
+        let core = NodeCore::start(&config, addresses, None, Arc::new(SystemClock));
         core.await.map(Self)
     }
 

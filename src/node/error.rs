@@ -4,7 +4,7 @@ use std::{io, net::SocketAddr, path::PathBuf};
 
 use grapevine_cluster::MemberListError;
 use grapevine_config::ConfigError;
-use grapevine_lease::LeaseFileError;
+use grapevine_model::FeatureSet;
 use grapevine_service::HintFileError;
 use grapevine_store::StoreError;
 
@@ -57,6 +57,13 @@ pub enum NodeError {
          `--cluster-secret-file secret` (`--insecure` starts without)"
     )]
     PeersUnguarded,
+    /// The node has partitions of a layout, and has lost these features, which other members have.
+    #[error(
+        "this node has partitions of a sharded cluster, but lacks features that it had before and \
+         that other members have: {0}; start it with these features, or first move its partitions \
+         away with `--weight 0` and `grapevine cluster rebalance`"
+    )]
+    OwnerLacksFeatures(FeatureSet),
     /// The setting `first_token_file` cannot be used.
     #[error("cannot use the first token in {}: {reason}", path.display())]
     FirstToken {
@@ -70,7 +77,8 @@ pub enum NodeError {
     Store(StoreError),
     /// The lease file cannot be opened.
     #[error("{0}; if it is damaged, delete the file: the node then gives up its vote on leases")]
-    Leases(#[from] LeaseFileError),
+    #[cfg(feature = "lease")]
+    Leases(#[from] grapevine_lease::LeaseFileError),
     /// The file of hints cannot be opened.
     #[error("{0}; if it is damaged, delete the file: the writes in it are then lost")]
     Hints(#[from] HintFileError),

@@ -52,7 +52,7 @@ pub(super) struct Expiry {
     max_clock_skew_ms: u64,
     max_retained_bytes: u64,
     metrics: Arc<ExpiryMetrics>,
-    state: Mutex<State>,
+    state: Mutex<ExpiryState>,
 }
 
 #[derive(Debug, Default)]
@@ -62,7 +62,7 @@ pub(super) struct ExpiryMetrics {
 }
 
 #[derive(Default)]
-struct State {
+struct ExpiryState {
     /// For each partition, its barrier and a time that all clocks had passed when it was written.
     barriers: BTreeMap<PartitionId, (Dot, u64)>,
     /// The names of the members that were absent in the last round.
@@ -125,7 +125,7 @@ impl Expiry {
         }
     }
 
-    async fn find_evictions(&self, state: &mut State) {
+    async fn find_evictions(&self, state: &mut ExpiryState) {
         let members = self.cluster.members().await;
         if state
             .absent
@@ -142,7 +142,11 @@ impl Expiry {
     }
 
     /// Cleans up the partitions whose barriers are stable, and forgets these barriers.
-    async fn clean_up(&self, state: &mut State, is_ours: IsOurs<'_>) -> Result<(), StoreError> {
+    async fn clean_up(
+        &self,
+        state: &mut ExpiryState,
+        is_ours: IsOurs<'_>,
+    ) -> Result<(), StoreError> {
         let (stable, mut passed) = (self.stable.borrow().clone(), BTreeMap::new());
         state.barriers.retain(|partition, (dot, before_ms)| {
             let stable = stable.get(partition).filter(|stable| stable.covers(*dot));
@@ -152,7 +156,7 @@ impl Expiry {
         let Some(latest_ms) = passed.values().map(|(_, before_ms)| *before_ms).max() else {
             return Ok(());
         };
-        let (passed, mut scan) = (Arc::new(passed), Scan::new(latest_ms));
+        let (passed, mut scan) = (Arc::new(passed), DueRowScan::new(latest_ms));
         while let Some(mut rows) = scan.next(&self.store).await? {
             rows.retain(|row| passed.contains_key(&row.id.partition()) && is_ours(row));
             let mut sets = BTreeSet::new();
@@ -202,11 +206,11 @@ impl Expiry {
     /// Writes a barrier into each partition that needs one. Returns the size of the expired values.
     async fn write_barriers(
         &self,
-        state: &mut State,
+        state: &mut ExpiryState,
         before_ms: u64,
         is_ours: IsOurs<'_>,
     ) -> Result<u64, StoreError> {
-        let (mut retained, mut scan) = (0, Scan::new(before_ms));
+        let (mut retained, mut scan) = (0, DueRowScan::new(before_ms));
         while let Some(mut rows) = scan.next(&self.store).await? {
             retained += rows.iter().map(|row| row.bytes).sum::<u64>();
             rows.retain(|row| !state.barriers.contains_key(&row.id.partition()) && is_ours(row));
@@ -242,7 +246,7 @@ impl Expiry {
         before_ms: u64,
         is_ours: IsOurs<'_>,
     ) -> Result<(), StoreError> {
-        let (mut keys, mut scan) = (0, Scan::new(before_ms));
+        let (mut keys, mut scan) = (0, DueRowScan::new(before_ms));
         while excess > 0
             && let Some(mut rows) = scan.next(&self.store).await?
         {
@@ -315,12 +319,12 @@ impl Expiry {
 }
 
 /// Reads the index rows that are due, the oldest first.
-struct Scan {
+struct DueRowScan {
     cursor: Option<Vec<u8>>,
     before_ms: u64,
 }
 
-impl Scan {
+impl DueRowScan {
     fn new(before_ms: u64) -> Self {
         Self {
             cursor: Some(ExpiryRow::bound(0)),

@@ -1,14 +1,13 @@
 //! The typed handle on the service of a node. Like a protocol, it only translates.
 
+#[cfg(feature = "contacts")]
+mod contacts;
+
 use std::{collections::VecDeque, sync::Arc};
 
-use base64::{Engine as _, engine::general_purpose::URL_SAFE_NO_PAD};
 use grapevine_api::{
-    Change, ClusterLayout, Contact, ContactBody, MapEntry, Message, MessageBody, MessageOrder,
-    Page, RebalanceBody, RebalancePlan, SetEntry, WriteConcern,
-};
-use grapevine_contacts::{
-    ContactCommand, ContactDraft, ContactReply, Contacts, ContactsRequest, contact_key,
+    Change, ClusterLayout, MapEntry, Message, MessageBody, MessageOrder, Page, RebalanceBody,
+    RebalancePlan, SetEntry, WriteConcern,
 };
 use grapevine_model::{
     Collection, Direction, EntityId, Topic,
@@ -37,7 +36,8 @@ type Result<T> = core::result::Result<T, ServiceError>;
 #[derive(Clone)]
 pub struct Handle {
     service: Arc<Service>,
-    contacts: Arc<Contacts>,
+    #[cfg(feature = "contacts")]
+    contacts: Option<Arc<grapevine_contacts::Contacts>>,
     caller: Caller,
     /// `None` stands for the setting of the node.
     concern: Option<WriteConcern>,
@@ -49,7 +49,8 @@ impl NodeCore {
     pub fn handle(&self) -> Handle {
         Handle {
             service: Arc::clone(&self.service),
-            contacts: Arc::clone(&self.contacts),
+            #[cfg(feature = "contacts")]
+            contacts: self.features.contacts.clone(),
             caller: self.service.admit_owner(),
             concern: None,
         }
@@ -75,53 +76,6 @@ impl Handle {
             concern: Some(concern),
             ..self.clone()
         }
-    }
-
-    /// Returns the contact `id`, if it exists.
-    pub async fn contact(&self, id: &str) -> Result<Option<Contact>> {
-        let id = contact_id(id)?;
-        optional(
-            self.contacts
-                .contact(&self.caller, &Session::default(), &id)
-                .await,
-        )
-    }
-
-    /// Lists the contacts that `search` finds, the best matches first. If it is empty, lists all
-    /// contacts by name.
-    pub async fn contacts(&self, search: &str, cursor: Option<String>) -> Result<Page<Contact>> {
-        let after = cursor.map(|text| URL_SAFE_NO_PAD.decode(text)).transpose();
-        let request = ContactsRequest {
-            search: search.to_owned(),
-            after: after.map_err(|_| ServiceError::foreign_cursor())?,
-            limit: MAX_PAGE_LIMIT,
-            ..ContactsRequest::default()
-        };
-        let session = Session::default();
-        let page = self
-            .contacts
-            .contacts(&self.caller, &session, request, encode)
-            .await?;
-        decode(grapevine_service::Page {
-            items: page.items,
-            next: page.next.map(|next| URL_SAFE_NO_PAD.encode(next)),
-        })
-    }
-
-    /// Creates or replaces the contact `id`, and returns it as it is stored.
-    pub async fn put_contact(&self, id: &str, body: ContactBody) -> Result<Contact> {
-        let id = contact_id(id)?;
-        let draft = Box::new(ContactDraft::new(Some(id.key()), body)?);
-        let reply = self.write(id, ContactCommand::Put(draft)).await?;
-        let Some(ContactReply::Contact { contact, .. }) = reply.into_feature() else {
-            return Err(ServiceError::internal("the reply is not a contact"));
-        };
-        Ok(*contact)
-    }
-
-    /// Deletes the contact `id`, if it exists.
-    pub async fn delete_contact(&self, id: &str) -> Result<()> {
-        optional(self.write(contact_id(id)?, ContactCommand::Delete).await).map(drop)
     }
 
     /// Returns the value of a counter. One that was never changed stands at 0.
@@ -361,10 +315,6 @@ impl Watcher {
 
 fn id(collection: Collection, key: &str) -> Result<EntityId> {
     EntityId::new(collection, key).map_err(|error| ServiceError::key("key", error))
-}
-
-fn contact_id(contact: &str) -> Result<EntityId> {
-    id(Collection::Contacts, &contact_key(contact)?)
 }
 
 fn page_request(prefix: &str, cursor: Option<String>) -> PageRequest {

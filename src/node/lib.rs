@@ -5,6 +5,7 @@
 //! A node binds every address before it opens the store, so a port that is in use is reported at
 //! once. It waits for no other node.
 //!
+//! * `running` starts the parts in order, and `features` connects the optional ones.
 //! * `membership` combines gossip and the member list, and keeps this node's own entry correct.
 //! * `trimming`, `retention`, `expiry` and `checkpoints` delete what is no longer needed.
 //! * `tcp_fallback` carries gossip messages that are too large for a datagram.
@@ -45,6 +46,7 @@ mod worker;
 
 pub use embedded::EmbeddedNode;
 pub use error::NodeError;
+pub use features::{BUILT_FEATURES, schema};
 pub use grapevine_store::runtime_builder;
 pub use handle::{Handle, Watcher};
 pub use running::NodeCore;

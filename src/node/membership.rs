@@ -27,7 +27,7 @@ use tokio::{
 use tokio_util::sync::CancellationToken;
 
 use super::{
-    absence::{Absence, Present},
+    absence::{AbsenceTracker, LocalProgress},
     advertiser::{AdvertisedAddresses, Advertiser},
     leaving::LeaveState,
 };
@@ -72,7 +72,7 @@ pub(super) struct Membership {
     pub(super) max_offline: Duration,
     pub(super) advertiser: Advertiser,
     pub(super) clock: Arc<dyn WallClock>,
-    pub(super) absence: Absence,
+    pub(super) absence: AbsenceTracker,
     /// The incarnations of other nodes with this node's name that were reported last.
     pub(super) namesakes: BTreeSet<ReplicaId>,
     pub(super) leaving: LeaveState,
@@ -147,7 +147,7 @@ impl Membership {
             let state = self.store.snapshot();
             let member_list = state.state().partition(PartitionId::member_list());
             read.clone_from(&member_list.vector);
-            known.take(read_member_list(&self.member_list).await?);
+            known.set_member_list(read_member_list(&self.member_list).await?);
         }
         self.follow_network(&known);
         self.ourselves.secret_fingerprints = self.keyring.fingerprints();
@@ -164,7 +164,7 @@ impl Membership {
             };
             self.driver.set_member_list(member_list).await;
             if may_write {
-                self.tidy(&known, &alive).await?;
+                self.correct_own_entries(&known, &alive).await?;
             }
         }
         if may_write {
@@ -174,7 +174,7 @@ impl Membership {
             }
             self.note_absence(&known, &alive, uptime).await;
             self.evict(&known, uptime).await?;
-            self.clear(&known).await?;
+            self.clear_evictions(&known).await?;
         }
         Ok(())
     }
@@ -252,7 +252,7 @@ impl Membership {
     ///
     /// This node may be on the list before it has rejoined every partition: the other members then
     /// wait for its report and collect no garbage meanwhile.
-    async fn tidy(
+    async fn correct_own_entries(
         &mut self,
         known: &KnownMembers,
         alive: &BTreeSet<ReplicaId>,
@@ -330,7 +330,7 @@ impl Membership {
         let snapshot = self.store.snapshot();
         let partitions = snapshot.state().partitions();
         let written = partitions.map(|(_, state)| state.vector.get(self.replica).get());
-        let now = Present {
+        let now = LocalProgress {
             uptime,
             unix_ms: self.clock.unix_ms(),
             written: written.sum(),
@@ -371,7 +371,7 @@ impl Membership {
 
     /// Deletes the eviction records of this node once it has rejoined, and the oldest records
     /// beyond [`MAX_EVICTIONS`].
-    async fn clear(&self, known: &KnownMembers) -> Result<(), MemberListError> {
+    async fn clear_evictions(&self, known: &KnownMembers) -> Result<(), MemberListError> {
         let returned = self.driver.returned();
         let ours = |eviction: &&Eviction| {
             eviction.store == self.ourselves.store_id && returned.contains(&eviction.id())
@@ -405,7 +405,7 @@ impl KnownMembers {
         addresses
     }
 
-    pub(super) fn take(&mut self, listed: MemberListSnapshot) {
+    pub(super) fn set_member_list(&mut self, listed: MemberListSnapshot) {
         self.incarnations = listed.incarnations();
         self.evictions = listed.evictions;
         self.member_list = listed.members;

@@ -3,12 +3,15 @@
 //! Invariant: the number of series is bounded. At most [`MAX_NAMED_PEERS`] peers are listed by
 //! name.
 
-use std::{collections::BTreeMap, time::Duration};
+use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
-use grapevine_cluster::{ClusterView as _, Health, MemberStatus, Route, transport::TrafficTotals};
+use grapevine_cluster::{
+    ClusterView, Gossip, Health, MemberStatus, Route, driver::Driver, transport::TrafficTotals,
+};
+use grapevine_store::Store;
 use grapevine_telemetry::metrics::{Exposition, Labels, to_f64};
 
-use super::{census::LastCount, view::View};
+use super::{census::LastCensus, expiry::ExpiryMetrics};
 
 /// Maximum number of peers that are listed by name.
 const MAX_NAMED_PEERS: usize = 256;
@@ -16,18 +19,31 @@ const MAX_NAMED_PEERS: usize = 256;
 /// The label for all other peers.
 const OTHERS: &str = "others";
 
-pub(super) async fn export(view: &View, out: &mut Exposition) {
-    view.store.measure(out);
-    export_census(&view.count, out);
-    view.expiry.export(out);
-    let totals = view.driver.totals();
+/// Adds the metrics of a feature.
+pub(super) type ExportMetrics = Box<dyn Fn(&mut Exposition) + Send + Sync>;
+
+/// The parts of a node that have metrics.
+pub(super) struct NodeMetrics {
+    pub(super) store: Store,
+    pub(super) driver: Driver,
+    pub(super) gossip: Arc<Gossip>,
+    pub(super) census: LastCensus,
+    pub(super) expiry: Arc<ExpiryMetrics>,
+    pub(super) features: Option<ExportMetrics>,
+}
+
+pub(super) async fn export(node: &NodeMetrics, view: &dyn ClusterView, out: &mut Exposition) {
+    node.store.measure(out);
+    export_census(&node.census, out);
+    node.expiry.export(out);
+    let totals = node.driver.totals();
     totals.traffic.measure(out);
     totals.measure(out);
     let members = view.members().await;
-    export_members(view, &members, out).await;
-    view.gossip.totals().measure(out);
-    if let Some(redis) = &view.redis {
-        redis(out);
+    export_members(node, &members, out).await;
+    node.gossip.totals().measure(out);
+    if let Some(export_features) = &node.features {
+        export_features(out);
     }
     export_health(&view.health().await, &members, out);
     let refused = view.refused();
@@ -48,7 +64,7 @@ pub(super) async fn export(view: &View, out: &mut Exposition) {
     );
 }
 
-fn export_census(count: &LastCount, out: &mut Exposition) {
+fn export_census(count: &LastCensus, out: &mut Exposition) {
     let count = count.lock().expect("no holder panics").clone();
     let Some(count) = count else {
         return;
@@ -90,8 +106,8 @@ fn export_census(count: &LastCount, out: &mut Exposition) {
     );
 }
 
-async fn export_members(view: &View, members: &[MemberStatus], out: &mut Exposition) {
-    let traffic = view.driver.traffic_by_peer();
+async fn export_members(node: &NodeMetrics, members: &[MemberStatus], out: &mut Exposition) {
+    let traffic = node.driver.traffic_by_peer();
     let bytes = |count: fn(&TrafficTotals) -> u64| {
         let of_peer = traffic.iter().map(move |(name, totals)| {
             let name = if name.is_empty() { OTHERS } else { name };
@@ -107,7 +123,7 @@ async fn export_members(view: &View, members: &[MemberStatus], out: &mut Exposit
     );
     let help = "Bytes sent to a peer";
     out.counts("grapevine_peer_sent_bytes", help, bytes(|of| of.bytes_out));
-    let waiting = view.driver.peers().await;
+    let waiting = node.driver.peers().await;
     let waiting = waiting.iter().filter_map(|report| {
         let name = &report.info.as_ref()?.name;
         Some((labels("peer", name), to_f64(report.waiting_bytes)))
@@ -121,7 +137,7 @@ async fn export_members(view: &View, members: &[MemberStatus], out: &mut Exposit
 
     let help = "Nodes on the member list or alive, including this node";
     out.gauge("grapevine_members", help, to_f64(members.len()));
-    let ourselves = view.store.replica();
+    let ourselves = node.store.replica();
     let others = members
         .iter()
         .filter(|member| Some(member.replica) != ourselves);

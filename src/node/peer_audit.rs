@@ -29,20 +29,20 @@ const PERIOD: Duration = Duration::from_millis(200);
 pub(super) struct PeerAudit {
     store: Store,
     /// The tokens and the members in the last round.
-    last: Arc<Mutex<[Inventory; 2]>>,
+    last: Arc<Mutex<[AuditedCollection; 2]>>,
 }
 
 /// The entries of one collection.
-struct Inventory {
+struct AuditedCollection {
     collection: Collection,
     partition: PartitionId,
     state: Arc<PartitionState>,
-    entries: BTreeMap<String, Entry>,
+    entries: BTreeMap<String, AuditedEntry>,
 }
 
 /// A token, a member, or the epoch of the tokens.
 #[derive(PartialEq, Eq)]
-struct Entry {
+struct AuditedEntry {
     /// A description; `None` if it was revoked or removed.
     detail: Option<String>,
     /// Only for a token.
@@ -52,7 +52,7 @@ struct Entry {
     rank: u64,
 }
 
-impl Entry {
+impl AuditedEntry {
     /// Returns true if the tokens differ only in the confirmation, which the encoding leaves out.
     fn confirms(&self, previous: &Self) -> bool {
         let encoded = |entry: &Self| codec::encode(&entry.grant).ok();
@@ -73,8 +73,12 @@ impl PeerAudit {
         let snapshot = store.snapshot();
         let last = blocking(move || {
             Ok([
-                Inventory::read(&snapshot, Collection::Tokens, PartitionId::tokens())?,
-                Inventory::read(&snapshot, Collection::Members, PartitionId::member_list())?,
+                AuditedCollection::read(&snapshot, Collection::Tokens, PartitionId::tokens())?,
+                AuditedCollection::read(
+                    &snapshot,
+                    Collection::Members,
+                    PartitionId::member_list(),
+                )?,
             ])
         });
         Ok(Some(Self {
@@ -87,7 +91,7 @@ impl PeerAudit {
         let mut inventories = self.last.lock().unwrap_or_else(PoisonError::into_inner);
         let snapshot = self.store.snapshot();
         for last in inventories.iter_mut().filter(|it| it.is_stale(&snapshot)) {
-            let current = Inventory::read(&snapshot, last.collection, last.partition)?;
+            let current = AuditedCollection::read(&snapshot, last.collection, last.partition)?;
             current.log_changes(last, self.store.replica());
             *last = current;
         }
@@ -117,7 +121,7 @@ impl Worker for PeerAudit {
     }
 }
 
-impl Inventory {
+impl AuditedCollection {
     fn read(
         snapshot: &Snapshot,
         collection: Collection,
@@ -193,7 +197,7 @@ impl Inventory {
 }
 
 /// Returns `None` for the other records of the two collections, such as the layout.
-fn entry(id: &EntityId, entity: &Entity) -> Option<Entry> {
+fn entry(id: &EntityId, entity: &Entity) -> Option<AuditedEntry> {
     let mut grant = None;
     let detail = if id.collection() == Collection::Members {
         Uuid::parse_str(id.key()).ok()?;
@@ -212,7 +216,7 @@ fn entry(id: &EntityId, entity: &Entity) -> Option<Entry> {
     };
     let cells = entity.cells().map(|(_, cell)| cell);
     let latest = cells.max_by_key(|cell| (cell.rank, cell.dot))?;
-    Some(Entry {
+    Some(AuditedEntry {
         detail,
         grant,
         writer: latest.dot.replica,

@@ -13,9 +13,7 @@ use grapevine_cluster::{
     transport::{TcpConnector, TcpTransport},
 };
 use grapevine_config::{LinkKind, NodeConfig};
-use grapevine_contacts::{Contacts, GroupNameWorker, SCHEMA};
 use grapevine_crdt::ReplicaId;
-use grapevine_lease::{Leases, Leasing};
 use grapevine_secret::Keyring;
 use grapevine_service::{Checkpoints, Hints, Service, ServiceOptions, access::Grants};
 use grapevine_store::{HistoryLimits, Store, StoreError, StoreOptions};
@@ -30,23 +28,24 @@ use tokio_util::sync::CancellationToken;
 
 use super::{
     NodeError,
-    absence::Absence,
+    absence::AbsenceTracker,
     addresses::PeerAddresses,
     advertiser::{AdvertisedAddresses, Advertiser},
     catching_up::CatchUp,
-    census::{Census, LastCount},
+    census::{Census, LastCensus},
     checkpoints::{self, CheckpointWorker},
     expiry::Expiry,
-    features,
+    features::{self, RunningFeatures, StartingFeatures},
     first_token::FirstToken,
     leaving::LeaveState,
     membership::{KnownMembers, Membership, read_member_list},
+    metrics::NodeMetrics,
     peer_audit::PeerAudit,
     retention::TopicRetention,
     secret_file::SecretFile,
     tcp_fallback::tcp_fallback,
     trimming::TrimWorker,
-    view::{ExportMetrics, View},
+    view::NodeView,
     worker::{Worker as _, WorkerHandle},
 };
 
@@ -58,10 +57,7 @@ pub struct NodeCore {
     driver: Driver,
     gossip: Arc<Gossip>,
     cluster: Arc<dyn ClusterView>,
-    pub(super) leases: Arc<Leases>,
-    pub(super) contacts: Arc<Contacts>,
-    #[cfg(feature = "servers")]
-    pub(super) redis: Arc<grapevine_redis::RedisService>,
+    pub(super) features: RunningFeatures,
     pub(super) service: Arc<Service>,
     membership_stopping: CancellationToken,
     membership: JoinHandle<()>,
@@ -72,31 +68,29 @@ pub struct NodeCore {
     checkpoints: Arc<Checkpoints>,
     /// Logs the tokens and members that arrive, unless the audit log is off.
     audit: Option<PeerAudit>,
-    /// The background loops: they trim conflicts, apply the limits of topics, delete expired
-    /// key-values, count entities, write checkpoints and update the names of groups.
-    loops: Vec<WorkerHandle>,
+    /// The background workers: they trim conflicts, apply the limits of topics, delete expired
+    /// key-values, count entities, write checkpoints, and do the work of the features.
+    workers: Vec<WorkerHandle>,
 }
 
 impl NodeCore {
     /// Opens the store and starts everything above it. `http` is the address on which the node serves
-    /// HTTP, if it does.
+    /// HTTP, if it does. `config` has passed [`features::select`].
     pub(super) async fn start(
         config: &NodeConfig,
         addresses: PeerAddresses,
         http: Option<SocketAddr>,
-        redis: Option<ExportMetrics>,
         clock: Arc<dyn WallClock>,
     ) -> Result<Self, NodeError> {
-        features::contacts::check_settings(config)?;
         let store = open_store(config, Arc::clone(&clock)).await?;
         let advertiser = Advertiser::new(config, addresses.peer_addr, http);
-        let started = match check_guarded(config, &store).and_then(|()| config_for(config, &store))
-        {
-            Ok(config) => {
-                Self::run(&config, addresses, advertiser, redis, store.clone(), clock).await
-            }
-            Err(error) => Err(error),
+        let started = async {
+            check_guarded(config, &store)?;
+            features::check_layout(&store, config.features)?;
+            let config = config_for(config, &store)?;
+            Self::run(&config, addresses, advertiser, store.clone(), clock).await
         };
+        let started = started.await;
         if started.is_err() {
             store.close().await;
         }
@@ -115,10 +109,11 @@ impl NodeCore {
         self.peer_addr
     }
 
-    /// The leases of the cluster.
+    /// The leases of the cluster; `None` if the node does not use that feature.
+    #[cfg(feature = "lease")]
     #[must_use]
-    pub fn leasing(&self) -> &Leasing {
-        self.leases.leasing()
+    pub fn leasing(&self) -> Option<&grapevine_lease::Leasing> {
+        self.features.leases.as_ref().map(|leases| leases.leasing())
     }
 
     /// The operations that clients can ask of the node.
@@ -159,14 +154,14 @@ impl NodeCore {
         let _panicked = self.membership.await;
         let _panicked = self.secrets.await;
         let _panicked = self.calls.await;
-        for running in self.loops {
-            running.stop().await;
+        for worker in self.workers {
+            worker.stop().await;
         }
         // With this checkpoint, clients can continue on another node and get no change twice.
         if let Err(error) = self.checkpoints.publish().await {
             tracing::debug!(%error, "cannot write the last checkpoint");
         }
-        self.leases.leasing().shutdown().await;
+        self.features.shutdown().await;
         self.driver.shutdown().await;
         if let Some(audit) = self.audit
             && let Err(error) = audit.round().await
@@ -182,7 +177,6 @@ impl NodeCore {
         config: &NodeConfig,
         addresses: PeerAddresses,
         advertiser: Advertiser,
-        redis: Option<ExportMetrics>,
         store: Store,
         clock: Arc<dyn WallClock>,
     ) -> Result<Self, NodeError> {
@@ -204,7 +198,7 @@ impl NodeCore {
             listener,
             TcpConnector,
         );
-        let leasing = grapevine_lease::start(config, &local, &store, &driver, &clock).await?;
+        let features = StartingFeatures::start(config, &store, &driver, &clock).await?;
         let membership_stopping = CancellationToken::new();
         let gossip = Arc::new(start_gossip(config, &store, &clock, udp, &keyring, &driver));
         let secrets = SecretFile::watch(config, keys, &membership_stopping);
@@ -223,7 +217,7 @@ impl NodeCore {
             max_offline: Duration::from_secs(config.max_offline_s),
             advertiser,
             clock: clock.clone(),
-            absence: Absence::default(),
+            absence: AbsenceTracker::default(),
             namesakes: BTreeSet::new(),
             leaving: departure.clone(),
             warnings: Warnings::default(),
@@ -238,67 +232,70 @@ impl NodeCore {
             has_seeds: !config.seeds.is_empty(),
             first_token,
         };
-        let view = view(
+        let metrics = NodeMetrics {
+            store: store.clone(),
+            driver: driver.clone(),
+            gossip: Arc::clone(&gossip),
+            census: LastCensus::default(),
+            expiry: Arc::default(),
+            features: features.metrics(),
+        };
+        let (census, expiry_metrics) = (Arc::clone(&metrics.census), Arc::clone(&metrics.expiry));
+        let cluster: Arc<dyn ClusterView> = Arc::new(NodeView {
             local,
+            started: Instant::now(),
+            store: store.clone(),
             member_list,
-            Arc::clone(&gossip),
-            catch_up,
-            redis,
-            (departure, membership_stopping.clone()),
+            driver: driver.clone(),
+            known: catch_up.known.clone(),
+            gossip: Arc::clone(&gossip),
+            leaving: departure,
+            metrics,
+            catching_up: catch_up.start(membership_stopping.clone()),
+        });
+        let checkpointing = CheckpointWorker::new(config, &checkpoints, &store, &cluster, &driver);
+        let expiry = Expiry::new(
+            config,
+            &clock,
+            &store,
+            &cluster,
+            driver.stable(),
+            expiry_metrics,
         );
-        let (count, metrics) = (Arc::clone(&view.count), Arc::clone(&view.expiry));
-        let cluster: Arc<dyn ClusterView> = Arc::new(view);
-        let keeping = CheckpointWorker::new(config, &checkpoints, &store, &cluster, &driver);
-        let expiry = Expiry::new(config, &clock, &store, &cluster, driver.stable(), metrics);
-        let loops = start_loops(config, &store, &cluster, &clock, count, keeping, expiry);
-        let name = config.name.clone();
-        let options = ServiceOptions {
-            features: vec![
-                grapevine_contacts::FEATURE,
-                #[cfg(feature = "servers")]
-                grapevine_carddav::FEATURE,
-                #[cfg(feature = "servers")]
-                grapevine_redis::FEATURE,
-            ],
+        let mut workers = start_workers(config, &store, &cluster, &clock, census);
+        workers.extend([
+            WorkerHandle::start(expiry),
+            WorkerHandle::start(checkpointing),
+        ]);
+        let mut options = ServiceOptions {
             clock,
             checkpoints: Some(Arc::clone(&checkpoints)),
-            lease_hook: Some(grapevine_lease::service_hook(leasing.clone())),
             peers: Some(keyring),
             hints,
             ..ServiceOptions::from(config)
         };
+        features.add_hooks(config.features, &mut options);
         let service = Arc::new(Service::new(store.clone(), Arc::clone(&cluster), options));
-        let group_names = WorkerHandle::start(GroupNameWorker::new(service.clone()));
-        let loops = loops.into_iter().chain([group_names]);
-        #[cfg(feature = "servers")]
-        let redis = Arc::new(grapevine_redis::RedisService::new(Arc::clone(&service)));
-        let feature_calls = vec![
-            #[cfg(feature = "servers")]
-            (Arc::clone(&redis) as _),
-        ];
-        let calls = tokio::spawn(
-            Arc::clone(&service).serve_calls(feature_calls, membership_stopping.clone()),
-        );
+        let mut features = features.finish(config, &service);
+        workers.append(&mut features.workers);
+        workers.extend(audit.clone().map(WorkerHandle::start));
+        let calls =
+            Arc::clone(&service).serve_calls(features.calls.clone(), membership_stopping.clone());
         Ok(Self {
-            name,
+            name: config.name.clone(),
             peer_addr: addresses.peer_addr,
             store,
             driver,
             gossip,
             cluster,
-            leases: Arc::new(Leases::new(Arc::clone(&service), leasing)),
-            contacts: super::features::contacts::open(config, &service),
-            #[cfg(feature = "servers")]
-            redis,
+            features,
             service,
             membership_stopping,
             membership,
             secrets,
-            calls,
+            calls: tokio::spawn(calls),
             checkpoints,
-            loops: loops
-                .chain(audit.clone().map(WorkerHandle::start))
-                .collect(),
+            workers,
             audit,
         })
     }
@@ -310,32 +307,6 @@ impl std::fmt::Debug for NodeCore {
             .field("name", &self.name)
             .field("peer_addr", &self.peer_addr)
             .finish_non_exhaustive()
-    }
-}
-
-/// Makes the view of the cluster. It checks whether the node has caught up, until `stopping` is
-/// cancelled.
-fn view(
-    local: LocalPeer,
-    member_list: MemberList,
-    gossip: Arc<Gossip>,
-    catch_up: CatchUp,
-    redis: Option<ExportMetrics>,
-    (leaving, stopping): (LeaveState, CancellationToken),
-) -> View {
-    View {
-        local,
-        started: Instant::now(),
-        store: catch_up.store.clone(),
-        member_list,
-        driver: catch_up.driver.clone(),
-        known: catch_up.known.clone(),
-        gossip,
-        leaving,
-        count: LastCount::default(),
-        expiry: Arc::default(),
-        redis,
-        catching_up: catch_up.start(stopping),
     }
 }
 
@@ -351,22 +322,20 @@ fn peer_listener(
     })
 }
 
-/// Starts the background loops.
-fn start_loops(
+/// Starts the workers that trim conflicts, apply the limits of topics, and count entities.
+fn start_workers(
     config: &NodeConfig,
     store: &Store,
     cluster: &Arc<dyn ClusterView>,
     clock: &Arc<dyn WallClock>,
-    count: LastCount,
-    checkpoints: CheckpointWorker,
-    expiry: Expiry,
-) -> [WorkerHandle; 5] {
+    last_census: LastCensus,
+) -> Vec<WorkerHandle> {
     let trimming = TrimWorker {
         store: store.clone(),
         cluster: cluster.clone(),
         clock: clock.clone(),
     };
-    let keeping = TopicRetention {
+    let retention = TopicRetention {
         store: store.clone(),
         cluster: cluster.clone(),
         clock: clock.clone(),
@@ -376,14 +345,12 @@ fn start_loops(
     let census = Census {
         store: store.clone(),
         clock: clock.clone(),
-        last: count,
+        last: last_census,
     };
-    [
+    vec![
         WorkerHandle::start(trimming),
-        WorkerHandle::start(keeping),
-        WorkerHandle::start(expiry),
+        WorkerHandle::start(retention),
         WorkerHandle::start(census),
-        WorkerHandle::start(checkpoints),
     ]
 }
 
@@ -431,7 +398,7 @@ fn store_options(config: &NodeConfig) -> StoreOptions {
             versions: config.contact_history_versions,
             age_ms: config.contact_history_age_s.saturating_mul(1_000),
         },
-        ..StoreOptions::new(config.data.clone(), SCHEMA)
+        ..StoreOptions::new(config.data.clone(), features::schema(config.features))
     }
 }
 

@@ -1,32 +1,19 @@
 //! A node with its servers for clients: HTTP, and Redis if the settings ask for it.
 
-use std::{
-    io,
-    net::SocketAddr,
-    ops::Deref,
-    sync::{Arc, LazyLock},
-    thread::available_parallelism,
-};
+use std::{net::SocketAddr, ops::Deref, sync::Arc};
 
-use grapevine_carddav::CardDav;
 use grapevine_config::NodeConfig;
 use grapevine_http as http;
 use grapevine_http::{HttpLimits, HttpState};
-use grapevine_redis as redis;
-use grapevine_redis::{RedisLimits, RedisState};
 use grapevine_server::{Tls, TlsError, max_connections};
 use grapevine_util::{
     clock::{SystemClock, WallClock},
     future::BoxFuture,
 };
-use tokio::{
-    net::TcpListener,
-    runtime::{Handle, Runtime},
-    task::JoinHandle,
-};
+use tokio::{net::TcpListener, task::JoinHandle};
 use tokio_util::sync::CancellationToken;
 
-use super::{NodeCore, NodeError, addresses::Addresses, view::ExportMetrics};
+use super::{NodeCore, NodeError, addresses::Addresses, features};
 
 /// A running node that serves clients. Stop it with [`Self::shutdown`].
 #[derive(Debug)]
@@ -56,6 +43,7 @@ impl Node {
         clock: Arc<dyn WallClock>,
     ) -> Result<Self, NodeError> {
         config.validate()?;
+        features::select(&mut config)?;
         // A listener is never idle, so listeners must not get all connections.
         config.max_listeners = config.max_listeners.min(max_connections() * 15 / 16);
         let tls = tls(&config)?;
@@ -66,12 +54,7 @@ impl Node {
             http_addr,
             redis_addr,
         } = Addresses::bind(&config).await?;
-        let redis = redis.map(|it| (it, Arc::new(redis::Meter::new(redis::command_names()))));
-        let metrics = redis.as_ref().map(|(_, meter)| -> ExportMetrics {
-            let meter = Arc::clone(meter);
-            Box::new(move |out| meter.measure(out))
-        });
-        let core = NodeCore::start(&config, peers, Some(http_addr), metrics, clock).await?;
+        let core = NodeCore::start(&config, peers, Some(http_addr), clock).await?;
         let servers = Servers::start(config, (http, redis), &core, tls);
         tracing::info!(
             name = core.name(),
@@ -135,30 +118,24 @@ struct Servers {
     running: Vec<JoinHandle<()>>,
 }
 
-/// The listener for Redis clients, and the metrics of its server.
-type RedisListener = (TcpListener, Arc<redis::Meter>);
-
 impl Servers {
     /// Starts the servers on their listeners.
     fn start(
         config: NodeConfig,
-        (http, redis): (TcpListener, Option<RedisListener>),
+        (http, redis): (TcpListener, Option<TcpListener>),
         core: &NodeCore,
         tls: Option<Arc<Tls>>,
     ) -> Self {
         let service = &core.service;
         let stopping = CancellationToken::new();
         let mut running = Vec::new();
-        if let Some((listener, meter)) = redis {
-            let state = RedisState {
-                service: Arc::clone(&core.redis),
-                limits: RedisLimits::from(&config),
-                tls: tls.clone(),
-                meter,
-            };
-            running.push(redis_runtime().spawn(redis::serve(listener, state, stopping.clone())));
+        if let Some(listener) = redis {
+            let (tls, stopping) = (tls.clone(), stopping.clone());
+            running.extend(core.features.serve_redis(listener, &config, tls, stopping));
         }
+        let routes = features::routes(&config, service, &core.features);
         let state = HttpState::new(Arc::clone(service), HttpLimits::from(&config))
+            .without(features::missing_features(config.features))
             .allowing(config.cors_origins)
             .trusting(config.trusted_proxies)
             .spooling_in(config.data);
@@ -166,15 +143,6 @@ impl Servers {
             Some(tls) => state.with_tls(tls),
             None => state,
         };
-        let routes = vec![
-            grapevine_contacts::http::routes(Arc::clone(&core.contacts)),
-            grapevine_carddav::http::routes(Arc::new(CardDav::new(
-                Arc::clone(service),
-                config.merge_cards,
-            ))),
-            grapevine_lease::http::routes(Arc::clone(&core.leases)),
-            grapevine_web::http::routes(),
-        ];
         running.push(tokio::spawn(http::serve(
             http,
             state,
@@ -189,25 +157,6 @@ impl Servers {
         self.stopping.cancel();
         for running in self.running {
             let _panicked = running.await;
-        }
-    }
-}
-
-/// Returns the threads that serve Redis clients: one for every two cores. A command is so short
-/// that more threads would mostly wake each other. And a long command delays neither HTTP clients
-/// nor peers.
-fn redis_runtime() -> Handle {
-    static RUNTIME: LazyLock<io::Result<Runtime>> = LazyLock::new(|| {
-        let processors = available_parallelism().map_or(1, usize::from);
-        let mut builder = grapevine_store::runtime_builder();
-        builder.worker_threads(processors.div_ceil(2));
-        builder.thread_name("redis-worker").build()
-    });
-    match &*RUNTIME {
-        Ok(runtime) => runtime.handle().clone(),
-        Err(error) => {
-            tracing::warn!(%error, "Redis clients share the threads of the other clients");
-            Handle::current()
         }
     }
 }

@@ -5,9 +5,9 @@ use std::{net::SocketAddr, sync::Arc};
 use bytes::Bytes;
 use grapevine_cluster::{Carrier, TcpFallback, driver::Driver};
 
-struct OverLinks(Driver);
+struct DriverLinks(Driver);
 
-impl Carrier for OverLinks {
+impl Carrier for DriverLinks {
     fn carry(&self, to: SocketAddr, message: Bytes) -> bool {
         self.0.carry(to, message)
     }
@@ -17,6 +17,6 @@ impl Carrier for OverLinks {
 pub(super) fn tcp_fallback(driver: &Driver) -> Option<TcpFallback> {
     Some(TcpFallback {
         incoming: driver.carried()?,
-        carrier: Arc::new(OverLinks(driver.clone())),
+        carrier: Arc::new(DriverLinks(driver.clone())),
     })
 }

@@ -22,11 +22,9 @@ use tokio::{
 
 use super::{
     catching_up::CatchUpStatus,
-    census::LastCount,
-    expiry::ExpiryMetrics,
     leaving::{Departure, LeaveState},
     membership::{KnownMembers, read_member_list},
-    metrics,
+    metrics::{self, NodeMetrics},
 };
 
 /// How often the members are compared again while a request waits for them to agree.
@@ -36,11 +34,8 @@ const CHECK_PERIOD: Duration = Duration::from_millis(50);
 /// at once when the cluster secret changes, for example.
 const RECONNECT_WITHIN: Duration = Duration::from_secs(1);
 
-/// Adds the metrics of a server.
-pub(super) type ExportMetrics = Box<dyn Fn(&mut Exposition) + Send + Sync>;
-
 /// The view of the cluster from this node.
-pub(super) struct View {
+pub(super) struct NodeView {
     pub(super) local: LocalPeer,
     pub(super) started: Instant,
     pub(super) store: Store,
@@ -49,15 +44,12 @@ pub(super) struct View {
     pub(super) known: watch::Receiver<Arc<KnownMembers>>,
     pub(super) gossip: Arc<Gossip>,
     pub(super) leaving: LeaveState,
-    pub(super) count: LastCount,
-    pub(super) expiry: Arc<ExpiryMetrics>,
-    /// The metrics of the server for Redis clients, if there is one.
-    pub(super) redis: Option<ExportMetrics>,
+    pub(super) metrics: NodeMetrics,
     pub(super) catching_up: CatchUpStatus,
 }
 
 #[async_trait::async_trait]
-impl ClusterView for View {
+impl ClusterView for NodeView {
     fn node(&self) -> NodeStatus {
         NodeStatus {
             name: self.local.name.clone(),
@@ -75,15 +67,15 @@ impl ClusterView for View {
         let known = match read_member_list(&self.member_list).await {
             Ok(listed) => {
                 let mut known = KnownMembers::clone(&cached);
-                known.take(listed);
+                known.set_member_list(listed);
                 known
             }
             Err(error) => {
                 tracing::warn!(%error, "cannot read the member list; using the last known one");
-                return self.compose(&cached, &self.driver.peers().await);
+                return self.member_statuses(&cached, &self.driver.peers().await);
             }
         };
-        self.compose(&known, &self.driver.peers().await)
+        self.member_statuses(&known, &self.driver.peers().await)
     }
 
     async fn health(&self) -> Health {
@@ -150,13 +142,13 @@ impl ClusterView for View {
     }
 
     fn partition_bytes(&self) -> Vec<u64> {
-        let count = self.count.lock().expect("no holder panics");
+        let count = self.metrics.census.lock().expect("no holder panics");
         let bytes = count.as_ref().map(|count| count.partition_bytes.clone());
         bytes.unwrap_or_default()
     }
 
     async fn measure(&self, out: &mut Exposition) {
-        metrics::export(self, out).await;
+        metrics::export(&self.metrics, self, out).await;
     }
 
     async fn converged(&self, wait: Duration) -> Result<(), Vec<MemberStatus>> {
@@ -188,7 +180,7 @@ impl ClusterView for View {
     }
 }
 
-impl View {
+impl NodeView {
     fn root(&self) -> Root {
         self.store.snapshot().state().root()
     }
@@ -208,7 +200,7 @@ impl View {
             })
         };
         let ourselves = self.store.replica();
-        self.compose(&known, &reports)
+        self.member_statuses(&known, &reports)
             .into_iter()
             .filter(|member| member.alive && Some(member.replica) != ourselves)
             .filter(|member| !agreed(member.replica))
@@ -217,19 +209,19 @@ impl View {
 
     /// Combines the member list and the reports into one list, sorted by name. It includes connected
     /// nodes that are not on the member list yet.
-    fn compose(&self, known: &KnownMembers, reports: &[PeerReport]) -> Vec<MemberStatus> {
+    fn member_statuses(&self, known: &KnownMembers, reports: &[PeerReport]) -> Vec<MemberStatus> {
         let mut members: BTreeMap<ReplicaId, MemberStatus> = BTreeMap::new();
         for (replica, member) in &known.member_list {
             let status = MemberStatus {
                 version: member.version_number().to_owned(),
                 features: member.features(),
                 secret_fingerprints: member.secret_fingerprints.clone(),
-                ..silent(*replica, &member.name, &member.http, &member.peer)
+                ..unheard_member(*replica, &member.name, &member.http, &member.peer)
             };
             members.insert(*replica, status);
         }
         for info in reports.iter().filter_map(|report| report.info.as_ref()) {
-            let entry = || silent(info.replica, &info.name, &info.http, &info.peer);
+            let entry = || unheard_member(info.replica, &info.name, &info.http, &info.peer);
             members.entry(info.replica).or_insert_with(entry);
         }
         let traffic = self.driver.traffic_by_peer();
@@ -281,7 +273,7 @@ impl View {
                 last_heard: Some(Duration::ZERO),
                 clock_offset_ms: Some(0),
                 route: Route::Local,
-                ..silent(replica, name, http, peer)
+                ..unheard_member(replica, name, http, peer)
             };
             members.insert(replica, ourselves);
         }
@@ -292,7 +284,7 @@ impl View {
 }
 
 /// Returns the status of a member that has not been heard from.
-fn silent(replica: ReplicaId, name: &str, http: &str, peer: &str) -> MemberStatus {
+fn unheard_member(replica: ReplicaId, name: &str, http: &str, peer: &str) -> MemberStatus {
     MemberStatus {
         name: name.to_owned(),
         replica,

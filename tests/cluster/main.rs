@@ -11,6 +11,7 @@ mod clocks;
 mod embedded;
 mod exchange;
 mod expiry;
+mod features;
 mod fencing;
 mod gossip;
 mod hostile_peer;

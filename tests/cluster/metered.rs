@@ -110,12 +110,14 @@ async fn nobody_dials_a_member_that_became_metered_or_gossips_to_it() {
     let trap = Trap::at(config.peer).expect("a metered node binds no port");
     let voters = ann
         .leasing()
+        .expect("the node has leases")
         .set_voters(&["ship".to_owned()], false, Token::default())
         .await;
     let error = voters.expect_err("the ship cannot vote").to_string();
     assert!(error.contains("metered link"), "{error}");
     let voters = ann
         .leasing()
+        .expect("the node has leases")
         .set_voters(&["ann".to_owned()], false, Token::default())
         .await;
     voters.expect("the members on the shore agree");
@@ -132,10 +134,15 @@ async fn a_metered_node_closes_its_connection_for_leases_after_use() {
     all_equal(&[&ann, &ship]).await;
     let voters = ann
         .leasing()
+        .expect("the node has leases")
         .set_voters(&["ann".to_owned()], false, Token::default())
         .await;
     voters.expect("ships do not count for the majority");
-    let lease = ship.leasing().get("lease".to_owned()).await;
+    let lease = ship
+        .leasing()
+        .expect("the node has leases")
+        .get("lease".to_owned())
+        .await;
     assert!(lease.expect("the voter responds").is_none());
     // A connection for leases has two keep-alives a second.
     let mut last = (ship.sync_totals().traffic, tokio::time::Instant::now());
@@ -150,7 +157,11 @@ async fn a_metered_node_closes_its_connection_for_leases_after_use() {
     };
     let silence = tokio::time::timeout(crate::support::wait::DEADLINE, silence);
     silence.await.expect("the link becomes silent");
-    let lease = ship.leasing().get("lease".to_owned()).await;
+    let lease = ship
+        .leasing()
+        .expect("the node has leases")
+        .get("lease".to_owned())
+        .await;
     assert!(lease.expect("the voter responds again").is_none());
     close(vec![ann, ship]).await;
 }

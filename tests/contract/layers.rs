@@ -115,15 +115,17 @@ fn the_checks_find_impure_code() {
 
 /// Returns the packages that `package` needs without default features, down to `depth`.
 fn dependencies(package: &str, depth: &str) -> BTreeSet<String> {
+    tree(
+        package,
+        &["--no-default-features", "--edges=no-dev", "--depth", depth],
+    )
+}
+
+/// Returns the packages that `cargo tree` lists below `package`.
+fn tree(package: &str, arguments: &[&str]) -> BTreeSet<String> {
     let output = Command::new(env!("CARGO"))
-        .args([
-            "tree",
-            "--frozen",
-            "--no-default-features",
-            "--edges=no-dev",
-            "--prefix=none",
-        ])
-        .args(["--package", package, "--depth", depth])
+        .args(["tree", "--frozen", "--prefix=none", "--package", package])
+        .args(arguments)
         .output()
         .expect("cargo runs");
     assert!(
@@ -146,7 +148,6 @@ fn no_crate_depends_on_what_it_must_not_know() {
         ("grapevine", "99", &["grapevine-cli", "axum", "clap"][..]),
         ("grapevine-config", "99", &["clap"]),
         ("grapevine-client", "99", &["grapevine-model", "axum"]),
-        ("grapevine-store", "99", &["grapevine-contacts"]),
         ("grapevine-service", "99", &["axum", "hyper"]),
         ("grapevine-http", "1", &data),
         ("grapevine-redis", "1", &data),
@@ -162,6 +163,60 @@ fn no_crate_depends_on_what_it_must_not_know() {
         ["serde".to_owned()].into()
     );
     assert!(dependencies("grapevine-client", "99").len() <= 100);
+}
+
+/// Returns the names of the packages in the folders of `parent`.
+fn packages_in(parent: &str) -> Vec<String> {
+    let folders = fs::read_dir(Path::new(env!("CARGO_MANIFEST_DIR")).join(parent));
+    let folders = folders.expect("the folder can be read").flatten();
+    folders
+        .map(|folder| format!("grapevine-{}", folder.file_name().display()))
+        .collect()
+}
+
+/// Returns true for the package of a feature, and for the packages inside its folder.
+fn is_feature(package: &str) -> bool {
+    packages_in("src/features")
+        .iter()
+        .any(|feature| package.starts_with(feature))
+}
+
+#[test]
+fn no_crate_of_the_core_depends_on_a_feature_even_in_its_tests() {
+    for package in packages_in("src/core") {
+        let found = tree(&package, &["--all-features", "--edges=normal,build,dev"]);
+        assert_eq!(found.iter().find(|it| is_feature(it)), None, "{package}");
+    }
+}
+
+#[test]
+fn the_data_layers_do_not_depend_on_the_http_api() {
+    for name in ["model", "store", "sync", "cluster", "config", "telemetry"] {
+        let found = dependencies(&format!("grapevine-{name}"), "99");
+        for forbidden in ["grapevine-api", "utoipa", "phonenumber"] {
+            assert!(!found.contains(forbidden), "{name} needs {forbidden}");
+        }
+    }
+}
+
+#[test]
+fn without_features_the_library_and_the_program_lack_their_dependencies() {
+    let libraries = ["icu_", "phonenumber", "calcard", "openraft"];
+    let is_optional =
+        |it: &&String| is_feature(it) || libraries.iter().any(|name| it.starts_with(name));
+    for features in ["--features=", "--features=cli"] {
+        let found = tree(
+            "grapevine",
+            &["--no-default-features", "--edges=no-dev", features],
+        );
+        assert_eq!(found.iter().find(is_optional), None, "{features}");
+    }
+    let full = tree("grapevine", &["--edges=no-dev"]);
+    assert!(
+        packages_in("src/features")
+            .iter()
+            .all(|it| full.contains(it))
+    );
 }
 
 #[test]

@@ -6,8 +6,8 @@ use std::{env, io, path::PathBuf, sync::Arc};
 use anyhow::Context as _;
 use clap::Args;
 use grapevine_cluster::make_copy;
-use grapevine_contacts::SCHEMA;
 use grapevine_model::{PartitionId, rfc3339};
+use grapevine_node::{BUILT_FEATURES, schema};
 use grapevine_secret::Secrets;
 use grapevine_store::{
     Store,
@@ -144,8 +144,15 @@ impl Restore {
                 new_cluster = cluster.transpose().map_err(io::Error::other)?;
                 Ok(())
             };
-            let restored = restore(&file, &keys, &data, Arc::new(SystemClock), SCHEMA, finish)
-                .with_context(|| format!("cannot restore {}", file.display()))?;
+            let restored = restore(
+                &file,
+                &keys,
+                &data,
+                Arc::new(SystemClock),
+                schema(BUILT_FEATURES),
+                finish,
+            )
+            .with_context(|| format!("cannot restore {}", file.display()))?;
             anyhow::Ok((restored, new_cluster))
         };
         let (RestoreSummary { header, contents }, new_cluster) =

@@ -3,7 +3,7 @@
 use std::process::ExitCode;
 
 use clap::Args;
-use grapevine_contacts::SCHEMA;
+use grapevine_node::{BUILT_FEATURES, schema};
 use grapevine_store as store;
 
 use super::closed::{ClosedStore, cannot_open};
@@ -24,7 +24,7 @@ pub(crate) struct Compact {
 impl Compact {
     /// Compacts both files and prints their total size before and after.
     pub(crate) fn run(&self) -> anyhow::Result<ExitCode> {
-        match store::compact(&self.store.data, SCHEMA) {
+        match store::compact(&self.store.data, schema(BUILT_FEATURES)) {
             Ok(compacted) => {
                 println!(
                     "{} bytes before, {} bytes after",

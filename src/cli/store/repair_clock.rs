@@ -3,8 +3,8 @@
 use std::process::ExitCode;
 
 use clap::Args;
-use grapevine_contacts::SCHEMA;
 use grapevine_crdt::Timestamp;
+use grapevine_node::{BUILT_FEATURES, schema};
 use grapevine_store as store;
 use grapevine_util::clock::{SystemClock, WallClock};
 
@@ -53,7 +53,13 @@ impl RepairClock {
             now_is_sane,
             "the clock of this machine is outside the valid range; set the clock first"
         );
-        match store::repair_clock(&self.store.data, earliest, latest, now, SCHEMA) {
+        match store::repair_clock(
+            &self.store.data,
+            earliest,
+            latest,
+            now,
+            schema(BUILT_FEATURES),
+        ) {
             Ok(repair) => {
                 println!(
                     "{} repaired; the stored clock was {} ms and is now {} ms",

@@ -6,8 +6,8 @@ use std::{
 };
 
 use clap::Args;
-use grapevine_contacts::SCHEMA;
 use grapevine_model::PARTITIONS;
+use grapevine_node::{BUILT_FEATURES, schema};
 use grapevine_store as store;
 
 use super::closed::{ClosedStore, cannot_open};
@@ -47,7 +47,7 @@ impl Verify {
                     let _unseen = io::stderr().flush();
                 }
             },
-            SCHEMA,
+            schema(BUILT_FEATURES),
         );
         if on_terminal {
             eprintln!();

@@ -4,6 +4,7 @@ use std::process::ExitCode;
 
 use grapevine_client::{ClientError, ProblemKind};
 use grapevine_config::ConfigError;
+use grapevine_node::NodeError;
 
 use super::output::{ReaderGone, printable};
 
@@ -57,7 +58,8 @@ fn advice(error: &anyhow::Error, line: &str) -> &'static str {
 }
 
 fn code(error: &anyhow::Error) -> u8 {
-    if error.is::<ConfigError>() {
+    let is_from_feature = matches!(error.downcast_ref(), Some(NodeError::Config(_)));
+    if error.is::<ConfigError>() || is_from_feature {
         return WRONG_SETTINGS;
     }
     match error.downcast_ref::<ClientError>() {

@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeMap, sync::Arc};
 
-use grapevine_model::{Layout, LayoutId, PartitionId, PartitionSet};
+use grapevine_model::{FeatureSet, Layout, LayoutId, PartitionId, PartitionSet};
 use uuid::Uuid;
 
 /// The error of a metered node in a cluster with a layout.
@@ -41,6 +41,8 @@ pub struct ShardMap {
     pub local: Uuid,
     /// All members by the ids of their stores, this node included.
     pub nodes: BTreeMap<Uuid, ShardNode>,
+    /// The features that all owners of partitions have.
+    pub owner_features: FeatureSet,
 }
 
 impl ShardMap {

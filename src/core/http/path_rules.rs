@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use axum::http::Method;
-use grapevine_model::Role;
+use grapevine_model::{FeatureName, Role};
 
 /// Returns the rules of a request by its method and path, or `None` to leave the path to others.
 pub type FindPathRules = fn(&Method, &str) -> Option<PathRules>;
@@ -23,6 +23,8 @@ pub struct PathRules {
     pub extra_time: Duration,
     /// The handler writes the body to a file, so the server reserves no memory for it.
     pub is_spooled: bool,
+    /// With a layout, the request is refused unless all owners of partitions have this feature.
+    pub owner_feature: Option<FeatureName>,
 }
 
 impl PathRules {
@@ -33,6 +35,7 @@ impl PathRules {
         role: Role::Read,
         extra_time: Duration::ZERO,
         is_spooled: false,
+        owner_feature: None,
     };
 
     /// The rules of an ordinary request with `method`.

@@ -101,12 +101,8 @@ impl MissingFeature {
         rests.any(|rest| rest.is_empty() || rest.starts_with('/'))
     }
 
-    /// Not "not found", because a client would conclude that its data is deleted.
     pub(crate) fn refusal(&self) -> ServiceError {
-        ServiceError::Unavailable(format!(
-            "this node was built without the feature `{}`; use a node that has it",
-            self.name
-        ))
+        ServiceError::missing_feature(self.name)
     }
 }
 

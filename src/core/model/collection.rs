@@ -10,7 +10,7 @@ use core::fmt;
 use serde::{Deserialize, Serialize};
 
 use super::{counter, grant, kv, map, positions::checkpoint, set, topic};
-use crate::PartitionId;
+use crate::{FeatureName, PartitionId};
 
 /// The character between the name of a topic and the rest of a key.
 pub const GROUP_SEPARATOR: char = '/';
@@ -82,6 +82,12 @@ impl Collection {
         self.rules().name
     }
 
+    /// Returns the feature that defines this collection, unless the core does.
+    #[must_use]
+    pub const fn feature(self) -> Option<FeatureName> {
+        self.rules().feature
+    }
+
     /// Returns true if users write to this collection.
     #[must_use]
     pub const fn is_of_users(self) -> bool {
@@ -134,8 +140,8 @@ pub struct CollectionRules {
     pub name: &'static str,
     /// Whether users write to the collection. The system writes to the others.
     pub(crate) is_of_users: bool,
-    /// Whether a feature defines the collection. A node without it only stores and syncs the data.
-    pub is_of_feature: bool,
+    /// The feature that defines the collection. A node without it only stores and syncs the data.
+    pub(crate) feature: Option<FeatureName>,
     /// Whether a write may read and change entities in other partitions.
     pub has_references: bool,
     /// Which entities share a partition.
@@ -157,7 +163,7 @@ impl CollectionRules {
         Self {
             name,
             is_of_users: true,
-            is_of_feature: false,
+            feature: None,
             has_references: false,
             partitioning: Partitioning::Keys,
             has_fields: false,
@@ -240,7 +246,7 @@ const FENCES: CollectionRules = CollectionRules {
 /// The address book is in a higher layer, so its rules are here. It adds its
 /// [`Hooks`](super::Hooks).
 const CONTACTS: CollectionRules = CollectionRules {
-    is_of_feature: true,
+    feature: Some(FeatureName::Contacts),
     has_references: true,
     has_fields: true,
     keeps_conflicts: true,

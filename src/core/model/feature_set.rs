@@ -4,8 +4,6 @@
 
 use core::fmt;
 
-use super::Collection;
-
 /// An optional part of a node. Each is a Cargo feature of the same name.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum FeatureName {
@@ -45,15 +43,6 @@ impl FeatureName {
 
     const fn bit(self) -> u8 {
         1 << self as u8
-    }
-}
-
-impl Collection {
-    /// Returns the feature that defines this collection. A node without it only stores, merges and
-    /// passes on the entities.
-    #[must_use]
-    pub fn feature(self) -> Option<FeatureName> {
-        (self == Self::Contacts).then_some(FeatureName::Contacts)
     }
 }
 

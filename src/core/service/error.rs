@@ -206,6 +206,15 @@ impl ServiceError {
         Self::Internal(error.to_string())
     }
 
+    /// A request needs the Cargo feature `name`, which this node lacks. The error is not "not
+    /// found", because a client would conclude that its data is deleted.
+    #[must_use]
+    pub fn missing_feature(name: &str) -> Self {
+        Self::Unavailable(format!(
+            "this node was built without the feature `{name}`; use a node that has it"
+        ))
+    }
+
     /// A temporary file that cannot be written. `what` names it.
     #[must_use]
     pub fn file(what: &str, error: &io::Error) -> Self {

@@ -104,7 +104,7 @@ impl Features {
 
     /// Refuses a collection that belongs to a feature which this node lacks.
     pub(crate) fn require(&self, collection: Collection) -> Result<(), ServiceError> {
-        if collection.rules().is_of_feature && self.collection(collection).is_none() {
+        if collection.feature().is_some() && self.collection(collection).is_none() {
             return Err(ServiceError::Unavailable(format!(
                 "this node was built without the feature `{collection}`; name another collection, \
                  or send the request to another node"

@@ -10,7 +10,9 @@ use std::{
 
 use grapevine_api::{MergeResult, MergeResults};
 use grapevine_crdt::{Dot, Rank, Timestamp};
-use grapevine_model::{EditOutcome, EntityVersion, OfflineEdit, PartitionId, Role, rfc3339};
+use grapevine_model::{
+    Collection, EditOutcome, EntityVersion, OfflineEdit, PartitionId, Role, rfc3339,
+};
 use grapevine_store::Snapshot;
 use serde_json::Value;
 
@@ -79,6 +81,11 @@ impl Service {
         given: &[Value],
     ) -> Result<(MergeResults, String), ServiceError> {
         caller.require(Role::Write)?;
+        // The client would drop a rejected edit, although another node can merge it.
+        let names = given.iter().filter_map(|edit| edit["collection"].as_str());
+        for collection in names.filter_map(Collection::from_user_name) {
+            self.features.require(collection)?;
+        }
         let _writing = self.begin_writing()?;
         let now_ms = self.clock.unix_ms();
         let ahead_ms = client_now_ms.saturating_sub_unsigned(now_ms);

@@ -3,11 +3,13 @@
 use std::sync::Arc;
 
 use grapevine_config::{ConfigError, NodeConfig, Origin};
-use grapevine_contacts::{Contacts, Region, SortLocale};
+use grapevine_contacts::{Contacts, GroupNameWorker, Region, SortLocale};
 use grapevine_service::Service;
 
+use crate::worker::WorkerHandle;
+
 /// Checks the settings that only the address book understands.
-pub(crate) fn check_settings(config: &NodeConfig) -> Result<(), ConfigError> {
+pub(super) fn check_settings(config: &NodeConfig) -> Result<(), ConfigError> {
     let not_allowed = |key, value: &str, allowed: &str| ConfigError::NotAllowed {
         key,
         value: value.to_owned(),
@@ -34,10 +36,15 @@ pub(crate) fn check_settings(config: &NodeConfig) -> Result<(), ConfigError> {
 }
 
 /// Returns the address book in `service`.
-pub(crate) fn open(config: &NodeConfig, service: &Arc<Service>) -> Arc<Contacts> {
+pub(super) fn open(config: &NodeConfig, service: &Arc<Service>) -> Arc<Contacts> {
     let locale = config.locale.as_deref().and_then(SortLocale::from_name);
     Arc::new(Contacts::new(
         Arc::clone(service),
         locale.unwrap_or_default(),
     ))
+}
+
+/// Starts to update the names of groups in their members.
+pub(super) fn start_worker(service: &Arc<Service>) -> WorkerHandle {
+    WorkerHandle::start(GroupNameWorker::new(Arc::clone(service)))
 }

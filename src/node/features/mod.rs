@@ -1,3 +1,36 @@
-//! Connects the features to the node.
+//! Connects the features to the node. Apart from the public methods of a feature, only
+//! this folder depends on Cargo features.
+//!
+//! A node uses the features that were compiled in and that [`NodeConfig::features`] names. `checks`
+//! finds them, `running` starts and stops them, and `routes` adds their HTTP routes. `contacts` and
+//! `redis` have the details of these two.
 
-pub(super) mod contacts;
+#![cfg_attr(
+    not(all(
+        feature = "carddav",
+        feature = "redis",
+        feature = "lease",
+        feature = "web"
+    )),
+    allow(
+        unused,
+        clippy::pedantic,
+        reason = "without a feature, some arguments and steps are not needed"
+    )
+)]
+
+mod checks;
+#[cfg(feature = "contacts")]
+mod contacts;
+#[cfg(feature = "redis")]
+mod redis;
+#[cfg(feature = "servers")]
+mod routes;
+mod running;
+
+pub use checks::BUILT_FEATURES;
+pub(crate) use checks::{check_layout, select};
+#[cfg(feature = "servers")]
+pub(crate) use routes::{missing_features, routes};
+pub use running::schema;
+pub(crate) use running::{RunningFeatures, StartingFeatures};

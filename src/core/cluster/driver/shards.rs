@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeMap, sync::Arc};
 
-use grapevine_model::{PartitionId, PartitionSet};
+use grapevine_model::{FeatureSet, Layout, PartitionId, PartitionSet};
 use grapevine_store::State;
 use grapevine_sync::ShardStatus;
 use uuid::Uuid;
@@ -29,7 +29,12 @@ impl ShardMapSource {
             source.read_members(shared, state);
             let ours = ShardStatus::new(stored.id, state.inventory(), PartitionSet::EMPTY);
             let statuses = BTreeMap::from([(shared.store.identity().store_id, ours)]);
-            publish(shared, state, source.nodes(shared, &statuses));
+            publish(
+                shared,
+                state,
+                &source.members,
+                source.nodes(shared, &statuses),
+            );
         }
         source
     }
@@ -99,17 +104,32 @@ impl EventLoop {
                 node.is_up = true;
             }
         }
-        publish(&self.shared, state, nodes);
+        publish(&self.shared, state, &self.shard_map.members, nodes);
     }
 }
 
-fn publish(shared: &Shared, state: &State, nodes: BTreeMap<Uuid, ShardNode>) {
+fn owner_features(layout: &Layout, members: &MemberListSnapshot) -> FeatureSet {
+    // A later incarnation of a store replaces an earlier one.
+    let members = members.members.values();
+    let features: BTreeMap<_, _> = members.map(|it| (it.store_id, it.features())).collect();
+    let owners = layout.members.iter().filter(|member| member.weight > 0);
+    let features = owners.filter_map(|owner| features.get(&owner.store).copied());
+    features.fold(FeatureSet::ALL, FeatureSet::intersection)
+}
+
+fn publish(
+    shared: &Shared,
+    state: &State,
+    members: &MemberListSnapshot,
+    nodes: BTreeMap<Uuid, ShardNode>,
+) {
     let map = state.layout().map(|stored| {
         Arc::new(ShardMap {
             id: stored.id,
             layout: Arc::clone(&stored.layout),
             local: shared.store.identity().store_id,
             nodes,
+            owner_features: owner_features(&stored.layout, members),
         })
     });
     shared.shards.send_if_modified(|current| {

@@ -104,6 +104,9 @@ impl Authorization {
         }
         // The service checks this too, but only after the body was read.
         caller.require(rules.role)?;
+        if let Some(feature) = rules.owner_feature {
+            self.state.require_on_owners(feature)?;
+        }
         let caller = if rules.role == Role::Read {
             caller
         } else {

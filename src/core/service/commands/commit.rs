@@ -6,7 +6,7 @@
 
 use std::collections::{BTreeSet, VecDeque};
 
-use grapevine_model::{EditOutcome, PartitionId, PartitionSet, Role};
+use grapevine_model::{EditOutcome, FeatureName, PartitionId, PartitionSet, Role};
 
 use super::{
     CommitContext, CommitResult, Outcome, Replies, Reply, RequestContext, Write,
@@ -236,6 +236,7 @@ impl Service {
         for write in writes.iter().flatten() {
             // All writes of a request name the same lease.
             if let Some(fence) = &write.preconditions.lease {
+                self.require_leases()?;
                 let stored = self.store.snapshot().entity(&write.id)?;
                 if stored.is_none_or(|entity| entity.fence() < Some(fence)) {
                     lease = Some(fence.lease.clone());
@@ -248,6 +249,16 @@ impl Service {
         };
         hook.wait_for_earlier_holders(self, caller, lease, partitions)
             .await
+    }
+
+    /// A node without leases cannot ask for the writes of earlier holders, so it refuses all writes
+    /// under a lease.
+    fn require_leases(&self) -> Result<(), ServiceError> {
+        let features = self.cluster.driver().map(|driver| driver.local().features);
+        if features.is_some_and(|features| !features.contains(FeatureName::Lease)) {
+            return Err(ServiceError::missing_feature(FeatureName::Lease.as_str()));
+        }
+        Ok(())
     }
 
     /// Like [`Self::prepare_writes`], for a request without a session.

@@ -9,7 +9,8 @@ use futures_util::future::{BoxFuture, join_all};
 use grapevine_api::{MemberMoves, RebalanceBody, RebalancePlan};
 use grapevine_cluster::{Member, MemberList, Route};
 use grapevine_model::{
-    FeatureSet, Layout, LayoutMember, PartitionId, PartitionSet, PlacementError, Role, StoredLayout,
+    FeatureName, FeatureSet, Layout, LayoutMember, PartitionId, PartitionSet, PlacementError, Role,
+    StoredLayout,
 };
 use tokio::time::{Instant, sleep, timeout, timeout_at};
 use uuid::Uuid;
@@ -79,6 +80,22 @@ impl Service {
                 )));
             }
         }
+    }
+
+    /// Refuses a request that the owners of partitions must help with, unless all of them have
+    /// `feature`. They may lack it if this node has joined since the last rebalance.
+    pub fn require_on_owners(&self, feature: FeatureName) -> Result<(), ServiceError> {
+        if self
+            .router
+            .map()
+            .is_some_and(|map| !map.owner_features.contains(feature))
+        {
+            return Err(ServiceError::Unavailable(format!(
+                "some owners of partitions lack the feature `{}`; start them with a build that has it",
+                feature.as_str()
+            )));
+        }
+        Ok(())
     }
 
     /// Returns the newest entry of each store on the member list.

@@ -10,7 +10,7 @@ use axum::{
     response::Response,
     routing::any,
 };
-use grapevine_model::Role;
+use grapevine_model::{FeatureName, Role};
 
 use super::{
     handler::{handle, is_read},
@@ -53,6 +53,7 @@ fn path_rules(method: &Method, path: &str) -> Option<PathRules> {
     is_own.then(|| PathRules {
         // Address book programs know no other scheme.
         accepts_password: true,
+        owner_feature: Some(FeatureName::CardDav),
         role: if is_read(method.as_str()) {
             Role::Read
         } else {

@@ -16,6 +16,7 @@ use grapevine_http::{
     openapi::{DescriptionOptions, OperationTag, describe_hinted},
     operations,
 };
+use grapevine_model::FeatureName;
 
 const TAGS: &[OperationTag] = &[
     OperationTag {
@@ -61,11 +62,17 @@ pub fn routes(contacts: Arc<Contacts>) -> FeatureRoutes {
 }
 
 fn path_rules(method: &Method, path: &str) -> Option<PathRules> {
-    (path == "/v1/contacts/import").then(|| PathRules {
-        extra_time: MAX_CONTACTS_IMPORT_TIME,
-        is_spooled: true,
-        ..PathRules::new(method)
-    })
+    let mut rules = PathRules::new(method);
+    rules.owner_feature = Some(FeatureName::Contacts);
+    if path == "/v1/contacts/import" {
+        rules.extra_time = MAX_CONTACTS_IMPORT_TIME;
+        rules.is_spooled = true;
+    }
+    let roots = ["/v1/contacts", "/v1/conflicts", "/v1/trash"];
+    roots
+        .iter()
+        .any(|root| path.starts_with(root))
+        .then_some(rules)
 }
 
 fn amend(operation: &mut Value, schemas: &Value) {

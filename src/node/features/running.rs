@@ -1,0 +1,148 @@
+//! Starts and stops the features. Some need to start before the service, because it calls them.
+
+use std::sync::Arc;
+
+use grapevine_cluster::driver::Driver;
+use grapevine_config::NodeConfig;
+use grapevine_model::{FeatureName, FeatureSet, Schema};
+use grapevine_service::{FeatureCalls, Service, ServiceOptions};
+use grapevine_store::Store;
+use grapevine_util::clock::WallClock;
+
+use crate::{NodeError, metrics::ExportMetrics, worker::WorkerHandle};
+
+/// Returns the schema of a store on a node with `features`.
+#[must_use]
+pub fn schema(features: FeatureSet) -> &'static Schema {
+    #[cfg(feature = "contacts")]
+    if features.contains(FeatureName::Contacts) {
+        return grapevine_contacts::SCHEMA;
+    }
+    Schema::CORE
+}
+
+/// The parts of the features that exist before the service.
+pub(crate) struct StartingFeatures {
+    #[cfg(feature = "lease")]
+    leasing: Option<grapevine_lease::Leasing>,
+    #[cfg(feature = "redis")]
+    redis_meter: Option<Arc<grapevine_redis::Meter>>,
+}
+
+/// The features of a running node. A field is `None` if the node does not use its feature.
+#[derive(Default)]
+pub(crate) struct RunningFeatures {
+    #[cfg(feature = "contacts")]
+    pub(crate) contacts: Option<Arc<grapevine_contacts::Contacts>>,
+    #[cfg(feature = "lease")]
+    pub(crate) leases: Option<Arc<grapevine_lease::Leases>>,
+    #[cfg(feature = "redis")]
+    redis: Option<super::redis::Redis>,
+    /// They respond to the calls of other nodes.
+    pub(crate) calls: Vec<Arc<dyn FeatureCalls>>,
+    /// The background work.
+    pub(crate) workers: Vec<WorkerHandle>,
+}
+
+impl StartingFeatures {
+    /// After an error, the driver is stopped.
+    pub(crate) async fn start(
+        config: &NodeConfig,
+        store: &Store,
+        driver: &Driver,
+        clock: &Arc<dyn WallClock>,
+    ) -> Result<Self, NodeError> {
+        let has_leases = config.features.contains(FeatureName::Lease);
+        if !has_leases {
+            // Calls about leases then fail at once, and do not wait for a timeout.
+            drop(driver.call_links(grapevine_cluster::calls::Channel::Leases));
+        }
+        Ok(Self {
+            #[cfg(feature = "lease")]
+            leasing: if has_leases {
+                Some(grapevine_lease::start(config, &driver.local(), store, driver, clock).await?)
+            } else {
+                None
+            },
+            #[cfg(feature = "redis")]
+            redis_meter: config.redis.map(|_| super::redis::meter()),
+        })
+    }
+
+    /// Returns the function that adds the metrics of the features, if they have any.
+    pub(crate) fn metrics(&self) -> Option<ExportMetrics> {
+        #[cfg(feature = "redis")]
+        if let Some(meter) = self.redis_meter.clone() {
+            return Some(Box::new(move |out| meter.measure(out)));
+        }
+        None
+    }
+
+    /// Adds the hooks by which the service calls the features.
+    pub(crate) fn add_hooks(&self, features: FeatureSet, options: &mut ServiceOptions) {
+        #[cfg(feature = "contacts")]
+        if features.contains(FeatureName::Contacts) {
+            options.features.push(grapevine_contacts::FEATURE);
+        }
+        #[cfg(feature = "carddav")]
+        if features.contains(FeatureName::CardDav) {
+            options.features.push(grapevine_carddav::FEATURE);
+        }
+        #[cfg(feature = "redis")]
+        if features.contains(FeatureName::Redis) {
+            options.features.push(grapevine_redis::FEATURE);
+        }
+        #[cfg(feature = "lease")]
+        if let Some(leasing) = self.leasing.clone() {
+            options.lease_hook = Some(grapevine_lease::service_hook(leasing));
+        }
+    }
+
+    /// Starts the parts that use the service.
+    pub(crate) fn finish(self, config: &NodeConfig, service: &Arc<Service>) -> RunningFeatures {
+        let mut running = RunningFeatures::default();
+        #[cfg(feature = "contacts")]
+        if config.features.contains(FeatureName::Contacts) {
+            running.contacts = Some(super::contacts::open(config, service));
+            running.workers.push(super::contacts::start_worker(service));
+        }
+        #[cfg(feature = "lease")]
+        if let Some(leasing) = self.leasing {
+            let leases = grapevine_lease::Leases::new(Arc::clone(service), leasing);
+            running.leases = Some(Arc::new(leases));
+        }
+        #[cfg(feature = "redis")]
+        if config.features.contains(FeatureName::Redis) {
+            let redis = super::redis::Redis::new(service, self.redis_meter);
+            running.calls.push(redis.calls());
+            running.redis = Some(redis);
+        }
+        running
+    }
+}
+
+impl RunningFeatures {
+    /// Serves Redis clients on `listener` until `stopping` is cancelled.
+    #[cfg(feature = "servers")]
+    pub(crate) fn serve_redis(
+        &self,
+        listener: tokio::net::TcpListener,
+        config: &NodeConfig,
+        tls: Option<Arc<grapevine_server::Tls>>,
+        stopping: tokio_util::sync::CancellationToken,
+    ) -> Option<tokio::task::JoinHandle<()>> {
+        #[cfg(feature = "redis")]
+        if let Some(redis) = &self.redis {
+            return redis.serve(listener, config, tls, stopping);
+        }
+        None
+    }
+
+    /// Stops what still uses the connections to other nodes. The workers are stopped earlier.
+    pub(crate) async fn shutdown(&self) {
+        #[cfg(feature = "lease")]
+        if let Some(leases) = &self.leases {
+            leases.leasing().shutdown().await;
+        }
+    }
+}

@@ -1,0 +1,295 @@
+//! Nodes with all features and nodes without any, in one cluster.
+//!
+//! The nodes here turn their features off at run time. `.ci/features` runs a program that was built
+//! without them. `node/trimming.rs` tests that such a node is not chosen for background work.
+
+use std::time::{Duration, Instant};
+
+use grapevine::{FeatureName, FeatureSet, Node, NodeConfig, NodeError, api::RebalanceBody};
+use grapevine_model::{Collection, EntityId};
+use grapevine_util::clock::{SystemClock, WallClock as _};
+use reqwest::{Client, Method, RequestBuilder};
+use serde_json::{Value, json};
+use uuid::Uuid;
+
+use crate::support::{
+    client::NodeClient,
+    nodes::{Site, all_equal, close, sees_alive, start, url},
+    responses::{expect, send},
+    shards,
+    wait::eventually,
+};
+
+fn slim(mut config: NodeConfig) -> NodeConfig {
+    config.features = FeatureSet::NONE;
+    config
+}
+
+fn client(node: &Node) -> NodeClient {
+    NodeClient::new(url(node))
+}
+
+fn request(node: &Node, method: Method, path: &str) -> RequestBuilder {
+    let client = Client::builder().no_proxy().build();
+    let client = client.expect("the client can be built");
+    client.request(method, url(node) + path)
+}
+
+/// Checks that a request is refused because the node lacks `feature`.
+async fn assert_refused(request: RequestBuilder, feature: &str) {
+    let problem = expect(send(request).await, 503).await;
+    let detail = problem["detail"].as_str().expect("a problem has a detail");
+    assert!(detail.contains(&format!("`{feature}`")), "{detail}");
+}
+
+async fn put_contact(node: &Node, id: &str, name: &str) {
+    let put = request(node, Method::PUT, &format!("/v1/contacts/{id}"));
+    let response = send(put.json(&json!({ "name": name }))).await;
+    assert!(response.status().is_success(), "{response:?}");
+}
+
+/// Returns the ids of the contacts that a search finds.
+async fn search(node: &Node, text: &str) -> Vec<String> {
+    let page = node.handle().contacts(text, None).await;
+    let contacts = page.expect("the node searches").items;
+    contacts.into_iter().map(|contact| contact.id).collect()
+}
+
+/// Returns true if the store has cells of a contact, also if they are tombstones.
+fn stores_contact(node: &Node, key: &str) -> bool {
+    let id = EntityId::new(Collection::Contacts, key).expect("a valid key");
+    let entity = node.store().snapshot().entity(&id);
+    entity.expect("the store can be read").is_some()
+}
+
+fn set_voters(node: &Node, name: &str) -> RequestBuilder {
+    request(node, Method::PUT, "/v1/cluster/voters").json(&json!({ "voters": [name] }))
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn members_announce_their_features() {
+    let site = Site::new();
+    let full = site.start("full", &[]).await;
+    let mut config = site.config("partial", &[&full]);
+    config.features = FeatureSet::ALL.without(FeatureName::Contacts);
+    let partial = start(config).await;
+    sees_alive(&full, &["full", "partial"]).await;
+    all_equal(&[&full, &partial]).await;
+    for node in [&full, &partial] {
+        let status = client(node).get("/v1/cluster").await;
+        let members = &status.expect("the node responds")["members"];
+        assert_eq!(members[0]["missing_features"], json!([]));
+        // Phones need the address book.
+        let missing = json!(["contacts", "carddav"]);
+        assert_eq!(members[1]["missing_features"], missing);
+        assert_eq!(members[1]["version"], members[0]["version"]);
+    }
+    close(vec![full, partial]).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_node_refuses_the_requests_of_a_feature_that_it_lacks() {
+    let site = Site::new();
+    let node = start(slim(site.config("slim", &[]))).await;
+    for (path, feature) in [
+        ("/v1/contacts", "contacts"),
+        ("/v1/contacts/ada", "contacts"),
+        ("/dav/contacts/", "carddav"),
+        ("/v1/leases", "lease"),
+        ("/v1/cluster/voters", "lease"),
+        ("/", "web"),
+    ] {
+        assert_refused(request(&node, Method::GET, path), feature).await;
+    }
+    let fenced = request(&node, Method::PUT, "/v1/kv/key").body("value");
+    let fenced = fenced.header("Grapevine-Lease", "job");
+    assert_refused(fenced.header("Grapevine-Fencing-Token", "1"), "lease").await;
+
+    let now = SystemClock.unix_ms();
+    let edit = json!({
+        "id": Uuid::now_v7(), "at": now, "collection": "contacts", "key": "ada",
+        "op": "patch", "patch": { "name": "Ada" },
+    });
+    let merge = request(&node, Method::POST, "/v1/merge");
+    // A rejected edit would be dropped by its client, so the whole request is refused.
+    assert_refused(
+        merge.json(&json!({ "now": now, "edits": [edit] })),
+        "contacts",
+    )
+    .await;
+    let error = node.handle().contact("ada").await;
+    let error = error.expect_err("the handle has no contacts").to_string();
+    assert!(error.contains("`contacts`"), "{error}");
+
+    let written = client(&node).put_kv("key", "value").await;
+    written.expect("the core works");
+    node.shutdown().await;
+
+    let mut config = slim(site.config("slim", &[]));
+    config.redis = Some(config.http);
+    let error = Node::start(config).await.expect_err("there is no Redis");
+    assert!(error.to_string().contains("feature `redis`"), "{error}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_node_with_contacts_checks_their_settings() {
+    let site = Site::new();
+    let (mut region, mut locale) = (site.config("ann", &[]), site.config("ann", &[]));
+    region.default_region = Some("XX".to_owned());
+    locale.locale = Some("no language".to_owned());
+    for (config, expected) in [(region, "`default_region` = `XX`"), (locale, "`locale` = ")] {
+        let error = Node::start(config).await.expect_err("the setting is wrong");
+        assert!(error.to_string().starts_with(expected), "{error}");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_node_without_features_passes_on_all_data_and_collects_its_garbage() {
+    let site = Site::new();
+    let config = |name: &str, seeds: &[&Node]| NodeConfig {
+        remember_deletions_s: 1,
+        ..site.config(name, seeds)
+    };
+    let relay = start(slim(config("relay", &[]))).await;
+    let ann = start(config("ann", &[&relay])).await;
+    put_contact(&ann, "ada", "Ada Lovelace").await;
+    put_contact(&ann, "bo", "Bo").await;
+    all_equal(&[&ann, &relay]).await;
+    let deleted = client(&ann).delete_contact("bo").await;
+    deleted.expect("the contact is deleted");
+    eventually("garbage collection on both nodes", async || {
+        (!stores_contact(&ann, "bo") && !stores_contact(&relay, "bo")).then_some(())
+    })
+    .await;
+    ann.shutdown().await;
+
+    let bob = start(config("bob", &[&relay])).await;
+    all_equal(&[&relay, &bob]).await;
+    assert_eq!(search(&bob, "love").await, ["ada"]);
+    assert_eq!(relay.cluster().health().await.alarms.divergences, 0);
+    close(vec![relay, bob]).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_directory_can_be_opened_with_and_without_features() {
+    let site = Site::new();
+    let kiosk = site.start("kiosk", &[]).await;
+    put_contact(&kiosk, "ada", "Ada Byron").await;
+    put_contact(&kiosk, "cy", "Cy Young").await;
+    kiosk.shutdown().await;
+
+    // Without the address book, it merges an edit and a new contact of another node.
+    let kiosk = start(slim(site.config("kiosk", &[]))).await;
+    let office = site.start("office", &[&kiosk]).await;
+    all_equal(&[&kiosk, &office]).await;
+    put_contact(&office, "ada", "Ada Lovelace").await;
+    put_contact(&office, "bo", "Bo Diddley").await;
+    all_equal(&[&kiosk, &office]).await;
+    close(vec![office, kiosk]).await;
+
+    let kiosk = site.start("kiosk", &[]).await;
+    for (text, id) in [("lovelace", "ada"), ("diddley", "bo"), ("young", "cy")] {
+        assert_eq!(search(&kiosk, text).await, [id]);
+    }
+    assert_eq!(search(&kiosk, "byron").await, [""; 0]);
+    kiosk.shutdown().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn nodes_without_leases_cannot_vote_and_block_no_lease() {
+    let site = Site::new();
+    // They are most of the members, and the only seed.
+    let seed = start(slim(site.config("seed", &[]))).await;
+    let other = start(slim(site.config("other", &[&seed]))).await;
+    let full = site.start("full", &[&seed]).await;
+    sees_alive(&full, &["full", "other", "seed"]).await;
+    all_equal(&[&full, &other, &seed]).await;
+
+    let refused = expect(send(set_voters(&full, "seed")).await, 409).await;
+    assert!(refused.to_string().contains("feature `lease`"), "{refused}");
+    expect(send(set_voters(&full, "full")).await, 200).await;
+    assert_eq!(
+        full.leasing().expect("it has leases").neighbours().await,
+        []
+    );
+
+    let began = Instant::now();
+    for holder in ["one", "two", "three"] {
+        let acquire = request(&full, Method::POST, "/v1/leases/job/acquire");
+        let lease: Value =
+            expect(send(acquire.json(&json!({ "holder": holder }))).await, 200).await;
+        let release = request(&full, Method::POST, "/v1/leases/job/release");
+        let released = send(release.json(&json!({ "token": lease["token"] }))).await;
+        assert!(released.status().is_success(), "{released:?}");
+    }
+    // A node waits 2 s for each neighbour that does not respond.
+    assert!(began.elapsed() < Duration::from_secs(6));
+    close(vec![full, other, seed]).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_owner_needs_the_features_of_the_other_members() {
+    let site = Site::new();
+    let body = RebalanceBody {
+        replication_factor: Some(1),
+        ..RebalanceBody::default()
+    };
+    let full = site.start("full", &[]).await;
+    let mut config = slim(site.config("slim", &[&full]));
+    let gateway = start(config.clone()).await;
+    all_equal(&[&full, &gateway]).await;
+    let error = full.handle().rebalance(&body).await;
+    let error = error.expect_err("the layout is refused").to_string();
+    assert!(error.contains("slim cannot own partitions"), "{error}");
+    gateway.shutdown().await;
+
+    config.weight = 0;
+    let gateway = start(config).await;
+    all_equal(&[&full, &gateway]).await;
+    let plan = full.handle().rebalance(&body).await;
+    assert!(plan.expect("the layout is stored").applied);
+    eventually("the layout on the gateway", async || {
+        gateway.store().snapshot().state().layout().map(drop)
+    })
+    .await;
+    eventually("a write through the gateway", async || {
+        client(&gateway).put_kv("key", "value").await.ok()
+    })
+    .await;
+    close(vec![gateway, full]).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_owner_cannot_restart_without_a_feature_that_other_members_have() {
+    let site = Site::new();
+    let ann = site.start("ann", &[]).await;
+    let bob = site.start("bob", &[&ann]).await;
+    shards::apply(&[&ann, &bob], &[], 1).await;
+    bob.shutdown().await;
+    let refused = Node::start(slim(site.config("bob", &[&ann]))).await;
+    let error = refused.expect_err("the node does not start");
+    assert!(matches!(error, NodeError::OwnerLacksFeatures(_)), "{error}");
+    let bob = site.start("bob", &[&ann]).await;
+    close(vec![ann, bob]).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_node_refuses_contacts_if_the_owners_lack_them() {
+    let site = Site::new();
+    let owner = start(slim(site.config("owner", &[]))).await;
+    let full = site.start("full", &[&owner]).await;
+    shards::apply(&[&owner], &[&full], 1).await;
+    assert_refused(
+        request(&full, Method::GET, "/v1/contacts?q=ada"),
+        "contacts",
+    )
+    .await;
+    let put = request(&full, Method::PUT, "/v1/contacts/ada");
+    assert_refused(put.json(&json!({ "name": "Ada" })), "contacts").await;
+    let written = client(&full).put_kv("key", "value").await;
+    written.expect("the core works");
+    // The owner has lost no feature, so it may start again.
+    owner.shutdown().await;
+    let owner = start(slim(site.config("owner", &[&full]))).await;
+    close(vec![owner, full]).await;
+}
