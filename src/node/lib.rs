@@ -5,7 +5,8 @@
 //! A node binds every address before it opens the store, so a port that is in use is reported at
 //! once. It waits for no other node.
 //!
-//! * `running` starts the parts in order, and `features` connects the optional ones.
+//! * `running` starts the parts in order, `peering` those that talk to other nodes, and `features`
+//!   the optional ones.
 //! * `membership` combines gossip and the member list, and keeps this node's own entry correct.
 //! * `trimming`, `retention`, `expiry` and `checkpoints` delete what is no longer needed.
 //! * `tcp_fallback` carries gossip messages that are too large for a datagram.
@@ -34,6 +35,7 @@ mod leaving;
 mod membership;
 mod metrics;
 mod peer_audit;
+mod peering;
 mod retention;
 mod running;
 mod secret_file;

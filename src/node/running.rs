@@ -1,49 +1,31 @@
 //! Starts and stops a node.
 
 use std::{
-    collections::BTreeSet,
     net::SocketAddr,
     sync::{Arc, Mutex},
-    time::{Duration, Instant},
+    time::Instant,
 };
 
-use grapevine_cluster::{
-    ClusterView, Gossip, GossipConfig, GossipTotals, Member, MemberList, cluster_of_copy,
-    driver::{Driver, DriverConfig, DriverTotals, LocalPeer},
-    transport::{TcpConnector, TcpTransport},
-};
-use grapevine_config::{LinkKind, NodeConfig};
-use grapevine_crdt::ReplicaId;
-use grapevine_secret::Keyring;
+use grapevine_cluster::{ClusterView, GossipTotals, cluster_of_copy, driver::DriverTotals};
+use grapevine_config::NodeConfig;
 use grapevine_service::{Checkpoints, Hints, Service, ServiceOptions, access::Grants};
 use grapevine_store::{HistoryLimits, Store, StoreError, StoreOptions};
-use grapevine_sync::engine::EngineConfig;
-use grapevine_util::{clock::WallClock, warnings::Warnings};
-use tokio::{
-    net::{TcpListener, UdpSocket},
-    sync::watch,
-    task::{JoinHandle, spawn_blocking},
-};
-use tokio_util::sync::CancellationToken;
+use grapevine_util::clock::WallClock;
+use tokio::task::{JoinHandle, spawn_blocking};
 
 use super::{
     NodeError,
-    absence::AbsenceTracker,
     addresses::PeerAddresses,
-    advertiser::{AdvertisedAddresses, Advertiser},
+    advertiser::Advertiser,
     catching_up::CatchUp,
     census::{Census, LastCensus},
     checkpoints::{self, CheckpointWorker},
     expiry::Expiry,
-    features::{self, RunningFeatures, StartingFeatures},
+    features::{self, RunningFeatures},
     first_token::FirstToken,
-    leaving::LeaveState,
-    membership::{KnownMembers, Membership, read_member_list},
     metrics::NodeMetrics,
-    peer_audit::PeerAudit,
+    peering::Peering,
     retention::TopicRetention,
-    secret_file::SecretFile,
-    tcp_fallback::tcp_fallback,
     trimming::TrimWorker,
     view::NodeView,
     worker::{Worker as _, WorkerHandle},
@@ -54,20 +36,13 @@ pub struct NodeCore {
     name: String,
     peer_addr: SocketAddr,
     store: Store,
-    driver: Driver,
-    gossip: Arc<Gossip>,
+    peering: Peering,
     cluster: Arc<dyn ClusterView>,
     pub(super) features: RunningFeatures,
     pub(super) service: Arc<Service>,
-    membership_stopping: CancellationToken,
-    membership: JoinHandle<()>,
-    /// Reads the file of cluster secrets again when it changes.
-    secrets: JoinHandle<()>,
     /// Serves the calls of other coordinators.
     calls: JoinHandle<()>,
     checkpoints: Arc<Checkpoints>,
-    /// Logs the tokens and members that arrive, unless the audit log is off.
-    audit: Option<PeerAudit>,
     /// The background workers: they trim conflicts, apply the limits of topics, delete expired
     /// key-values, count entities, write checkpoints, and do the work of the features.
     workers: Vec<WorkerHandle>,
@@ -137,22 +112,22 @@ impl NodeCore {
     /// The statistics of sync since the start.
     #[must_use]
     pub fn sync_totals(&self) -> DriverTotals {
-        self.driver.totals()
+        self.peering.driver.totals()
     }
 
     /// The counters of gossip since the start.
     #[must_use]
     pub fn gossip_totals(&self) -> GossipTotals {
-        self.gossip.totals()
+        self.peering.gossip.totals()
     }
 
     /// Stops the node: listeners end, sync sends the committed writes, and the store
     /// closes its files.
     pub(super) async fn shutdown(self) {
         self.service.close();
-        self.membership_stopping.cancel();
-        let _panicked = self.membership.await;
-        let _panicked = self.secrets.await;
+        self.peering.stopping.cancel();
+        let _panicked = self.peering.membership.await;
+        let _panicked = self.peering.secrets.await;
         let _panicked = self.calls.await;
         for worker in self.workers {
             worker.stop().await;
@@ -162,13 +137,13 @@ impl NodeCore {
             tracing::debug!(%error, "cannot write the last checkpoint");
         }
         self.features.shutdown().await;
-        self.driver.shutdown().await;
-        if let Some(audit) = self.audit
+        self.peering.driver.shutdown().await;
+        if let Some(audit) = self.peering.audit
             && let Err(error) = audit.round().await
         {
             tracing::warn!(%error, "{}", audit.failure());
         }
-        self.gossip.shutdown().await;
+        self.peering.gossip.shutdown().await;
         self.store.close().await;
     }
 
@@ -182,78 +157,41 @@ impl NodeCore {
     ) -> Result<Self, NodeError> {
         let first_token = FirstToken::open(config, &store, &clock).await?;
         let hints = open_hints(config).await?;
-        let local = local_peer(config, &advertiser);
-        let (tcp, udp) = addresses.sockets.unzip();
-        let listener = peer_listener(tcp, addresses.peer_addr)?;
-        let (keyring, keys) = Keyring::new(&config.cluster_secrets, &config.cluster);
-        let mut member = Member::new(&local, store.identity().store_id);
-        member.secret_fingerprints = keyring.fingerprints();
-        let member_list = MemberList::new(store.clone());
-        let replica = enter(&member_list, &member).await?;
-        let audit = PeerAudit::open(config, &store).await?;
-        let driver = Driver::start(
-            driver_config(config, local.clone(), keyring.clone()),
-            store.clone(),
-            clock.clone(),
-            listener,
-            TcpConnector,
-        );
-        let features = StartingFeatures::start(config, &store, &driver, &clock).await?;
-        let membership_stopping = CancellationToken::new();
-        let gossip = Arc::new(start_gossip(config, &store, &clock, udp, &keyring, &driver));
-        let secrets = SecretFile::watch(config, keys, &membership_stopping);
-        let (known_sender, known) = watch::channel(Arc::new(KnownMembers::default()));
-        let departure = LeaveState::default();
-        let membership = Membership {
-            ourselves: member,
-            replica,
-            seeds: config.seeds.clone(),
-            keyring: keyring.clone(),
-            store: store.clone(),
-            member_list: member_list.clone(),
-            gossip: Arc::clone(&gossip),
-            driver: driver.clone(),
-            known: known_sender,
-            max_offline: Duration::from_secs(config.max_offline_s),
-            advertiser,
-            clock: clock.clone(),
-            absence: AbsenceTracker::default(),
-            namesakes: BTreeSet::new(),
-            leaving: departure.clone(),
-            warnings: Warnings::default(),
-        };
-        let membership = tokio::spawn(membership.run(membership_stopping.clone()));
-        let checkpoints = checkpoints::open(config, &clock, &store, &driver);
+        let peer_addr = addresses.peer_addr;
+        let (peering, features) =
+            Peering::start(config, addresses, advertiser, &store, &clock).await?;
+        let (driver, stopping) = (&peering.driver, &peering.stopping);
+        let checkpoints = checkpoints::open(config, &clock, &store, driver);
         let catch_up = CatchUp {
             checkpoints: Arc::clone(&checkpoints),
             store: store.clone(),
             driver: driver.clone(),
-            known,
+            known: peering.known.clone(),
             has_seeds: !config.seeds.is_empty(),
             first_token,
         };
         let metrics = NodeMetrics {
             store: store.clone(),
             driver: driver.clone(),
-            gossip: Arc::clone(&gossip),
+            gossip: Arc::clone(&peering.gossip),
             census: LastCensus::default(),
             expiry: Arc::default(),
             features: features.metrics(),
         };
         let (census, expiry_metrics) = (Arc::clone(&metrics.census), Arc::clone(&metrics.expiry));
         let cluster: Arc<dyn ClusterView> = Arc::new(NodeView {
-            local,
+            local: peering.local.clone(),
             started: Instant::now(),
             store: store.clone(),
-            member_list,
+            member_list: peering.member_list.clone(),
             driver: driver.clone(),
-            known: catch_up.known.clone(),
-            gossip: Arc::clone(&gossip),
-            leaving: departure,
+            known: peering.known.clone(),
+            gossip: Arc::clone(&peering.gossip),
+            leaving: peering.leaving.clone(),
             metrics,
-            catching_up: catch_up.start(membership_stopping.clone()),
+            catching_up: catch_up.start(stopping.clone()),
         });
-        let checkpointing = CheckpointWorker::new(config, &checkpoints, &store, &cluster, &driver);
+        let checkpointing = CheckpointWorker::new(config, &checkpoints, &store, &cluster, driver);
         let expiry = Expiry::new(
             config,
             &clock,
@@ -270,7 +208,7 @@ impl NodeCore {
         let mut options = ServiceOptions {
             clock,
             checkpoints: Some(Arc::clone(&checkpoints)),
-            peers: Some(keyring),
+            peers: Some(peering.keyring.clone()),
             hints,
             ..ServiceOptions::from(config)
         };
@@ -278,25 +216,19 @@ impl NodeCore {
         let service = Arc::new(Service::new(store.clone(), Arc::clone(&cluster), options));
         let mut features = features.finish(config, &service);
         workers.append(&mut features.workers);
-        workers.extend(audit.clone().map(WorkerHandle::start));
-        let calls =
-            Arc::clone(&service).serve_calls(features.calls.clone(), membership_stopping.clone());
+        workers.extend(peering.audit.clone().map(WorkerHandle::start));
+        let calls = Arc::clone(&service).serve_calls(features.calls.clone(), stopping.clone());
         Ok(Self {
             name: config.name.clone(),
-            peer_addr: addresses.peer_addr,
+            peer_addr,
             store,
-            driver,
-            gossip,
+            peering,
             cluster,
             features,
             service,
-            membership_stopping,
-            membership,
-            secrets,
             calls: tokio::spawn(calls),
             checkpoints,
             workers,
-            audit,
         })
     }
 }
@@ -308,18 +240,6 @@ impl std::fmt::Debug for NodeCore {
             .field("peer_addr", &self.peer_addr)
             .finish_non_exhaustive()
     }
-}
-
-fn peer_listener(
-    tcp: Option<TcpListener>,
-    address: SocketAddr,
-) -> Result<Option<TcpTransport>, NodeError> {
-    let listener = tcp.map(TcpTransport::new).transpose();
-    listener.map_err(|source| NodeError::Listen {
-        what: "peer",
-        address,
-        source,
-    })
 }
 
 /// Starts the workers that trim conflicts, apply the limits of topics, and count entities.
@@ -399,75 +319,6 @@ fn store_options(config: &NodeConfig) -> StoreOptions {
             age_ms: config.contact_history_age_s.saturating_mul(1_000),
         },
         ..StoreOptions::new(config.data.clone(), features::schema(config.features))
-    }
-}
-
-/// Adds this incarnation to the member list, and removes earlier ones of the same store.
-async fn enter(member_list: &MemberList, member: &Member) -> Result<ReplicaId, NodeError> {
-    let replica = member_list.enter(member).await?;
-    for (earlier, entry) in read_member_list(member_list).await?.members {
-        if entry.store_id == member.store_id && earlier != replica {
-            member_list.remove(earlier).await?;
-        }
-    }
-    Ok(replica)
-}
-
-fn driver_config(config: &NodeConfig, local: LocalPeer, keyring: Keyring) -> DriverConfig {
-    let engine = EngineConfig {
-        metered: local.metered,
-        report_period_ms: config.pull_interval_ms,
-        ..EngineConfig::default()
-    };
-    DriverConfig {
-        engine,
-        keyring,
-        scrub_pause: (config.scrub_pause_ms > 0)
-            .then(|| Duration::from_millis(config.scrub_pause_ms)),
-        ..DriverConfig::new(local, config.max_clock_skew_ms)
-    }
-}
-
-fn local_peer(config: &NodeConfig, advertiser: &Advertiser) -> LocalPeer {
-    let AdvertisedAddresses { http, peer } = advertiser.find(std::iter::empty());
-    let metered = config.link == LinkKind::Metered;
-    if peer.is_empty() && !metered {
-        tracing::warn!(
-            "this node has no network address yet; it joins its cluster when it gets one"
-        );
-    }
-    LocalPeer {
-        cluster: config.cluster.clone(),
-        name: config.name.clone(),
-        http,
-        peer,
-        metered,
-        zone: config.zone.clone().unwrap_or_default(),
-        weight: config.weight,
-        features: config.features,
-    }
-}
-
-/// Starts gossip, if there is a socket for it.
-fn start_gossip(
-    config: &NodeConfig,
-    store: &Store,
-    clock: &Arc<dyn WallClock>,
-    socket: Option<UdpSocket>,
-    keyring: &Keyring,
-    driver: &Driver,
-) -> Gossip {
-    let config = GossipConfig {
-        cluster: config.cluster.clone(),
-        name: config.name.clone(),
-        boots: store.identity().boots,
-        seeds: config.seeds.clone(),
-        interval: Duration::from_millis(config.gossip_interval_ms),
-    };
-    let (clock, keyring) = (Arc::clone(clock), keyring.clone());
-    match socket {
-        Some(socket) => Gossip::start(config, clock, socket, keyring, tcp_fallback(driver)),
-        None => Gossip::off(config, clock),
     }
 }
 
