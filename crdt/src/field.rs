@@ -370,3 +370,6 @@ impl Field {
         self.conflicts.insert(index, cell);
     }
 }
+
+/// The maximum length of the name of an external writer, in bytes.
+pub const MAX_WRITER_BYTES: usize = 128;

@@ -36,6 +36,7 @@ mod outside;
 mod pn_counter;
 mod raw_bytes;
 mod request;
+mod request_key;
 mod shared_fields;
 mod version_vector;
 
@@ -44,6 +45,7 @@ pub use context::CausalContext;
 pub use dot::{Dot, Origin, ReplicaId, Seq};
 pub use entity::Entity;
 pub use fence::{Fence, MAX_LEASE_BYTES};
+pub use field::MAX_WRITER_BYTES;
 pub use field::{Field, FieldKey, MergeRule};
 pub use field_cell::FieldCell;
 pub use hlc::{ClockError, HybridClock, Timestamp};
@@ -55,9 +57,8 @@ pub use or_map::{
 };
 pub use outside::{OutsideEdit, Verdict};
 pub use pn_counter::{
-    CounterError, MAX_COUNT, MAX_DELETED_TALLIES, MAX_REQUESTS, MAX_TALLIES, MAX_WRITER_BYTES,
-    PnCounter, TallyCount,
+    CounterError, MAX_COUNT, MAX_DELETED_TALLIES, MAX_REQUESTS, MAX_TALLIES, PnCounter, TallyCount,
 };
-pub use request::{Direction, KeyedCount, RequestKey};
+pub use request_key::{Direction, KeyedCount, RequestKey};
 pub use shared_fields::LARGE_ENTITY_FIELDS;
 pub use version_vector::VersionVector;

@@ -5,13 +5,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use serde::{Deserialize, Serialize};
 
 use crate::{
-    CausalContext, Dot, Entity, OrMap, Origin, Seq, Timestamp, VersionVector,
+    Dot, Origin, Seq, Timestamp, VersionVector,
     or_map::{Count, Generation},
 };
 
-/// Maximum number of slots whose counts an observation has. Of a further slot, an edit cancels
-/// nothing that its replica has added to since.
-const MAX_COUNTS: usize = 256;
 /// Maximum number of single writes beside the causal context.
 const MAX_DOTS: usize = 64;
 
@@ -21,38 +18,18 @@ const MAX_DOTS: usize = 64;
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct Observation {
     /// The last write of each replica. It stands for the earlier ones too.
-    context: BTreeMap<Origin, Seq>,
+    pub(crate) context: BTreeMap<Origin, Seq>,
     /// The client's own edits. They do not stand for earlier writes of their replicas.
     pub(crate) dots: BTreeSet<(Origin, Seq)>,
-    /// The state of each slot of an [`OrMap`].
+    /// The state of each slot of an [`crate::OrMap`].
     pub(crate) counts: BTreeSet<(Origin, Count)>,
-    /// The generation that a write to an [`OrMap`] would have joined.
+    /// The generation that a write to an [`crate::OrMap`] would have joined.
     pub(crate) generation: Option<Generation>,
-    /// The time of the latest value or increment of an [`OrMap`].
+    /// The time of the latest value or increment of an [`crate::OrMap`].
     pub(crate) time: Timestamp,
 }
 
 impl Observation {
-    /// Returns what a client observes when it reads `entity`.
-    #[must_use]
-    pub fn new(entity: &Entity) -> Self {
-        let mut context = BTreeMap::new();
-        for (_, cell) in entity.digested() {
-            for dot in cell.seen.iter().chain([cell.dot]) {
-                let seq: &mut Seq = context.entry(Origin::from(dot.replica)).or_default();
-                *seq = dot.seq.max(*seq);
-            }
-        }
-        let map = OrMap::new(entity);
-        Self {
-            context,
-            dots: BTreeSet::new(),
-            counts: map.counts().take(MAX_COUNTS).collect(),
-            generation: map.generations().max(),
-            time: map.updated(0),
-        }
-    }
-
     /// Returns true if the client had observed nothing.
     #[must_use]
     pub fn is_empty(&self) -> bool {
@@ -75,15 +52,6 @@ impl Observation {
         self.covers_seq(dot.replica.into(), dot.seq)
     }
 
-    /// Returns true if the client had observed all values and increments of `entity`.
-    #[must_use]
-    pub fn covers_all(&self, entity: &Entity) -> bool {
-        entity.digested().all(|(_, cell)| self.covers(cell.dot))
-            && OrMap::new(entity)
-                .counts()
-                .all(|count| self.counts.contains(&count))
-    }
-
     pub(crate) fn covers_seq(&self, origin: Origin, seq: Seq) -> bool {
         self.context.get(&origin).is_some_and(|last| *last >= seq)
             || self.dots.contains(&(origin, seq))
@@ -100,21 +68,6 @@ impl Observation {
         while self.dots.len() > MAX_DOTS {
             self.dots.pop_first();
         }
-    }
-
-    /// Returns what the client had read, for the replicas that `entity` still names.
-    #[must_use]
-    pub fn context(&self, entity: &Entity) -> CausalContext {
-        let dots = entity
-            .cells()
-            .flat_map(|(_, cell)| cell.seen.iter().chain([cell.dot]));
-        let read = |dot: Dot| {
-            Some(Dot::new(
-                dot.replica,
-                *self.context.get(&dot.replica.into())?,
-            ))
-        };
-        dots.filter_map(read).collect()
     }
 
     /// Counts the observed writes that `vector`, that of the entity's partition, does not cover.

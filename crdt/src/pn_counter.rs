@@ -42,8 +42,6 @@ pub const MAX_TALLIES: usize = 1_024;
 /// The number of deleted external counts at which a counter accepts no unknown writers. Their
 /// baselines stay, so that a repeated count does not count again.
 pub const MAX_DELETED_TALLIES: usize = 8 * MAX_TALLIES;
-/// The maximum length of the name of an external writer, in bytes.
-pub const MAX_WRITER_BYTES: usize = 128;
 
 /// The reason why a counter could not be changed. No state changed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -291,7 +289,8 @@ impl<'a> PnCounter<'a> {
     /// Returns `None` if the stored count is already as high, because a late request says nothing
     /// new.
     ///
-    /// `writer` must have at most [`MAX_WRITER_BYTES`] bytes. Replicas refuse cells with longer
+    /// `writer` must have at most [`crate::MAX_WRITER_BYTES`] bytes.
+    /// Replicas refuse cells with longer
     /// names.
     pub fn raise_tally(
         self,

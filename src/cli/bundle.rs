@@ -7,7 +7,7 @@ use std::{
 
 use anyhow::Context as _;
 use clap::{Args, Subcommand};
-use grapevine_client::{Client, ClientError, ClientOptions};
+use grapevine_client::ClientError;
 use grapevine_model::{PARTITIONS, PartitionSet};
 use grapevine_store::bundle;
 use indicatif::ProgressBar;
@@ -15,7 +15,6 @@ use serde_json::{Value, json};
 use tokio::{fs::File, task::spawn_blocking};
 
 use super::{
-    nodes::{AccessArgs, DEFAULT_NODE, SHARED},
     recover::Recover,
     secret_file::{FileAccess, SecretFile},
     terminal::{
@@ -24,6 +23,7 @@ use super::{
         progress,
     },
 };
+use crate::nodes::OneNode;
 
 /// Move data between nodes that have no network connection
 ///
@@ -60,38 +60,15 @@ enum Action {
 }
 
 #[derive(Debug, Args)]
-pub(super) struct Node {
-    /// URL of the node; if there are several, separated by commas, the first is used
-    #[arg(
-        long,
-        env = "GRAPEVINE_NODE",
-        default_value = DEFAULT_NODE,
-        value_name = "URL",
-        help_heading = SHARED
-    )]
-    node: String,
-    #[command(flatten)]
-    access: AccessArgs,
-}
-
-impl Node {
-    pub(super) fn client(&self) -> anyhow::Result<Client> {
-        let options =
-            ClientOptions::default().node(self.node.split(',').next().unwrap_or_default())?;
-        Ok(self.access.add_to(options)?.connect()?)
-    }
-}
-
-#[derive(Debug, Args)]
 struct Token {
     #[command(flatten)]
-    node: Node,
+    node: OneNode,
 }
 
 #[derive(Debug, Args)]
 struct Export {
     #[command(flatten)]
-    node: Node,
+    node: OneNode,
     /// Token from `bundle token` or from the last import on the other node [default: export
     /// everything]
     #[arg(long, value_name = "TOKEN")]
@@ -106,7 +83,7 @@ struct Export {
 #[derive(Debug, Args)]
 struct Import {
     #[command(flatten)]
-    node: Node,
+    node: OneNode,
     /// File to import
     #[arg(value_name = "FILE")]
     file: PathBuf,

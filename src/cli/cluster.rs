@@ -22,6 +22,7 @@ use super::{
         stop::Stop,
     },
 };
+use crate::terminal::output::{or_dash, yes_no};
 
 /// The longest wait for convergence in one request.
 const MAX_WAIT: Duration = Duration::from_secs(60);
@@ -432,10 +433,6 @@ fn voters_text(voters: &Voters) -> String {
     lines.join("\n")
 }
 
-fn yes_no(yes: bool) -> String {
-    if yes { "yes" } else { "no" }.to_owned()
-}
-
 fn members(members: &[Member]) -> String {
     let mut table = table([
         "NAME", "ALIVE", "AGREES", "LAG", "HEARD", "CLOCK", "HTTP", "PEER", "VERSION", "SECRETS",
@@ -486,10 +483,6 @@ fn transfers(members: &[Member]) -> String {
         ]);
     }
     rendered(&table)
-}
-
-fn or_dash(text: Option<String>) -> String {
-    text.unwrap_or_else(|| "-".to_owned())
 }
 
 fn duration(ms: u64) -> String {

@@ -6,6 +6,7 @@ pub(crate) mod history;
 pub(crate) mod import;
 pub(crate) mod lookup;
 pub(crate) mod photo;
+mod text;
 pub(crate) mod trash;
 
 use clap::{Args, Subcommand};
@@ -18,13 +19,14 @@ use self::{
     import::Import,
     lookup::{any_id_of, exact_id_of, id_of},
     photo::PhotoOf,
+    text::{described, writer},
     trash::{Restore, Trash},
 };
 use super::{
     nodes::NodeArgs,
     terminal::{
         list_limit::{self, ListLimit},
-        output::{Output, printable, rendered, table},
+        output::{Output, printable},
     },
 };
 
@@ -332,7 +334,7 @@ async fn conflicts(
             printable(&field),
             text(&conflict.lost.value),
             text(&conflict.shown.value),
-            history::writer(
+            writer(
                 conflict.lost.node.as_deref().unwrap_or("-"),
                 conflict.lost.author.as_deref(),
             ),
@@ -340,89 +342,4 @@ async fn conflicts(
         ]
     })
     .await
-}
-
-/// Returns a contact as text, one line for each field that it has.
-pub(super) fn described(contact: &Contact) -> String {
-    let mut rows: Vec<(&str, String)> = vec![("name", printable(&contact.name))];
-    let labelled = |text: &str, label: Option<&str>| match label {
-        Some(label) => format!("{} ({})", printable(text), printable(label)),
-        None => printable(text),
-    };
-    if let Some(parts) = &contact.name_parts {
-        for (part, text) in [
-            ("prefix", &parts.prefix),
-            ("given name", &parts.given),
-            ("additional", &parts.additional),
-            ("family name", &parts.family),
-            ("suffix", &parts.suffix),
-        ] {
-            rows.extend(text.as_deref().map(|text| (part, printable(text))));
-        }
-    }
-    for phone in &contact.phones {
-        let mut text = labelled(&phone.number, phone.label.as_deref());
-        // A number that starts with `+` has its country code already.
-        let is_plain = !phone.number.trim_start().starts_with('+');
-        if let Some(e164) = phone.e164.as_deref().filter(|_| is_plain) {
-            text = format!("{text}: {}", printable(e164));
-        }
-        rows.push(("phone", text));
-    }
-    for email in &contact.emails {
-        rows.push(("e-mail", labelled(&email.address, email.label.as_deref())));
-    }
-    for url in &contact.urls {
-        rows.push(("url", labelled(&url.url, url.label.as_deref())));
-    }
-    for address in &contact.addresses {
-        let parts = [
-            &address.po_box,
-            &address.extended,
-            &address.street,
-            &address.locality,
-            &address.region,
-            &address.postal_code,
-            &address.country,
-        ];
-        let parts: Vec<&str> = parts.into_iter().flatten().map(String::as_str).collect();
-        let text = parts.join(", ").replace(['\r', '\n'], " ");
-        rows.push(("postal address", labelled(&text, address.label.as_deref())));
-    }
-    for (name, value) in [
-        ("nickname", &contact.nickname),
-        ("organization", &contact.organization),
-        ("department", &contact.department),
-        ("title", &contact.title),
-        ("birthday", &contact.birthday),
-        ("address", &contact.address),
-        ("note", &contact.note),
-    ] {
-        let lines = |value: &str| value.lines().map(printable).collect::<Vec<_>>().join("\n");
-        rows.extend(value.as_deref().map(|value| (name, lines(value))));
-    }
-    if !contact.groups.is_empty() {
-        rows.push(("groups", printable(&contact.groups.join(", "))));
-    }
-    if let Some(photo) = &contact.photo {
-        rows.push(("photo", photo::described(photo, &contact.id)));
-    }
-    if contact.revived {
-        let why = "yes: it was edited on one node while it was deleted on another";
-        rows.push(("revived", why.to_owned()));
-    }
-    if contact.conflicts > 0 {
-        let how = format!(
-            "{} (grapevine contacts conflicts {})",
-            contact.conflicts,
-            printable(&contact.id)
-        );
-        rows.push(("conflicts", how));
-    }
-    rows.push(("updated", contact.updated_at.clone()));
-    let mut table = table(["id", contact.id.as_str()]);
-    for (name, value) in rows {
-        table.add_row([name.to_owned(), value]);
-    }
-    rendered(&table)
 }

@@ -25,8 +25,8 @@ use serde_json::{Value, json};
 use uuid::Uuid;
 
 use super::{
-    bundle::Node,
     dump::lines::{Counts, DUMP_VERSION, Kind},
+    nodes::OneNode,
     terminal::{
         output::{Summary, escape_lines, output_error},
         partial::beside,
@@ -49,7 +49,7 @@ const MEMBERS_BYTES_PER_LINE: usize = 1_024 * 1_024;
 )]
 pub(super) struct Dump {
     #[command(flatten)]
-    node: Node,
+    node: OneNode,
     /// File to write [default: standard output]
     #[arg(short, long, value_name = "FILE")]
     output: Option<PathBuf>,

@@ -1,5 +1,6 @@
 //! `grapevine lock`: runs a command on one machine at a time.
 
+mod args;
 #[cfg_attr(not(target_os = "linux"), path = "lock/process_group.rs")]
 mod descendants;
 mod job;
@@ -9,60 +10,22 @@ mod supervisor;
 
 use std::{
     io::{Write as _, stderr},
-    process::{Child, Command, ExitCode, ExitStatus},
+    process::{ExitCode, ExitStatus},
     time::Duration,
 };
 
-use anyhow::{Context as _, bail};
-use clap::Args;
-use grapevine_client::{Leadership, ProblemKind};
+use anyhow::bail;
+use grapevine_client::ProblemKind;
 use tokio::time::{sleep, timeout};
 
 use self::{job::Ending, signals::Signals};
-use super::{
-    nodes::{NodeArgs, SESSION_VARIABLE},
-    terminal::{failure::LEASE_LOST, output::printable},
-};
+use super::terminal::{failure::LEASE_LOST, output::printable};
+
+pub(super) use self::args::Lock;
 
 /// How often and how long `lock` goes on after `--wait`, while no other holder has the lease.
 const FREE_LEASE_CHECKS: usize = 10;
 const FREE_LEASE_CHECK_PERIOD: Duration = Duration::from_millis(500);
-
-/// Run a command while holding a lease, so that only one machine runs it at a time
-///
-/// Waits until no other holder has the lease, and renews the lease while the command runs. When the
-/// command and all processes that it started have ended, the next holder starts at once. If the
-/// lease is lost, they get SIGTERM, and SIGKILL before another holder can start. The command gets
-/// its fencing token in `GRAPEVINE_FENCING_TOKEN`, and a session token for the writes of the last
-/// holder in `GRAPEVINE_SESSION`. Exits with the exit code of the command, or with 75 if the lease
-/// was lost.
-#[derive(Debug, Args)]
-#[command(
-    after_help = "Examples:\n  grapevine lock nightly-report -- ./report.sh\n  \
-            grapevine lock backup --ttl 60 --wait 0 -- tar czf /backup.tgz /data"
-)]
-pub(super) struct Lock {
-    #[command(flatten)]
-    nodes: NodeArgs,
-    /// Name of the lease
-    name: String,
-    /// Seconds without contact after which another machine may start
-    #[arg(long, default_value_t = 15, value_name = "SECONDS", value_parser = clap::value_parser!(u64).range(3..=3_600))]
-    ttl: u64,
-    /// Give up after this time [default: wait for ever]
-    #[arg(long, value_name = "SECONDS")]
-    wait: Option<u64>,
-    /// Name that others see as the holder [default: the host name and the process id]
-    #[arg(long, value_name = "TEXT")]
-    holder: Option<String>,
-    /// Be the supervisor of another `lock`, which writes to this pipe
-    #[cfg(target_os = "linux")]
-    #[arg(long, hide = true, value_name = "PATH")]
-    supervise: Option<String>,
-    /// Command and its arguments
-    #[arg(last = true, required = true, value_name = "COMMAND")]
-    command: Vec<String>,
-}
 
 impl Lock {
     /// Runs the command.
@@ -127,26 +90,10 @@ impl Lock {
         ending.map(exit_code)
     }
 
-    const fn ttl(&self) -> Duration {
-        Duration::from_secs(self.ttl)
-    }
-
-    /// Returns the environment variables for the command.
-    fn variables(&self, leadership: &Leadership) -> Vec<(&'static str, String)> {
-        vec![
-            ("GRAPEVINE_LEASE", self.name.clone()),
-            ("GRAPEVINE_FENCING_TOKEN", leadership.token().to_string()),
-            (
-                SESSION_VARIABLE,
-                leadership.client().token().unwrap_or_default(),
-            ),
-        ]
-    }
-
     #[cfg(not(target_os = "linux"))]
     async fn run_directly(
         &self,
-        leadership: &Leadership,
+        leadership: &grapevine_client::Leadership,
         signals: &mut Signals,
     ) -> anyhow::Result<Ending> {
         #[cfg(unix)]
@@ -156,28 +103,6 @@ impl Lock {
         let child = self.spawn(self.variables(leadership), terminal_group)?;
         let ends_at = || leadership.ends_at();
         Ok(job::watch(child, job::Role::Command, self.ttl(), signals, ends_at).await?)
-    }
-
-    /// Starts the command. To read from a terminal, it has to be in `terminal_group`, the process
-    /// group of `lock`. Otherwise it gets its own.
-    #[cfg_attr(
-        not(unix),
-        allow(unused_variables, reason = "there are no process groups")
-    )]
-    fn spawn(&self, variables: Vec<(&str, String)>, terminal_group: i32) -> anyhow::Result<Child> {
-        let Some((program, arguments)) = self.command.split_first() else {
-            bail!("there is no command");
-        };
-        let mut command = Command::new(program);
-        command.args(arguments).envs(variables);
-        #[cfg(unix)]
-        {
-            use std::{io::IsTerminal as _, os::unix::process::CommandExt as _};
-            let is_terminal = std::io::stdin().is_terminal();
-            command.process_group(if is_terminal { terminal_group } else { 0 });
-        }
-        let child = command.spawn();
-        child.with_context(|| format!("cannot run {}", printable(program)))
     }
 }
 

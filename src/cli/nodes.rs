@@ -178,3 +178,26 @@ impl LeaseArgs {
         Ok(client.under_lease(lease, token))
     }
 }
+
+#[derive(Debug, Args)]
+pub(crate) struct OneNode {
+    /// URL of the node; if there are several, separated by commas, the first is used
+    #[arg(
+        long,
+        env = "GRAPEVINE_NODE",
+        default_value = DEFAULT_NODE,
+        value_name = "URL",
+        help_heading = SHARED
+    )]
+    pub(crate) node: String,
+    #[command(flatten)]
+    access: AccessArgs,
+}
+
+impl OneNode {
+    pub(crate) fn client(&self) -> anyhow::Result<Client> {
+        let options =
+            ClientOptions::default().node(self.node.split(',').next().unwrap_or_default())?;
+        Ok(self.access.add_to(options)?.connect()?)
+    }
+}

@@ -15,13 +15,13 @@ use serde_json::json;
 use tokio::{runtime::Handle, task::spawn_blocking};
 
 use super::{
-    bundle::Node,
     secret_file::{FileAccess, SecretFile},
     terminal::{
         output::{Output, printable},
         progress,
     },
 };
+use crate::nodes::OneNode;
 
 /// Bring deleted or changed data back from a backup, while the cluster runs
 ///
@@ -60,12 +60,17 @@ pub(super) struct Recover {
     #[arg(long)]
     json: bool,
     #[command(flatten)]
-    node: Node,
+    node: OneNode,
 }
 
 impl Recover {
     /// Returns the command for `bundle import --foreign`.
-    pub(super) const fn foreign(file: PathBuf, secret: SecretFile, node: Node, json: bool) -> Self {
+    pub(super) const fn foreign(
+        file: PathBuf,
+        secret: SecretFile,
+        node: OneNode,
+        json: bool,
+    ) -> Self {
         Self {
             file,
             collection: Vec::new(),

@@ -1,7 +1,6 @@
 //! Sends requests to one of several nodes, and retries them. `retry` decides which node is next.
 
 use std::{
-    error::Error,
     sync::{
         Arc,
         atomic::{AtomicUsize, Ordering},
@@ -34,6 +33,7 @@ use super::{
     session::Session,
     trust,
 };
+use crate::error::root_cause;
 
 /// Maximum number of bytes of a response that is held in memory. The largest is a page of a list: 8
 /// MiB and one entity.
@@ -356,13 +356,4 @@ async fn read_response(
         headers: parts.headers,
         body: body.freeze(),
     })
-}
-
-/// Returns the text of the innermost cause. The outer errors say only that there was an error.
-pub(super) fn root_cause(error: &(dyn Error + 'static)) -> String {
-    let mut error = error;
-    while let Some(source) = error.source() {
-        error = source;
-    }
-    error.to_string()
 }

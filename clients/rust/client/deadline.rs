@@ -17,7 +17,7 @@ use http_body_util::BodyExt as _;
 use hyper::body::Incoming;
 use tokio::time::{Instant, timeout, timeout_at};
 
-use super::client::root_cause;
+use crate::error::root_cause;
 
 /// The speed of the slowest link on which every upload has enough time: 64 kbit/s.
 const SLOW_BYTES_PER_MS: u64 = 8;

@@ -1,6 +1,6 @@
 //! The errors of the client.
 
-use std::fmt::Write as _;
+use std::{error::Error, fmt::Write as _};
 
 use super::problem::{Problem, ProblemKind};
 
@@ -146,4 +146,13 @@ fn listed(tried: &[(String, String)]) -> String {
         let _never_fails = write!(text, "{comma}{node} ({why})");
     }
     text
+}
+
+/// Returns the text of the innermost cause. The outer errors say only that there was an error.
+pub(crate) fn root_cause(error: &(dyn Error + 'static)) -> String {
+    let mut error = error;
+    while let Some(source) = error.source() {
+        error = source;
+    }
+    error.to_string()
 }

@@ -4,7 +4,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::{
     Generation, OrMap, OrMapWrite,
-    part::{Content, content, lifetimes_key},
+    keys::{content, lifetimes_key},
+    part::Content,
 };
 use crate::{Cell, Dot, Field, FieldCell, FieldKey, Timestamp, Value, VersionVector};
 

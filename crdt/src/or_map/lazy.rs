@@ -8,16 +8,10 @@ use std::{
 
 use super::{
     Deadline, Generation, OrMap,
-    part::{field_name, lifetimes_key, value_key},
+    keys::{field_name, lifetimes_key, value_key},
+    summary::MapSummary,
 };
 use crate::{Entity, FieldKey, cell_index::CellIndex};
-
-/// The results that need a view of the whole map.
-#[derive(Clone, Debug)]
-pub(crate) struct MapSummary {
-    latest: Option<Generation>,
-    clean_up_times: BTreeMap<u64, usize>,
-}
 
 impl MapSummary {
     /// Returns the summary of a large entity.

@@ -20,21 +20,25 @@
 //!   rejoin can write the cell again under another dot.
 
 mod clean_up;
+mod count;
+mod keys;
 mod lazy;
 mod lifetimes;
+mod observe;
 mod part;
 mod shared_lifetimes;
 mod slot;
+mod summary;
 mod view;
 mod write;
 
+pub(crate) use count::Count;
+pub(crate) use keys::value_generation;
 pub use lazy::LazyOrMap;
-pub(crate) use lazy::MapSummary;
 pub(crate) use lifetimes::Generation;
 pub use lifetimes::{Deadline, GenerationId};
 pub use part::Part;
-pub(crate) use part::value_generation;
 pub use shared_lifetimes::SharedLifetimes;
-pub(crate) use slot::Count;
+pub(crate) use summary::MapSummary;
 pub use view::{Entry, LiveField, OrMap};
 pub use write::OrMapWrite;

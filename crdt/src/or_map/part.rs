@@ -1,22 +1,18 @@
-//! The values in the cells of an observed-remove map, and the names of their fields.
+//! The values in the cells of an observed-remove map.
 
 use std::collections::BTreeSet;
 
 use serde::{Deserialize, Serialize};
 
 use super::{Generation, lifetimes::Lifetimes, slot::Slot};
-use crate::{Cell, Dot, FieldKey, Observation, Origin, Value, raw_bytes};
+use crate::{Observation, raw_bytes};
 
 /// The approximate size of an entry of a slot or a cancellation.
 const ENTRY_BYTES: usize = 48;
-/// The length of an [`Origin`] as text.
-const ORIGIN_CHARS: usize = 12;
-/// The length of [`dot_text`].
-const DOT_CHARS: usize = ORIGIN_CHARS + 16;
 
 /// The value of a cell of an [`OrMap`](super::OrMap).
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
-pub struct Part(Content);
+pub struct Part(pub(super) Content);
 
 /// The order of the variants is part of the stored encoding.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
@@ -61,79 +57,4 @@ impl Part {
             Content::Cancellation(it) => ENTRY_BYTES * (it.fields.len() + it.observation.len()),
         }
     }
-}
-
-impl From<Content> for Value {
-    fn from(content: Content) -> Self {
-        Self::Part(Part(content))
-    }
-}
-
-pub(super) const fn content(cell: &Cell) -> Option<&Content> {
-    if let Value::Part(Part(content)) = &cell.value {
-        Some(content)
-    } else {
-        None
-    }
-}
-
-pub(super) fn register_key() -> FieldKey {
-    FieldKey::Register("value".to_owned())
-}
-
-pub(super) fn value_key(name: &str) -> FieldKey {
-    FieldKey::Attribute(["=", name].concat())
-}
-
-/// Returns true for a result of [`value_key`].
-pub(super) fn is_value_key(key: &FieldKey) -> bool {
-    key.attribute().is_some_and(|key| key.starts_with('='))
-}
-
-/// Returns the generation of a value under a key of [`value_key`], with the deadline that its writer
-/// knew.
-pub(crate) fn value_generation(key: &FieldKey, cell: &Cell) -> Option<Generation> {
-    match content(cell)? {
-        Content::Value(generation, _) => is_value_key(key).then_some(*generation),
-        Content::Slot(_) | Content::Lifetimes(_) | Content::Cancellation(_) => None,
-    }
-}
-
-/// Returns the key for a value that must be cancellable without the earlier values of its replica.
-pub(super) fn single_value_key(name: &str, dot: Dot) -> FieldKey {
-    FieldKey::Attribute(format!("~{name}{}", dot_text(dot)))
-}
-
-pub(super) fn slot_key(name: &str, owner: Origin) -> FieldKey {
-    FieldKey::Attribute(format!("+{name}{owner}"))
-}
-
-/// Returns the name in the key of a value or a slot.
-pub(super) fn field_name(key: &FieldKey) -> &str {
-    let key = key.attribute().unwrap_or_default();
-    let suffix = match key.as_bytes().first() {
-        Some(b'+') => ORIGIN_CHARS,
-        Some(b'~') => DOT_CHARS,
-        Some(_) | None => 0,
-    };
-    key.get(1..key.len().saturating_sub(suffix))
-        .unwrap_or_default()
-}
-
-pub(super) fn lifetimes_key() -> FieldKey {
-    FieldKey::Attribute("lifetimes".to_owned())
-}
-
-/// Returns the key of the tombstone by which a client's next edit knows that it has cleared the
-/// map.
-pub(super) fn cleared_key() -> FieldKey {
-    FieldKey::Attribute("cleared".to_owned())
-}
-
-pub(super) fn cancellation_key(dot: Dot) -> FieldKey {
-    FieldKey::Attribute(format!("-{}", dot_text(dot)))
-}
-
-fn dot_text(dot: Dot) -> String {
-    format!("{}{:016x}", Origin::from(dot.replica), dot.seq.get())
 }

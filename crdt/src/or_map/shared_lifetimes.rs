@@ -16,8 +16,9 @@ use std::collections::BTreeSet;
 
 use super::{
     Deadline, Generation, GenerationId, OrMap,
+    keys::{content, lifetimes_key},
     lifetimes::Lifetimes,
-    part::{Content, content, lifetimes_key},
+    part::Content,
 };
 use crate::{Cell, Dot, Entity, Field, FieldCell, FieldKey, Timestamp, Value, VersionVector};
 

@@ -5,25 +5,11 @@
 
 use serde::{Deserialize, Serialize};
 
-use super::Generation;
+use super::{Generation, count::Count};
 use crate::{Observation, Origin, Seq, Timestamp};
 
 /// Maximum number of runs. Beyond it, the oldest is dropped if it has expired, or joins the next.
 const MAX_RUNS: usize = 16;
-
-/// A prefix of the increments of a slot. A longer one is greater.
-#[derive(
-    Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize,
-)]
-pub(crate) struct Count {
-    /// The write with which the replica began at 0, because all before it were cancelled. So the
-    /// replica needs no memory of a slot that was removed.
-    epoch: Seq,
-    /// The write of the last increment.
-    last: Seq,
-    /// The sum of the increments since `epoch`.
-    total: i128,
-}
 
 /// Consecutive increments in one generation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]

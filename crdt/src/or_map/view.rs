@@ -4,8 +4,9 @@ use core::cmp::Reverse;
 
 use super::{
     Count, Deadline, Generation,
+    keys::{content, field_name, is_value_key},
     lifetimes::Lifetimes,
-    part::{Cancellation, Content, content, field_name, is_value_key},
+    part::{Cancellation, Content},
     slot::{Run, Slot},
 };
 use crate::{Cell, Entity, Field, FieldKey, Observation, Origin, Timestamp};

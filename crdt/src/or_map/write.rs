@@ -4,11 +4,12 @@ use std::collections::BTreeSet;
 
 use super::{
     Deadline, Entry, Generation, OrMap,
-    lifetimes::GenerationId,
-    part::{
-        Cancellation, Content, cancellation_key, cleared_key, lifetimes_key, register_key,
-        single_value_key, slot_key, value_key,
+    keys::{
+        cancellation_key, cleared_key, lifetimes_key, register_key, single_value_key, slot_key,
+        value_key,
     },
+    lifetimes::GenerationId,
+    part::{Cancellation, Content},
     slot::Slot,
 };
 use crate::{

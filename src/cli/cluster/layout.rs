@@ -19,9 +19,8 @@ use tokio::{
     time::{Instant, sleep},
 };
 
-use super::{or_dash, yes_no};
 use crate::terminal::{
-    output::{Output, counted, printable, rendered, table},
+    output::{Output, counted, or_dash, printable, rendered, table, yes_no},
     progress,
 };
 

@@ -4,7 +4,7 @@
 use grapevine_client::{ChangeKind, Client, Condition};
 use serde_json::{Value, json};
 
-use super::{described, photo};
+use super::text::{described, photo_summary, writer};
 use crate::terminal::{
     list_limit::{self, ListLimit},
     output::{Output, printable},
@@ -39,17 +39,12 @@ pub(crate) async fn list(
     .await
 }
 
-/// Returns the node of a write, with its access token if it had one.
-pub(crate) fn writer(node: &str, author: Option<&str>) -> String {
-    printable(&author.map_or_else(|| node.to_owned(), |author| format!("{author} on {node}")))
-}
-
 /// Returns the value of a field as one line.
 pub(crate) fn text(value: &Value) -> String {
     match value {
         Value::Null => "-".to_owned(),
         Value::String(text) => printable(text),
-        other => photo::summary(other).unwrap_or_else(|| printable(&other.to_string())),
+        other => photo_summary(other).unwrap_or_else(|| printable(&other.to_string())),
     }
 }
 

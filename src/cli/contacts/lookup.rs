@@ -4,7 +4,7 @@ use anyhow::{Context as _, bail};
 use grapevine_client::Client;
 use grapevine_contacts::{contact_key, is_same_text};
 
-use super::trash::find_deleted;
+use super::text::note;
 use crate::terminal::output::printable;
 
 /// Maximum number of search results that are compared with a name. Contacts with all of its words
@@ -92,4 +92,29 @@ async fn find(
             bail!("{count} contacts are called {name}; use the id of one:{listed}")
         }
     }
+}
+
+/// Returns the id of the only entry of the trash that is called `name`; `None` if there is none.
+/// Case and accents matter only if several entries match.
+pub(super) async fn find_deleted(client: &Client, name: &str) -> anyhow::Result<Option<String>> {
+    let mut list = client.trash().list(Some(name), None);
+    let mut found = Vec::new();
+    while found.len() < MAX_COMPARED
+        && let Some(entry) = list.next().await?
+    {
+        found.extend(is_same_text(&entry.name, name).then_some(entry));
+    }
+    if found.iter().any(|entry| entry.name == name) {
+        found.retain(|entry| entry.name == name);
+    }
+    if found.len() > 1 {
+        let listed = found.iter().take(MAX_LISTED).map(|entry| {
+            let details = [&entry.id, &entry.deleted_at, &note(entry)];
+            format!("\n  {}", details.map(|text| printable(text)).join("  "))
+        });
+        let (count, listed) = (found.len(), listed.collect::<String>());
+        let name = printable(name);
+        bail!("{count} deleted contacts are called {name}; use the id of one:{listed}");
+    }
+    Ok(found.pop().map(|entry| entry.id))
 }

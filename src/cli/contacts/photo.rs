@@ -8,17 +8,14 @@ use std::{
 use anyhow::{Context as _, bail};
 use base64::{Engine as _, prelude::BASE64_STANDARD};
 use clap::{Args, Subcommand};
-use grapevine_client::{Client, Condition, Photo, Tagged};
+use grapevine_client::{Client, Condition, Tagged};
 use grapevine_contacts::sniffed_image;
-use serde_json::{Value, json};
+use serde_json::json;
 
-use super::lookup::id_of;
+use super::{lookup::id_of, text::photo_text};
 use crate::{
     kv::read,
-    terminal::{
-        output::{Output, counted, printable},
-        partial::beside,
-    },
+    terminal::{output::Output, partial::beside},
 };
 
 #[derive(Debug, Args)]
@@ -139,7 +136,7 @@ impl Put {
             .contacts()
             .put_photo(&id, &media_type, bytes, &condition)
             .await?;
-        output.emit(&photo.value, |photo| described(photo, &id))
+        output.emit(&photo.value, |photo| photo_text(photo, &id))
     }
 }
 
@@ -159,35 +156,10 @@ fn media_type_of(file: &Path, bytes: &[u8]) -> anyhow::Result<&'static str> {
     }
 }
 
-/// Describes a photo for people: its type and size, or its address.
-pub(crate) fn described(photo: &Photo, id: &str) -> String {
-    match photo {
-        Photo::Unreadable { problem } => format!("cannot be read: {}", printable(problem)),
-        Photo::Elsewhere { uri } => format!("at {}", printable(uri)),
-        Photo::Stored {
-            media_type, bytes, ..
-        } => {
-            let size = sized(media_type, *bytes as u64);
-            format!("{size} (grapevine contacts photo get {})", printable(id))
-        }
-    }
-}
-
-/// Describes the photo in a conflict or a history, without its bytes. Returns `None` if `value` is
-/// not a photo.
-pub(crate) fn summary(value: &Value) -> Option<String> {
-    let media_type = value.get("media_type")?.as_str()?;
-    Some(sized(media_type, value.get("bytes")?.as_u64()?))
-}
-
-fn sized(media_type: &str, bytes: u64) -> String {
-    let size = counted(bytes, "byte", "bytes");
-    format!("{}, {size}", printable(media_type))
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::contacts::text::photo_summary;
 
     #[test]
     fn the_media_type_comes_from_the_bytes_or_else_from_the_file_name() {
@@ -201,8 +173,8 @@ mod tests {
     fn a_photo_in_a_list_of_conflicts_is_shown_without_its_bytes() {
         let photo =
             json!({"media_type": "image/png", "bytes": 3, "uri": "data:image/png;base64,AAAA"});
-        assert_eq!(summary(&photo).as_deref(), Some("image/png, 3 bytes"));
-        assert_eq!(summary(&json!({"label": null, "url": "x"})), None);
-        assert_eq!(summary(&json!("text")), None);
+        assert_eq!(photo_summary(&photo).as_deref(), Some("image/png, 3 bytes"));
+        assert_eq!(photo_summary(&json!({"label": null, "url": "x"})), None);
+        assert_eq!(photo_summary(&json!("text")), None);
     }
 }

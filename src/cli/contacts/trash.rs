@@ -2,16 +2,15 @@
 
 use std::time::{Duration, SystemTime};
 
-use anyhow::bail;
 use clap::Args;
-use grapevine_client::{Client, RestoreResult, TrashEntry};
-use grapevine_contacts::{contact_key, is_same_text};
+use grapevine_client::{Client, RestoreResult};
+use grapevine_contacts::contact_key;
 use grapevine_util::clock::{SystemClock, WallClock as _};
 use time::{OffsetDateTime, format_description::well_known::Rfc3339};
 
 use super::{
-    described,
-    lookup::{MAX_COMPARED, MAX_LISTED},
+    lookup::find_deleted,
+    text::{described, note},
 };
 use crate::terminal::{
     list_limit::{self, ListLimit},
@@ -60,7 +59,7 @@ impl Trash {
         let header = ["ID", "NAME", "DELETED", "BY", "NOTE"];
         list_limit::print(output, entries, &self.limit, header, |entry| {
             let node = entry.node.as_deref().unwrap_or("-");
-            let writer = super::history::writer(node, entry.author.as_deref());
+            let writer = super::writer(node, entry.author.as_deref());
             [
                 &entry.id,
                 &entry.name,
@@ -108,45 +107,6 @@ impl Restore {
             return output.emit(&result, summary);
         }
         output.emit(&client.contacts().get(&id).await?.value, described)
-    }
-}
-
-/// Returns the id of the only entry of the trash that is called `name`; `None` if there is none.
-/// Case and accents matter only if several entries match.
-pub(super) async fn find_deleted(client: &Client, name: &str) -> anyhow::Result<Option<String>> {
-    let mut list = client.trash().list(Some(name), None);
-    let mut found = Vec::new();
-    while found.len() < MAX_COMPARED
-        && let Some(entry) = list.next().await?
-    {
-        found.extend(is_same_text(&entry.name, name).then_some(entry));
-    }
-    if found.iter().any(|entry| entry.name == name) {
-        found.retain(|entry| entry.name == name);
-    }
-    if found.len() > 1 {
-        let listed = found.iter().take(MAX_LISTED).map(|entry| {
-            let details = [&entry.id, &entry.deleted_at, &note(entry)];
-            format!("\n  {}", details.map(|text| printable(text)).join("  "))
-        });
-        let (count, listed) = (found.len(), listed.collect::<String>());
-        let name = printable(name);
-        bail!("{count} deleted contacts are called {name}; use the id of one:{listed}");
-    }
-    Ok(found.pop().map(|entry| entry.id))
-}
-
-/// Returns a text that tells entries with the same name apart.
-fn note(entry: &TrashEntry) -> String {
-    match (&entry.contact, &entry.merged_into) {
-        (None, _) => "group".to_owned(),
-        (Some(_), Some(id)) => format!("merged into {id}"),
-        (Some(contact), None) => {
-            let phone = contact.phones.first().map(|phone| &phone.number);
-            let email = contact.emails.first().map(|email| &email.address);
-            let detail = contact.organization.as_ref().or(email).or(phone);
-            detail.map_or("-", String::as_str).to_owned()
-        }
     }
 }
 

@@ -22,7 +22,7 @@ use tokio::{
 
 use super::lines::{Counts, Head, Kind, read};
 use crate::{
-    bundle::Node,
+    nodes::OneNode,
     terminal::{
         output::{Summary, counted, printable},
         progress,
@@ -46,7 +46,7 @@ const MAX_NAMED: usize = 20;
 #[command(after_help = "Example:\n  grapevine load everything.jsonl --node http://home:7801")]
 pub(crate) struct Load {
     #[command(flatten)]
-    node: Node,
+    node: OneNode,
     /// Dump to import
     #[arg(value_name = "FILE")]
     file: PathBuf,

@@ -21,7 +21,8 @@ use rustix::{
 use tokio::time::Instant;
 
 use super::{
-    Lock, descendants,
+    args::Lock,
+    descendants,
     job::{self, Ending, Role},
     signals::Signals,
 };

@@ -19,7 +19,8 @@ use serde_json::json;
 use tokio::{fs::File, runtime::Handle, task::spawn_blocking};
 
 use crate::{
-    bundle::{Node, contents, save_verified},
+    bundle::{contents, save_verified},
+    nodes::OneNode,
     secret_file::{FileAccess, SecretFile},
     terminal::output::{Summary, printable},
 };
@@ -43,7 +44,7 @@ const UNSEALED_TOKENS: &str = "the backup has access tokens but no seal, so it m
 #[command(after_help = "Example:\n  grapevine backup --node http://home:7801 -o monday.backup")]
 pub(crate) struct Backup {
     #[command(flatten)]
-    node: Node,
+    node: OneNode,
     /// File to write
     #[arg(short, long, value_name = "FILE")]
     output: PathBuf,

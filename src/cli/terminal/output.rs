@@ -179,6 +179,14 @@ pub(crate) fn escape_lines(lines: &str) -> Cow<'_, str> {
     })
 }
 
+pub(crate) fn yes_no(yes: bool) -> String {
+    if yes { "yes" } else { "no" }.to_owned()
+}
+
+pub(crate) fn or_dash(text: Option<String>) -> String {
+    text.unwrap_or_else(|| "-".to_owned())
+}
+
 #[cfg(test)]
 mod tests {
     use super::{escape_lines, printable};

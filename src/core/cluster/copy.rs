@@ -12,9 +12,7 @@ use grapevine_store::{Edit, Store, StoreError, WriteError};
 use uuid::Uuid;
 
 use super::member_list::{MemberList, MemberListError};
-
-/// The key of the name in the collection of members, and the name of its register.
-pub(crate) const COPY_KEY: &str = "copy";
+use crate::member_list::COPY_KEY;
 
 /// Makes `store` a copy, and returns the name of its new cluster. It forgets all members, so that
 /// it neither dials them nor waits for them.

@@ -13,7 +13,6 @@ use chitchat::{
 };
 use grapevine_crdt::ReplicaId;
 use grapevine_secret::Keyring;
-use grapevine_telemetry::counters;
 use grapevine_util::clock::WallClock;
 use tokio::{net::UdpSocket, sync::watch, time::sleep};
 use tokio_util::{sync::CancellationToken, task::TaskTracker};
@@ -25,6 +24,7 @@ use super::{
     seeds::{Seeds, keep_resolving},
     socket::BoundSocket,
 };
+use crate::socket::GossipTotals;
 
 /// How long the state of a dead node is kept.
 const DEAD_NODE_GRACE: Duration = Duration::from_secs(10 * 60);
@@ -80,34 +80,6 @@ pub struct GossipPeer {
     pub peer: String,
     /// True if the failure detector considers it alive.
     pub alive: bool,
-}
-
-counters! {
-    /// Counts of gossip messages since the start.
-    pub struct GossipTotals {
-        /// Gossip messages received.
-        pub received: u64 => "grapevine_gossip_received_messages",
-        /// Gossip messages sent.
-        pub sent: u64 => "grapevine_gossip_sent_messages",
-        /// Received datagrams that are not gossip messages of this cluster.
-        pub unreadable: u64 => "grapevine_gossip_unreadable_messages",
-        /// Received datagrams that are not sealed with a cluster secret of this node. If the node
-        /// has no secret, these are the sealed datagrams.
-        pub strangers: u64 => "grapevine_gossip_foreign_messages",
-        /// Sealed datagrams that were received before.
-        pub repeated: u64 => "grapevine_gossip_repeated_messages",
-        /// Sealed datagrams without a valid token for their sender's address. They are answered
-        /// with a token.
-        pub unproven: u64 => "grapevine_gossip_unproven_messages",
-        /// Gossip messages that were sent over TCP because they were too large for a datagram.
-        pub carried: u64 => "grapevine_gossip_carried_messages",
-        /// Gossip messages that the operating system refused to send.
-        pub unsent: u64 => "grapevine_gossip_unsent_messages",
-        /// Gossip messages that were too large even for TCP.
-        pub too_large: u64 => "grapevine_gossip_oversized_messages",
-        /// Times that gossip failed and was restarted.
-        pub restarts: u64 => "grapevine_gossip_restarts",
-    }
 }
 
 /// A running gossip task.

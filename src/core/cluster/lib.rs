@@ -42,8 +42,8 @@ mod window;
 pub use bundle_link::BundleLink;
 pub use copy::{cluster_of_copy, make_copy};
 pub use datagram::{DatagramError, MAX_DATAGRAM_BYTES, decode as decode_datagram};
-pub use driver::{Alarms, Health};
-pub use gossip::{Gossip, GossipConfig, GossipPeer, GossipTotals};
+pub use driver::{Alarms, Health, RefusedStatus};
+pub use gossip::{Gossip, GossipConfig, GossipPeer};
 pub use grapevine_sync::engine::{BlockCause, BlockedBy, Divergence, GcProgress};
 pub use losses::loss_count;
 pub use member_list::{
@@ -51,8 +51,8 @@ pub use member_list::{
 };
 pub use sealed_datagram::is_sealed_datagram;
 pub use shard_map::{METERED_WITH_LAYOUT, ShardMap, ShardNode};
+pub use socket::GossipTotals;
 pub use tcp_fallback::{Carrier, TcpFallback};
 pub use view::{
-    ClusterView, ForgetError, LeaveError, MemberStatus, NodeStatus, RefusedStatus, Route,
-    TransferStatus,
+    ClusterView, ForgetError, LeaveError, MemberStatus, NodeStatus, Route, TransferStatus,
 };

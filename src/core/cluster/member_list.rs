@@ -29,7 +29,7 @@ use grapevine_util::codec::{self, CodecError};
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
-use super::{build_version, copy::COPY_KEY, driver::LocalPeer, losses};
+use super::{build_version, driver::LocalPeer, losses};
 
 /// Maximum number of members that are read. If there are more, those with the lowest replica ids
 /// are read.
@@ -453,6 +453,10 @@ fn cell(edit: &Edit<'_>, field: FieldKey, value: Value) -> FieldCell {
 fn entry_id(replica: ReplicaId) -> EntityId {
     EntityId::new(Collection::Members, replica.to_string()).expect("a UUID is a valid key")
 }
+
+/// The key under which a restored copy (`copy`) stores the name of its cluster, and the name of
+/// that register.
+pub(crate) const COPY_KEY: &str = "copy";
 
 #[cfg(test)]
 mod tests;

@@ -15,6 +15,7 @@ use chitchat::{
     ChitchatMessage,
     transport::{Socket, Transport},
 };
+use grapevine_telemetry::counters;
 use grapevine_util::warnings::Warnings;
 use tokio::{
     net::UdpSocket,
@@ -23,7 +24,7 @@ use tokio::{
 };
 
 use super::{
-    Carrier, GossipTotals, TcpFallback, datagram,
+    Carrier, TcpFallback, datagram,
     sealed_datagram::SealError,
     sealer::{Incoming, Outgoing, Sealer},
 };
@@ -252,5 +253,33 @@ impl SocketState {
         if self.warnings.is_due(&format!("{from}: {error}")) {
             tracing::warn!("dropped a datagram from {from}: {error}");
         }
+    }
+}
+
+counters! {
+    /// Counts of gossip messages since the start.
+    pub struct GossipTotals {
+        /// Gossip messages received.
+        pub received: u64 => "grapevine_gossip_received_messages",
+        /// Gossip messages sent.
+        pub sent: u64 => "grapevine_gossip_sent_messages",
+        /// Received datagrams that are not gossip messages of this cluster.
+        pub unreadable: u64 => "grapevine_gossip_unreadable_messages",
+        /// Received datagrams that are not sealed with a cluster secret of this node. If the node
+        /// has no secret, these are the sealed datagrams.
+        pub strangers: u64 => "grapevine_gossip_foreign_messages",
+        /// Sealed datagrams that were received before.
+        pub repeated: u64 => "grapevine_gossip_repeated_messages",
+        /// Sealed datagrams without a valid token for their sender's address. They are answered
+        /// with a token.
+        pub unproven: u64 => "grapevine_gossip_unproven_messages",
+        /// Gossip messages that were sent over TCP because they were too large for a datagram.
+        pub carried: u64 => "grapevine_gossip_carried_messages",
+        /// Gossip messages that the operating system refused to send.
+        pub unsent: u64 => "grapevine_gossip_unsent_messages",
+        /// Gossip messages that were too large even for TCP.
+        pub too_large: u64 => "grapevine_gossip_oversized_messages",
+        /// Times that gossip failed and was restarted.
+        pub restarts: u64 => "grapevine_gossip_restarts",
     }
 }

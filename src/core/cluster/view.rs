@@ -9,7 +9,7 @@ use grapevine_crdt::ReplicaId;
 use grapevine_model::{FeatureSet, Root};
 use grapevine_telemetry::metrics::Exposition;
 
-use super::driver::{Driver, Health};
+use super::driver::{Driver, Health, RefusedStatus};
 
 /// The status of the answering node.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -105,24 +105,6 @@ pub struct TransferStatus {
     pub remaining: Option<Duration>,
     /// True if it is alive, but the backlog has not shrunk for two minutes.
     pub stalled: bool,
-}
-
-/// A peer that this node refuses.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct RefusedStatus {
-    /// The name of the node; empty if the connection ended before it sent its name.
-    pub name: String,
-    /// The replica id that it sent.
-    pub replica: Option<ReplicaId>,
-    /// The address at which it listens for peers (`host:port`), as it says. If it did not say, the
-    /// address that we dialled, or the host from which it connected.
-    pub address: String,
-    /// The reason for the refusal.
-    pub reason: String,
-    /// How far its clock was ahead of ours (negative: behind), in milliseconds.
-    pub offset_ms: Option<i64>,
-    /// The time of the first refusal (milliseconds since 1970-01-01T00:00:00Z).
-    pub since_unix_ms: u64,
 }
 
 /// The member was not removed. No state changed.

@@ -1,7 +1,7 @@
 //! The collections, and what is special about each of them.
 //!
-//! Every collection describes itself in its own file, with one [`CollectionRules`]. The store and
-//! the rest of the model ask these rules, and name no collection.
+//! Each collection has one [`CollectionRules`] here. The store and the rest of the model ask these
+//! rules, and name no collection.
 //!
 //! `docs/architecture.md` says how to add a collection.
 
@@ -9,11 +9,13 @@ use core::fmt;
 
 use serde::{Deserialize, Serialize};
 
-use super::{counter, grant, kv, map, positions::checkpoint, set, topic};
 use crate::{FeatureName, PartitionId};
 
 /// The character between the name of a topic and the rest of a key.
 pub const GROUP_SEPARATOR: char = '/';
+
+/// The character between the key of a set and the member.
+pub(crate) const MEMBER_SEPARATOR: char = '\0';
 
 /// A kind of entity. The number is part of every stored row and every frame.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
@@ -64,14 +66,14 @@ impl Collection {
     pub const fn rules(self) -> &'static CollectionRules {
         match self {
             Self::Contacts => &CONTACTS,
-            Self::Counters => &counter::RULES,
-            Self::Kv => &kv::RULES,
-            Self::Topics => &topic::RULES,
-            Self::Maps => &map::RULES,
-            Self::Sets => &set::RULES,
+            Self::Counters => &COUNTERS,
+            Self::Kv => &KV,
+            Self::Topics => &TOPICS,
+            Self::Maps => &MAPS,
+            Self::Sets => &SETS,
             Self::Members => &MEMBERS,
-            Self::Tokens => &grant::RULES,
-            Self::Checkpoints => &checkpoint::RULES,
+            Self::Tokens => &TOKENS,
+            Self::Checkpoints => &CHECKPOINTS,
             Self::Fences => &FENCES,
         }
     }
@@ -159,7 +161,7 @@ impl CollectionRules {
     /// Returns the rules of a plain collection of users: each entity has one value, and deletions
     /// are remembered.
     #[must_use]
-    pub(crate) const fn user(name: &'static str) -> Self {
+    const fn user(name: &'static str) -> Self {
         Self {
             name,
             is_of_users: true,
@@ -178,7 +180,7 @@ impl CollectionRules {
     /// a new incarnation on the member list before it sees the removal of the old one. One check of
     /// the partition of tokens also shows whether any token has changed.
     #[must_use]
-    pub(crate) const fn system(name: &'static str, partition: PartitionId) -> Self {
+    const fn system(name: &'static str, partition: PartitionId) -> Self {
         Self {
             is_of_users: false,
             partitioning: Partitioning::OnePartition(partition),
@@ -235,6 +237,47 @@ impl Deletions {
     }
 }
 
+const COUNTERS: CollectionRules = CollectionRules {
+    deletions: Deletions::RetainedForever,
+    ..CollectionRules::user("counters")
+};
+
+/// The index has the values that expire.
+const KV: CollectionRules = CollectionRules::user("kv");
+
+/// Clients are told of messages only when they come, so a deletion
+/// need not be remembered.
+const TOPICS: CollectionRules = CollectionRules {
+    partitioning: Partitioning::Groups {
+        separator: GROUP_SEPARATOR,
+        are_counted: false,
+    },
+    deletions: Deletions::Passing,
+    ..CollectionRules::user("topics")
+};
+
+/// The index has the maps that expire.
+const MAPS: CollectionRules = CollectionRules {
+    has_fields: true,
+    keeps_conflicts: true,
+    ..CollectionRules::user("maps")
+};
+
+/// The index has the sets that expire.
+const SETS: CollectionRules = CollectionRules {
+    partitioning: Partitioning::Groups {
+        separator: MEMBER_SEPARATOR,
+        are_counted: true,
+    },
+    keeps_conflicts: true,
+    ..CollectionRules::user("sets")
+};
+
+const TOKENS: CollectionRules = CollectionRules::system("tokens", PartitionId::tokens());
+
+const CHECKPOINTS: CollectionRules =
+    CollectionRules::system("checkpoints", PartitionId::checkpoints());
+
 /// The entity of a lease has the [`Fence`](grapevine_crdt::Fence) of its last known holder, and no
 /// other content. A fenced write checks it in its own commit, so it is in a partition that every
 /// node has.
@@ -243,8 +286,7 @@ const FENCES: CollectionRules = CollectionRules {
     ..CollectionRules::system("fences", PartitionId::checkpoints())
 };
 
-/// The address book is in a higher layer, so its rules are here. It adds its
-/// [`Hooks`](super::Hooks).
+/// The address book is in a higher layer, which adds its [`Hooks`](super::Hooks).
 const CONTACTS: CollectionRules = CollectionRules {
     feature: Some(FeatureName::Contacts),
     has_references: true,
@@ -253,7 +295,7 @@ const CONTACTS: CollectionRules = CollectionRules {
     ..CollectionRules::user("contacts")
 };
 
-/// The member list is in a higher layer (`cluster::member_list`), so its rules are here.
+/// The member list is in a higher layer (`cluster::member_list`).
 const MEMBERS: CollectionRules = CollectionRules {
     has_fields: true,
     ..CollectionRules::system("members", PartitionId::member_list())

@@ -9,22 +9,10 @@ use serde_json::{Map, Value};
 use uuid::Uuid;
 
 use super::{
-    CollectionRules, Deletions, EditOutcome, Hooks, MergeContext, OfflineEdit, OfflineOperation,
-    ReadOperation, offline_edit::text,
+    EditOutcome, MergeContext, OfflineEdit, OfflineOperation, ReadOperation, offline_edit::text,
 };
 
 pub use grapevine_crdt::Direction;
-
-/// The rules of the collection.
-pub(super) const RULES: CollectionRules = CollectionRules {
-    deletions: Deletions::RetainedForever,
-    ..CollectionRules::user("counters")
-};
-
-pub(super) const HOOKS: Hooks = Hooks {
-    offline: read_operation,
-    ..Hooks::NONE
-};
 
 /// The idempotency key of a request that counts.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -116,7 +104,7 @@ struct OfflineCount {
     by: u64,
 }
 
-fn read_operation(
+pub(crate) fn read_operation(
     op: &str,
     edit: &Map<String, Value>,
     _id: Uuid,

@@ -17,10 +17,9 @@ use grapevine_util::codec;
 use serde::{Deserialize, Serialize};
 
 use super::{
-    Bearer, Collection, CollectionRules, EntityId, GrantId, MAX_KEY_BYTES, Partitioning,
-    TokenEpoch, register::Register,
+    Bearer, Collection, EntityId, GrantId, MAX_KEY_BYTES, Partitioning, TokenEpoch,
+    register::Register,
 };
-use crate::PartitionId;
 
 /// The maximum length of the name of a grant, in characters.
 pub(crate) const MAX_GRANT_NAME_CHARS: usize = 128;
@@ -28,9 +27,6 @@ pub(crate) const MAX_GRANT_NAME_CHARS: usize = 128;
 /// The name of the first token of a cluster. Its revocation is never garbage-collected, because
 /// nodes with an empty disk may add it again from a file.
 pub const FIRST_TOKEN_NAME: &str = "first";
-
-/// The rules of the collection of access tokens.
-pub(super) const RULES: CollectionRules = CollectionRules::system("tokens", PartitionId::tokens());
 
 const GRANT: Register = Register {
     name: "grant",

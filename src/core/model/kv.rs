@@ -10,22 +10,12 @@ use std::borrow::Cow;
 use grapevine_crdt::{Dot, Entity, FieldCell, OrMap, Timestamp};
 use serde::{Deserialize, Serialize};
 
-use super::{
-    CollectionRules, Hooks, expiry_index,
-    number::{added, read_number},
-};
+use super::number::{added, read_number};
+
+pub(crate) use offline::read_operation;
 
 pub use super::number::AddError;
 pub use offline::{kv_json, offline_operation};
-
-/// The rules of the collection. The index has the values that expire.
-pub(super) const RULES: CollectionRules = CollectionRules::user("kv");
-
-pub(super) const HOOKS: Hooks = Hooks {
-    index: Some(expiry_index::rules::<{ super::Collection::Kv as u8 }>()),
-    offline: offline::read_operation,
-    ..Hooks::NONE
-};
 
 /// The maximum length of a value, in bytes.
 pub const MAX_VALUE_BYTES: usize = 8 * 1_024 * 1_024;

@@ -16,6 +16,8 @@ mod garbage_kind;
 mod grant;
 mod grant_id;
 mod group_size;
+mod hash;
+mod index_rules;
 mod instant;
 mod key_counts;
 pub mod kv;
@@ -62,6 +64,8 @@ pub use grapevine_consistency::session::{
 };
 pub use grapevine_crdt::Origin;
 pub use group_size::{Generations, GroupSize, generations};
+pub use hash::{short_hash, shorten};
+pub use index_rules::IndexRules;
 pub use instant::{read_instant, rfc3339};
 pub use key_counts::{KEY_COLLECTIONS, KeyCounts};
 pub use kv::kv_json;
@@ -72,7 +76,6 @@ pub use offline_edit::{
     EditOutcome, MergeContext, OfflineEdit, OfflineOperation, ReadOperation, WinningEdit,
 };
 pub use partition::{PartitionState, root_term, vector_term};
-pub use partition::{short_hash, shorten};
 pub use partition_set::PartitionSet;
 pub use placement::{MAX_LAYOUT_MEMBERS, MAX_REPLICATION_FACTOR, PlacementError};
 pub use positions::checkpoint::{
@@ -93,7 +96,7 @@ pub use replication::{
     Claim, CommitRecord, Cursor, DeltaPage, EntityCells, Invalid, Op, Outcome, PartitionSummary,
     Root,
 };
-pub use schema::{Hooks, IndexRules, Schema};
+pub use schema::{Hooks, Schema};
 pub use token_epoch::TokenEpoch;
 pub use topic::{InvalidTopic, Retention, Topic, TopicEntity, read_topic_key};
 pub use trim::{MAX_CONFLICT_AGE_MS, MAX_CONFLICTS_PER_FIELD, trim};

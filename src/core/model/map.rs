@@ -15,22 +15,11 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Map as Object, Value, json};
 
 use super::{
-    CollectionRules, Hooks, expiry_index, merged,
+    merged,
     number::{AddError, added, read_number},
 };
 
-/// The rules of the collection. The index has the maps that expire.
-pub(super) const RULES: CollectionRules = CollectionRules {
-    has_fields: true,
-    keeps_conflicts: true,
-    ..CollectionRules::user("maps")
-};
-
-pub(super) const HOOKS: Hooks = Hooks {
-    index: Some(expiry_index::rules::<{ super::Collection::Maps as u8 }>()),
-    offline: offline::read_operation,
-    ..Hooks::NONE
-};
+pub(crate) use offline::read_operation;
 
 /// The maximum length of the name of a field, in bytes.
 pub(crate) const MAX_FIELD_BYTES: usize = 1_024;

@@ -1,5 +1,4 @@
-//! Offline edits: reads them from JSON, and decides how a node applies them to the data that it
-//! holds.
+//! Offline edits: decides how a node applies them to the data that it holds.
 //!
 //! The client gives every edit an id. A created contact gets a key that follows from this id, and a
 //! count gets a slot that follows from it. An edit that sets, deletes or removes something also
@@ -12,6 +11,8 @@
 //! The mark of the edit is also in the times of the cells that it writes. So a node recognizes the
 //! edit in a cell that another node wrote for it.
 
+mod json;
+
 use core::fmt;
 use std::{collections::BTreeSet, sync::Arc};
 
@@ -23,7 +24,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
 use uuid::Uuid;
 
-use super::{Collection, DELETION_PREFIX, EntityId, EntityVersion, Frontier, Schema, read_instant};
+use super::{Collection, DELETION_PREFIX, EntityId, EntityVersion, Frontier};
 
 /// The prefix of the name of a trace. The id of the edit follows.
 const TRACE_PREFIX: &str = "edit/";
@@ -277,38 +278,6 @@ impl OfflineEdit {
         (write.finish(), result)
     }
 
-    /// Reads an edit from JSON. The error says what is wrong with it.
-    pub fn from_json(json: &Value, schema: &Schema) -> Result<Self, String> {
-        let object = json.as_object().ok_or("an edit must be a JSON object")?;
-        let id = text(object, "id")?;
-        let id = Uuid::try_parse(id).map_err(|_| "id must be a UUID")?;
-        let at_ms = object.get("at").and_then(read_instant);
-        let at_ms = at_ms.ok_or("at must be a time: RFC 3339, or milliseconds since 1970")?;
-        let (name, op) = (text(object, "collection")?, text(object, "op")?);
-        let read = match Collection::from_user_name(name) {
-            Some(collection) => {
-                let read = (schema.hooks(collection).offline)(op, object, id)?;
-                read.map(|read| (collection, read))
-            }
-            None => None,
-        };
-        let (collection, read) = read.ok_or_else(|| format!("{name} has no operation {op}"))?;
-        let known = ["id", "at", "version", "collection", "key", "op"];
-        let unknown = |name: &&String| {
-            !known.contains(&name.as_str()) && !read.members.contains(&name.as_str())
-        };
-        if let Some(name) = object.keys().find(unknown) {
-            return Err(format!("{name} is not a field of this edit"));
-        }
-        Ok(Self {
-            id,
-            target: EntityId::new(collection, read.key).map_err(|error| error.to_string())?,
-            at_ms,
-            version: version(object)?,
-            operation: read.operation,
-        })
-    }
-
     /// Returns the mark for the times of the cells that the edit writes.
     fn mark(&self) -> u16 {
         let hash = blake3::hash(self.id.as_bytes());
@@ -415,13 +384,4 @@ pub fn remove(
 pub fn text<'a>(object: &'a Map<String, Value>, name: &str) -> Result<&'a str, String> {
     let value = object.get(name).and_then(Value::as_str);
     value.ok_or_else(|| format!("{name} must be a string"))
-}
-
-fn version(object: &Map<String, Value>) -> Result<EntityVersion, String> {
-    match object.get("version") {
-        None | Some(Value::Null) => Ok(EntityVersion::default()),
-        Some(text) => EntityVersion::from_text(text.as_str().unwrap_or_default()).map_err(|_| {
-            "version must be a version that a node returned for this entity".to_owned()
-        }),
-    }
 }

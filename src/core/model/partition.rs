@@ -6,8 +6,7 @@ use std::sync::Arc;
 use grapevine_crdt::{ReplicaId, Seq, VersionVector};
 
 use super::{Frontier, PartitionId, PartitionSummary, Presence, StoredLayout};
-
-const HASH_BYTES: usize = 16;
+use crate::hash::short_hash;
 
 /// The state of one partition.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -118,20 +117,4 @@ pub fn root_term(partition: PartitionId, summary: PartitionSummary) -> u128 {
     bytes[2..18].copy_from_slice(&summary.vector_hash.to_be_bytes());
     bytes[18..].copy_from_slice(&summary.digest.to_be_bytes());
     short_hash(&bytes)
-}
-
-/// Returns the first 16 bytes of the BLAKE3 hash as a number.
-#[must_use]
-pub fn short_hash(bytes: &[u8]) -> u128 {
-    shorten(&blake3::hash(bytes))
-}
-
-/// Returns the first 16 bytes of a hash as a number.
-#[must_use]
-pub fn shorten(hash: &blake3::Hash) -> u128 {
-    let (head, _) = hash
-        .as_bytes()
-        .split_first_chunk::<HASH_BYTES>()
-        .expect("a BLAKE3 hash has 32 bytes");
-    u128::from_be_bytes(*head)
 }

@@ -11,7 +11,8 @@ use grapevine_util::codec::CodecError;
 use serde_json::{Map, Value};
 use uuid::Uuid;
 
-use super::{Collection, EntityId, ReadOperation, counter, kv, map, set};
+use super::{Collection, EntityId, ReadOperation, counter, expiry_index, kv, map, set};
+use crate::index_rules::IndexRules;
 
 /// Encodes what a change from the first entity to the second replaced. The result is `None` if
 /// users see no difference.
@@ -21,21 +22,6 @@ pub(crate) type EncodeReplaced = fn(&Entity, &Entity) -> Result<Option<Vec<u8>>,
 /// edit. The result is `None` if the collection has no such operation.
 pub(crate) type ReadOffline =
     fn(&str, &Map<String, Value>, Uuid) -> Result<Option<ReadOperation>, String>;
-
-/// The rules for the index rows of a collection.
-///
-/// A row has a key and no value. Its first byte names the index: 7 for those that expire, and 1
-/// to 6, 8, 9, 12 and 20 for contacts.
-#[derive(Debug)]
-pub struct IndexRules {
-    /// Returns the version of these rules. After a change, the index is built again.
-    pub version: fn() -> Vec<u8>,
-    /// Returns the rows of the entity with this key. They depend only on the cells of the entity.
-    pub rows: fn(&str, &Entity) -> BTreeSet<Bytes>,
-    /// Returns the key of the entity that a row belongs to, or `None` for a row of another
-    /// collection.
-    pub key: fn(&[u8]) -> Option<&str>,
-}
 
 /// The code that one collection adds.
 #[derive(Debug)]
@@ -77,10 +63,10 @@ impl Schema {
     pub const fn hooks(&self, collection: Collection) -> &Hooks {
         match collection {
             Collection::Contacts => &self.contacts,
-            Collection::Counters => &counter::HOOKS,
-            Collection::Kv => &kv::HOOKS,
-            Collection::Maps => &map::HOOKS,
-            Collection::Sets => &set::HOOKS,
+            Collection::Counters => &COUNTERS,
+            Collection::Kv => &KV,
+            Collection::Maps => &MAPS,
+            Collection::Sets => &SETS,
             Collection::Topics
             | Collection::Members
             | Collection::Tokens
@@ -123,3 +109,26 @@ impl Schema {
         })
     }
 }
+
+const COUNTERS: Hooks = Hooks {
+    offline: counter::read_operation,
+    ..Hooks::NONE
+};
+
+const KV: Hooks = Hooks {
+    index: Some(expiry_index::rules::<{ Collection::Kv as u8 }>()),
+    offline: kv::read_operation,
+    ..Hooks::NONE
+};
+
+const MAPS: Hooks = Hooks {
+    index: Some(expiry_index::rules::<{ Collection::Maps as u8 }>()),
+    offline: map::read_operation,
+    ..Hooks::NONE
+};
+
+const SETS: Hooks = Hooks {
+    index: Some(expiry_index::SET_RULES),
+    offline: set::read_operation,
+    ..Hooks::NONE
+};

@@ -22,31 +22,11 @@ use grapevine_crdt::{
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
-use super::{
-    Collection, CollectionRules, EntityId, Hooks, MAX_KEY_BYTES, Partitioning, expiry_index,
-    map::FieldValue,
-};
+use super::{Collection, EntityId, MAX_KEY_BYTES, collection::MEMBER_SEPARATOR, map::FieldValue};
+
+pub(crate) use offline::read_operation;
 
 pub use state::SetState;
-
-/// The character between the key of a set and the member.
-const SEPARATOR: char = '\0';
-
-/// The rules of the collection. The index has the sets that expire.
-pub(super) const RULES: CollectionRules = CollectionRules {
-    partitioning: Partitioning::Groups {
-        separator: SEPARATOR,
-        are_counted: true,
-    },
-    keeps_conflicts: true,
-    ..CollectionRules::user("sets")
-};
-
-pub(super) const HOOKS: Hooks = Hooks {
-    index: Some(expiry_index::SET_RULES),
-    offline: offline::read_operation,
-    ..Hooks::NONE
-};
 
 /// The maximum length of the key of a set, in bytes.
 pub(crate) const MAX_SET_KEY_BYTES: usize = 512;
@@ -91,7 +71,8 @@ impl SetKey {
     /// Checks the key of a set.
     pub fn new(key: impl Into<String>) -> Result<Self, InvalidSet> {
         let key = key.into();
-        let is_valid = (1..=MAX_SET_KEY_BYTES).contains(&key.len()) && !key.contains(SEPARATOR);
+        let is_valid =
+            (1..=MAX_SET_KEY_BYTES).contains(&key.len()) && !key.contains(MEMBER_SEPARATOR);
         is_valid.then_some(Self(key)).ok_or(InvalidSet::Key)
     }
 
@@ -111,7 +92,7 @@ impl SetKey {
     /// Returns the prefix of the keys of all members.
     #[must_use]
     pub fn prefix(&self) -> String {
-        format!("{}{SEPARATOR}", self.0)
+        format!("{}{MEMBER_SEPARATOR}", self.0)
     }
 
     /// Returns the id that stands for the whole set. Its entity has the deadlines of the set.
@@ -158,7 +139,7 @@ impl Member {
     /// node writes.
     #[must_use]
     pub fn read(key: &str, entity: &Entity) -> Option<Self> {
-        let (set, rest) = key.split_once(SEPARATOR)?;
+        let (set, rest) = key.split_once(MEMBER_SEPARATOR)?;
         let bytes = if let Some(text) = rest.strip_prefix(TEXT) {
             Some(text.as_bytes().to_vec())
         } else {

@@ -8,21 +8,7 @@
 use grapevine_crdt::{Dot, Entity, FieldCell, Timestamp};
 use serde::{Deserialize, Serialize};
 
-use super::{
-    Collection, CollectionRules, Deletions, EntityId, GROUP_SEPARATOR, MessageId, Partitioning,
-    register::Register,
-};
-
-/// The rules of the collection. Clients are told of messages only when they come, so a deletion
-/// need not be remembered.
-pub(super) const RULES: CollectionRules = CollectionRules {
-    partitioning: Partitioning::Groups {
-        separator: GROUP_SEPARATOR,
-        are_counted: false,
-    },
-    deletions: Deletions::Passing,
-    ..CollectionRules::user("topics")
-};
+use super::{Collection, EntityId, GROUP_SEPARATOR, MessageId, register::Register};
 
 /// The maximum length of the name of a topic, in bytes.
 pub(crate) const MAX_TOPIC_BYTES: usize = 128;

@@ -9,10 +9,7 @@ use std::{
 use zeroize::Zeroizing;
 
 use super::{Secret, SecretError, SecretKeys};
-
-/// The maximum number of secrets: the one to send with, and another one that is accepted while the
-/// secret of the cluster is being changed.
-pub(crate) const MAX_SECRETS: usize = 2;
+use crate::value::MAX_SECRETS;
 
 /// Stands for "no secret". A running cluster without a secret uses it to get its first.
 pub(super) const NONE: &str = "none";

@@ -160,6 +160,10 @@ impl fmt::Debug for Fingerprint {
     }
 }
 
+/// The maximum number of secrets: the one to send with, and another one that is accepted while the
+/// secret of the cluster is being changed.
+pub(crate) const MAX_SECRETS: usize = 2;
+
 #[cfg(test)]
 mod tests {
     use super::*;

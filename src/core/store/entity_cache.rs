@@ -9,9 +9,7 @@ use std::{
 };
 
 use bytes::Bytes;
-use grapevine_crdt::LARGE_ENTITY_FIELDS;
-
-use crate::layout::StoredEntity;
+use grapevine_crdt::{Entity, LARGE_ENTITY_FIELDS};
 
 /// The row of a large entity is longer than this.
 const MIN_ROW_BYTES: usize = 16 * LARGE_ENTITY_FIELDS;
@@ -78,4 +76,11 @@ impl EntityCache {
     fn entries(&self) -> MutexGuard<'_, Entries> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
+}
+
+/// A stored entity: its share of the digest, and its cells.
+#[derive(Clone, Default)]
+pub(crate) struct StoredEntity {
+    pub(crate) hash: u128,
+    pub(crate) entity: Entity,
 }

@@ -251,3 +251,15 @@ impl std::fmt::Display for Fault {
         self.to_failed_error().fmt(f)
     }
 }
+
+/// The reason why a local write did not happen. No state changed, except as [`StoreError::Closed`]
+/// and [`StoreError::Commit`] say.
+#[derive(Debug, thiserror::Error)]
+pub enum WriteError<E> {
+    /// The closure that decides the write rejected it.
+    #[error("{0}")]
+    Rejected(E),
+    /// The store failed.
+    #[error("{0}")]
+    Store(#[from] StoreError),
+}

@@ -33,18 +33,7 @@ use super::{
         writer_thread::{Job, WriterThread},
     },
 };
-
-/// The reason why a local write did not happen. No state changed, except as [`StoreError::Closed`]
-/// and [`StoreError::Commit`] say.
-#[derive(Debug, thiserror::Error)]
-pub enum WriteError<E> {
-    /// The closure that decides the write rejected it.
-    #[error("{0}")]
-    Rejected(E),
-    /// The store failed.
-    #[error("{0}")]
-    Store(#[from] StoreError),
-}
+use crate::error::WriteError;
 
 /// The thread that decides and commits a write.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -109,7 +98,11 @@ impl Store {
         let queue_wait = Duration::from_millis(options.queue_wait_ms);
         let directory = options.directory.clone();
         let (queue, receiver) = mpsc::channel(options.queue_length.max(1));
-        let alarm = Arc::new(Alarm::new(queue.downgrade()));
+        let weak_queue = queue.downgrade();
+        let alarm = Arc::new(Alarm::new(move || {
+            // A full queue holds writes, which wake the writer too.
+            let _full = weak_queue.upgrade().map(|queue| queue.try_send(Job::Wake));
+        }));
         let reads = disk.reads();
         let opener = Opener {
             options,

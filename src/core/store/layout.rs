@@ -13,6 +13,7 @@ use grapevine_util::codec;
 use serde::{Serialize, de::DeserializeOwned};
 
 use super::{Rows, StoreError, Table, rows::require};
+use crate::entity_cache::StoredEntity;
 
 const ENTITY_FORMAT: u8 = 1;
 const LOG_FORMAT: u8 = 1;
@@ -246,13 +247,6 @@ pub(super) fn bytes_value(bytes: u64) -> Bytes {
 pub(super) fn parse_bytes_value(row: &[u8]) -> u64 {
     let bytes = row.get(1..).and_then(|bytes| bytes.try_into().ok());
     bytes.map_or(0, u64::from_be_bytes)
-}
-
-/// A stored entity: its share of the digest, and its cells.
-#[derive(Clone, Default)]
-pub(super) struct StoredEntity {
-    pub(super) hash: u128,
-    pub(super) entity: Entity,
 }
 
 pub(super) fn encode_entity(hash: u128, entity: &Entity) -> Result<Bytes, StoreError> {

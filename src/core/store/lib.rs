@@ -35,11 +35,12 @@ mod writing;
 compile_error!("a Grapevine node needs Unix; the crate grapevine-client does not");
 
 pub use entity_cache::EntityCache;
+pub use error::WriteError;
 pub use error::{StoreError, is_no_space};
 pub(crate) use files::disk::create_directory;
 pub(crate) use files::recovery::STORE_FILES;
 pub use grapevine_model::{Outcome, PartitionState, root_term, vector_term};
-pub use handle::{CommitThread, Store, WriteError};
+pub use handle::{CommitThread, Store};
 pub(crate) use kernel::MAX_MERGED_BYTES;
 pub use kernel::{Changes, CommitGroup, Edit, GcStats, HistoryLimits, WriteBatch, has_key};
 pub use layout::{entity_hash, read_entity};
@@ -69,7 +70,7 @@ pub use snapshot::Snapshot;
 pub use state::State;
 pub use stats::StoreStats;
 pub use writing::batch::BatchWriter;
-pub use writing::commit::Commit;
+pub use writing::publication::Commit;
 
 #[cfg(test)]
 mod tests;

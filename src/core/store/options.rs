@@ -2,10 +2,9 @@
 
 use std::{path::PathBuf, time::Duration};
 
+use grapevine_crdt::Timestamp;
 use grapevine_model::Schema;
 use uuid::Uuid;
-
-use super::HistoryLimits;
 
 /// The options of a store. All of them have a default, except the directory and the schema.
 #[derive(Clone, Debug)]
@@ -91,4 +90,31 @@ pub struct Identity {
     pub store_id: Uuid,
     /// The number of times that the store was opened, including this one.
     pub boots: u64,
+}
+
+/// The limits of the history of entities.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct HistoryLimits {
+    /// The maximum number of versions of an entity; 0 turns the history off.
+    pub versions: usize,
+    /// How long a version is kept, in milliseconds.
+    pub age_ms: u64,
+}
+
+impl Default for HistoryLimits {
+    /// 20 versions, 30 days.
+    fn default() -> Self {
+        Self {
+            versions: 20,
+            age_ms: 30 * 24 * 60 * 60 * 1_000,
+        }
+    }
+}
+
+impl HistoryLimits {
+    /// Returns the time before which a version is too old at `now`.
+    #[must_use]
+    pub fn forgotten_before(&self, now: Timestamp) -> Timestamp {
+        Timestamp::from_unix_ms(now.unix_ms().saturating_sub(self.age_ms))
+    }
 }

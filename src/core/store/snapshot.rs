@@ -24,8 +24,8 @@ use super::{
     },
     list_conflicting, list_entities, read_delta, read_entity, read_history, read_sound_delta,
     rows::Order,
-    writing::publication::FrozenGeneration,
 };
+use crate::files::data::Mark;
 
 /// Everything that the node stores at one moment. Reads of a snapshot never wait for writes.
 ///
@@ -311,4 +311,14 @@ impl<A: Iterator<Item = ScannedRow>, B: Iterator<Item = ScannedRow>> MergedScan<
             }
         }
     }
+}
+
+/// A generation that is being written to `data.redb`.
+#[derive(Debug)]
+pub(crate) struct FrozenGeneration {
+    pub(crate) rows: Arc<Generation>,
+    /// The state that includes these rows.
+    pub(crate) state: State,
+    /// The last group in it.
+    pub(crate) mark: Mark,
 }

@@ -12,11 +12,11 @@ use grapevine_service::ServiceError;
 use super::{
     client::{Client, wrong_arguments},
     decoder::integer,
-    expiry::Unit,
     keyspace::{KeyOperation, KeyQuery, KeyReply, KeyType, flush_keys},
     pipeline::Plan,
     reply::{RedisError, Reply},
 };
+use crate::time_unit::Unit;
 
 /// `SET` with `NX` and a TTL is how locks are made.
 const NO_LOCK: RedisError = RedisError::refusal(

@@ -36,6 +36,7 @@ mod shared;
 mod subscribers;
 mod subscriptions;
 mod table;
+mod time_unit;
 mod transaction;
 mod wait;
 

@@ -8,7 +8,7 @@ use tokio::{
 };
 use tokio_util::task::TaskTracker;
 
-use super::{dialer::Addresses, handshakes::counted_as, session, shared::Shared};
+use super::{dialer::Addresses, handshake_limit::counted_as, session, shared::Shared};
 use crate::transport::{Listener, Role};
 
 /// Maximum number of accepted connections that are open.

@@ -16,12 +16,11 @@ use std::{
     sync::{Mutex, MutexGuard, PoisonError},
 };
 
+use grapevine_crdt::ReplicaId;
 use grapevine_sync::{
     PeerInfo,
     engine::{MAX_HELLO_TEXT_BYTES, Now, Refusal},
 };
-
-use crate::RefusedStatus;
 
 /// How long a measured clock counts: 3 minutes.
 const HEARD_WITHIN_MS: u64 = 3 * 60 * 1_000;
@@ -239,6 +238,24 @@ pub(super) fn make_room<T>(
             map.remove(&address);
         }
     }
+}
+
+/// A peer that this node refuses.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct RefusedStatus {
+    /// The name of the node; empty if the connection ended before it sent its name.
+    pub name: String,
+    /// The replica id that it sent.
+    pub replica: Option<ReplicaId>,
+    /// The address at which it listens for peers (`host:port`), as it says. If it did not say, the
+    /// address that we dialled, or the host from which it connected.
+    pub address: String,
+    /// The reason for the refusal.
+    pub reason: String,
+    /// How far its clock was ahead of ours (negative: behind), in milliseconds.
+    pub offset_ms: Option<i64>,
+    /// The time of the first refusal (milliseconds since 1970-01-01T00:00:00Z).
+    pub since_unix_ms: u64,
 }
 
 #[cfg(test)]

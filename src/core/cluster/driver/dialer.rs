@@ -15,7 +15,7 @@ use tokio_util::task::TaskTracker;
 
 use super::{
     DriverConfig,
-    session::{self, SessionEnd},
+    session::{self, GOOD_AFTER, SessionEnd},
     shared::{Shared, UpPeers},
 };
 use crate::transport::{Connector, Role};
@@ -26,9 +26,6 @@ const MAX_CANDIDATES: usize = 4_096;
 
 /// Maximum number of connection attempts at the same time.
 const MAX_ATTEMPTS: usize = 64;
-
-/// After a link that lasted this long, the backoff of its address starts again from its minimum.
-pub(super) const GOOD_AFTER: Duration = Duration::from_secs(5);
 
 /// If an address turns out to be this node itself, it is tried again after this time.
 const OURSELVES_RETRIED_AFTER: Duration = Duration::from_secs(60);

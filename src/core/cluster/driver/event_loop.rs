@@ -2,24 +2,22 @@
 
 use std::{
     collections::{BTreeSet, VecDeque},
-    net::SocketAddr,
     sync::{Arc, atomic::Ordering},
     time::{Duration, Instant},
 };
 
-use bytes::Bytes;
-use grapevine_crdt::{ReplicaId, Timestamp, VersionVector};
+use grapevine_crdt::{ReplicaId, Timestamp};
 use grapevine_model::{
     CommitRecord, Inventory, PartitionId, PartitionState, PartitionSummary, Root, StoredLayout,
 };
 use grapevine_store::{Snapshot, Store};
 use grapevine_sync::{
-    Message, Report,
-    engine::{Activity, Command, Divergence, Engine, Event, EvictedStores, GcProgress, View},
+    Message,
+    engine::{Activity, Command, Engine, Event, View},
 };
 use rand::rngs::StdRng;
 use tokio::{
-    sync::{mpsc, oneshot, watch},
+    sync::{mpsc, watch},
     time::{MissedTickBehavior, interval},
 };
 
@@ -27,6 +25,7 @@ use super::{
     PeerReport,
     apply::PendingOp,
     clocks::base_ms,
+    control::{Control, MemberListRead},
     peers::{Closed, Peers},
     serve::PageRequest,
     shards::ShardMapSource,
@@ -50,33 +49,6 @@ const PUSH_FRAME_BYTES: usize = 256 * 1024;
 /// Maximum number of local commits that wait to be pushed, each of at most about 4 MiB. Peers get
 /// the others by pulls.
 const MAX_COMMITS_WAITING: usize = 512;
-
-/// Requests from the layers above.
-#[derive(Debug)]
-pub(super) enum Control {
-    Peers(oneshot::Sender<Vec<PeerReport>>),
-    Reachable(oneshot::Sender<BTreeSet<ReplicaId>>),
-    ProbeAll,
-    ExportReports(oneshot::Sender<Vec<Report>>),
-    ImportReports(Vec<Report>),
-    Carry(SocketAddr, Bytes),
-    MemberList(MemberListRead),
-    HorizonAdvanced,
-    Health(oneshot::Sender<(GcProgress, Vec<Divergence>)>),
-}
-
-/// The content of the member list when it was last read.
-#[derive(Clone, Debug, Default)]
-pub struct MemberListRead {
-    /// The incarnations in the list.
-    pub members: Arc<BTreeSet<ReplicaId>>,
-    /// The evicted stores that have not rejoined yet.
-    pub evicted: Arc<EvictedStores>,
-    /// The version vector of the member list's partition at the time of reading.
-    pub read: VersionVector,
-    /// True if this node has no seeds.
-    pub alone: bool,
-}
 
 /// The channels from which the event loop receives its events.
 #[derive(Debug)]
@@ -399,7 +371,12 @@ impl EventLoop {
         let now = self.shared.now();
         self.engine
             .step(now, event, &view, &mut self.rng, &mut commands);
-        self.update_shard_map(view.snapshot.state());
+        self.shard_map.update(
+            &self.shared,
+            &self.engine,
+            &self.peers,
+            view.snapshot.state(),
+        );
         for command in commands.drain(..) {
             self.execute(command, &view, memory);
         }

@@ -18,23 +18,28 @@ use grapevine_model::{Collection, EntityId, Horizon, PartitionId};
 use grapevine_store::{Edit, Store};
 use grapevine_sync::{
     Channel, PeerInfo, Report,
-    engine::{Engine, EngineConfig, EvictionId, MAX_CLOCK_AHEAD_MS, PeerStatus},
+    engine::{Engine, EngineConfig, EvictionId, MAX_CLOCK_AHEAD_MS},
 };
 use grapevine_util::{clock::WallClock, warnings::Warnings};
 use rand::{SeedableRng, rngs::StdRng};
-use tokio::sync::{Semaphore, mpsc, oneshot, watch};
+use tokio::{
+    sync::{Semaphore, mpsc, oneshot, watch},
+    time::timeout,
+};
 use tokio_util::{sync::CancellationToken, task::TaskTracker};
 
 use super::{
     Alarms, DriverConfig, DriverTotals, Guard, Health, LocalPeer, MAX_CARRIED_BYTES, accept,
     accounts::TrafficStats,
     apply,
-    call_links::MAX_CALL_LINKS_WAITING,
+    call_links::{MAX_CALL_LINKS_WAITING, guard},
     carried::MAX_CARRIED_WAITING,
     clocks::Clocks,
+    control::{Control, MemberListRead, PeerReport},
     dialer::{self, Addresses},
-    event_loop::{Control, EventLoop, MemberListRead, Sources},
+    event_loop::{EventLoop, Sources},
     guards::Guards,
+    handshake::{Handshake, Purpose, establish},
     partials::PartialPages,
     peers::Peers,
     scrub, serve,
@@ -46,7 +51,7 @@ use super::{
 };
 use crate::{
     MemberList, RefusedStatus, ShardMap,
-    transport::{Connector, Link, Listener, TrafficTotals},
+    transport::{Connector, Link, Listener, Role, TrafficTotals},
 };
 
 /// Maximum number of messages, of all links, that wait for the event loop.
@@ -54,20 +59,6 @@ const MAX_INBOUND_WAITING: usize = 256;
 
 /// Maximum number of requests from the layers above that wait.
 const MAX_CONTROL_WAITING: usize = 256;
-
-/// The state of a peer.
-#[derive(Clone, Debug)]
-pub struct PeerReport {
-    /// Its introduction; `None` while it is down.
-    pub info: Option<PeerInfo>,
-    /// How far its clock is ahead of ours (negative: behind), in milliseconds; `None` while it is
-    /// down.
-    pub clock_offset_ms: Option<i64>,
-    /// The number of bytes that wait to be sent to it.
-    pub waiting_bytes: usize,
-    /// What the engine knows of it.
-    pub status: PeerStatus,
-}
 
 /// Gossip messages that came through links to peers, each with the address of its sender.
 type FallbackReceiver = mpsc::Receiver<(SocketAddr, Bytes)>;
@@ -452,5 +443,40 @@ impl std::fmt::Debug for Driver {
         f.debug_struct("Driver")
             .field("local", &self.shared.config.local)
             .finish_non_exhaustive()
+    }
+}
+
+impl Driver {
+    /// Opens a connection for calls to the node that listens at `address`.
+    pub async fn dial_for_calls(
+        &self,
+        address: &str,
+        channel: Channel,
+    ) -> Result<(PeerInfo, Link), String> {
+        let shared = &self.shared;
+        let mut refused = String::new();
+        // While the secrets of the cluster are being changed, the other node may not accept our
+        // first one yet.
+        for attempt in 0..2 {
+            let connecting = self.connector.connect(address);
+            let connected = timeout(shared.config.connect_timeout, connecting).await;
+            let connected = connected.map_err(|_| "connecting took too long".to_owned())?;
+            let connection = connected.map_err(|error| error.to_string())?;
+            let role = Role::Dialled { attempt };
+            match establish(shared, connection, role, Purpose::Calls(channel)).await {
+                Ok(handshake) => return Ok(self.guarded(handshake, channel)),
+                Err(error) => refused = error.to_string(),
+            }
+        }
+        Err(refused)
+    }
+
+    fn guarded(&self, handshake: Handshake, channel: Channel) -> (PeerInfo, Link) {
+        let (shared, sealed_with) = (Arc::clone(&self.shared), handshake.sealed_with);
+        let (info, link) = handshake.into_link(channel);
+        let sender = link.sender.clone();
+        self.tasks
+            .spawn(async move { guard(&shared, sealed_with, &sender).await });
+        (info, link)
     }
 }

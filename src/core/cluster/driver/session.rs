@@ -10,26 +10,18 @@ use std::{
 };
 
 use grapevine_crdt::ReplicaId;
-use grapevine_secret::Fingerprint;
-use grapevine_sync::{
-    Channel, Message, PeerInfo,
-    engine::{MAX_HELLO_TEXT_BYTES, Refusal, check_hello},
-};
-use tokio::{sync::Semaphore, time::timeout};
+use grapevine_sync::{Message, engine::Refusal};
+use tokio::sync::Semaphore;
 use uuid::Uuid;
 
 use super::{
     call_links,
-    clocks::base_ms,
-    dialer::GOOD_AFTER,
-    handshakes::HandshakePermit,
+    handshake::{Handshake, HandshakeError, Purpose, establish, linger},
+    handshake_limit::HandshakePermit,
     shared::{Inbound, LinkId, Shared},
     strangers::host,
 };
-use crate::transport::{
-    AdmissionError, Connection, Frame, FrameError, Link, LinkReceiver, LinkSender, Received, Role,
-    admit,
-};
+use crate::transport::{AdmissionError, Connection, FrameError, LinkReceiver, Received, Role};
 
 /// Maximum number of bytes of one link's received messages that are not stored yet. A larger frame
 /// reserves the whole amount.
@@ -38,17 +30,7 @@ pub const MAX_ROOM_BYTES: usize = 17 * 1024 * 1024;
 /// Maximum number of bytes of all links' received messages that are not stored yet: 256 MiB.
 pub const MAX_ROOM_OF_ALL_BYTES: usize = 256 * 1024 * 1024;
 
-/// How long a link still receives while this node stops.
-const LINGER: Duration = Duration::from_secs(1);
-
 static NEXT_LINK: AtomicU64 = AtomicU64::new(1);
-
-/// What a connection is for.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Purpose {
-    Data,
-    Calls(Channel),
-}
 
 /// How a session ended.
 #[derive(Debug)]
@@ -64,26 +46,6 @@ pub(super) enum SessionEnd {
         /// How long the link was up.
         lasted: Duration,
     },
-}
-
-#[derive(Debug, thiserror::Error)]
-pub(super) enum HandshakeError {
-    #[error("{0}")]
-    Admission(#[from] AdmissionError),
-    #[error("this node has no incarnation yet")]
-    NotReady,
-    #[error("it did not answer in time")]
-    Silent,
-    #[error("it was closed to make room: too many connections were waiting for the handshake")]
-    Displaced,
-    #[error("it closed the connection")]
-    Closed,
-    #[error("its first message was not an introduction")]
-    NoHello,
-    #[error("{0}")]
-    Refused(#[from] Refusal),
-    #[error("{0}")]
-    Frame(#[from] FrameError),
 }
 
 /// Runs `connection` until it ends. `waiting` is the permit of an accepted connection, held until
@@ -189,77 +151,6 @@ pub(super) async fn run(
     SessionEnd::Closed { peer, lasted }
 }
 
-/// The result of a successful handshake.
-pub(super) struct Handshake {
-    ours: PeerInfo,
-    theirs: PeerInfo,
-    purpose: Purpose,
-    base_ms: i64,
-    pub(super) sealed_with: Option<Fingerprint>,
-    sender: LinkSender,
-    receiver: LinkReceiver,
-    remote: String,
-}
-
-impl Handshake {
-    /// Returns the link for calls, with the introduction of the peer.
-    pub(super) fn into_link(mut self, channel: Channel) -> (PeerInfo, Link) {
-        self.receiver.trust();
-        let (keep_alive_period, silent_after) = call_links::timing(channel);
-        self.sender.set_keep_alive_period(keep_alive_period);
-        self.receiver.end_after(silent_after);
-        let link = Link {
-            sender: self.sender,
-            receiver: self.receiver,
-            remote: self.remote,
-        };
-        (self.theirs, link)
-    }
-}
-
-/// Does both parts of the handshake: the admission, and the introductions. The side that dials
-/// decides the purpose.
-pub(super) async fn establish(
-    shared: &Shared,
-    connection: Connection,
-    role: Role,
-    purpose: Purpose,
-) -> Result<Handshake, HandshakeError> {
-    let (config, began) = (&shared.config, Instant::now());
-    let admission = admit(
-        connection,
-        role,
-        &config.keyring,
-        &config.local.cluster,
-        config.versions,
-    );
-    let admitted = timeout(config.handshake_timeout, admission)
-        .await
-        .map_err(|_| HandshakeError::Silent)??;
-    let (version, sealed_with) = (admitted.version, admitted.sealed_with);
-    let traffic = shared.accounts.open();
-    let link = Link::open(admitted.connection, &config.link, Arc::clone(&traffic));
-    let Link {
-        sender,
-        mut receiver,
-        remote,
-    } = link;
-    let introductions =
-        exchange_hello(shared, &sender, &mut receiver, version, purpose, began).await?;
-    let (ours, theirs, purpose, base_ms) = introductions;
-    shared.accounts.name(&traffic, &theirs.name);
-    Ok(Handshake {
-        ours,
-        theirs,
-        purpose,
-        base_ms,
-        sealed_with,
-        sender,
-        receiver,
-        remote,
-    })
-}
-
 /// Counts and logs a refused connection. A peer that introduced itself was already logged by name.
 fn refuse(shared: &Shared, address: &str, error: &HandshakeError) {
     let is_reported = match error {
@@ -317,84 +208,6 @@ fn is_peer_fault(error: &FrameError) -> bool {
     }
 }
 
-async fn exchange_hello(
-    shared: &Shared,
-    sender: &LinkSender,
-    receiver: &mut LinkReceiver,
-    version: u8,
-    purpose: Purpose,
-    began: Instant,
-) -> Result<(PeerInfo, PeerInfo, Purpose, i64), HandshakeError> {
-    let local_hello = shared.hello(version).ok_or(HandshakeError::NotReady)?;
-    let hello = match purpose {
-        Purpose::Data => Message::Hello(local_hello.clone()),
-        Purpose::Calls(channel) => Message::CallHello(local_hello.clone(), channel),
-    };
-    sender.send_control(Frame::encode(&hello)?);
-    let first = timeout(shared.config.handshake_timeout, receiver.receive())
-        .await
-        .map_err(|_| HandshakeError::Silent)??;
-    let Received { message, .. } = first.ok_or(HandshakeError::Closed)?;
-    let (mut theirs, purpose) = match message {
-        Message::Hello(theirs) => (theirs, purpose),
-        Message::CallHello(theirs, channel) => (theirs, Purpose::Calls(channel)),
-        _ => return Err(HandshakeError::NoHello),
-    };
-    // The peer read its clock at some moment of the handshake. As far as a slow link explains that
-    // its time looks old, its clock is not behind.
-    let now = shared.now();
-    let took_ms = u64::try_from(began.elapsed().as_millis()).unwrap_or(u64::MAX);
-    theirs.unix_ms += now.unix_ms.saturating_sub(theirs.unix_ms).min(took_ms);
-    let ours = PeerInfo {
-        unix_ms: now.unix_ms,
-        ..local_hello
-    };
-    let checked = check_hello(&ours, &theirs, shared.config.max_clock_skew_ms);
-    if let Purpose::Calls(channel) = purpose {
-        match checked {
-            Ok(()) => {}
-            Err(Refusal::WallClock { .. } | Refusal::LogicalClock { .. })
-                if channel == Channel::Leases => {}
-            Err(refusal) => return Err(refusal.into()),
-        }
-        return Ok((ours, theirs, purpose, base_ms(now)));
-    }
-    shared.clocks.heard(&theirs, checked.as_ref().err(), now);
-    if let Err(refusal) = checked {
-        log_refusal(shared, &theirs, &refusal);
-        // Our introduction tells the peer the reason, so it must be sent before the link ends.
-        sender.finish();
-        let _already_refused = linger(receiver).await;
-        return Err(refusal.into());
-    }
-    Ok((ours, theirs, purpose, base_ms(now)))
-}
-
-/// Logs a refused peer. Warnings are rate-limited for each peer and kind.
-fn log_refusal(shared: &Shared, theirs: &PeerInfo, refusal: &Refusal) {
-    let kind = match refusal {
-        Refusal::Ourselves => return,
-        Refusal::TooLong(_) => {
-            // Its texts are too long for the log.
-            tracing::debug!("refused a peer: {refusal}");
-            return;
-        }
-        Refusal::Version { .. } if theirs.name.len() > MAX_HELLO_TEXT_BYTES => return,
-        Refusal::Version { .. } => "version",
-        Refusal::Cluster { .. } => "cluster",
-        Refusal::WallClock { .. } => "wall clock",
-        Refusal::LogicalClock { .. } => "logical clock",
-    };
-    let PeerInfo { name, peer, .. } = theirs;
-    if shared
-        .warnings
-        .is_due(&format!("refused {name} {peer}: {kind}"))
-    {
-        let replica = theirs.replica;
-        tracing::warn!("refused the peer {name} ({replica}, {peer}): {refusal}");
-    }
-}
-
 /// Passes messages to the event loop until the link ends. When this node stops, it only waits for
 /// the peer to close its side.
 async fn forward(
@@ -436,12 +249,5 @@ async fn forward(
     }
 }
 
-/// Reads until the peer closes its side. Closing earlier could cut off our last messages, which are
-/// still on their way.
-async fn linger(receiver: &mut LinkReceiver) -> Result<(), FrameError> {
-    let drained = timeout(LINGER, async {
-        while receiver.receive().await?.is_some() {}
-        Ok(())
-    });
-    drained.await.unwrap_or(Ok(()))
-}
+/// After a link that lasted this long, the backoff of its address starts again from its minimum.
+pub(super) const GOOD_AFTER: Duration = Duration::from_secs(5);

@@ -4,10 +4,10 @@ use std::{collections::BTreeMap, sync::Arc};
 
 use grapevine_model::{FeatureSet, Layout, PartitionId, PartitionSet};
 use grapevine_store::State;
-use grapevine_sync::ShardStatus;
+use grapevine_sync::{ShardStatus, engine::Engine};
 use uuid::Uuid;
 
-use super::{event_loop::EventLoop, shared::Shared};
+use super::{peers::Peers, shared::Shared};
 use crate::{MemberList, MemberListSnapshot, ShardMap, ShardNode};
 
 /// The inputs of the last shard map.
@@ -83,28 +83,32 @@ impl ShardMapSource {
             .map(node)
             .collect()
     }
-}
 
-impl EventLoop {
     /// Publishes a new map if the last step of the engine, or the member list, has changed it.
-    pub(super) fn update_shard_map(&mut self, state: &State) {
-        let Some(ours) = self.engine.shard_status() else {
+    pub(super) fn update(
+        &mut self,
+        shared: &Shared,
+        engine: &Engine,
+        peers: &Peers,
+        state: &State,
+    ) {
+        let Some(ours) = engine.shard_status() else {
             return;
         };
-        let version = Some(self.engine.shards_version());
-        if !self.shard_map.read_members(&self.shared, state) && self.shard_map.version == version {
+        let version = Some(engine.shards_version());
+        if !self.read_members(shared, state) && self.version == version {
             return;
         }
-        self.shard_map.version = version;
-        let mut statuses = self.engine.shard_statuses();
-        statuses.insert(self.shared.store.identity().store_id, ours);
-        let mut nodes = self.shard_map.nodes(&self.shared, &statuses);
-        for info in self.peers.infos() {
+        self.version = version;
+        let mut statuses = engine.shard_statuses();
+        statuses.insert(shared.store.identity().store_id, ours);
+        let mut nodes = self.nodes(shared, &statuses);
+        for info in peers.infos() {
             if let Some(node) = nodes.get_mut(&info.store) {
                 node.is_up = true;
             }
         }
-        publish(&self.shared, state, &self.shard_map.members, nodes);
+        publish(shared, state, &self.members, nodes);
     }
 }
 

@@ -23,7 +23,7 @@ use tokio_util::sync::CancellationToken;
 
 use super::{
     DriverConfig, DriverTotals, LocalPeer, accounts::TrafficStats, clocks::Clocks, guards::Guards,
-    handshakes::Handshakes, partials::PartialPages, strangers::Strangers,
+    handshake_limit::Handshakes, partials::PartialPages, strangers::Strangers,
 };
 use crate::{
     ShardMap,

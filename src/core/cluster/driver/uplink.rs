@@ -14,8 +14,8 @@ use tokio::{
 };
 
 use super::{
-    dialer::{self, Addresses, Attempt, GOOD_AFTER},
-    session::SessionEnd,
+    dialer::{self, Addresses, Attempt},
+    session::{GOOD_AFTER, SessionEnd},
     shared::Shared,
 };
 use crate::transport::Connector;

@@ -28,8 +28,10 @@
 mod admission;
 mod chunk;
 mod compression;
+mod config;
 mod frame;
 mod link;
+mod link_state;
 mod memory;
 mod outbox;
 mod partial;
@@ -44,8 +46,9 @@ mod writer;
 
 pub use admission::{AdmissionError, AdmittedConnection, HANDSHAKE_MESSAGE_BYTES, Role, admit};
 pub use chunk::MAX_CHUNK_BYTES;
+pub use config::LinkConfig;
 pub use frame::{Frame, FrameError, LENGTH_BYTES};
-pub use link::{Link, LinkConfig, LinkSender};
+pub use link::{Link, LinkSender};
 pub use memory::{MemoryConnector, MemoryListener, MemoryNetwork};
 pub use partial::{MAX_PARTIAL_BYTES, PartialPage};
 pub use preface::PREFACE_BYTES;

@@ -15,7 +15,7 @@ use super::{
     chunk::{self, HEADER_BYTES, Kind, Lane, MAX_CHUNK_BYTES},
     compression::Decompressor,
     frame::{announced, decode},
-    link::LinkState,
+    link_state::LinkState,
     partial::Prefix,
 };
 

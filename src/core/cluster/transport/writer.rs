@@ -11,7 +11,7 @@ use super::{
     FrameError, WriteHalf,
     chunk::{self, Kind},
     compression::Compressor,
-    link::LinkState,
+    link_state::LinkState,
     outbox::Next,
 };
 

@@ -33,7 +33,7 @@ pub fn offline_operation(value: Option<EncodedValue>) -> Arc<dyn OfflineOperatio
     Arc::new(value.map_or(Operation::Delete, |value| Operation::Put(value.bytes)))
 }
 
-pub(super) fn read_operation(
+pub(crate) fn read_operation(
     op: &str,
     edit: &Map<String, Value>,
     _id: Uuid,

@@ -20,7 +20,7 @@ enum Operation {
     Remove,
 }
 
-pub(super) fn read_operation(
+pub(crate) fn read_operation(
     op: &str,
     edit: &Object<String, Value>,
     _id: Uuid,

@@ -17,13 +17,8 @@ use grapevine_crdt::{Dot, Entity, FieldCell, ReplicaId, Seq, Timestamp};
 use serde::{Deserialize, Serialize};
 
 use crate::{
-    Collection, CollectionRules, Cut, EntityId, Moment, Origin, PartitionId, register::Register,
-    short_hash,
+    Collection, Cut, EntityId, Moment, Origin, PartitionId, register::Register, short_hash,
 };
-
-/// The rules of the collection of checkpoints.
-pub(crate) const RULES: CollectionRules =
-    CollectionRules::system("checkpoints", PartitionId::checkpoints());
 
 const REGISTER: Register = Register {
     name: "held",

@@ -11,8 +11,7 @@ use grapevine_model::{Cursor, Cut, EntityId, PartitionId, PartitionSet};
 use grapevine_secret::SecretKeys;
 
 use super::{
-    format::{BundleError, BundleHeader, BundleWriter, Section},
-    head::PartitionHead,
+    format::{BundleError, BundleHeader, BundleWriter, PartitionHead, Section},
     seal::{Sealer, Summary},
 };
 use crate::{DeltaBudget, Snapshot, Store, read_omitting};

@@ -7,13 +7,13 @@
 
 use std::io::{self, ErrorKind, Read, Seek, Write};
 
-use grapevine_model::{EntityCells, Invalid, PartitionId, PartitionSet};
+use grapevine_crdt::{Timestamp, VersionVector};
+use grapevine_model::{EntityCells, Frontier, Invalid, PartitionId, PartitionSet};
 use grapevine_secret::Fingerprint;
 use grapevine_util::codec::{self, CodecError};
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
-use super::head::PartitionHead;
 use crate::StoreError;
 
 pub(super) const MAGIC: &[u8; 8] = b"GVBUNDLE";
@@ -330,6 +330,21 @@ impl<R: Read> BundleReader<R> {
         self.hasher.update(&bytes);
         Ok(bytes)
     }
+}
+
+/// Describes the pages that follow.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct PartitionHead {
+    /// The partition.
+    pub partition: PartitionId,
+    /// The writes that the importing node must already have.
+    pub base: VersionVector,
+    /// The writes that it has after the import.
+    pub vector: VersionVector,
+    /// The GC frontier of the node that wrote the bundle.
+    pub frontier: Frontier,
+    /// The clock of that node. No time in the pages is later.
+    pub clock: Timestamp,
 }
 
 #[cfg(test)]

@@ -1,26 +1,10 @@
-//! The head of a partition in a bundle. It decides how the partition's pages are imported.
+//! Decides from the head of a partition in a bundle how the partition's pages are imported.
 
-use grapevine_crdt::{Timestamp, VersionVector};
-use grapevine_model::{Frontier, PartitionId, PartitionState, RejoinCause};
-use serde::{Deserialize, Serialize};
+use grapevine_crdt::VersionVector;
+use grapevine_model::{PartitionId, PartitionState, RejoinCause};
 
-use super::BundleError;
+use super::{BundleError, format::PartitionHead};
 use crate::State;
-
-/// Describes the pages that follow.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct PartitionHead {
-    /// The partition.
-    pub partition: PartitionId,
-    /// The writes that the importing node must already have.
-    pub base: VersionVector,
-    /// The writes that it has after the import.
-    pub vector: VersionVector,
-    /// The GC frontier of the node that wrote the bundle.
-    pub frontier: Frontier,
-    /// The clock of that node. No time in the pages is later.
-    pub clock: Timestamp,
-}
 
 /// The action of an import on a partition.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

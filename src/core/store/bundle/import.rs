@@ -7,15 +7,15 @@ use std::{
 
 use grapevine_crdt::{Timestamp, VersionVector};
 use grapevine_model::{EntityCells, MAX_REJOIN_BYTES, Op, Outcome, PartitionId, PartitionSet};
-use grapevine_secret::Fingerprint;
 use grapevine_util::codec;
 use tokio::{runtime::Handle, sync::oneshot};
 
 use super::{
-    format::{BundleError, BundleHeader, BundleReader, Section},
-    head::{PartitionHead, Plan},
+    format::{BundleError, BundleHeader, BundleReader, PartitionHead, Section},
+    head::Plan,
     partition_import::PartitionImport,
     seal::{SEALED_MAGIC, verify_sealed},
+    stats::ImportStats,
 };
 use crate::{Store, StoreError};
 
@@ -26,27 +26,6 @@ const MAX_CLOCK_AHEAD_MS: u64 = 10 * 60 * 1_000;
 const MAX_PENDING_OPS: usize = 8;
 /// Maximum number of replicas in a version vector. The limit is the same as for peers.
 const MAX_VECTOR_ENTRIES: usize = 65_536;
-
-/// The result of an import.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct ImportStats {
-    /// The name of the node that wrote the bundle.
-    pub from: String,
-    /// The number of partitions in the bundle.
-    pub partitions: u64,
-    /// The number of entities in the bundle.
-    pub entities: u64,
-    /// The number of steps that changed something. 0 if this node already had everything.
-    pub changes: u64,
-    /// The number of partitions that were left out until the writer has rejoined them.
-    pub deferred: u64,
-    /// The partitions that the writer of the bundle has.
-    pub listed: Vec<PartitionId>,
-    /// The partitions with data in the bundle that this node does not have.
-    pub skipped: Vec<PartitionId>,
-    /// The secret that has sealed the file. Only [`verify`] sets it.
-    pub sealed_with: Option<Fingerprint>,
-}
 
 /// How this store takes the data of a bundle.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -23,15 +23,18 @@ mod partition_import;
 mod restore;
 mod seal;
 mod selection;
+mod stats;
 #[cfg(test)]
 mod tests;
 
 pub use export::Export;
+pub use format::PartitionHead;
 pub use format::{BundleError, BundleHeader, MAX_SECTION_BYTES};
-pub use head::{PartitionHead, Plan};
+pub use head::Plan;
 pub(crate) use import::verify_backup;
-pub use import::{Admission, ImportStats, Importer, verify};
+pub use import::{Admission, Importer, verify};
 pub use partition_import::PartitionImport;
 pub use restore::{RestoreError, RestoreSummary, restore};
 pub use seal::{BundleFile, FileKeys, Seal};
 pub use selection::{Selection, encode_chunk};
+pub use stats::ImportStats;

@@ -9,8 +9,7 @@ use grapevine_crdt::{FieldCell, Timestamp, VersionVector};
 use grapevine_model::{EntityCells, Frontier, RecoveryFilter, set::SetKey};
 
 use super::{
-    format::{BundleError, BundleHeader, BundleWriter, Section},
-    head::PartitionHead,
+    format::{BundleError, BundleHeader, BundleWriter, PartitionHead, Section},
     import::walk_backup,
 };
 

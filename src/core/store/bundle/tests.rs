@@ -13,8 +13,7 @@ use uuid::Uuid;
 
 use super::{
     Admission, BundleError, BundleHeader, Export, ImportStats, Importer, Plan,
-    format::{BundleWriter, Section},
-    head::PartitionHead,
+    format::{BundleWriter, PartitionHead, Section},
     verify,
 };
 use crate::tests::schema::SCHEMA;

@@ -19,7 +19,8 @@ use uuid::Uuid;
 use super::{
     blocks::{REPLICAS_NAME, Replicas},
     data_view::DataView,
-    log_deletions::{LOG_DELETIONS, LogWriter},
+    log_deletions::LOG_DELETIONS,
+    log_writer::LogWriter,
     long_values::{LONG_VALUES, LongValues},
     memtable::Generation,
     packs::Merger,

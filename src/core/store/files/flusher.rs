@@ -15,7 +15,8 @@ use crate::{
     State, StoreError,
     error::Fault,
     maintenance::alarm::Alarm,
-    writing::publication::{FrozenGeneration, Publication, Work},
+    snapshot::FrozenGeneration,
+    writing::publication::{Publication, Work},
 };
 
 /// The running thread. If this handle is dropped, the thread flushes everything and then ends.

@@ -6,7 +6,6 @@
 
 use redb::{ReadableTable, StorageError, TableDefinition};
 
-use super::packs::MAX_PACK_BYTES;
 use crate::{MAX_MERGED_BYTES, Table};
 
 type Key = &'static [u8];
@@ -75,3 +74,7 @@ impl LongValues<'_, '_> {
         Ok(())
     }
 }
+
+/// The maximum length of a pack and its key, unless a single row is longer. It fills a page of
+/// redb, which needs 12 bytes for itself.
+pub(super) const MAX_PACK_BYTES: usize = 4_096 - 12;

@@ -7,6 +7,7 @@ pub(crate) mod disk;
 pub(crate) mod disk_reads;
 pub(crate) mod flusher;
 mod log_deletions;
+pub(crate) mod log_writer;
 mod long_values;
 pub(crate) mod memtable;
 mod packs;

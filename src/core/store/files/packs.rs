@@ -16,12 +16,8 @@ use std::{
 
 use redb::{AccessGuard, ReadableTable, StorageError};
 
-use super::long_values::{LongValues, MAX_SHORT_BYTES};
+use super::long_values::{LongValues, MAX_PACK_BYTES, MAX_SHORT_BYTES};
 use crate::rows::between;
-
-/// The maximum length of a pack and its key, unless a single row is longer. It fills a page of
-/// redb, which needs 12 bytes for itself.
-pub(super) const MAX_PACK_BYTES: usize = 4_096 - 12;
 
 /// The merged rows that wait to be written, in bytes. The more there are, the fewer packs are not
 /// full.

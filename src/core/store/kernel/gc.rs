@@ -6,47 +6,11 @@
 //!
 //! Law: garbage collection does not change the digest.
 
-use std::ops::AddAssign;
-
-use grapevine_crdt::{CausalContext, Cell, FieldCell, Value, VersionVector};
+use grapevine_crdt::{CausalContext, FieldCell, Value, VersionVector};
 use grapevine_model::{EntityId, Frontier, PartitionId, PartitionState};
 
-use super::{WriteBatch, merge::raise_frontier, replace::PreviousRows};
+use super::{WriteBatch, frontier::raise_frontier, gc_stats::GcStats, replace::PreviousRows};
 use crate::{Rows, StoreError};
-
-/// The number of garbage-collected cells of each kind.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct GcStats {
-    /// Deleted fields.
-    pub tombstones: u64,
-    /// Removals of whole entities.
-    pub removals: u64,
-    /// Values and counts of removed entities.
-    pub values: u64,
-    /// Records of requests that counters have forgotten.
-    pub requests: u64,
-}
-
-impl GcStats {
-    fn add(&mut self, cell: &Cell) {
-        let number = match cell.value {
-            Value::Tombstone => &mut self.tombstones,
-            Value::Dots(_) => &mut self.removals,
-            Value::Bytes(_) | Value::Part(_) | Value::Counted => &mut self.values,
-            Value::Request(_) => &mut self.requests,
-        };
-        *number += 1;
-    }
-}
-
-impl AddAssign for GcStats {
-    fn add_assign(&mut self, more: Self) {
-        self.tombstones += more.tombstones;
-        self.removals += more.removals;
-        self.values += more.values;
-        self.requests += more.requests;
-    }
-}
 
 impl<R: Rows + ?Sized> WriteBatch<'_, R> {
     /// Deletes the cells of the entities `ids` that are no longer needed. Returns true if it

@@ -20,33 +20,6 @@ use crate::{Rows, StoreError, Table, layout};
 /// The maximum number of expired versions that each new version deletes.
 const MAX_SWEPT_VERSIONS: usize = 2;
 
-/// The limits of the history of entities.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct HistoryLimits {
-    /// The maximum number of versions of an entity; 0 turns the history off.
-    pub versions: usize,
-    /// How long a version is kept, in milliseconds.
-    pub age_ms: u64,
-}
-
-impl Default for HistoryLimits {
-    /// 20 versions, 30 days.
-    fn default() -> Self {
-        Self {
-            versions: 20,
-            age_ms: 30 * 24 * 60 * 60 * 1_000,
-        }
-    }
-}
-
-impl HistoryLimits {
-    /// Returns the time before which a version is too old at `now`.
-    #[must_use]
-    pub fn forgotten_before(&self, now: Timestamp) -> Timestamp {
-        Timestamp::from_unix_ms(now.unix_ms().saturating_sub(self.age_ms))
-    }
-}
-
 impl<R: Rows + ?Sized> WriteBatch<'_, R> {
     /// Stores an earlier version of an entity: what a change replaced, as the collection has
     /// encoded it.

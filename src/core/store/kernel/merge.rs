@@ -6,47 +6,14 @@ use grapevine_crdt::{
     Dot, Entity, Fence, Field, FieldCell, FieldKey, LARGE_ENTITY_FIELDS, ReplicaId, Seq,
     VersionVector,
 };
-use grapevine_model::{Claim, EntityCells, EntityId, Frontier, Op, PartitionId, PartitionState};
+use grapevine_model::{EntityCells, EntityId, PartitionId, PartitionState};
 
-use super::{WriteBatch, replace::PreviousRows};
-use crate::{
-    Rows, StoreError, Table,
-    layout::{self, StoredEntity},
-};
-
-/// The maximum size of an entity's row that a local write may create, in bytes. An entity is never
-/// split, and it must fit into a frame between peers together with the vector of its partition.
-pub(crate) const MAX_ENTITY_BYTES: usize = 12 * 1024 * 1024;
-
-/// The maximum size of an entity's row that cells of a peer may create, in bytes. Eight nodes can
-/// edit an entity at the same time, each up to the limit for a write, and the edits still merge.
-/// The result fits into a frame between peers, so every merged entity can be sent.
-pub(crate) const MAX_MERGED_BYTES: usize = 8 * MAX_ENTITY_BYTES;
+use super::{WriteBatch, origin::Source, replace::PreviousRows};
+use crate::{Rows, StoreError, Table, entity_cache::StoredEntity, layout};
 
 /// The reason for a refusal while the disk is nearly full.
 pub(crate) const ONLY_DELETIONS: &str =
     "only deletions are accepted until the disk of the node has space again";
-
-/// The origin of the cells, which determines the checks on them.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Source {
-    /// A local write.
-    Local,
-    /// A peer.
-    Peer,
-    /// The write-ahead log. Its cells were checked before.
-    Wal,
-}
-
-impl Source {
-    const fn max_bytes(self) -> usize {
-        match self {
-            Self::Local => MAX_ENTITY_BYTES,
-            Self::Peer => MAX_MERGED_BYTES,
-            Self::Wal => usize::MAX,
-        }
-    }
-}
 
 impl<R: Rows + ?Sized> WriteBatch<'_, R> {
     /// Advances the version vector to include `claimed`. The new vector may cover stored dots that
@@ -249,33 +216,4 @@ fn affected_dots<'c>(
         dots.extend(stored.chain([cell]).map(|cell| cell.dot));
     }
     Some(dots)
-}
-
-/// Raises the GC frontier. Returns true if it changed. Entries that the version vector does not
-/// cover are ignored.
-pub(super) fn raise_frontier(state: &mut PartitionState, by: &Frontier) -> bool {
-    let by = Frontier {
-        vector: by.vector.meet(&state.vector),
-        rank: by.rank,
-    };
-    if state.frontier.includes(&by) {
-        return false;
-    }
-    state.raise_frontier(&by);
-    true
-}
-
-/// Returns the operation as the write-ahead log stores it: without the vector entries that the
-/// partition already had in `before`. A replay starts from the same state, so the result is the
-/// same. And the size of the row depends on the new entries, not on the number of all past
-/// incarnations.
-pub(super) fn without_known_entries(mut op: Op, before: &PartitionState) -> Op {
-    if let Claim::Absorb { vector, frontier } = &mut op.claim {
-        *vector = vector.raised_above(&before.vector).collect();
-        frontier.vector = frontier
-            .vector
-            .raised_above(&before.frontier.vector)
-            .collect();
-    }
-    op
 }

@@ -12,10 +12,13 @@
 //! index rows and digest. `history` stores the earlier versions of entities.
 
 mod counts;
+mod frontier;
 mod gc;
+mod gc_stats;
 mod group;
 mod history;
 mod merge;
+mod origin;
 mod rejoin;
 mod repair;
 mod replace;
@@ -25,11 +28,11 @@ mod transition;
 mod weight;
 mod write_batch;
 
+pub use crate::options::HistoryLimits;
 pub(crate) use counts::count_keys;
 pub use counts::has_key;
-pub use gc::GcStats;
+pub use gc_stats::GcStats;
 pub use group::{Changes, CommitGroup, Edit};
-pub use history::HistoryLimits;
-pub(crate) use merge::MAX_MERGED_BYTES;
 pub(super) use merge::ONLY_DELETIONS;
+pub(crate) use origin::MAX_MERGED_BYTES;
 pub use write_batch::WriteBatch;

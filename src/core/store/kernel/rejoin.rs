@@ -21,7 +21,7 @@ use grapevine_model::{
     CellName, EntityCells, EntityId, Frontier, PartitionId, PartitionState, Rejoin,
 };
 
-use super::{WriteBatch, merge::raise_frontier, replace::PreviousRows};
+use super::{WriteBatch, frontier::raise_frontier, replace::PreviousRows};
 use crate::{Rows, StoreError};
 
 /// Issues dots and times, each once.

@@ -15,10 +15,7 @@ use grapevine_model::{
 };
 
 use super::{WriteBatch, count_keys, replace::PreviousRows};
-use crate::{
-    Rows, StoreError, Table,
-    layout::{self, StoredEntity},
-};
+use crate::{Rows, StoreError, Table, entity_cache::StoredEntity, layout};
 
 /// The stored row of an entity.
 enum RowState {

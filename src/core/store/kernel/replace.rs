@@ -10,11 +10,7 @@ use grapevine_model::{
 };
 
 use super::WriteBatch;
-use crate::{
-    Rows, StoreError, Table,
-    layout::{self, StoredEntity},
-    rows::require,
-};
+use crate::{Rows, StoreError, Table, entity_cache::StoredEntity, layout, rows::require};
 
 /// The stored rows about an entity before it changes.
 #[derive(Debug, Default)]

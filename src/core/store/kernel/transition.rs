@@ -12,10 +12,7 @@ use grapevine_model::{
     ReleaseCondition, Transition,
 };
 
-use super::{
-    ONLY_DELETIONS, WriteBatch,
-    merge::{Source, raise_frontier},
-};
+use super::{ONLY_DELETIONS, WriteBatch, frontier::raise_frontier, origin::Source};
 use crate::{Rows, StoreError, Table, layout};
 
 /// Maximum number of rows of each table that one purge deletes.

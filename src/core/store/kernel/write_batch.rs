@@ -15,10 +15,11 @@ use grapevine_model::{
 
 use super::{
     Changes, CommitGroup, Edit, GcStats, HistoryLimits,
-    merge::{Source, raise_frontier, without_known_entries},
+    frontier::{raise_frontier, without_known_entries},
+    origin::Source,
     weight::op_bytes,
 };
-use crate::{Rows, State, StoreError, Table, layout::StoredEntity, rows::require};
+use crate::{Rows, State, StoreError, Table, entity_cache::StoredEntity, rows::require};
 
 /// The stored rows and state, with the operations of one group on top.
 #[derive(Debug)]

@@ -2,6 +2,7 @@
 //! answers by reopening the files.
 
 use std::{
+    fmt,
     sync::{
         Arc,
         atomic::{AtomicU8, AtomicU64, Ordering},
@@ -10,22 +11,23 @@ use std::{
     time::Duration,
 };
 
-use tokio::sync::mpsc::WeakSender;
-
-use crate::writing::writer_thread::Job;
-
 /// An open file has failed.
 const FAILED: u8 = 1;
 /// A closed file may be opened again.
 const RETRY: u8 = 2;
 
 /// The alarm, shared by all threads of a store.
-#[derive(Debug)]
 pub(crate) struct Alarm {
     raised: AtomicU8,
     /// The number of files that were opened for readers so far.
     files: AtomicU64,
-    queue: WeakSender<Job>,
+    wake_writer: Box<dyn Fn() + Send + Sync>,
+}
+
+impl fmt::Debug for Alarm {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Alarm").finish_non_exhaustive()
+    }
 }
 
 /// The number of a file for readers. Each reopened file gets a new one.
@@ -33,11 +35,11 @@ pub(crate) struct Alarm {
 pub(crate) struct FileNumber(u64);
 
 impl Alarm {
-    pub(crate) const fn new(queue: WeakSender<Job>) -> Self {
+    pub(crate) fn new(wake_writer: impl Fn() + Send + Sync + 'static) -> Self {
         Self {
             raised: AtomicU8::new(0),
             files: AtomicU64::new(0),
-            queue,
+            wake_writer: Box::new(wake_writer),
         }
     }
 
@@ -77,11 +79,8 @@ impl Alarm {
     }
 
     fn notify(&self, why: u8) {
-        if self.raised.fetch_or(why, Ordering::AcqRel) == 0
-            && let Some(queue) = self.queue.upgrade()
-        {
-            // A full queue holds writes, which wake the writer too.
-            let _full = queue.try_send(Job::Wake);
+        if self.raised.fetch_or(why, Ordering::AcqRel) == 0 {
+            (self.wake_writer)();
         }
     }
 

@@ -43,14 +43,13 @@ pub struct ClockRepair {
 }
 
 fn open(directory: &Path, schema: &'static Schema) -> Result<(Opener, Files), StoreError> {
-    let (queue, _) = tokio::sync::mpsc::channel(1);
     let opener = Opener {
         options: StoreOptions {
             cache_bytes: 64 * 1024 * 1024,
             ..StoreOptions::new(directory, schema)
         },
         disk: Box::<FileSystem>::default(),
-        alarm: Arc::new(Alarm::new(queue.downgrade())),
+        alarm: Arc::new(Alarm::new(|| ())),
     };
     let files = opener.open_existing()?;
     Ok((opener, files))

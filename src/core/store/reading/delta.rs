@@ -17,7 +17,8 @@ use grapevine_model::{
 
 use crate::{
     Rows, StoreError, Table,
-    layout::{self, StoredEntity, parse_log_key, parse_log_value},
+    entity_cache::StoredEntity,
+    layout::{self, parse_log_key, parse_log_value},
     rows::require,
 };
 

@@ -303,8 +303,7 @@ pub(super) fn copy_files(from: &Path, to: &Path) -> std::io::Result<()> {
 /// Opens `data.redb` alone, or creates it.
 pub(super) fn open_data(directory: &Path) -> Result<Data, Box<dyn std::error::Error>> {
     let database = redb::Database::create(directory.join("data.redb"))?;
-    let (queue, _nobody) = tokio::sync::mpsc::channel(1);
-    let alarm = Arc::new(Alarm::new(queue.downgrade()));
+    let alarm = Arc::new(Alarm::new(|| ()));
     Ok(Data::new(database, uuid::Uuid::nil(), alarm, SCHEMA)?)
 }
 

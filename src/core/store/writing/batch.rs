@@ -12,7 +12,7 @@ use serde::de::DeserializeOwned;
 use tokio::sync::oneshot;
 
 use super::queued_write::{CommitResult, Incarnation, QueuedWrite};
-use crate::{Edit, Rows, Snapshot, StoreError, WriteBatch, handle::WriteError};
+use crate::{Edit, Rows, Snapshot, StoreError, WriteBatch, error::WriteError};
 
 /// A batch accepts no more writes once its operations and their rows have this many bytes.
 const MAX_BATCH_BYTES: usize = 16 * 1024 * 1024;

@@ -1,7 +1,6 @@
 //! The writer thread, and what waits for it.
 
 pub(crate) mod batch;
-pub(crate) mod commit;
 pub(crate) mod prefetch;
 pub(crate) mod publication;
 pub(crate) mod queued_write;

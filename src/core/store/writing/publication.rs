@@ -13,26 +13,17 @@ use std::{
 
 use arc_swap::ArcSwap;
 use grapevine_crdt::ReplicaId;
-use grapevine_model::{CommitRecord, PartitionId};
+use grapevine_model::{CommitRecord, EntityId, PartitionId};
 use tokio::sync::{mpsc, watch};
 
 use crate::{
-    Changes, Commit, EntityCache, Snapshot, State,
+    Changes, EntityCache, Snapshot, State,
     error::Fault,
     files::{data::Mark, data_view::DataView, memtable::Generation},
     options::BatchLimits,
+    snapshot::FrozenGeneration,
     stats::{StoreHistograms, StoreStats},
 };
-
-/// A generation that is being written to `data.redb`.
-#[derive(Debug)]
-pub(crate) struct FrozenGeneration {
-    pub(crate) rows: Arc<Generation>,
-    /// The state that includes these rows.
-    pub(crate) state: State,
-    /// The last group in it.
-    pub(crate) mark: Mark,
-}
 
 /// The current data, and the task of the flusher.
 #[derive(Debug)]
@@ -442,3 +433,12 @@ const NOT_POISONED: &str = "no thread panics while it holds the lock";
 
 /// The shortest wait of the flusher, so that it cannot spin.
 const MIN_WAIT: Duration = Duration::from_millis(1);
+
+/// One group commit.
+#[derive(Clone, Debug)]
+pub struct Commit {
+    /// The entities that gained or lost a cell, each once.
+    pub ids: Arc<[EntityId]>,
+    /// The snapshot after this group and before the next.
+    pub snapshot: Arc<Snapshot>,
+}

@@ -16,17 +16,16 @@ use std::{
 };
 
 use grapevine_crdt::Dot;
-use grapevine_model::{Claim, CommitRecord, EntityId};
+use grapevine_model::{Claim, CommitRecord, EntityId, PartitionId};
 use tokio::sync::watch;
 use uuid::Uuid;
 
 use super::{
-    commit,
     publication::Publication,
     queued_write::{Incarnation, QueuedWrite},
 };
 use crate::{
-    Commit, CommitGroup, StoreError, WriteBatch,
+    Changes, Commit, CommitGroup, StoreError, Table, WriteBatch,
     error::Fault,
     files::{
         data::{Data, Mark},
@@ -35,6 +34,7 @@ use crate::{
         wal::Wal,
     },
     kernel::ONLY_DELETIONS,
+    layout,
     maintenance::watched_clock::WatchedClock,
 };
 
@@ -218,7 +218,7 @@ impl Writer {
             chain,
             clock: group.clock,
         };
-        let ids = commit::changed_ids(&changes);
+        let ids = changed_ids(&changes);
         self.publication.publish(changes, mark);
         self.publication.stats().commits += 1;
         Ok(DurableGroup { group, local, ids })
@@ -482,4 +482,16 @@ fn records(group: CommitGroup, local: &[bool]) -> Arc<[CommitRecord]> {
         }
     }
     runs.into()
+}
+
+/// Returns the entities of present partitions whose rows change, each once.
+fn changed_ids(changes: &Changes) -> Vec<EntityId> {
+    let present = changes.state.present();
+    let is_present = |number: &u8| present.contains(PartitionId::new(*number));
+    let rows = changes.rows.iter();
+    rows.filter(|((table, key), _)| {
+        *table == Table::Entities && key.first().is_some_and(is_present)
+    })
+    .filter_map(|((_, key), _)| layout::parse_entity_key(key).ok())
+    .collect()
 }

@@ -13,7 +13,8 @@ use uuid::Uuid;
 
 use super::{
     Engine, EvictedStores, EvictionId, View,
-    evictions::{Evictions, Relation},
+    state::evictions::{Evictions, Relation},
+    status::BundleLiveness,
 };
 use crate::Report;
 
@@ -104,16 +105,6 @@ impl KnownEvictions {
             .find(|key| !other.records.contains_key(key));
         unknown.map(|(store, _)| store)
     }
-}
-
-/// The state of a member according to bundles.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct BundleLiveness {
-    /// The export time of the newest bundle from this member, or from a node that could reach it
-    /// (milliseconds since 1970-01-01T00:00:00Z, by the clock of the exporter).
-    pub exported_unix_ms: u64,
-    /// How many writes of our incarnation the member had, by its last report.
-    pub acknowledged: u64,
 }
 
 impl Engine {

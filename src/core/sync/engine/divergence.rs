@@ -10,7 +10,7 @@ use std::collections::BTreeMap;
 use grapevine_crdt::ReplicaId;
 use grapevine_model::{PartitionId, PartitionSet};
 
-use super::{Command, Divergence, Now, core::Step};
+use super::{Command, Divergence, Now, step::Step};
 
 /// The wait before the first retry of a repair, in milliseconds. It doubles with each retry.
 pub(crate) const MIN_REPAIR_RETRY_MS: u64 = 1_000;

@@ -8,12 +8,7 @@
 use grapevine_crdt::VersionVector;
 use grapevine_model::{Frontier, PartitionId};
 
-use super::{
-    PullRequest, View,
-    core::{Engine, Step},
-    pull::Pull,
-    validate::{self, Violation},
-};
+use super::{PullRequest, View, core::Engine, pull::Pull, step::Step};
 
 impl Engine {
     /// Returns true if a peer with this vector is behind our GC frontier.
@@ -53,21 +48,4 @@ pub(super) fn may_absorb(view: &dyn View, pull: &Pull, frontier: &Frontier) -> b
     let ours = view.partition(pull.partition);
     let was_empty = pull.fresh && ours.vector.is_empty();
     was_empty || ours.vector.includes(&frontier.vector)
-}
-
-/// Checks a GC frontier that a peer sent with its vector.
-pub(super) fn check(
-    partition: PartitionId,
-    vector: &VersionVector,
-    frontier: &Frontier,
-    announced: Option<grapevine_crdt::Timestamp>,
-) -> Result<(), Violation> {
-    let above = announced.is_some_and(|announced| frontier.rank.time() > announced);
-    if above
-        || frontier.vector.len() > validate::MAX_VECTOR_ENTRIES
-        || !vector.includes(&frontier.vector)
-    {
-        return Err(Violation::Frontier(partition));
-    }
-    Ok(())
 }

@@ -38,134 +38,18 @@
 //! agreed with a peer since its start, or has received the whole member list from one. A node
 //! without seeds need not wait for that.
 
-use std::{
-    collections::{BTreeMap, BTreeSet},
-    sync::Arc,
-};
+use std::{collections::BTreeSet, sync::Arc};
 
 use grapevine_crdt::{ReplicaId, VersionVector};
 use grapevine_model::{PARTITIONS, PartitionId, PartitionSet, PartitionState, Presence};
 
 use super::{
-    BlockCause, BlockedBy, Command, GcProgress, KnownVector, Now, Ticket, View,
-    core::{Engine, Step},
-    evictions::Relation,
-    relay::Urgency,
-    reports::StoredReport,
+    BlockCause, BlockedBy, Command, GcProgress, KnownVector, Now, View,
+    core::Engine,
+    state::{evictions::Relation, relay::Urgency, reports::StoredReport},
+    step::Step,
 };
 use crate::{Report, ShardStatus};
-
-/// A reachable member is reported as behind if it lacks writes that this node has had for this
-/// long. A metered link keeps reports back for a minute. It can take twice as long to notice.
-pub(super) const BEHIND_AFTER_MS: u64 = 90_000;
-
-/// All partitions at one moment.
-type Partitions = Vec<Arc<PartitionState>>;
-
-/// The state of garbage collection.
-#[derive(Debug)]
-pub(super) struct GcState {
-    /// The partition of the member list.
-    member_list: PartitionId,
-    /// The version vector of that partition when the member list was last read.
-    read: VersionVector,
-    /// The version vector of that partition when the newest eviction took effect.
-    evictions: VersionVector,
-    /// The first operation after that. Earlier ones may have data from an evicted store.
-    after_evictions: Ticket,
-    /// The members on the member list. `None` until it is read for the first time.
-    members: Option<Arc<BTreeSet<ReplicaId>>>,
-    /// True if this node has no seeds, so it need not meet a member before it collects.
-    alone: bool,
-    /// True if this node has met a member since its start. See [`Engine::met`].
-    met: bool,
-    /// The partition that is being collected.
-    in_flight: Option<PartitionId>,
-    /// The partitions at the beginning of the current cycle, which may still wait for the member
-    /// list. The cycle collects nothing newer: newer data may come from a member whose entry is not
-    /// read yet.
-    snapshot: Option<Partitions>,
-    /// Two older copies of the partitions, to find members that are behind. The second is the older
-    /// one.
-    past_snapshots: [Option<Partitions>; 2],
-    /// The time of the first copy.
-    past_snapshot_ms: u64,
-    /// The index of the partition at which the cycle continues.
-    next: usize,
-    /// When the next cycle begins.
-    due_ms: u64,
-    /// For each partition, what was stable at its last collection, and its `steps` after that. If
-    /// both are unchanged, there is nothing new to collect.
-    done: BTreeMap<PartitionId, (VersionVector, u64)>,
-    /// The members that blocked the last complete cycle, with the reason and the time when they
-    /// began to block.
-    blocked: BTreeMap<ReplicaId, (BlockCause, u64)>,
-    /// The members that block the current cycle.
-    found: BTreeMap<ReplicaId, BlockCause>,
-}
-
-impl Default for GcState {
-    fn default() -> Self {
-        Self {
-            member_list: PartitionId::member_list(),
-            read: VersionVector::default(),
-            evictions: VersionVector::default(),
-            after_evictions: Ticket(0),
-            members: None,
-            alone: false,
-            met: false,
-            in_flight: None,
-            snapshot: None,
-            past_snapshots: [None, None],
-            past_snapshot_ms: 0,
-            next: 0,
-            due_ms: 0,
-            done: BTreeMap::new(),
-            blocked: BTreeMap::new(),
-            found: BTreeMap::new(),
-        }
-    }
-}
-
-impl GcState {
-    /// Searches all partitions again, because more deletions can be collected than before.
-    pub(super) fn rescan(&mut self) {
-        self.done.clear();
-    }
-
-    /// Returns the members on the member list, as far as they are known.
-    pub(super) fn members(&self) -> impl Iterator<Item = ReplicaId> + '_ {
-        self.members
-            .iter()
-            .flat_map(|members| members.iter().copied())
-    }
-
-    /// From now on, a report counts only if its origin has settled with all that this node has of the
-    /// member list.
-    pub(super) fn require_member_list(&mut self, view: &dyn View) {
-        self.evictions = view.partition(self.member_list).vector.clone();
-    }
-
-    pub(super) const fn has_member_list(&self) -> bool {
-        self.members.is_some()
-    }
-
-    pub(super) fn is_collecting(&self, partition: PartitionId) -> bool {
-        self.in_flight == Some(partition)
-    }
-
-    pub(super) fn is_member(&self, replica: ReplicaId) -> bool {
-        (self.members.as_ref()).is_some_and(|members| members.contains(&replica))
-    }
-
-    /// Keeps a copy of the partitions from time to time.
-    fn remember(&mut self, snapshot: &Partitions, now_ms: u64) {
-        if self.past_snapshots[0].is_none() || now_ms >= self.past_snapshot_ms + BEHIND_AFTER_MS {
-            self.past_snapshots[1] = self.past_snapshots[0].replace(snapshot.clone());
-            self.past_snapshot_ms = now_ms;
-        }
-    }
-}
 
 impl Engine {
     /// Takes the content of the member list. `read` is the version vector of its partition at the

@@ -1,7 +1,10 @@
 //! The sync engine: a pure state machine. Events go in, commands come out. Time, randomness and a
 //! view of the local store are passed in. The same engine runs under tokio and in the simulator.
 //!
-//! `core` dispatches events, and `peer` keeps the state of each peer. `reports` has what each member
+//! `dispatch` passes each event to its part. `core` and `state` have the data of all parts, and
+//! `peer` that of each peer. `scope` says which partitions two nodes exchange.
+//!
+//! `reports` has what each member
 //! says of itself, `relay` passes that on, `topology` finds the routes, and `progress` estimates the
 //! backlogs. `reconcile` and `probes` decide when to compare, and `pulls` what to fetch. `pull` is the state
 //! of one fetch, and `push` handles writes that arrive unasked. `gc` decides when garbage can be
@@ -20,6 +23,7 @@
 
 mod bundles;
 mod core;
+mod dispatch;
 mod divergence;
 mod evictions;
 mod frontier;
@@ -39,23 +43,27 @@ mod relay;
 mod repair;
 mod reports;
 mod request;
+mod request_encoding;
 mod rules;
 mod shards;
+mod state;
 mod status;
+mod step;
 mod tickets;
 mod topology;
 mod types;
 mod validate;
 mod vector_encoding;
+mod view;
+mod violation;
 
 #[cfg(test)]
 mod tests;
 
 pub use self::core::Engine;
-pub use bundles::{BundleLiveness, BundleMembership, BundleRelation, KnownEvictions};
+pub use bundles::{BundleMembership, BundleRelation, KnownEvictions};
 #[cfg(test)]
 pub(crate) use divergence::MIN_REPAIR_RETRY_MS;
-pub use evictions::{EvictedStores, EvictionId};
 pub use hello::{MAX_CLOCK_AHEAD_MS, MAX_HELLO_TEXT_BYTES, Refusal, check_hello};
 pub use known_vector::Backlog;
 pub(crate) use known_vector::KnownVector;
@@ -66,10 +74,14 @@ pub(crate) use probes::RECHECK_PERIOD_MS;
 pub use progress::STALLED_AFTER_MS;
 pub use pull::MAX_PAGES_APPLYING;
 pub use rejoin::REJOIN_RETRY_MS;
-pub use repair::MAX_ENTRIES_LISTED;
 pub use reports::POLL_ENDS_AFTER_MS;
+pub use request::VectorEncoding;
 pub use request::{Comparison, FetchRequest, ListRequest, PullRequest, Request, StateRequest};
+pub use request_encoding::MAX_ATTEMPTS;
 pub use rules::Rules;
+pub use state::evictions::{EvictedStores, EvictionId};
+pub use state::repair::MAX_ENTRIES_LISTED;
+pub use status::BundleLiveness;
 pub use status::{BlockCause, BlockedBy, Divergence, GcProgress, PeerStatus};
-pub use types::{Activity, Command, EngineConfig, Event, Now, Ticket, View};
-pub use vector_encoding::{MAX_ATTEMPTS, VectorEncoding};
+pub use types::{Activity, Command, EngineConfig, Event, Now, Ticket};
+pub use view::View;

@@ -12,8 +12,7 @@ use grapevine_model::{
 use uuid::Uuid;
 
 use super::{
-    KnownVector, Now, View, pull_window::PullWindow, reconcile::Reconciliation, relay::RelayState,
-    shards::root_digest,
+    KnownVector, Now, View, pull_window::PullWindow, state::relay::RelayState, view::root_digest,
 };
 
 /// How many peers are remembered after they went down. The one that was silent for longest is
@@ -300,5 +299,25 @@ impl Peers {
         partition: PartitionId,
     ) -> Option<&KnownVector> {
         self.get(replica)?.vector(partition)
+    }
+}
+
+/// The state of the comparison with one peer.
+#[derive(Debug, Default)]
+pub(super) struct Reconciliation {
+    /// The vectors of the report whose writes this node waits for, and how many of them it lacked
+    /// at the last check. Newer reports would always show a few missing writes.
+    pub(super) awaited: Option<(Arc<[KnownVector]>, u64)>,
+    /// True if the last check found a difference that only a probe can locate.
+    pub(super) is_suspect: bool,
+    pub(super) checked_ms: u64,
+    /// The pause after the last attempt; 0 if the last check needed none.
+    pub(super) pause_ms: u64,
+}
+
+impl Reconciliation {
+    /// Ends the pause, because another attempt may succeed now.
+    pub(super) const fn retry_soon(&mut self) {
+        self.pause_ms = 0;
     }
 }

@@ -7,11 +7,7 @@
 use grapevine_crdt::ReplicaId;
 use rand::{Rng, RngExt};
 
-use super::{
-    Now,
-    core::{Engine, Step},
-    peer::Peer,
-};
+use super::{Now, core::Engine, peer::Peer, step::Step};
 use crate::Message;
 
 /// After a pull, a peer is probed again only if its last probe is at least this old, in
@@ -23,12 +19,6 @@ const MAX_DOUBLINGS: u32 = 6;
 
 /// On a slow link, probes are at least this many round trips apart.
 const ROUND_TRIPS_PER_PROBE: u64 = 4;
-
-/// The time of the next random probe.
-#[derive(Debug, Default)]
-pub(super) struct Probes {
-    next_ms: Option<u64>,
-}
 
 impl Engine {
     pub(super) fn probe(&mut self, step: &mut Step<'_>, peer: ReplicaId) {

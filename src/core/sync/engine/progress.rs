@@ -3,56 +3,11 @@
 use grapevine_crdt::ReplicaId;
 use grapevine_model::PartitionSet;
 
-use super::{
-    Backlog, BundleLiveness, Now, PeerStatus, View,
-    core::{Engine, Step},
-};
+use super::{Backlog, BundleLiveness, Now, PeerStatus, View, core::Engine, step::Step};
 
 /// Sync with a reachable member counts as stalled if its backlog has not shrunk and no data has
 /// moved for this long, in milliseconds. It is longer than a metered link keeps reports back.
 pub const STALLED_AFTER_MS: u64 = 120_000;
-
-/// The history of the backlog of one member.
-#[derive(Debug, Default)]
-pub(super) struct Progress {
-    /// When the member was last reachable.
-    pub(super) reachable_ms: u64,
-    /// The backlog at the last measurement.
-    backlog: u64,
-    /// The number of writes by which the backlog has shrunk, and the time that this took. Both
-    /// count only while the member is reachable, and begin again when the backlog is gone or grows.
-    drained: u64,
-    draining_ms: u64,
-    /// How long the member has been reachable without any progress.
-    idle_ms: u64,
-}
-
-impl Progress {
-    fn measure(&mut self, backlog: u64, elapsed_ms: u64, has_moved: bool) {
-        let shrunk = self.backlog.saturating_sub(backlog);
-        if backlog == 0 || backlog / 2 > self.backlog {
-            (self.drained, self.draining_ms) = (0, 0);
-        } else {
-            self.drained = (self.drained.saturating_add(self.backlog)).saturating_sub(backlog);
-            self.draining_ms += elapsed_ms;
-        }
-        let is_idle = backlog > 0 && shrunk == 0 && !has_moved;
-        self.idle_ms = if is_idle {
-            self.idle_ms + elapsed_ms
-        } else {
-            0
-        };
-        self.backlog = backlog;
-    }
-
-    /// Returns how long `backlog` takes at the speed so far, in milliseconds.
-    fn remaining_ms(&self, backlog: u64) -> Option<u64> {
-        if backlog == 0 {
-            return Some(0);
-        }
-        (backlog.saturating_mul(self.draining_ms)).checked_div(self.drained)
-    }
-}
 
 impl Engine {
     /// Measures the backlog of each reachable member. Called once in each report period.
@@ -184,36 +139,5 @@ impl Engine {
         let progress = self.reports.progress.get(&member);
         let since_ms = connected_ms.max(progress.map(|progress| progress.reachable_ms));
         since_ms.filter(|_| !self.topology.is_reachable(member))
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn the_remaining_time_follows_the_speed_so_far() {
-        let mut progress = Progress::default();
-        progress.measure(1_000, 1_000, false);
-        assert_eq!(progress.remaining_ms(1_000), None);
-        for backlog in [900, 900, 700, 600] {
-            progress.measure(backlog, 1_000, false);
-        }
-        assert_eq!(progress.remaining_ms(600), Some(6_000));
-    }
-
-    #[test]
-    fn only_time_without_any_progress_counts_as_idle() {
-        let mut progress = Progress::default();
-        for (backlog, has_moved, idle_ms) in [
-            (5, false, 10),
-            (6, false, 20),
-            (6, true, 0),
-            (6, false, 10),
-            (5, false, 0),
-        ] {
-            progress.measure(backlog, 10, has_moved);
-            assert_eq!(progress.idle_ms, idle_ms);
-        }
     }
 }

@@ -16,7 +16,7 @@ use grapevine_model::{
     Presence, Transition,
 };
 
-use super::{Now, vector_encoding::RequestEncoding};
+use super::{Now, request_encoding::RequestEncoding};
 
 /// Maximum number of pages of one pull that wait to be committed. The next page is requested once
 /// one of them is durable.

@@ -10,130 +10,25 @@
 //! rejoin of the partition began in the meantime, the interrupted pull does not go on, because it
 //! does not know which data the other one brought.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 
 use grapevine_crdt::{ReplicaId, Timestamp};
-use grapevine_model::{DeltaPage, PARTITIONS, PartitionId};
-use uuid::Uuid;
+use grapevine_model::{DeltaPage, PartitionId};
 
 use super::{
     View,
-    core::{Engine, Step},
+    core::Engine,
     frontier::may_absorb,
     peer::{ParkedPushes, Peer, PullReason},
     pull::{Action, Pull},
     push,
-    tickets::Purpose,
+    state::tickets::Purpose,
+    step::Step,
     types::PageId,
-    validate::{self, Violation},
-    vector_encoding,
+    validate, vector_encoding,
+    violation::Violation,
 };
 use crate::{CompactDelta, Message};
-
-/// All running pulls, by id.
-#[derive(Debug, Default)]
-pub(super) struct Pulls {
-    next: u64,
-    in_flight: BTreeMap<u64, Pull>,
-    /// The interrupted pulls, whose connection was lost; at most one for each partition.
-    interrupted: BTreeMap<PartitionId, Pull>,
-    /// The peer from which the newest pull began. The next peer in order goes first.
-    last_served: Option<ReplicaId>,
-}
-
-impl Pulls {
-    /// Interrupts the pulls that `selects` accepts.
-    pub(super) fn interrupt(&mut self, selects: impl Fn(&Pull) -> bool) {
-        for pull in self.in_flight.values().filter(|pull| selects(pull)) {
-            let alone = self
-                .in_flight
-                .values()
-                .all(|other| other.id == pull.id || other.partition != pull.partition);
-            if alone && pull.is_resumable() {
-                self.interrupted.insert(pull.partition, pull.clone());
-            }
-        }
-        self.in_flight.retain(|_, pull| !selects(pull));
-    }
-
-    /// Drops the interrupted pulls from a peer.
-    pub(super) fn forget_interrupted_from(&mut self, peer: ReplicaId) {
-        self.interrupted.retain(|_, pull| pull.peer != peer);
-    }
-
-    /// Drops the interrupted pull of a partition, so that the next one begins from the start.
-    pub(super) fn forget_interrupted(&mut self, partition: PartitionId) {
-        self.interrupted.remove(&partition);
-    }
-
-    pub(super) fn interrupted(&self, partition: PartitionId) -> Option<&Pull> {
-        self.interrupted.get(&partition)
-    }
-
-    /// Returns the pulls that have all pages, and wait for the horizon of their peer.
-    pub(super) fn awaiting_horizon(&self) -> Vec<u64> {
-        let waiting = self
-            .in_flight
-            .values()
-            .filter(|it| it.horizon_barrier.is_some());
-        waiting.map(|pull| pull.id).collect()
-    }
-
-    /// Returns a new id for a transfer of any kind.
-    pub(super) const fn next_id(&mut self) -> u64 {
-        let name = self.next;
-        self.next += 1;
-        name
-    }
-
-    /// Returns the pull that waits for this page.
-    pub(super) fn awaited(
-        &mut self,
-        peer: ReplicaId,
-        (id, page, partition): PageId,
-    ) -> Option<&mut Pull> {
-        let pull = self.in_flight.get_mut(&id);
-        pull.filter(|pull| pull.awaits(peer, partition, page))
-    }
-
-    pub(super) fn is_pulling(&self, partition: PartitionId) -> bool {
-        self.in_flight
-            .values()
-            .any(|pull| pull.partition == partition)
-    }
-
-    /// Returns the pending partition that is pulled next from a peer.
-    ///
-    /// Each `store` has its own order. So several nodes that pull the backlog of one slow peer get
-    /// different partitions from it, and the others from each other.
-    fn next_pending(&self, peer: &Peer, store: Uuid) -> Option<PartitionId> {
-        let member_list = PartitionId::member_list();
-        let mut pending = peer.pending.iter();
-        let gap = pending.find(|(_, reason)| **reason == PullReason::Gap);
-        let urgent = peer.pending.get_key_value(&member_list).or(gap);
-        if let Some((partition, _)) = urgent {
-            return Some(*partition);
-        }
-        if peer.pending.is_empty() || peer.pulls.len() >= peer.window.pulls() {
-            return None;
-        }
-        let mut is_pulled = [false; PARTITIONS];
-        for pull in self.in_flight.values() {
-            is_pulled[pull.partition.index()] = true;
-        }
-        let [.., factor, offset] = *store.as_bytes();
-        let free = peer.pending.keys().filter(|it| !is_pulled[it.index()]);
-        free.copied().min_by_key(|partition| {
-            // An interrupted pull goes first: the peer may not have to send all of its page again.
-            let is_new = !self.interrupted.contains_key(partition);
-            let rank = partition
-                .get()
-                .wrapping_mul(factor | 1)
-                .wrapping_add(offset);
-            (is_new, rank)
-        })
-    }
-}
 
 impl Engine {
     /// Returns true if a pull or a rejoin is running.

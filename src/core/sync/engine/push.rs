@@ -18,11 +18,8 @@ use grapevine_crdt::{ReplicaId, Timestamp};
 use grapevine_model::{Claim, CommitRecord, Op, Outcome, PartitionId};
 
 use super::{
-    Command,
-    core::{Engine, Step},
-    peer::PullReason,
-    tickets::Purpose,
-    validate::{self, Violation},
+    Command, core::Engine, peer::PullReason, state::tickets::Purpose, step::Step, validate,
+    violation::Violation,
 };
 
 pub(super) fn receive(

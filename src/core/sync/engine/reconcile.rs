@@ -13,9 +13,10 @@ use grapevine_model::PartitionId;
 
 use super::{
     Backlog, KnownVector, View,
-    core::{Engine, Step},
-    evictions::Relation,
-    peer::PullReason,
+    core::Engine,
+    peer::{PullReason, Reconciliation},
+    state::evictions::Relation,
+    step::Step,
 };
 
 /// The longest pause between two attempts, in report periods.
@@ -26,26 +27,6 @@ const MAX_METERED_PAUSE_PERIODS: u64 = 300;
 
 /// A peer that requested a page within this many report periods is still catching up.
 const BUSY_FOR_PERIODS: u64 = 5;
-
-/// The state of the comparison with one peer.
-#[derive(Debug, Default)]
-pub(super) struct Reconciliation {
-    /// The vectors of the report whose writes this node waits for, and how many of them it lacked
-    /// at the last check. Newer reports would always show a few missing writes.
-    awaited: Option<(Arc<[KnownVector]>, u64)>,
-    /// True if the last check found a difference that only a probe can locate.
-    is_suspect: bool,
-    checked_ms: u64,
-    /// The pause after the last attempt; 0 if the last check needed none.
-    pause_ms: u64,
-}
-
-impl Reconciliation {
-    /// Ends the pause, because another attempt may succeed now.
-    pub(super) const fn retry_soon(&mut self) {
-        self.pause_ms = 0;
-    }
-}
 
 impl Engine {
     /// Checks each peer whose check is due.

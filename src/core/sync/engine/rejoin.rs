@@ -23,121 +23,25 @@
 
 use grapevine_crdt::{ReplicaId, Timestamp};
 use grapevine_model::{
-    Claim, CompactVector, EntityCells, EntityId, Frontier, HashedVector, Op, PartitionId,
-    RejoinBuilder, RejoinCause, StatePage,
+    Claim, CompactVector, EntityId, Frontier, Op, PartitionId, RejoinBuilder, RejoinCause,
+    StatePage,
 };
 
 use super::{
     Now, StateRequest,
-    core::{Engine, Step},
-    evictions::Relation,
-    frontier,
+    core::Engine,
     pull::MAX_PAGES_APPLYING,
-    tickets::Purpose,
+    request_encoding::RequestEncoding,
+    state::{evictions::Relation, rejoin::RejoinSession, tickets::Purpose},
+    step::Step,
     types::PageId,
-    validate::{self, Violation},
-    vector_encoding::{self, RequestEncoding},
+    validate, vector_encoding,
+    violation::Violation,
 };
 use crate::{CompactFrontier, CompactState, EncodingHints, Message};
 
 /// The wait after a failed rejoin, in milliseconds.
 pub const REJOIN_RETRY_MS: u64 = 10_000;
-
-/// The transfer of a peer's whole state of a partition.
-#[derive(Debug)]
-pub(super) struct RejoinSession {
-    id: u64,
-    peer: ReplicaId,
-    pub(super) partition: PartitionId,
-    /// The number of pages requested.
-    next_page: u32,
-    /// True if the page that was requested last has not arrived yet.
-    is_request_in_flight: bool,
-    encoding: RequestEncoding,
-    /// When the last page was requested.
-    requested_ms: u64,
-    cursor: Option<EntityId>,
-    /// The vector of the first page.
-    vector: Option<HashedVector>,
-    builder: RejoinBuilder,
-    /// The GC frontier of the last page, once it has arrived.
-    frontier: Option<Frontier>,
-    announced: Timestamp,
-    pending_applies: usize,
-    is_finishing: bool,
-    /// The barrier for the peer's horizon, once all pages have arrived.
-    pub(super) horizon_barrier: Option<u64>,
-}
-
-impl RejoinSession {
-    pub(super) fn is_from(&self, peer: ReplicaId) -> bool {
-        self.peer == peer
-    }
-
-    fn awaits(&self, peer: ReplicaId, (id, page, partition): PageId) -> bool {
-        self.is_request_in_flight
-            && self.id == id
-            && self.peer == peer
-            && self.partition == partition
-            && self.next_page.checked_sub(1) == Some(page)
-    }
-
-    /// Checks that a page is a valid response to the last request.
-    fn check(
-        &self,
-        page: &StatePage,
-        announced: Timestamp,
-        step: &Step<'_>,
-    ) -> Result<(), Violation> {
-        let partition = self.partition;
-        validate::clock(announced, step.now)?;
-        validate::vector(partition, &page.vector, step.view)?;
-        frontier::check(partition, &page.vector, &page.frontier, Some(announced))?;
-        let first_vector = self.vector.as_ref();
-        if first_vector.is_some_and(|first| !page.vector.includes(first.vector())) {
-            return Err(Violation::VectorWentBack(partition));
-        }
-        let mut after = self.cursor.as_ref();
-        for entity in &page.entities {
-            if after.is_some_and(|after| *after >= entity.id) {
-                return Err(Violation::Order(entity.id.clone()));
-            }
-            after = Some(&entity.id);
-            validate::state(partition, entity, announced, step.view)?;
-        }
-        match &page.next {
-            Some(next) if page.entities.last().is_none_or(|last| last.id != *next) => {
-                Err(Violation::Cursor(partition))
-            }
-            Some(_) | None => Ok(()),
-        }
-    }
-
-    /// Takes a page. Returns its cells.
-    fn accept_page(
-        &mut self,
-        page: StatePage,
-        vector: HashedVector,
-        announced: Timestamp,
-    ) -> Vec<EntityCells> {
-        self.is_request_in_flight = false;
-        self.encoding.reset();
-        self.announced = self.announced.max(announced);
-        self.vector.get_or_insert(vector);
-        self.cursor.clone_from(&page.next);
-        if page.next.is_none() {
-            self.frontier = Some(page.frontier);
-        }
-        self.builder.add(page.entities)
-    }
-
-    /// Returns the operation that finishes the rejoin.
-    fn claim(&mut self, ours: &Frontier) -> Op {
-        let vector = self.vector.take().unwrap_or_default().into_vector();
-        let theirs = self.frontier.take().unwrap_or_default();
-        self.builder.finish(self.partition, vector, &theirs, ours)
-    }
-}
 
 impl Engine {
     /// Returns true if the partition is being rejoined.
@@ -180,7 +84,7 @@ impl Engine {
             return Ok(());
         };
         validate::vector(partition, vector.vector(), step.view)?;
-        frontier::check(partition, vector.vector(), &theirs, None)?;
+        validate::frontier(partition, vector.vector(), &theirs, None)?;
         self.abandon(id);
         self.end_confirmation(step, sender, partition, false);
         if partition == PartitionId::checkpoints() && step.view.layout().is_some() {

@@ -5,87 +5,18 @@
 //! which all nodes have links to each other, nothing is relayed. A metered link collects reports for
 //! a minute, unless they are urgent.
 
-use std::collections::BTreeMap;
-
 use grapevine_crdt::ReplicaId;
 
 use super::{
-    EngineConfig, Now, View,
-    core::{Engine, Step},
-    reports::StoredReport,
+    View,
+    core::Engine,
+    state::{relay::Urgency, reports::StoredReport},
+    step::Step,
 };
 use crate::{Message, Report};
 
 /// Maximum number of reports in a message.
 pub(super) const MAX_BATCH: usize = 64;
-
-/// No batch is sent for this long after a link was congested, in milliseconds. Newer reports replace
-/// the waiting ones meanwhile.
-const CONGESTED_FOR_MS: u64 = 250;
-
-/// How soon a metered link has to carry a report.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) enum Urgency {
-    /// Only garbage collection and the status need it.
-    Routine,
-    /// It shows that a node came or went, or that there are writes to pull.
-    Prompt,
-    /// A caller waits for it.
-    Polled,
-}
-
-impl Urgency {
-    /// Returns the least time between two batches, in milliseconds.
-    const fn pause_ms(self, config: &EngineConfig) -> u64 {
-        match self {
-            Self::Routine => config.metered_period_ms,
-            Self::Prompt => config.report_period_ms.saturating_mul(2),
-            Self::Polled => config.report_period_ms / 4,
-        }
-    }
-}
-
-/// The reports that a connected peer has.
-#[derive(Debug, Default)]
-pub(super) struct RelayState {
-    /// For each origin, the highest serial that the peer has sent or was sent.
-    known: BTreeMap<ReplicaId, u64>,
-    /// Set if the peer may lack a report.
-    pub(super) due: Option<Urgency>,
-    /// The time of the last batch.
-    sent_ms: Option<u64>,
-    connected_ms: u64,
-    congested_until_ms: u64,
-}
-
-impl RelayState {
-    /// Returns the state of a peer that has to get all reports.
-    pub(super) fn new(now: Now) -> Self {
-        Self {
-            connected_ms: now.monotonic_ms,
-            due: Some(Urgency::Prompt),
-            ..Self::default()
-        }
-    }
-
-    pub(super) const fn record_congestion(&mut self, now: Now) {
-        self.congested_until_ms = now.monotonic_ms + CONGESTED_FOR_MS;
-    }
-
-    pub(super) fn record_known(&mut self, report: &Report) {
-        let known = self.known.entry(report.origin).or_default();
-        *known = report.serial.max(*known);
-    }
-
-    pub(super) fn retain(&mut self, retains: impl Fn(ReplicaId) -> bool) {
-        self.known.retain(|origin, _| retains(*origin));
-    }
-
-    /// Returns true if the peer has the report of `origin` with this serial, or a newer one.
-    pub(super) fn has(&self, origin: ReplicaId, serial: u64) -> bool {
-        self.known.get(&origin) >= Some(&serial)
-    }
-}
 
 impl Engine {
     /// Records that a stored report or a link has changed.

@@ -9,140 +9,21 @@
 //! Invariants: a node does one repair at a time. A page of a listing is compared before the next
 //! one is requested.
 
-use std::collections::BTreeSet;
-
 use grapevine_crdt::{ReplicaId, Timestamp};
 use grapevine_model::{Claim, EntityCells, EntityId, ListingPage, Op, PartitionId};
 
 use super::{
-    Command, Comparison, FetchRequest, ListRequest, Now, Request,
-    core::{Engine, Step},
-    tickets::Purpose,
+    Command, Comparison, FetchRequest, ListRequest, Request,
+    core::Engine,
+    state::{
+        repair::{MAX_IDS_FETCHED, RepairPhase, RepairSession},
+        tickets::Purpose,
+    },
+    step::Step,
     types::PageId,
-    validate::{self, Violation},
+    validate,
+    violation::Violation,
 };
-use crate::Message;
-
-/// Maximum number of entities in one request.
-pub(crate) const MAX_IDS_FETCHED: usize = 1_000;
-
-/// Maximum number of entries in one page of a listing.
-pub const MAX_ENTRIES_LISTED: usize = 10_000;
-
-/// What a repair waits for.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum RepairPhase {
-    Listing,
-    Comparison,
-    Cells,
-    Commit,
-}
-
-/// A running repair.
-#[derive(Debug)]
-pub(super) struct RepairSession {
-    id: u64,
-    peer: ReplicaId,
-    pub(super) partition: PartitionId,
-    /// The number of requests sent.
-    next_page: u32,
-    phase: RepairPhase,
-    /// The time of its last progress.
-    progress_ms: u64,
-    /// The entity after which the listing goes on.
-    cursor: Option<EntityId>,
-    /// True if the last page of the listing has arrived.
-    is_listing_complete: bool,
-    /// The entities to fetch, in order.
-    ids: Vec<EntityId>,
-    /// How many of them the last request named.
-    ids_requested: usize,
-}
-
-impl RepairSession {
-    pub(super) fn is_from(&self, peer: ReplicaId) -> bool {
-        self.peer == peer
-    }
-
-    fn awaits(&self, peer: ReplicaId, (id, page, partition): PageId, phase: RepairPhase) -> bool {
-        self.phase == phase
-            && self.id == id
-            && self.peer == peer
-            && self.partition == partition
-            && self.next_page.checked_sub(1) == Some(page)
-    }
-
-    /// Returns the next request.
-    fn next_request(&mut self, now: Now) -> Message {
-        let page = self.next_page;
-        self.next_page = page.saturating_add(1);
-        self.progress_ms = now.monotonic_ms;
-        if self.ids.is_empty() {
-            self.phase = RepairPhase::Listing;
-            return Message::List {
-                pull: self.id,
-                page,
-                partition: self.partition,
-                cursor: self.cursor.clone(),
-            };
-        }
-        self.phase = RepairPhase::Cells;
-        self.ids_requested = self.ids.len().min(MAX_IDS_FETCHED);
-        Message::Fetch {
-            pull: self.id,
-            page,
-            partition: self.partition,
-            ids: self.ids[..self.ids_requested].to_vec(),
-        }
-    }
-
-    fn check_listing(&self, listing: &ListingPage) -> Result<(), Violation> {
-        let partition = self.partition;
-        if listing.entries.len() > MAX_ENTRIES_LISTED {
-            return Err(Violation::LongListing(partition));
-        }
-        let mut after = self.cursor.as_ref();
-        for (id, _) in &listing.entries {
-            validate::cursor(partition, Some(id))?;
-            if after.is_some_and(|after| after >= id) {
-                return Err(Violation::Order(id.clone()));
-            }
-            after = Some(id);
-        }
-        match &listing.next {
-            Some(next) if after != Some(next) || listing.entries.is_empty() => {
-                Err(Violation::Cursor(partition))
-            }
-            Some(_) | None => Ok(()),
-        }
-    }
-
-    fn check_cells(
-        &self,
-        handled: usize,
-        entities: &[EntityCells],
-        announced: Timestamp,
-        step: &Step<'_>,
-    ) -> Result<(), Violation> {
-        validate::clock(announced, step.now)?;
-        if handled == 0 || handled > self.ids_requested {
-            return Err(Violation::Cursor(self.partition));
-        }
-        let requested: BTreeSet<&EntityId> = self.ids[..handled].iter().collect();
-        let mut after = None;
-        for entity in entities {
-            if after.is_some_and(|after| after >= &entity.id) {
-                return Err(Violation::Order(entity.id.clone()));
-            }
-            after = Some(&entity.id);
-            if !requested.contains(&entity.id) {
-                return Err(Violation::NotRequested(entity.id.clone()));
-            }
-            validate::entity(self.partition, entity, announced, step.view)?;
-        }
-        Ok(())
-    }
-}
 
 impl Engine {
     /// Begins a repair, if none is running. Otherwise a later probe finds the same difference

@@ -9,20 +9,18 @@
 //!
 //! Invariants: a report is stored as its origin made it. At most [`MAX_REPORTS`] are stored.
 
-use std::{
-    collections::{BTreeMap, BTreeSet},
-    sync::Arc,
-};
+use std::{collections::BTreeSet, sync::Arc};
 
 use grapevine_crdt::ReplicaId;
 
 use super::{
     KnownVector, View,
-    core::{Engine, Step},
-    progress::Progress,
-    relay::{MAX_BATCH, Urgency},
+    core::Engine,
+    relay::MAX_BATCH,
+    state::{relay::Urgency, reports::StoredReport},
+    step::Step,
     topology::Topology,
-    validate::Violation,
+    violation::Violation,
 };
 use crate::{MAX_REPORTED, Message, Report};
 
@@ -41,60 +39,6 @@ const POLLED_PERIOD_MS: u64 = 100;
 
 /// A poll that is not renewed ends after this time, in milliseconds.
 pub const POLL_ENDS_AFTER_MS: u64 = 1_000;
-
-/// The newest report of an incarnation.
-#[derive(Debug)]
-pub(super) struct StoredReport {
-    pub(super) report: Report,
-    /// Its vector of each partition; `None` until it can be decoded.
-    pub(super) vectors: Option<Arc<[KnownVector]>>,
-    /// The peer that sent it. `None` for our own, and for one from a bundle.
-    pub(super) from: Option<ReplicaId>,
-    /// True if the origin has connected since. Its machine may have gone back to a snapshot, so the
-    /// report may show more than it has.
-    pub(super) is_outdated: bool,
-    received_ms: u64,
-}
-
-impl StoredReport {
-    /// Returns the vectors if they can be trusted.
-    pub(super) fn current_vectors(&self) -> Option<&[KnownVector]> {
-        self.vectors.as_deref().filter(|_| !self.is_outdated)
-    }
-}
-
-#[derive(Debug, Default)]
-pub(super) struct Reports {
-    /// By origin. Our own newest report is among them.
-    pub(super) stored: BTreeMap<ReplicaId, StoredReport>,
-    /// How the backlog of each of the other origins develops.
-    pub(super) progress: BTreeMap<ReplicaId, Progress>,
-    /// The serial of our newest report.
-    serial: u64,
-    /// The time of the newest report that all peers get.
-    issued_ms: u64,
-    /// Set if our next report must be made at once, and how soon metered peers need it.
-    due: Option<Urgency>,
-    /// True if this node has stored writes since its last report that it cannot push.
-    has_pulled: bool,
-    /// Our open poll, and when it ends.
-    poll: Option<(u64, u64)>,
-    links_changed: bool,
-    /// The time of the next round of housekeeping.
-    maintenance_ms: u64,
-}
-
-impl Reports {
-    /// Makes this node report at the next tick.
-    pub(super) fn request(&mut self, urgency: Urgency) {
-        self.due = self.due.max(Some(urgency));
-    }
-
-    /// Records that this node has stored writes that its peers have to pull.
-    pub(super) const fn record_pulled(&mut self) {
-        self.has_pulled = true;
-    }
-}
 
 impl Engine {
     /// Returns all stored reports, and a new one of this node, for a bundle.

@@ -1,10 +1,10 @@
 //! Requests from peers that this node answers from its store. Each request contains everything that
 //! the response needs, so this node keeps no state for it.
 
-use grapevine_crdt::VersionVector;
-use grapevine_model::{Cursor, EntityId, PartitionId};
+use grapevine_crdt::{ReplicaId, VersionVector};
+use grapevine_model::{Cursor, EntityId, HashedVector, PartitionId};
 
-use super::VectorEncoding;
+use crate::EncodingHints;
 
 /// Data to read from a new snapshot.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -103,4 +103,17 @@ pub struct Comparison {
     pub upto: Option<EntityId>,
     /// The peer's entities in this range, each with its hash, in order.
     pub theirs: Vec<(EntityId, u128)>,
+}
+
+/// How to encode the vectors of a response.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct VectorEncoding {
+    /// The vector of the requester.
+    pub(super) known: HashedVector,
+    /// What else the requester knows already.
+    pub(super) hints: EncodingHints,
+    /// The replicas whose entries are likely to differ from what it knows.
+    pub(super) likely: Vec<ReplicaId>,
+    /// Vectors with at most this many entries are sent in full.
+    pub(super) max_whole: usize,
 }

@@ -3,7 +3,7 @@
 use grapevine_crdt::ReplicaId;
 use grapevine_model::PartitionId;
 
-use super::{Backlog, BundleLiveness};
+use super::Backlog;
 
 /// The state of another node.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -123,4 +123,14 @@ pub struct Divergence {
     pub partition: PartitionId,
     /// How long it has differed, in milliseconds.
     pub lasted_ms: u64,
+}
+
+/// The state of a member according to bundles.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct BundleLiveness {
+    /// The export time of the newest bundle from this member, or from a node that could reach it
+    /// (milliseconds since 1970-01-01T00:00:00Z, by the clock of the exporter).
+    pub exported_unix_ms: u64,
+    /// How many writes of our incarnation the member had, by its last report.
+    pub acknowledged: u64,
 }

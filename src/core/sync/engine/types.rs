@@ -3,10 +3,7 @@
 use std::{collections::BTreeSet, sync::Arc};
 
 use grapevine_crdt::{ReplicaId, Timestamp, VersionVector};
-use grapevine_model::{
-    CommitRecord, EntityId, Inventory, Op, Outcome, PartitionId, PartitionState, PartitionSummary,
-    Root, StoredLayout,
-};
+use grapevine_model::{CommitRecord, EntityId, Op, Outcome, PartitionId};
 use uuid::Uuid;
 
 use super::{Comparison, EvictedStores, EvictionId, Request, Rules};
@@ -79,36 +76,6 @@ impl Default for EngineConfig {
             max_full_vector_entries: 32,
             rules: Rules::default(),
         }
-    }
-}
-
-/// The engine's view of the local store: the latest committed state.
-pub trait View {
-    /// Returns the root digest.
-    fn root(&self) -> Root;
-    /// Returns the summary of a partition.
-    fn summary(&self, partition: PartitionId) -> PartitionSummary;
-    /// Returns the state of a partition. Cheap to clone.
-    fn partition(&self, partition: PartitionId) -> Arc<PartitionState>;
-    /// Returns the replica id of the current incarnation; `None` before its first write. The engine
-    /// disconnects a peer that has more of our writes than this view shows. So a commit must be
-    /// visible here before it is pushed.
-    fn replica(&self) -> Option<ReplicaId>;
-    /// Returns true if the import of a bundle was running just before this view was taken.
-    fn is_importing(&self) -> bool {
-        false
-    }
-    /// Returns the layout; `None` if the cluster is not sharded.
-    fn layout(&self) -> Option<&Arc<StoredLayout>> {
-        None
-    }
-    /// Returns the partitions by their presence.
-    fn inventory(&self) -> Inventory {
-        Inventory::FULL
-    }
-    /// Returns false if the store takes no new data, for example because its disk is full.
-    fn has_space(&self) -> bool {
-        true
     }
 }
 

@@ -27,30 +27,18 @@ use grapevine_model::{
 
 use super::{
     KnownVector, PullRequest, StateRequest, View,
-    core::{Engine, Step},
+    core::Engine,
+    request::VectorEncoding,
+    request_encoding::{MAX_ATTEMPTS, RequestEncoding},
+    step::Step,
     types::PageId,
-    validate::{self, Violation},
+    validate,
+    violation::Violation,
 };
 use crate::{CompactDelta, CompactFrontier, CompactState, EncodingHints, Message};
 
-/// Maximum number of attempts to send a vector for one page. The last attempt sends it in full.
-pub const MAX_ATTEMPTS: u8 = 3;
-
 /// Maximum number of entries of one kind that are named because they are likely to differ.
 const MAX_NAMED: usize = 256;
-
-/// How to encode the vectors of a response.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct VectorEncoding {
-    /// The vector of the requester.
-    pub(super) known: HashedVector,
-    /// What else the requester knows already.
-    pub(super) hints: EncodingHints,
-    /// The replicas whose entries are likely to differ from what it knows.
-    pub(super) likely: Vec<ReplicaId>,
-    /// Vectors with at most this many entries are sent in full.
-    pub(super) max_whole: usize,
-}
 
 impl VectorEncoding {
     fn vector(&self, ours: &HashedVector) -> CompactVector {
@@ -137,75 +125,6 @@ impl StateRequest {
                 next: page.next,
                 entities: page.entities,
             },
-        }
-    }
-}
-
-/// The encoding of the request for the awaited page.
-#[derive(Clone, Debug, Default)]
-pub(super) struct RequestEncoding {
-    /// True if the first page is requested while this node holds cells that its vector does not
-    /// cover.
-    pub(super) open: bool,
-    /// The vector in the request.
-    sent: HashedVector,
-    /// How often the peer could not decode it.
-    attempts: u8,
-    /// The table that the peer sent for its own vector.
-    table: Option<Table>,
-    /// True if a response could not be decoded.
-    whole: bool,
-}
-
-impl RequestEncoding {
-    /// Resets the attempts after the page has arrived.
-    pub(super) fn reset(&mut self) {
-        *self = Self {
-            sent: std::mem::take(&mut self.sent),
-            ..Self::default()
-        };
-    }
-
-    /// Records that the peer could not decode the vector.
-    fn misunderstood(&mut self, partition: PartitionId, table: Table) -> Result<(), Violation> {
-        self.attempts += 1;
-        self.table = Some(table);
-        if self.attempts >= MAX_ATTEMPTS {
-            return Err(Violation::Misunderstood(partition));
-        }
-        Ok(())
-    }
-
-    /// Decodes the peer's vector, relative to the vector in the request or to the one that the peer
-    /// sent before.
-    pub(super) fn vector(
-        &self,
-        compact: &CompactVector,
-        before: &HashedVector,
-    ) -> Option<HashedVector> {
-        compact
-            .resolve(&self.sent)
-            .or_else(|| compact.resolve(before))
-    }
-
-    /// Asks for the next response in full, because this one could not be decoded. Every node can
-    /// decode a full response.
-    pub(super) const fn request_in_full(
-        &mut self,
-        partition: PartitionId,
-    ) -> Result<(), Violation> {
-        if self.whole {
-            return Err(Violation::Misunderstood(partition));
-        }
-        self.whole = true;
-        Ok(())
-    }
-
-    const fn hints(&self, ours: &PartitionState, has_earlier_vector: bool) -> EncodingHints {
-        EncodingHints {
-            frontier: ours.frontier_hash,
-            has_earlier_vector,
-            whole: self.whole,
         }
     }
 }

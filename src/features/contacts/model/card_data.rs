@@ -8,12 +8,12 @@ use super::{
     attributes::{self, CARD_NAME, CARD_UID, MERGED_PREFIX},
     cards::contact_of_card,
     edits::{WriteStamp, diff},
-    identity::id_of_uid,
     raw_property::{
         MAX_RAW_BYTES, MAX_RAW_PROPERTIES, MAX_RAW_PROPERTY_BYTES, RAW_PREFIX, RawProperty,
     },
     rules::InvalidField,
 };
+use crate::uid::id_of_uid;
 
 /// Maximum number of bytes of the `UID`, and of each text of a property apart from its line.
 const MAX_TEXT_BYTES: usize = 1_024;

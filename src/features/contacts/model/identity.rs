@@ -17,7 +17,6 @@ use std::collections::BTreeSet;
 
 use serde::{Deserialize, Serialize};
 use unicode_normalization::{UnicodeNormalization as _, is_nfc};
-use uuid::Uuid;
 
 use super::{
     attributes::SCALARS,
@@ -30,13 +29,17 @@ use super::{
     rules::contact_key,
     vcard::{lines::head, text::split_unquoted},
 };
-use crate::name_parts::NamePartsExt as _;
+use crate::{
+    name_parts::NamePartsExt as _,
+    uid::{SUM_BYTES, derived, first, sum_of},
+};
+
+pub use super::uid::id_of_uid;
 
 /// Properties that describe the file and not the person.
 const FILE_PROPERTIES: [&str; 4] = ["VERSION", "PRODID", "REV", "SOURCE"];
 /// How many cards of one import a contact remembers.
 const MAX_SOURCES: usize = 64;
-const SUM_BYTES: usize = 16;
 const SOURCE_BYTES: usize = 2 * SUM_BYTES;
 
 /// The contact that a card belongs to, as far as the card alone can tell.
@@ -166,38 +169,6 @@ impl CardIdentity {
     pub(super) fn is_of(&self, text: CardText) -> bool {
         self.text == text.written.to_be_bytes()
     }
-}
-
-/// The id of the contact that a card with this `UID` belongs to.
-#[must_use]
-pub fn id_of_uid(uid: &str) -> String {
-    parse_uuid(uid).unwrap_or_else(|| derived(sum_of(&[b"uid", uid.as_bytes()])))
-}
-
-pub(super) fn parse_uuid(uid: &str) -> Option<String> {
-    let parsed = Uuid::try_parse(uid).ok()?;
-    Some(parsed.hyphenated().to_string())
-}
-
-fn derived(sum: u128) -> String {
-    Uuid::new_v8(sum.to_be_bytes()).hyphenated().to_string()
-}
-
-fn sum_of(parts: &[&[u8]]) -> u128 {
-    let mut hasher = blake3::Hasher::new();
-    for part in parts {
-        hasher.update(&(part.len() as u64).to_be_bytes());
-        hasher.update(part);
-    }
-    u128::from_be_bytes(first(&hasher.finalize()))
-}
-
-fn first(hash: &blake3::Hash) -> [u8; SUM_BYTES] {
-    let (first, _) = hash
-        .as_bytes()
-        .split_first_chunk()
-        .expect("a hash has 32 bytes");
-    *first
 }
 
 /// What a card says about the person, in the order in which a contact shows it.

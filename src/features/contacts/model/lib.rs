@@ -41,6 +41,7 @@ pub mod recovery;
 mod region;
 mod rules;
 pub mod trash;
+mod uid;
 pub mod vcard;
 
 pub use authors::add_author;

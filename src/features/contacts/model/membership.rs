@@ -15,7 +15,8 @@ use grapevine_crdt::{Dot, Entity, FieldCell, FieldKey, LwwMap, Timestamp, Value}
 use grapevine_util::codec;
 use serde::{Deserialize, Serialize};
 
-use super::{attributes::GROUP_PREFIX, identity::id_of_uid};
+use super::attributes::GROUP_PREFIX;
+use crate::uid::id_of_uid;
 
 const FORMAT: u8 = 1;
 /// The mark before the id of a group in a key. No name has it.

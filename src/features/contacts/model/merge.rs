@@ -20,13 +20,12 @@ use super::{
     edits::{WriteStamp, diff, draft_attributes, keep},
     element::{ElementDraft, Kind},
     fold::fold,
-    identity::id_of_uid,
     membership::Membership,
     phone_digits::PhoneDigits,
     raw_property::{MAX_RAW_BYTES, MAX_RAW_PROPERTIES, RAW_PREFIX, RawProperty},
     rules::InvalidField,
 };
-use crate::read_contact;
+use crate::{read_contact, uid::id_of_uid};
 
 /// The maximum number of merged contacts that one contact remembers.
 pub(crate) const MAX_MERGED: usize = 100;

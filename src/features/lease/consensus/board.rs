@@ -10,8 +10,9 @@ use tokio::sync::watch;
 
 use super::{
     deadlines::Deadlines,
-    leases::{Change, Lease, Leases, Outcome, Token},
+    leases::{Change, Lease, Leases, Outcome},
 };
+use crate::token::Token;
 
 /// A lease, as the leader reports it.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

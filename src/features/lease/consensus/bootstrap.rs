@@ -21,10 +21,8 @@ use std::{
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
-use super::{
-    group::{GroupId, Groups, VoterGroup, VoterId, Voters},
-    leases::Token,
-};
+use super::group::{GroupId, Groups, VoterGroup, VoterId, Voters};
+use crate::token::Token;
 
 /// The right of a node to vote. It belongs to the log in its lease file, and ends with that log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]

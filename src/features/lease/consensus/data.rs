@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use serde::{Deserialize, Serialize};
 
-use super::leases::{FENCE_LIMIT, Token};
+use crate::token::{FENCE_LIMIT, Token};
 
 /// Maximum number of leases without room that are named.
 const MAX_NAMED: usize = 100;

@@ -9,7 +9,8 @@
 
 use std::collections::BTreeMap;
 
-use super::leases::{Lease, Token};
+use super::leases::Lease;
+use crate::token::Token;
 
 #[derive(Clone, Copy, Debug)]
 struct Deadline {

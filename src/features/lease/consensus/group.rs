@@ -12,7 +12,7 @@ use std::{
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
-use super::leases::Token;
+use crate::token::Token;
 
 /// The allowed numbers of voters. A group works while more than half of them are connected.
 pub const VOTER_COUNTS: [usize; 3] = [1, 3, 5];

@@ -17,10 +17,11 @@ use super::{
     Leasing,
     board::HeldLease,
     group::VoterGroup,
-    leases::{AcquireRequest, Change, Outcome, Token},
+    leases::{AcquireRequest, Change, Outcome},
     messages::{Command, Handover, NotDone, Reply},
     running_voter::{AGREE_TIMEOUT, RunningVoter},
 };
+use crate::token::Token;
 
 /// Maximum number of leases that end in one change.
 const MAX_ENDED_AT_ONCE: usize = 500;

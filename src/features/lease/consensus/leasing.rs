@@ -8,14 +8,15 @@ use std::{
     time::Duration,
 };
 
+use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use grapevine_cluster::{
     MemberList,
-    calls::{Channel, serve},
+    calls::{CallHandler, Channel, serve},
     driver::Driver,
 };
 use grapevine_telemetry::metrics::{Exposition, to_f64};
-use grapevine_util::clock::WallClock;
+use grapevine_util::{clock::WallClock, codec};
 use tokio::time::{Instant, timeout};
 use tokio_util::{sync::CancellationToken, task::TaskTracker};
 use uuid::Uuid;
@@ -25,14 +26,13 @@ use super::{
     board::HeldLease,
     data::LocalData,
     group::{Voter, VoterGroup},
-    leases::{AcquireRequest, Leases, Token},
-    members::ASK_TIMEOUT,
+    leases::{AcquireRequest, Leases},
     messages::{Call, Command, Reply, Response},
     participant::Participant,
     peers::Peers,
-    routing::{Route, milliseconds},
     running_voter::{Totals, VoterContext},
 };
+use crate::{messages::milliseconds, peers::ASK_TIMEOUT, token::Token};
 
 /// How long the metrics show that two groups have met.
 const CONFLICT_VISIBLE_FOR: Duration = Duration::from_secs(60 * 60);
@@ -347,5 +347,25 @@ impl fmt::Debug for Leasing {
         f.debug_struct("Leasing")
             .field("node", &self.0.ours.name)
             .finish_non_exhaustive()
+    }
+}
+
+/// The way to the leader.
+#[derive(Clone, Debug)]
+pub(crate) struct Route {
+    pub(crate) leader: Voter,
+    /// The voter that has named it.
+    pub(crate) via: Voter,
+}
+
+#[async_trait::async_trait]
+impl CallHandler for Leasing {
+    async fn handle(&self, request: Bytes) -> Bytes {
+        let response = match codec::decode(&request) {
+            Ok(call) => self.handle_call(call).await,
+            Err(error) => Response::Failed(error.to_string()),
+        };
+        // The caller cannot decode an empty response, and reports that.
+        codec::encode(&response).unwrap_or_default().into()
     }
 }

@@ -15,7 +15,7 @@
 //!   the voters of a working group.
 //! * `leasing` takes the requests of every node, and `routing` passes them to the leader.
 //!   `maintenance` spreads the groups to all members.
-//! * `members` chooses other nodes, `peers` calls them and responds to them, and `messages`
+//! * `members` chooses other nodes, `peers` calls them, and `messages`
 //!   has what they say.
 //!
 //! `docs/leases.md` has the promises, with their times. This crate must not know HTTP, what the
@@ -33,6 +33,7 @@ mod leasing;
 mod maintenance;
 mod members;
 mod messages;
+mod mutex;
 mod participant;
 mod peers;
 mod raft;
@@ -40,6 +41,7 @@ mod reconfiguration;
 mod routing;
 mod running_voter;
 mod seeds;
+mod token;
 mod voters;
 mod wait_queue;
 
@@ -47,7 +49,8 @@ pub use board::HeldLease;
 pub use data::{Fences, LocalData};
 pub use error::LeaseError;
 pub use group::{VOTER_COUNTS, Voter};
-pub use leases::{AcquireRequest, Lease, MAX_LEASES, Token};
+pub use leases::{AcquireRequest, Lease, MAX_LEASES};
 pub use leasing::{LeaseOptions, Leasing};
 pub use raft::LeaseFileError;
+pub use token::Token;
 pub use voters::{GroupStatus, RivalStatus, VoterStatus};

@@ -21,9 +21,8 @@ use super::{
     messages::{Call, Report, Response},
     peers::CallError,
 };
+use crate::peers::ASK_TIMEOUT;
 
-/// How long a node may take to say what it knows, with a new connection.
-pub(super) const ASK_TIMEOUT: Duration = Duration::from_secs(2);
 const METERED_ASK_TIMEOUT: Duration = Duration::from_secs(6);
 /// How long after its start a node may still lack connections to members that it can reach.
 const CONNECTED_WITHIN: Duration = Duration::from_secs(10);

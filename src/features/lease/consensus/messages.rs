@@ -2,7 +2,10 @@
 //!
 //! They travel over connections of their own, so a large exchange of data cannot delay them.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    time::Duration,
+};
 
 use openraft::raft::{AppendEntriesRequest, AppendEntriesResponse, VoteRequest, VoteResponse};
 use serde::{Deserialize, Serialize};
@@ -12,9 +15,10 @@ use super::{
     bootstrap::{NodeState, Seat},
     data::Fences,
     group::{GroupId, Groups, Voter, VoterGroup, VoterId},
-    leases::{AcquireRequest, Token},
+    leases::AcquireRequest,
     raft::{MinIndexes, SnapshotMeta, Types, Vote},
 };
+use crate::token::Token;
 
 /// What a node asks of another node.
 #[derive(Debug, Serialize, Deserialize)]
@@ -203,4 +207,8 @@ pub(super) enum NotDone {
     OtherGroups,
     /// It waits for the leases of this former group.
     Paused(GroupId),
+}
+
+pub(crate) fn milliseconds(duration: Duration) -> u64 {
+    u64::try_from(duration.as_millis()).unwrap_or(u64::MAX)
 }

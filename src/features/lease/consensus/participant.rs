@@ -26,10 +26,10 @@ use super::{
     bootstrap::{NodeState, Seat},
     group::{GroupId, Groups, VoterId},
     messages::{Handover, Report},
-    peers::lock,
     raft::{LeaseFile, Record},
     running_voter::{RunningVoter, VoterContext},
 };
+use crate::mutex::lock;
 
 /// Maximum number of handovers that wait. Only failed bootstraps in a row make more than one.
 const MAX_HANDOVERS: usize = 16;

@@ -1,20 +1,15 @@
-//! Calls other nodes about leases, and responds to their calls.
+//! Calls other nodes about leases.
 
-use std::{
-    sync::{Mutex, MutexGuard, PoisonError},
-    time::Duration,
-};
+use std::time::Duration;
 
-use bytes::Bytes;
 use grapevine_cluster::{
-    calls::{CallClient, CallHandler, Callee, Channel},
+    calls::{CallClient, Callee, Channel},
     driver::Driver,
 };
 use grapevine_util::codec;
 use uuid::Uuid;
 
 use super::{
-    Leasing,
     group::Voter,
     messages::{Call, Response},
 };
@@ -86,18 +81,5 @@ fn callee(node: &Voter) -> Callee<'_> {
     }
 }
 
-#[async_trait::async_trait]
-impl CallHandler for Leasing {
-    async fn handle(&self, request: Bytes) -> Bytes {
-        let response = match codec::decode(&request) {
-            Ok(call) => self.handle_call(call).await,
-            Err(error) => Response::Failed(error.to_string()),
-        };
-        // The caller cannot decode an empty response, and reports that.
-        codec::encode(&response).unwrap_or_default().into()
-    }
-}
-
-pub(super) fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
-}
+/// How long a node may take to say what it knows, with a new connection.
+pub(crate) const ASK_TIMEOUT: Duration = Duration::from_secs(2);

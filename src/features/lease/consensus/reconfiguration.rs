@@ -14,10 +14,11 @@ use super::{
     Leasing,
     bootstrap::Seat,
     group::{Voter, VoterGroup, VoterId, Voters},
-    leases::{Change, Token},
+    leases::Change,
     messages::{Call, Reply, Response},
     running_voter::RunningVoter,
 };
+use crate::token::Token;
 
 /// The timeout for a change of the voters.
 pub(super) const RECONFIGURE_TIMEOUT: Duration = Duration::from_secs(40);

@@ -12,9 +12,9 @@ use super::{
     LeaseError, Leasing,
     group::{GroupId, Voter, VoterGroup},
     messages::{Call, Command, NotDone, Reply, Response},
-    peers::lock,
     reconfiguration::RECONFIGURE_TIMEOUT,
 };
+use crate::{leasing::Route, messages::milliseconds, mutex::lock};
 
 /// How long a request waits for a leader. The voters need about 2 s to elect a new one.
 const LED_WITHIN: Duration = Duration::from_secs(5);
@@ -23,14 +23,6 @@ const LED_WITHIN: Duration = Duration::from_secs(5);
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(5);
 /// The pause before a voter is asked again.
 const RETRY_PAUSE: Duration = Duration::from_millis(100);
-
-/// The way to the leader.
-#[derive(Clone, Debug)]
-pub(super) struct Route {
-    leader: Voter,
-    /// The voter that has named it.
-    via: Voter,
-}
 
 impl Leasing {
     /// Passes `command` to the leader. Tries again while the voters elect one.
@@ -204,8 +196,4 @@ impl Command {
         }
         self
     }
-}
-
-pub(super) fn milliseconds(duration: Duration) -> u64 {
-    u64::try_from(duration.as_millis()).unwrap_or(u64::MAX)
 }

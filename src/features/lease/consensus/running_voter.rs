@@ -30,13 +30,14 @@ use super::{
     group::{GroupId, Groups, Voter, VoterGroup, VoterId, Voters},
     leases::Leases,
     messages::{NotDone, RaftCall, RaftResponse, Response},
-    peers::{Peers, lock},
+    peers::Peers,
     raft::{
         LeaseFile, LeaseFileError, Log, Machine, MinIndexes, Network, Raft, Record, Snapshot,
         Types, Witness,
     },
     wait_queue::WaitQueues,
 };
+use crate::mutex::lock;
 
 /// How often the leader tells the other voters that it is there.
 const HEARTBEAT_PERIOD: Duration = Duration::from_millis(150);

@@ -8,7 +8,8 @@ use grapevine_cluster::calls::Channel;
 use tokio::{net::lookup_host, time::timeout};
 use uuid::Uuid;
 
-use super::{LeaseError, Leasing, group::Voter, members::ASK_TIMEOUT};
+use super::{LeaseError, Leasing, group::Voter};
+use crate::peers::ASK_TIMEOUT;
 
 impl Leasing {
     /// Refuses to found a group on a node that has other nodes as seeds, if none is a member.

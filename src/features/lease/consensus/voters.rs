@@ -14,10 +14,10 @@ use super::{
     bootstrap::{self, Plan, Request, Survey},
     data::Fences,
     group::{Groups, VOTER_COUNTS, Voter},
-    leases::{FENCE_LIMIT, Token},
     members::stores_without_leases,
     messages::{Call, Command, Reply, Report, Response},
 };
+use crate::token::{FENCE_LIMIT, Token};
 
 /// How long a node may take to read its fences, or to store a proposal.
 const DISK_TIMEOUT: Duration = Duration::from_secs(5);

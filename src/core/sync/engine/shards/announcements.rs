@@ -6,15 +6,19 @@
 //! the longer is the pause between them. So their cost in the whole cluster does not grow with it.
 
 use grapevine_crdt::ReplicaId;
-use grapevine_model::{PartitionId, PartitionSet, Root};
+use grapevine_model::{PartitionId, PartitionSet};
 
-use super::root_digest;
 use crate::{
     Message, Report,
     engine::{
         View,
-        core::{Engine, Step},
-        relay::{RelayState, Urgency},
+        core::Engine,
+        state::{
+            relay::{RelayState, Urgency},
+            reports::Broadcast,
+        },
+        step::Step,
+        view::root_digest,
     },
 };
 
@@ -28,16 +32,6 @@ const MAX_PAUSE_PERIODS: u64 = 30;
 /// nodes could cause 8,700 reports in a second.
 const STATUS_REPORTS_PER_PERIOD: u64 = 200;
 const MAX_STATUS_PAUSE_PERIODS: u64 = 5;
-
-/// The newest report of this node that all peers get.
-#[derive(Clone, Copy, Debug, Default)]
-pub(super) struct Broadcast {
-    serial: u64,
-    /// The root digest over the partitions of the system.
-    system: Root,
-    /// The time of the newest report, whoever got it.
-    reported_ms: u64,
-}
 
 impl Engine {
     /// Sends a new report to `peers` now. The others get it with the next batch.

@@ -7,10 +7,7 @@
 use grapevine_crdt::ReplicaId;
 use grapevine_model::{Frontier, PartitionId};
 
-use crate::engine::{
-    core::{Engine, Step},
-    peer::PullReason,
-};
+use crate::engine::{core::Engine, peer::PullReason, step::Step};
 
 impl Engine {
     /// Records that the pull with this id has brought all that a peer has of a partition.

@@ -10,11 +10,7 @@
 use grapevine_crdt::{ReplicaId, VersionVector};
 use grapevine_model::{Frontier, PartitionId, PartitionSet, Transition};
 
-use crate::engine::{
-    Command,
-    core::{Engine, Step},
-    peer::PullReason,
-};
+use crate::engine::{Command, core::Engine, peer::PullReason, step::Step};
 
 /// The time for which an interrupted bootstrap waits for its source, in milliseconds.
 const RESUMED_WITHIN_MS: u64 = 5_000;

@@ -8,20 +8,8 @@ use grapevine_model::{LayoutId, PartitionId, PartitionSummary};
 
 use crate::{
     Message,
-    engine::{
-        core::{Engine, Step},
-        peer::PullReason,
-    },
+    engine::{core::Engine, peer::PullReason, state::shards::Confirmation, step::Step},
 };
-
-/// A request for a confirmation that waits for a pull.
-#[derive(Clone, Copy, Debug)]
-pub(super) struct Confirmation {
-    /// The id of the request.
-    release: u64,
-    /// The id of the first pull that counts.
-    barrier: u64,
-}
 
 impl Engine {
     /// Handles the request of a node that releases a partition with the summary `theirs`.

@@ -18,104 +18,18 @@ mod scope;
 use std::{collections::BTreeMap, sync::Arc};
 
 use grapevine_crdt::{ReplicaId, Timestamp};
-use grapevine_model::{
-    Claim, Inventory, LayoutId, Op, PartitionId, PartitionSet, StoredLayout, Transition,
-};
+use grapevine_model::{Claim, Op, PartitionId, PartitionSet, StoredLayout, Transition};
 use uuid::Uuid;
 
-pub(super) use self::scope::root_digest;
-use self::{announcements::Broadcast, confirmation::Confirmation, release::Release};
 use super::{
-    core::{Engine, Step},
-    tickets::Purpose,
+    core::Engine,
+    state::{shards::Shards, tickets::Purpose},
+    step::Step,
 };
 use crate::ShardStatus;
 
 /// No bootstrap or purge begins for this long after the store refused one, in milliseconds.
 const MOVE_RETRY_MS: u64 = 5_000;
-
-/// The state of sharding.
-#[derive(Debug)]
-pub(super) struct Shards {
-    layout: Option<Arc<StoredLayout>>,
-    /// The partitions of each store that owns any.
-    owned: BTreeMap<Uuid, PartitionSet>,
-    inventory: Inventory,
-    /// True if the store had no layout at the last step.
-    was_unsharded: bool,
-    /// True if a move may be able to go on.
-    is_due: bool,
-    /// Counts the changes of the statuses and of the peers.
-    version: u64,
-    /// The partitions with a transition that waits for the store.
-    committing: PartitionSet,
-    /// No bootstrap or purge begins before this time.
-    retry_ms: u64,
-    releases: BTreeMap<PartitionId, Release>,
-    /// The keys of `releases`.
-    releasing: PartitionSet,
-    /// After a release has failed, the earliest time of the next one.
-    postponed: BTreeMap<PartitionId, u64>,
-    /// For each released partition, our incarnation at that time if it had written there.
-    released_by: BTreeMap<PartitionId, ReplicaId>,
-    /// The releases of peers that wait for this node; at most one for each peer and partition.
-    confirmations: BTreeMap<(ReplicaId, PartitionId), Confirmation>,
-    broadcast: Broadcast,
-}
-
-impl Default for Shards {
-    fn default() -> Self {
-        Self {
-            layout: None,
-            owned: BTreeMap::new(),
-            inventory: Inventory::FULL,
-            was_unsharded: false,
-            is_due: false,
-            version: 0,
-            committing: PartitionSet::EMPTY,
-            retry_ms: 0,
-            releases: BTreeMap::new(),
-            releasing: PartitionSet::EMPTY,
-            postponed: BTreeMap::new(),
-            released_by: BTreeMap::new(),
-            confirmations: BTreeMap::new(),
-            broadcast: Broadcast::default(),
-        }
-    }
-}
-
-impl Shards {
-    pub(super) fn layout_id(&self) -> Option<LayoutId> {
-        self.layout.as_ref().map(|stored| stored.id)
-    }
-
-    /// Returns true if a layout decides which nodes have the partition.
-    pub(super) const fn is_sharded(&self, partition: PartitionId) -> bool {
-        self.layout.is_some() && PartitionSet::USER.contains(partition)
-    }
-
-    pub(super) fn owned_by(&self, store: Uuid) -> PartitionSet {
-        self.owned.get(&store).copied().unwrap_or_default()
-    }
-
-    pub(super) const fn is_bootstrapping(&self, partition: PartitionId) -> bool {
-        self.inventory.bootstrapping.contains(partition)
-    }
-
-    pub(super) const fn releasing(&self) -> PartitionSet {
-        self.releasing
-    }
-
-    /// Lets the moves go on at the end of this step.
-    pub(super) const fn wake(&mut self) {
-        self.is_due = true;
-    }
-
-    const fn record_change(&mut self) {
-        self.version += 1;
-        self.is_due = true;
-    }
-}
 
 impl Engine {
     /// Returns the status of this node; `None` without a layout.

@@ -7,7 +7,7 @@
 //! Invariants: every owner confirms, under our layout, on a connection that is still open (15). The
 //! store releases only the state that was confirmed (17). An evicted store releases nothing (20).
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 use grapevine_crdt::{ReplicaId, Seq};
 use grapevine_model::{LayoutId, PartitionId, PartitionSet, ReleaseCondition, Transition};
@@ -16,8 +16,10 @@ use uuid::Uuid;
 use crate::{
     Message,
     engine::{
-        core::{Engine, Step},
+        core::Engine,
         peer::PullReason,
+        state::shards::{ConfirmationRequest, Release},
+        step::Step,
     },
 };
 
@@ -29,31 +31,6 @@ const CONFIRMED_WITHIN_MS: u64 = 10_000;
 
 /// The pause after a release that has failed, in milliseconds.
 const RELEASE_RETRY_MS: u64 = 1_000;
-
-/// A running release.
-#[derive(Debug)]
-pub(super) struct Release {
-    began_ms: u64,
-    request: Option<Request>,
-}
-
-/// The request to confirm one state of the partition.
-#[derive(Debug)]
-struct Request {
-    id: u64,
-    steps: u64,
-    /// The time at which it is sent again, in case it was lost.
-    due_ms: u64,
-    /// The owners that have not confirmed yet.
-    awaited: BTreeSet<Uuid>,
-}
-
-impl Release {
-    /// Forgets the confirmations so far.
-    pub(super) fn restart(&mut self) {
-        self.request = None;
-    }
-}
 
 /// The connected owners that can confirm, by store.
 type Owners = BTreeMap<Uuid, ReplicaId>;
@@ -174,7 +151,7 @@ impl Engine {
         };
         let state = step.view.partition(partition);
         release.request.take_if(|it| it.steps != state.steps);
-        let request = release.request.get_or_insert_with(|| Request {
+        let request = release.request.get_or_insert_with(|| ConfirmationRequest {
             id: self.pulls.next_id(),
             steps: state.steps,
             due_ms: now_ms,

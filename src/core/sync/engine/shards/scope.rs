@@ -7,26 +7,14 @@
 use std::{collections::BTreeMap, sync::Arc};
 
 use grapevine_crdt::ReplicaId;
-use grapevine_model::{CommitRecord, PARTITIONS, PartitionId, PartitionSet, Root, root_term};
+use grapevine_model::{CommitRecord, PARTITIONS, PartitionId, PartitionSet, Root};
 use uuid::Uuid;
 
 use crate::{
     ShardStatus,
-    engine::{
-        Command, View,
-        core::{Engine, Step},
-    },
+    engine::{Command, View, core::Engine, step::Step},
     shard_report::ShortSummary,
 };
-
-/// Returns the root digest over some partitions.
-pub(in crate::engine) fn root_digest(view: &dyn View, partitions: PartitionSet) -> Root {
-    if partitions == PartitionSet::ALL {
-        return view.root();
-    }
-    let terms = partitions.iter().map(|id| root_term(id, view.summary(id)));
-    Root(terms.fold(0, u128::wrapping_add))
-}
 
 impl Engine {
     /// Returns the status that a node has reported since it connected.

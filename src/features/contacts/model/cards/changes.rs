@@ -10,10 +10,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use grapevine_crdt::Entity;
 
-use super::{
-    program::CardRead,
-    tag::{Fact, Facts, element_fact, fact, facts, slot},
-};
+use super::tag::{CardRead, Fact, Facts, element_fact, fact, facts, slot};
 use crate::{
     Region,
     attributes::Attributes,

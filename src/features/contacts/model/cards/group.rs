@@ -14,9 +14,9 @@ use super::{
     TAG_PROPERTY,
     changes::CardChanges,
     name::own_name,
-    program::{CardRead, CardSender},
+    program::CardSender,
     sent::{NO_NAME, SentCard, only_card, repaired},
-    tag::{CardTag, facts, member_fact},
+    tag::{CardRead, CardTag, facts, member_fact},
 };
 use crate::{
     attributes::{
@@ -24,9 +24,9 @@ use crate::{
     },
     draft::fit_group,
     edits::{Change, WriteStamp, diff},
-    identity::{id_of_uid, parse_uuid},
     membership::GroupName,
     raw_property::{MAX_RAW_PROPERTIES, RawProperty},
+    uid::{id_of_uid, parse_uuid},
     vcard::{
         convert::line_in,
         groups::{group_name, is_group, named},

@@ -27,9 +27,11 @@ pub use group::{
     is_group_card, stop_awaiting, uid_of_card,
 };
 pub use name::{MAX_CARD_NAME_BYTES, card_name, contact_of_card};
-pub use program::{CardCondition, CardRead, CardSender, Program};
-pub use put::{CardWrite, has_uid};
+pub use program::{CardCondition, CardSender, Program};
+pub use put::CardWrite;
 pub use sent::SentCard;
+pub use sent::has_uid;
+pub use tag::CardRead;
 pub use tag::CardTag;
 
 /// The property with the tag of a card. A program that keeps unknown properties returns it with its

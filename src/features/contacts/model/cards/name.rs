@@ -9,8 +9,8 @@ use grapevine_crdt::{Entity, FieldKey};
 
 use crate::{
     attributes::CARD_NAME,
-    identity::{id_of_uid, parse_uuid},
     rules::contact_key,
+    uid::{id_of_uid, parse_uuid},
 };
 
 /// Maximum number of bytes of the name of a card.

@@ -11,7 +11,7 @@ use grapevine_model::EntityVersion;
 use grapevine_util::codec;
 use serde::{Deserialize, Serialize};
 
-use super::tag::{CardTag, Fact, Facts, hash};
+use super::tag::{CardRead, CardTag, Fact, Facts, hash};
 use crate::{
     attributes::{AUTHORS, RECEIPT_PREFIX, TOUCHED, is_contact},
     edits::WriteStamp,
@@ -123,17 +123,6 @@ pub enum CardCondition {
     /// There is none, or its tag is not from this cluster.
     #[default]
     Missing,
-}
-
-/// The version that a program had read before it sent a card.
-#[derive(Clone, Debug, Serialize, Deserialize)]
-pub enum CardRead {
-    /// The card with this tag.
-    Version(CardTag),
-    /// Nothing: it adds the card.
-    Nothing,
-    /// It does not say.
-    Unknown,
 }
 
 /// The writer of a card, and all that it says about the version that it edited.

@@ -5,15 +5,15 @@
 //! somebody else changed the same field, the later value is shown and the other one is listed as a
 //! conflict.
 
-use grapevine_crdt::{Cell, Entity, FieldCell, LwwMap, Value};
+use grapevine_crdt::{Cell, Entity, FieldCell, Value};
 use serde::{Deserialize, Serialize};
 
 use super::{
     changes::{CardChanges, is_derived, link_lines},
     name::own_name,
-    program::{CardRead, CardSender},
-    sent::{OMITTED, SentCard},
-    tag::{CardTag, fact, facts},
+    program::CardSender,
+    sent::{OMITTED, SentCard, has_uid},
+    tag::{CardRead, CardTag, fact, facts},
 };
 use crate::{
     attributes::{
@@ -22,11 +22,11 @@ use crate::{
     },
     edits::{Change, WriteStamp, diff},
     element::Kind,
-    identity::id_of_uid,
     name_parts::{NameParts, NamePartsExt as _},
     photo::view::is_photo,
     raw_property::RawProperty,
     trash::before_deletion,
+    uid::id_of_uid,
     vcard::address_label,
 };
 
@@ -45,16 +45,6 @@ pub struct CardWrite {
     pub sender: CardSender,
     /// The version that the program had read, if that was the card of another contact.
     pub foreign_read: Option<CardRead>,
-}
-
-/// Returns true if the contact `id` has this `UID`.
-#[must_use]
-pub fn has_uid(id: &str, entity: &Entity, uid: &str) -> bool {
-    let own = LwwMap::new(entity).get(CARD_UID);
-    match own {
-        Some(own) => own == uid.as_bytes(),
-        None => uid == id || id_of_uid(uid) == id,
-    }
 }
 
 impl CardWrite {

@@ -13,13 +13,14 @@ use super::{
 };
 use crate::{
     Contact, Region,
-    attributes::Attributes,
+    attributes::{Attributes, CARD_UID},
     edits::draft_attributes,
-    identity::{id_of_uid, is_same_person},
+    identity::is_same_person,
     name_parts::{NameParts, NamePartsExt as _},
     photo::view::{PHOTO, is_photo},
     raw_property::RawProperty,
     rules::InvalidField,
+    uid::id_of_uid,
     vcard::{
         Card,
         groups::{Groups, named},
@@ -220,4 +221,14 @@ pub(super) fn repaired(mut card: RawCard) -> RawCard {
         }
     }
     card
+}
+
+/// Returns true if the contact `id` has this `UID`.
+#[must_use]
+pub fn has_uid(id: &str, entity: &Entity, uid: &str) -> bool {
+    let own = LwwMap::new(entity).get(CARD_UID);
+    match own {
+        Some(own) => own == uid.as_bytes(),
+        None => uid == id || id_of_uid(uid) == id,
+    }
 }

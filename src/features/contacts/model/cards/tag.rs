@@ -16,7 +16,6 @@ use grapevine_model::EntityVersion;
 use grapevine_util::codec;
 use serde::{Deserialize, Serialize};
 
-use super::program::CardRead;
 use crate::{
     attributes::{AWAITED_PREFIX, Attributes, FORMER_PREFIX, GROUP_PREFIX, KIND, is_bookkeeping},
     element::{Element, Kind},
@@ -207,4 +206,15 @@ fn hash_bytes(parts: &[&[u8]]) -> Fact {
     let hash = hasher.finalize();
     let first = hash.as_bytes().first_chunk();
     *first.expect("a hash has 32 bytes")
+}
+
+/// The version that a program had read before it sent a card.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub enum CardRead {
+    /// The card with this tag.
+    Version(CardTag),
+    /// Nothing: it adds the card.
+    Nothing,
+    /// It does not say.
+    Unknown,
 }

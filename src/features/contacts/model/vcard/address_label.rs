@@ -2,7 +2,6 @@
 //! 3.0, and in the parameter `LABEL` of an empty `ADR` in vCard 4.0 (RFC 6350, appendix A.2).
 
 use super::{
-    convert::line_in,
     fields::{WHOLE_ADDRESS, begins, label},
     lines::head,
     property::Property,
@@ -37,18 +36,6 @@ pub(crate) fn repeats(label: Option<&str>, addresses: &[ElementDraft]) -> bool {
         };
         own.split(' ')
             .any(|word| other.split(' ').any(|it| it == word))
-    })
-}
-
-/// Returns the line `raw` with the same parameters and another `text`.
-pub(crate) fn with_text(raw: &RawProperty, text: &str) -> Option<RawProperty> {
-    let line = line_in(raw, CardVersion::V3);
-    let head = &line[..head(line.as_bytes())?.len()];
-    Some(RawProperty {
-        property: LABEL.to_owned(),
-        version: CardVersion::V3.name().to_owned(),
-        line: format!("{head}:{}", escaped(text)),
-        ..raw.clone()
     })
 }
 

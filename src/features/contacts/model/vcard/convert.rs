@@ -5,7 +5,7 @@
 //! data (`ENCODING=b`, `data:`). Law: a converted line has the same meaning as before.
 
 use super::{
-    address_label,
+    address_label::{self, LABEL},
     fields::{OMIT_YEAR, day_line, read_day},
     lines::{Head, head},
     media_types::{MEDIA_TYPES, media_type_named},
@@ -263,6 +263,18 @@ fn one_line(line: &str) -> String {
     } else {
         line.to_owned()
     }
+}
+
+/// Returns the line `raw` with the same parameters and another `text`.
+pub(crate) fn with_label_text(raw: &RawProperty, text: &str) -> Option<RawProperty> {
+    let line = line_in(raw, CardVersion::V3);
+    let head = &line[..head(line.as_bytes())?.len()];
+    Some(RawProperty {
+        property: LABEL.to_owned(),
+        version: CardVersion::V3.name().to_owned(),
+        line: format!("{head}:{}", escaped(text)),
+        ..raw.clone()
+    })
 }
 
 #[cfg(test)]

@@ -370,7 +370,7 @@ impl<'a> Export<'a> {
     /// is none, or if an import would not read the text back.
     fn label_line(&self, text: &str) -> Option<String> {
         let source = self.raw.iter().find(|raw| address_label::is_source(raw))?;
-        let edited = address_label::with_text(source, text)?;
+        let edited = super::convert::with_label_text(source, text)?;
         let is_read = !address_label::is_shadowed(&edited, &self.contact.addresses)
             && reread(&edited, &[])?.address.as_deref() == Some(text);
         is_read.then(|| line_in(&edited, self.version))

@@ -18,7 +18,7 @@ use super::{
     property::Property,
     rejected::RejectedCard,
 };
-use crate::{draft::fit_group, identity::id_of_uid};
+use crate::{draft::fit_group, uid::id_of_uid};
 
 /// Maximum number of memberships of all groups in a file.
 pub(crate) const MAX_MEMBERSHIPS: usize = 1_000_000;

@@ -20,10 +20,10 @@ use crate::{
     attributes::{DEPARTMENT, ORGANIZATION},
     draft::{ContactDraft, fit_content, fit_group},
     element::{ElementDraft, Kind},
-    identity::{id_of_uid, parse_uuid},
     name_parts::{NameParts, NamePartsExt as _},
     raw_property::{MAX_RAW_BYTES, MAX_RAW_PROPERTIES, MAX_RAW_PROPERTY_BYTES, RawProperty},
     rules::{MAX_ADDRESS_PART_CHARS, MAX_ELEMENTS, TextRule, contact_key, scalar_rule},
+    uid::{id_of_uid, parse_uuid},
 };
 
 /// The property with the id of a contact, for ids that cannot be derived from a `UID`.

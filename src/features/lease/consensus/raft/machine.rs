@@ -179,3 +179,6 @@ impl RaftSnapshotBuilder<Types> for SnapshotBuilder {
         })
     }
 }
+
+/// A running voter, as `openraft` knows it.
+pub(crate) type Raft = openraft::Raft<Types, Machine>;

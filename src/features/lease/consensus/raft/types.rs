@@ -5,6 +5,8 @@
     reason = "the macro of openraft writes the type"
 )]
 
+use std::collections::BTreeMap;
+
 use openraft::type_config::alias;
 
 use crate::{
@@ -21,8 +23,6 @@ openraft::declare_raft_types!(
         Node = Voter,
 );
 
-/// A running voter, as `openraft` knows it.
-pub(crate) type Raft = openraft::Raft<Types, super::Machine>;
 pub(crate) type Entry = alias::EntryOf<Types>;
 pub(crate) type LogId = alias::LogIdOf<Types>;
 pub(crate) type Vote = alias::VoteOf<Types>;
@@ -30,3 +30,6 @@ pub(crate) type Membership = alias::StoredMembershipOf<Types>;
 pub(crate) type SnapshotMeta = alias::SnapshotMetaOf<Types>;
 /// The encoded leases, with the last entry of the log that they include.
 pub(crate) type Snapshot = alias::SnapshotOf<Types, Vec<u8>>;
+
+/// For each voter, an index that its log must reach.
+pub(crate) type MinIndexes = BTreeMap<VoterId, u64>;

@@ -11,11 +11,8 @@ use std::{collections::BTreeMap, sync::Mutex};
 
 use tokio_util::sync::CancellationToken;
 
-use super::{LeaseFile, Vote};
-use crate::{group::VoterId, peers::lock};
-
-/// For each voter, an index that its log must reach.
-pub(crate) type MinIndexes = BTreeMap<VoterId, u64>;
+use super::{LeaseFile, Vote, types::MinIndexes};
+use crate::{group::VoterId, mutex::lock};
 
 /// One voter's record of the logs of all voters.
 pub(crate) struct Witness {

@@ -1,0 +1,136 @@
+//! The texts in which the commands show contacts.
+
+use grapevine_client::{Contact, Photo, TrashEntry};
+use serde_json::Value;
+
+use crate::terminal::output::{counted, printable, rendered, table};
+
+/// Returns a contact as text, one line for each field that it has.
+pub(super) fn described(contact: &Contact) -> String {
+    let mut rows: Vec<(&str, String)> = vec![("name", printable(&contact.name))];
+    let labelled = |text: &str, label: Option<&str>| match label {
+        Some(label) => format!("{} ({})", printable(text), printable(label)),
+        None => printable(text),
+    };
+    if let Some(parts) = &contact.name_parts {
+        for (part, text) in [
+            ("prefix", &parts.prefix),
+            ("given name", &parts.given),
+            ("additional", &parts.additional),
+            ("family name", &parts.family),
+            ("suffix", &parts.suffix),
+        ] {
+            rows.extend(text.as_deref().map(|text| (part, printable(text))));
+        }
+    }
+    for phone in &contact.phones {
+        let mut text = labelled(&phone.number, phone.label.as_deref());
+        // A number that starts with `+` has its country code already.
+        let is_plain = !phone.number.trim_start().starts_with('+');
+        if let Some(e164) = phone.e164.as_deref().filter(|_| is_plain) {
+            text = format!("{text}: {}", printable(e164));
+        }
+        rows.push(("phone", text));
+    }
+    for email in &contact.emails {
+        rows.push(("e-mail", labelled(&email.address, email.label.as_deref())));
+    }
+    for url in &contact.urls {
+        rows.push(("url", labelled(&url.url, url.label.as_deref())));
+    }
+    for address in &contact.addresses {
+        let parts = [
+            &address.po_box,
+            &address.extended,
+            &address.street,
+            &address.locality,
+            &address.region,
+            &address.postal_code,
+            &address.country,
+        ];
+        let parts: Vec<&str> = parts.into_iter().flatten().map(String::as_str).collect();
+        let text = parts.join(", ").replace(['\r', '\n'], " ");
+        rows.push(("postal address", labelled(&text, address.label.as_deref())));
+    }
+    for (name, value) in [
+        ("nickname", &contact.nickname),
+        ("organization", &contact.organization),
+        ("department", &contact.department),
+        ("title", &contact.title),
+        ("birthday", &contact.birthday),
+        ("address", &contact.address),
+        ("note", &contact.note),
+    ] {
+        let lines = |value: &str| value.lines().map(printable).collect::<Vec<_>>().join("\n");
+        rows.extend(value.as_deref().map(|value| (name, lines(value))));
+    }
+    if !contact.groups.is_empty() {
+        rows.push(("groups", printable(&contact.groups.join(", "))));
+    }
+    if let Some(photo) = &contact.photo {
+        rows.push(("photo", photo_text(photo, &contact.id)));
+    }
+    if contact.revived {
+        let why = "yes: it was edited on one node while it was deleted on another";
+        rows.push(("revived", why.to_owned()));
+    }
+    if contact.conflicts > 0 {
+        let how = format!(
+            "{} (grapevine contacts conflicts {})",
+            contact.conflicts,
+            printable(&contact.id)
+        );
+        rows.push(("conflicts", how));
+    }
+    rows.push(("updated", contact.updated_at.clone()));
+    let mut table = table(["id", contact.id.as_str()]);
+    for (name, value) in rows {
+        table.add_row([name.to_owned(), value]);
+    }
+    rendered(&table)
+}
+
+/// Describes a photo for people: its type and size, or its address.
+pub(super) fn photo_text(photo: &Photo, id: &str) -> String {
+    match photo {
+        Photo::Unreadable { problem } => format!("cannot be read: {}", printable(problem)),
+        Photo::Elsewhere { uri } => format!("at {}", printable(uri)),
+        Photo::Stored {
+            media_type, bytes, ..
+        } => {
+            let size = sized(media_type, *bytes as u64);
+            format!("{size} (grapevine contacts photo get {})", printable(id))
+        }
+    }
+}
+
+/// Describes the photo in a conflict or a history, without its bytes. Returns `None` if `value` is
+/// not a photo.
+pub(super) fn photo_summary(value: &Value) -> Option<String> {
+    let media_type = value.get("media_type")?.as_str()?;
+    Some(sized(media_type, value.get("bytes")?.as_u64()?))
+}
+
+fn sized(media_type: &str, bytes: u64) -> String {
+    let size = counted(bytes, "byte", "bytes");
+    format!("{}, {size}", printable(media_type))
+}
+
+/// Returns the node of a write, with its access token if it had one.
+pub(super) fn writer(node: &str, author: Option<&str>) -> String {
+    printable(&author.map_or_else(|| node.to_owned(), |author| format!("{author} on {node}")))
+}
+
+/// Returns a text that tells entries with the same name apart.
+pub(super) fn note(entry: &TrashEntry) -> String {
+    match (&entry.contact, &entry.merged_into) {
+        (None, _) => "group".to_owned(),
+        (Some(_), Some(id)) => format!("merged into {id}"),
+        (Some(contact), None) => {
+            let phone = contact.phones.first().map(|phone| &phone.number);
+            let email = contact.emails.first().map(|email| &email.address);
+            let detail = contact.organization.as_ref().or(email).or(phone);
+            detail.map_or("-", String::as_str).to_owned()
+        }
+    }
+}

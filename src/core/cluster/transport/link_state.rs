@@ -1,0 +1,27 @@
+//! What the sender, the receiver and the writing task of a link share.
+
+use std::{
+    sync::{Arc, Mutex, MutexGuard, PoisonError},
+    time::Duration,
+};
+
+use grapevine_sync::engine::Activity;
+use tokio_util::sync::CancellationToken;
+
+use super::{Traffic, outbox::Outbox};
+
+/// The shared state of the two sides and the writing task of a link.
+#[derive(Debug)]
+pub(super) struct LinkState {
+    pub(super) outbox: Outbox,
+    pub(super) closed: CancellationToken,
+    pub(super) traffic: Arc<Traffic>,
+    pub(super) stalled_after: Duration,
+    pub(super) activity: Mutex<Activity>,
+}
+
+impl LinkState {
+    pub(super) fn activity(&self) -> MutexGuard<'_, Activity> {
+        self.activity.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}

@@ -1,0 +1,25 @@
+//! What an import or a check has found in a bundle.
+
+use grapevine_model::PartitionId;
+use grapevine_secret::Fingerprint;
+
+/// The result of an import.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct ImportStats {
+    /// The name of the node that wrote the bundle.
+    pub from: String,
+    /// The number of partitions in the bundle.
+    pub partitions: u64,
+    /// The number of entities in the bundle.
+    pub entities: u64,
+    /// The number of steps that changed something. 0 if this node already had everything.
+    pub changes: u64,
+    /// The number of partitions that were left out until the writer has rejoined them.
+    pub deferred: u64,
+    /// The partitions that the writer of the bundle has.
+    pub listed: Vec<PartitionId>,
+    /// The partitions with data in the bundle that this node does not have.
+    pub skipped: Vec<PartitionId>,
+    /// The secret that has sealed the file. Only [`verify`] sets it.
+    pub sealed_with: Option<Fingerprint>,
+}

@@ -1,0 +1,518 @@
+//! The entry of the engine: passes each event to the part that handles it.
+
+use grapevine_crdt::ReplicaId;
+use grapevine_model::{CompactVector, Cursor, HashedVector, PartitionId, PartitionSummary, Root};
+use rand::Rng;
+
+use super::{
+    Activity, Command, Divergence, Event, FetchRequest, KnownVector, ListRequest, Now, PullRequest,
+    Request, View,
+    core::Engine,
+    peer::PullReason,
+    push,
+    state::{evictions::Relation, relay::RelayState},
+    step::Step,
+    types::PageId,
+    validate,
+    violation::{MAX_VECTOR_ENTRIES, Violation},
+};
+use crate::{EncodingHints, Message, PeerInfo};
+
+/// A peer's description of itself in a request for a page.
+struct PullFields {
+    vector: CompactVector,
+    base: CompactVector,
+    open: bool,
+    fresh: bool,
+    hints: EncodingHints,
+}
+
+impl Engine {
+    /// Handles one event. Appends commands to `commands`, which must be executed in this order.
+    pub fn step(
+        &mut self,
+        now: Now,
+        event: Event,
+        view: &dyn View,
+        rng: &mut dyn Rng,
+        commands: &mut Vec<Command>,
+    ) {
+        let step = &mut Step {
+            now,
+            view,
+            commands,
+        };
+        self.follow_store(step);
+        match event {
+            Event::PeerUp(info) => self.peer_up(step, &info),
+            Event::PeerDown(peer) => self.peer_down(step, peer),
+            Event::Received(peer, message) => self.on_message(step, peer, message),
+            Event::Committed(records) => self.push(step, records),
+            Event::Applied(ticket, outcome) => self.on_applied(step, ticket, outcome),
+            Event::ApplyFailed(ticket) => self.on_apply_failed(step, ticket),
+            Event::Activity(peer, activity) => self.record_activity(now, peer, activity),
+            Event::MessagesLost(replica) => {
+                if let Some(peer) = self.peers.up(replica) {
+                    peer.relay = RelayState::new(now);
+                }
+                self.probe(step, replica);
+            }
+            Event::PushesDropped(peer) => self.probe(step, peer),
+            Event::ProbeAll => self.probe_all(step),
+            Event::Poll(number) => self.poll(step, number),
+            Event::Reports(reports) => self.import_reports(step, reports),
+            Event::MemberList {
+                members,
+                evicted,
+                read,
+                alone,
+            } => {
+                let has_new = !self.evictions.knows_all(&evicted);
+                let has_evictions = !evicted.is_empty();
+                self.update_evictions(step.view, &members, evicted);
+                if has_new {
+                    self.exclude_evicted();
+                }
+                // An eviction can be listed before the vector covers it. Its member leaves the list
+                // only after that.
+                if has_new || (has_evictions && self.gc.members().any(|it| !members.contains(&it)))
+                {
+                    self.gc.require_member_list(step.view);
+                }
+                self.on_member_list(members, read, alone);
+            }
+            Event::HorizonAdvanced => self.gc.rescan(),
+            Event::Collected(partition, succeeded) => self.on_collected(step, partition, succeeded),
+            Event::Compared(repair, ids) => self.on_comparison(step, repair, ids),
+            Event::Tick => self.tick(step, rng),
+        }
+        self.move_partitions(step);
+    }
+
+    /// Returns the complete partitions that differ from a peer's copy although both have the same
+    /// writes.
+    #[must_use]
+    pub fn divergences(&self, now: Now) -> Vec<Divergence> {
+        self.divergences.list(now)
+    }
+
+    /// Records a peer's version vector of a partition.
+    pub(super) fn record_vector(
+        &mut self,
+        step: &Step<'_>,
+        peer: ReplicaId,
+        partition: PartitionId,
+        vector: HashedVector,
+    ) {
+        if let Some(peer) = self.peers.up(peer) {
+            let ours = step.view.partition(partition);
+            peer.record_vector(partition, KnownVector::new(vector, ours));
+        }
+    }
+
+    fn peer_up(&mut self, step: &mut Step<'_>, info: &PeerInfo) {
+        let peer = info.replica;
+        self.forget_work(step.now, peer);
+        let is_metered = info.metered || self.config.metered;
+        self.peers.connect(peer, info.store, is_metered, step.now);
+        if let Some(stored) = self.reports.stored.get_mut(&peer) {
+            stored.is_outdated = self.config.rules.replaces_reports;
+        }
+        self.links_changed(step);
+        self.announce(step, &[peer]);
+        self.probe(step, peer);
+        self.start_transfers(step);
+    }
+
+    fn peer_down(&mut self, step: &mut Step<'_>, peer: ReplicaId) {
+        self.forget_work(step.now, peer);
+        self.links_changed(step);
+        self.start_transfers(step);
+    }
+
+    /// Drops all work with a peer, because its frames may have been lost with the connection.
+    fn forget_work(&mut self, now: Now, peer: ReplicaId) {
+        self.pulls.interrupt(|pull| pull.peer == peer);
+        self.interrupt_rejoin(peer);
+        self.forget_repair(peer);
+        self.divergences.forget_peer(peer);
+        self.forget_moves(peer);
+        self.peers.disconnect(peer, now);
+    }
+
+    /// Records what the link to a peer does. While bytes of a page arrive, no transfer from the
+    /// peer is stalled, because the other pages may wait behind that one.
+    fn record_activity(&mut self, now: Now, replica: ReplicaId, activity: Activity) {
+        let Some(peer) = self.peers.up(replica) else {
+            return;
+        };
+        peer.is_pushing |= activity.push;
+        peer.has_moved |= activity.page || activity.sending;
+        if activity.congested {
+            peer.relay.record_congestion(now);
+        }
+        if activity.page {
+            peer.page_bytes_ms = now.monotonic_ms;
+        }
+    }
+
+    fn on_message(&mut self, step: &mut Step<'_>, sender: ReplicaId, message: Message) {
+        let Some(peer) = self.peers.up(sender) else {
+            return;
+        };
+        peer.last_heard_ms = step.now.monotonic_ms;
+        peer.is_unresponsive = false;
+        let result = self.dispatch(step, sender, message);
+        if let Err(violation) = result {
+            self.forget_work(step.now, sender);
+            self.links_changed(step);
+            self.pulls.forget_interrupted_from(sender);
+            self.interrupted_rejoin = None;
+            if matches!(violation, Violation::OurWrites(_)) {
+                step.commands.push(Command::NewIncarnation);
+            }
+            let reason = violation.to_string();
+            step.commands.push(Command::Disconnect(sender, reason));
+        }
+        self.start_transfers(step);
+    }
+
+    #[expect(
+        clippy::too_many_lines,
+        reason = "there is one arm for each message, which only calls its handler"
+    )]
+    fn dispatch(
+        &mut self,
+        step: &mut Step<'_>,
+        sender: ReplicaId,
+        message: Message,
+    ) -> Result<(), Violation> {
+        match message {
+            Message::Hello(_) | Message::CallHello(..) => return Err(Violation::Hello),
+            Message::Gossip { .. } | Message::Call { .. } => {}
+            Message::Pull { partition, .. }
+            | Message::RejoinPull { partition, .. }
+            | Message::List { partition, .. }
+            | Message::Fetch { partition, .. }
+                if !self.serves(sender, partition) => {}
+            Message::Confirm {
+                release,
+                layout,
+                partition,
+                summary,
+            } => self.on_confirm(step, sender, (release, layout, partition), summary),
+            Message::Confirmed {
+                release,
+                layout,
+                partition,
+                is_confirmed,
+            } => self.on_confirmed(step, sender, (release, layout, partition), is_confirmed),
+            Message::Probe { root } => self.on_probe(step, sender, root),
+            Message::InSync { root } => {
+                self.record_comparison(step, sender, root);
+            }
+            Message::Reports(reports) => self.receive_reports(step, sender, reports)?,
+            Message::Summaries { root, partitions } => {
+                self.on_summaries(step, sender, root, &partitions)?;
+            }
+            Message::Pull {
+                pull,
+                page,
+                partition,
+                vector,
+                open,
+                fresh,
+                base,
+                cursor,
+                hints,
+            } => {
+                let reported = PullFields {
+                    vector,
+                    base,
+                    open,
+                    fresh,
+                    hints,
+                };
+                self.serve(step, sender, (pull, page, partition), cursor, &reported)?;
+            }
+            Message::Delta {
+                pull,
+                page,
+                partition,
+                clock,
+                delta,
+            } => {
+                let page_id = (pull, page, partition);
+                self.on_delta(step, sender, page_id, clock, delta)?;
+            }
+            Message::Push { clock, records } => push::receive(self, step, sender, clock, records)?,
+            Message::Behind {
+                pull,
+                page,
+                partition,
+                vector,
+                frontier,
+            } => self.on_behind(step, sender, (pull, page, partition), &vector, &frontier)?,
+            Message::RejoinPull {
+                pull,
+                page,
+                partition,
+                vector,
+                cursor,
+                hints,
+            } => {
+                let page_id = (pull, page, partition);
+                self.serve_state(step, sender, page_id, (&vector, hints), cursor)?;
+            }
+            Message::Unknown {
+                pull,
+                page,
+                partition,
+                unclaimed,
+                table,
+            } => self.on_unknown_vector(step, sender, (pull, page, partition), unclaimed, table)?,
+            Message::State {
+                pull,
+                page,
+                partition,
+                clock,
+                state,
+            } => self.on_state_page(step, sender, (pull, page, partition), clock, state)?,
+            Message::List {
+                pull,
+                page,
+                partition,
+                cursor,
+            } => {
+                let request = ListRequest {
+                    pull,
+                    page,
+                    partition,
+                    cursor,
+                };
+                Self::serve_listing(step, sender, request)?;
+            }
+            Message::Listing {
+                pull,
+                page,
+                partition,
+                listing,
+            } => self.on_listing(step, sender, (pull, page, partition), listing)?,
+            Message::Fetch {
+                pull,
+                page,
+                partition,
+                ids,
+            } => {
+                let request = FetchRequest {
+                    pull,
+                    page,
+                    partition,
+                    ids,
+                };
+                Self::serve_cells(step, sender, request)?;
+            }
+            Message::Cells {
+                pull,
+                page,
+                partition,
+                clock,
+                handled,
+                entities,
+            } => {
+                let page_id = (pull, page, partition);
+                self.on_cells(step, sender, page_id, clock, (handled, entities))?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Records a peer's root digest. Returns true if it equals ours.
+    pub(super) fn record_root(
+        &mut self,
+        step: &mut Step<'_>,
+        sender: ReplicaId,
+        root: Root,
+    ) -> bool {
+        let scope = self.scope(sender);
+        let Some(peer) = self.peers.up(sender) else {
+            return false;
+        };
+        let agrees = peer.record_root(root, step.view, scope);
+        if agrees {
+            self.record_member_contact();
+            self.divergences.forget_peer(sender);
+            self.agrees_while_evicted(step, sender);
+        }
+        agrees
+    }
+
+    /// Records the response to a probe. Returns true if its root digest equals ours.
+    fn record_comparison(&mut self, step: &mut Step<'_>, sender: ReplicaId, root: Root) -> bool {
+        if let Some(peer) = self.peers.up(sender)
+            && !std::mem::replace(&mut peer.has_compared, true)
+            && let Some(probed_ms) = peer.probed_ms
+        {
+            peer.window
+                .record_response(step.now.monotonic_ms - probed_ms);
+        }
+        self.record_root(step, sender, root)
+    }
+
+    /// Answers a probe.
+    fn on_probe(&mut self, step: &mut Step<'_>, sender: ReplicaId, root: Root) {
+        if let Some(peer) = self.peers.up(sender) {
+            peer.served_ms = None;
+        }
+        let (ours, scope) = (self.shared_root(step.view, sender), self.scope(sender));
+        let response = if self.record_root(step, sender, root) {
+            Message::InSync { root: ours }
+        } else {
+            let summary = |partition| {
+                let shared = scope
+                    .contains(partition)
+                    .then(|| step.view.summary(partition));
+                shared.unwrap_or_default()
+            };
+            Message::Summaries {
+                root: ours,
+                partitions: PartitionId::all().map(summary).collect(),
+            }
+        };
+        step.send(sender, response);
+    }
+
+    /// Handles the summaries of a peer whose root digest differs from ours. Pulls the partitions
+    /// that differ.
+    fn on_summaries(
+        &mut self,
+        step: &mut Step<'_>,
+        sender: ReplicaId,
+        root: Root,
+        partitions: &[PartitionSummary],
+    ) -> Result<(), Violation> {
+        validate::summaries(root, partitions)?;
+        if self.record_comparison(step, sender, root) {
+            return Ok(());
+        }
+        let relation = self.relation(sender);
+        if relation != Relation::Normal {
+            self.summaries_while_evicted(step, sender, relation, partitions);
+        }
+        let (is_catching_up, scope) = (self.is_catching_up(sender), self.scope(sender));
+        let Some(peer) = self.peers.up(sender) else {
+            return Ok(());
+        };
+        for (partition, theirs) in scope.iter().map(|id| (id, &partitions[id.index()])) {
+            let ours = step.view.summary(partition);
+            if ours.vector_hash == theirs.vector_hash {
+                peer.record_vector(partition, KnownVector::Ours(step.view.partition(partition)));
+                if relation != Relation::Normal || (theirs.open && is_catching_up) {
+                    continue;
+                }
+                if !ours.open && !theirs.open {
+                    if ours.digest == theirs.digest {
+                        self.divergences.agree(sender, partition);
+                    } else {
+                        self.divergences.differ(step, sender, partition);
+                    }
+                    continue;
+                }
+            }
+            if ours != *theirs && relation == Relation::Normal {
+                peer.schedule_pull(partition, PullReason::Differs(*theirs));
+            }
+        }
+        if self.repair.is_none()
+            && let Some(partition) = self.divergences.due(step, sender)
+        {
+            self.begin_repair(step, sender, partition);
+        }
+        Ok(())
+    }
+
+    /// Handles a request for a page. The request also contains the peer's version vector.
+    fn serve(
+        &mut self,
+        step: &mut Step<'_>,
+        sender: ReplicaId,
+        page_id: PageId,
+        cursor: Option<Cursor>,
+        reported: &PullFields,
+    ) -> Result<(), Violation> {
+        let (pull, page, partition) = page_id;
+        let peer_partition = (sender, partition);
+        validate::compact_vector(partition, &reported.base)?;
+        let vector = self.decode_vector(step.view, peer_partition, &reported.vector)?;
+        let ours = step.view.partition(partition);
+        let base = vector.as_ref().and_then(|vector| {
+            let base = reported.base.resolve(vector);
+            base.or_else(|| reported.base.resolve(&ours.hashed()))
+        });
+        let (Some(vector), Some(base)) = (vector, base) else {
+            self.send_unknown(step, sender, page_id);
+            if ours.vector.is_empty()
+                && let Some(peer) = self.peers.up(sender)
+            {
+                peer.schedule_pull(partition, PullReason::Ahead);
+            }
+            return Ok(());
+        };
+        validate::vector(partition, vector.vector(), step.view)?;
+        if base.vector().len() > MAX_VECTOR_ENTRIES {
+            return Err(Violation::LongVector(partition));
+        }
+        let Some(peer) = self.peers.up(sender) else {
+            return Ok(());
+        };
+        peer.served_ms = Some(step.now.monotonic_ms);
+        if !reported.hints.has_earlier_vector {
+            if !ours.vector.includes(vector.vector()) {
+                peer.schedule_pull(partition, PullReason::Ahead);
+            } else if reported.open {
+                peer.schedule_pull(partition, PullReason::Open);
+            }
+        }
+        let request = PullRequest {
+            pull,
+            page,
+            partition,
+            base: base.into_vector(),
+            cursor,
+            vector_encoding: self.vector_encoding(
+                step.view,
+                peer_partition,
+                vector.clone(),
+                reported.hints,
+            ),
+        };
+        let fresh = reported.fresh && vector.vector().is_empty();
+        let is_behind_frontier = Self::lacks_our_frontier(step.view, partition, vector.vector());
+        self.record_vector(step, sender, partition, vector);
+        let checks_frontier = self.config.rules.checks_frontier_of_pulls;
+        // An evicted store needs our horizon to end a rejoin.
+        let is_horizon = partition == PartitionId::checkpoints() && step.view.layout().is_some();
+        let is_suspended = !self.exchanges(sender, partition) && !is_horizon;
+        if !fresh && (is_suspended || (is_behind_frontier && checks_frontier)) {
+            Self::send_behind(step, sender, &request);
+        } else {
+            let request = Request::Page(request);
+            step.commands.push(Command::Serve(sender, request));
+        }
+        Ok(())
+    }
+
+    fn tick(&mut self, step: &mut Step<'_>, rng: &mut dyn Rng) {
+        self.shards.wake();
+        self.interrupt_stalled(step);
+        self.report(step);
+        self.reconcile(step);
+        self.start_transfers(step);
+        self.recheck(step);
+        self.collect(step);
+        self.probe_random(step, rng);
+        for peer in self.peers.iter_up() {
+            peer.is_pushing = false;
+        }
+    }
+}

@@ -1,0 +1,106 @@
+//! A running rejoin: the pages that it has received, and the checks of the next one.
+
+use grapevine_crdt::{ReplicaId, Timestamp};
+use grapevine_model::{
+    EntityCells, EntityId, Frontier, HashedVector, Op, PartitionId, RejoinBuilder, StatePage,
+};
+
+use crate::engine::{
+    request_encoding::RequestEncoding, step::Step, types::PageId, validate, violation::Violation,
+};
+
+/// The transfer of a peer's whole state of a partition.
+#[derive(Debug)]
+pub(crate) struct RejoinSession {
+    pub(crate) id: u64,
+    pub(crate) peer: ReplicaId,
+    pub(crate) partition: PartitionId,
+    /// The number of pages requested.
+    pub(crate) next_page: u32,
+    /// True if the page that was requested last has not arrived yet.
+    pub(crate) is_request_in_flight: bool,
+    pub(crate) encoding: RequestEncoding,
+    /// When the last page was requested.
+    pub(crate) requested_ms: u64,
+    pub(crate) cursor: Option<EntityId>,
+    /// The vector of the first page.
+    pub(crate) vector: Option<HashedVector>,
+    pub(crate) builder: RejoinBuilder,
+    /// The GC frontier of the last page, once it has arrived.
+    pub(crate) frontier: Option<Frontier>,
+    pub(crate) announced: Timestamp,
+    pub(crate) pending_applies: usize,
+    pub(crate) is_finishing: bool,
+    /// The barrier for the peer's horizon, once all pages have arrived.
+    pub(crate) horizon_barrier: Option<u64>,
+}
+
+impl RejoinSession {
+    pub(crate) fn is_from(&self, peer: ReplicaId) -> bool {
+        self.peer == peer
+    }
+
+    pub(crate) fn awaits(&self, peer: ReplicaId, (id, page, partition): PageId) -> bool {
+        self.is_request_in_flight
+            && self.id == id
+            && self.peer == peer
+            && self.partition == partition
+            && self.next_page.checked_sub(1) == Some(page)
+    }
+
+    /// Checks that a page is a valid response to the last request.
+    pub(crate) fn check(
+        &self,
+        page: &StatePage,
+        announced: Timestamp,
+        step: &Step<'_>,
+    ) -> Result<(), Violation> {
+        let partition = self.partition;
+        validate::clock(announced, step.now)?;
+        validate::vector(partition, &page.vector, step.view)?;
+        validate::frontier(partition, &page.vector, &page.frontier, Some(announced))?;
+        let first_vector = self.vector.as_ref();
+        if first_vector.is_some_and(|first| !page.vector.includes(first.vector())) {
+            return Err(Violation::VectorWentBack(partition));
+        }
+        let mut after = self.cursor.as_ref();
+        for entity in &page.entities {
+            if after.is_some_and(|after| *after >= entity.id) {
+                return Err(Violation::Order(entity.id.clone()));
+            }
+            after = Some(&entity.id);
+            validate::state(partition, entity, announced, step.view)?;
+        }
+        match &page.next {
+            Some(next) if page.entities.last().is_none_or(|last| last.id != *next) => {
+                Err(Violation::Cursor(partition))
+            }
+            Some(_) | None => Ok(()),
+        }
+    }
+
+    /// Takes a page. Returns its cells.
+    pub(crate) fn accept_page(
+        &mut self,
+        page: StatePage,
+        vector: HashedVector,
+        announced: Timestamp,
+    ) -> Vec<EntityCells> {
+        self.is_request_in_flight = false;
+        self.encoding.reset();
+        self.announced = self.announced.max(announced);
+        self.vector.get_or_insert(vector);
+        self.cursor.clone_from(&page.next);
+        if page.next.is_none() {
+            self.frontier = Some(page.frontier);
+        }
+        self.builder.add(page.entities)
+    }
+
+    /// Returns the operation that finishes the rejoin.
+    pub(crate) fn claim(&mut self, ours: &Frontier) -> Op {
+        let vector = self.vector.take().unwrap_or_default().into_vector();
+        let theirs = self.frontier.take().unwrap_or_default();
+        self.builder.finish(self.partition, vector, &theirs, ours)
+    }
+}

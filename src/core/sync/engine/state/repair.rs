@@ -1,0 +1,137 @@
+//! A running repair: its next request, and the checks of the responses.
+
+use std::collections::BTreeSet;
+
+use grapevine_crdt::{ReplicaId, Timestamp};
+use grapevine_model::{EntityCells, EntityId, ListingPage, PartitionId};
+
+use crate::{
+    Message,
+    engine::{Now, step::Step, types::PageId, validate, violation::Violation},
+};
+
+/// Maximum number of entities in one request.
+pub(crate) const MAX_IDS_FETCHED: usize = 1_000;
+
+/// Maximum number of entries in one page of a listing.
+pub const MAX_ENTRIES_LISTED: usize = 10_000;
+
+/// What a repair waits for.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum RepairPhase {
+    Listing,
+    Comparison,
+    Cells,
+    Commit,
+}
+
+/// A running repair.
+#[derive(Debug)]
+pub(crate) struct RepairSession {
+    pub(crate) id: u64,
+    pub(crate) peer: ReplicaId,
+    pub(crate) partition: PartitionId,
+    /// The number of requests sent.
+    pub(crate) next_page: u32,
+    pub(crate) phase: RepairPhase,
+    /// The time of its last progress.
+    pub(crate) progress_ms: u64,
+    /// The entity after which the listing goes on.
+    pub(crate) cursor: Option<EntityId>,
+    /// True if the last page of the listing has arrived.
+    pub(crate) is_listing_complete: bool,
+    /// The entities to fetch, in order.
+    pub(crate) ids: Vec<EntityId>,
+    /// How many of them the last request named.
+    pub(crate) ids_requested: usize,
+}
+
+impl RepairSession {
+    pub(crate) fn is_from(&self, peer: ReplicaId) -> bool {
+        self.peer == peer
+    }
+
+    pub(crate) fn awaits(
+        &self,
+        peer: ReplicaId,
+        (id, page, partition): PageId,
+        phase: RepairPhase,
+    ) -> bool {
+        self.phase == phase
+            && self.id == id
+            && self.peer == peer
+            && self.partition == partition
+            && self.next_page.checked_sub(1) == Some(page)
+    }
+
+    /// Returns the next request.
+    pub(crate) fn next_request(&mut self, now: Now) -> Message {
+        let page = self.next_page;
+        self.next_page = page.saturating_add(1);
+        self.progress_ms = now.monotonic_ms;
+        if self.ids.is_empty() {
+            self.phase = RepairPhase::Listing;
+            return Message::List {
+                pull: self.id,
+                page,
+                partition: self.partition,
+                cursor: self.cursor.clone(),
+            };
+        }
+        self.phase = RepairPhase::Cells;
+        self.ids_requested = self.ids.len().min(MAX_IDS_FETCHED);
+        Message::Fetch {
+            pull: self.id,
+            page,
+            partition: self.partition,
+            ids: self.ids[..self.ids_requested].to_vec(),
+        }
+    }
+
+    pub(crate) fn check_listing(&self, listing: &ListingPage) -> Result<(), Violation> {
+        let partition = self.partition;
+        if listing.entries.len() > MAX_ENTRIES_LISTED {
+            return Err(Violation::LongListing(partition));
+        }
+        let mut after = self.cursor.as_ref();
+        for (id, _) in &listing.entries {
+            validate::cursor(partition, Some(id))?;
+            if after.is_some_and(|after| after >= id) {
+                return Err(Violation::Order(id.clone()));
+            }
+            after = Some(id);
+        }
+        match &listing.next {
+            Some(next) if after != Some(next) || listing.entries.is_empty() => {
+                Err(Violation::Cursor(partition))
+            }
+            Some(_) | None => Ok(()),
+        }
+    }
+
+    pub(crate) fn check_cells(
+        &self,
+        handled: usize,
+        entities: &[EntityCells],
+        announced: Timestamp,
+        step: &Step<'_>,
+    ) -> Result<(), Violation> {
+        validate::clock(announced, step.now)?;
+        if handled == 0 || handled > self.ids_requested {
+            return Err(Violation::Cursor(self.partition));
+        }
+        let requested: BTreeSet<&EntityId> = self.ids[..handled].iter().collect();
+        let mut after = None;
+        for entity in entities {
+            if after.is_some_and(|after| after >= &entity.id) {
+                return Err(Violation::Order(entity.id.clone()));
+            }
+            after = Some(&entity.id);
+            if !requested.contains(&entity.id) {
+                return Err(Violation::NotRequested(entity.id.clone()));
+            }
+            validate::entity(self.partition, entity, announced, step.view)?;
+        }
+        Ok(())
+    }
+}

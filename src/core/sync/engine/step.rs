@@ -1,0 +1,19 @@
+//! The context of one step of the engine.
+
+use grapevine_crdt::ReplicaId;
+
+use super::{Command, Now, View};
+use crate::Message;
+
+/// The input and the output of one step.
+pub(super) struct Step<'a> {
+    pub(super) now: Now,
+    pub(super) view: &'a dyn View,
+    pub(super) commands: &'a mut Vec<Command>,
+}
+
+impl Step<'_> {
+    pub(super) fn send(&mut self, peer: ReplicaId, message: Message) {
+        self.commands.push(Command::Send(peer, message));
+    }
+}

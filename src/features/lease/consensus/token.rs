@@ -1,0 +1,47 @@
+//! Fencing tokens: each holder of a lease gets a greater one than all holders before.
+
+use std::fmt;
+
+use grapevine_model::TOKEN_LIMIT;
+use serde::{Deserialize, Serialize};
+
+/// A fencing token: a number that is greater for every new holder of a lease. It fits into a JSON
+/// number exactly.
+#[derive(
+    Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize,
+)]
+pub struct Token(pub(crate) u64);
+
+impl Token {
+    /// The token with this number.
+    #[must_use]
+    pub const fn new(number: u64) -> Self {
+        Self(number)
+    }
+
+    /// Returns the number.
+    #[must_use]
+    pub const fn get(self) -> u64 {
+        self.0
+    }
+
+    /// Returns a token above all that a group can have given out after this one. Returns `None` if
+    /// that leaves no room.
+    pub(crate) fn after_group(self) -> Option<Self> {
+        let token = self.0.saturating_add(TOKENS_PER_GROUP);
+        (token <= TOKEN_LIMIT - TOKENS_PER_GROUP).then_some(Self(token))
+    }
+}
+
+impl fmt::Display for Token {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.0.fmt(f)
+    }
+}
+
+/// A fence from this number on leaves no room: the voters do not continue above it. The rest of the
+/// tokens is kept for later groups.
+pub(crate) const FENCE_LIMIT: u64 = TOKEN_LIMIT - (TOKENS_PER_GROUP << 8);
+
+/// How many tokens a new group leaves out: enough for 34 years with 1,000 holders a second.
+const TOKENS_PER_GROUP: u64 = 1 << 40;
