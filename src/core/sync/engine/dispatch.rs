@@ -47,7 +47,7 @@ impl Engine {
             Event::PeerUp(info) => self.peer_up(step, &info),
             Event::PeerDown(peer) => self.peer_down(step, peer),
             Event::Received(peer, message) => self.on_message(step, peer, message),
-            Event::Committed(records) => self.push(step, records),
+            Event::Committed(records) => push::send(self, step, records),
             Event::Applied(ticket, outcome) => self.on_applied(step, ticket, outcome),
             Event::ApplyFailed(ticket) => self.on_apply_failed(step, ticket),
             Event::Activity(peer, activity) => self.record_activity(now, peer, activity),
@@ -86,7 +86,9 @@ impl Engine {
             Event::Compared(repair, ids) => self.on_comparison(step, repair, ids),
             Event::Tick => self.tick(step, rng),
         }
-        self.move_partitions(step);
+        if self.shards.layout.is_some() {
+            self.move_partitions(step);
+        }
     }
 
     /// Returns the complete partitions that differ from a peer's copy although both have the same
@@ -110,6 +112,22 @@ impl Engine {
         }
     }
 
+    /// Takes the layout and the presence of the partitions from the store. Each step begins so.
+    fn follow_store(&mut self, step: &mut Step<'_>) {
+        let inventory = step.view.inventory();
+        if inventory != self.shards.inventory {
+            let gained = inventory.present.difference(self.shards.inventory.present);
+            self.shards.inventory = inventory;
+            self.shards.record_change();
+            self.share(step, gained);
+        }
+        let stored = step.view.layout();
+        if stored.map(|stored| stored.id) != self.shards.layout_id() {
+            self.change_layout(step, stored.cloned());
+        }
+        self.shards.was_unsharded = stored.is_none();
+    }
+
     fn peer_up(&mut self, step: &mut Step<'_>, info: &PeerInfo) {
         let peer = info.replica;
         self.forget_work(step.now, peer);
@@ -119,7 +137,9 @@ impl Engine {
             stored.is_outdated = self.config.rules.replaces_reports;
         }
         self.links_changed(step);
-        self.announce(step, &[peer]);
+        if self.shards.layout.is_some() {
+            self.announce(step, &[peer]);
+        }
         self.probe(step, peer);
         self.start_transfers(step);
     }

@@ -45,6 +45,7 @@ mod reports;
 mod request;
 mod request_encoding;
 mod rules;
+mod scope;
 mod shards;
 mod state;
 mod status;

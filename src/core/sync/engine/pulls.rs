@@ -13,7 +13,7 @@
 use std::collections::BTreeSet;
 
 use grapevine_crdt::{ReplicaId, Timestamp};
-use grapevine_model::{DeltaPage, PartitionId};
+use grapevine_model::{DeltaPage, Frontier, PartitionId};
 
 use super::{
     View,
@@ -429,6 +429,25 @@ impl Engine {
             }
             self.probe(step, replica);
         }
+    }
+
+    /// Records that the pull with this id has brought all that a peer has of a partition.
+    /// Only the barriers of a layout need that.
+    pub(super) fn record_complete(&mut self, replica: ReplicaId, partition: PartitionId, id: u64) {
+        if self.shards.layout.is_some()
+            && let Some(peer) = self.peers.up(replica)
+        {
+            peer.completed.insert(partition, id);
+            self.shards.wake();
+        }
+    }
+
+    /// Returns true if taking over this GC frontier has to wait for the horizon of its source
+    /// (invariant 21). A source that has collected nothing lacks no tombstone.
+    pub(super) fn needs_horizon(&self, partition: PartitionId, frontier: &Frontier) -> bool {
+        self.config.rules.waits_for_horizon
+            && self.shards.is_sharded(partition)
+            && !frontier.is_empty()
     }
 }
 

@@ -1,4 +1,4 @@
-//! Pushes: writes that peers send as soon as they are made.
+//! Pushes: a node sends its writes to its peers as soon as they are durable, and stores theirs.
 //!
 //! The writer thread decides whether writes are missing before a record. The engine cannot decide
 //! this, because the earlier records may still wait to be committed. While this node pulls a
@@ -14,6 +14,8 @@
 //! A stored record is forwarded to the peers that have no link to its writer (`topology`). With a
 //! layout, that is so only for the partitions of the system.
 
+use std::sync::Arc;
+
 use grapevine_crdt::{ReplicaId, Timestamp};
 use grapevine_model::{Claim, CommitRecord, Op, Outcome, PartitionId};
 
@@ -22,6 +24,20 @@ use super::{
     violation::Violation,
 };
 
+/// Pushes local writes to all peers. With a layout, a peer gets only those of its partitions.
+pub(super) fn send(engine: &Engine, step: &mut Step<'_>, records: Arc<[CommitRecord]>) {
+    let peers = engine.peers.all_up();
+    if peers.is_empty() || records.is_empty() {
+        return;
+    }
+    if engine.shards.layout.is_some() {
+        engine.push_to_replicas(step, peers, &records);
+    } else {
+        step.commands.push(Command::Push(peers, records));
+    }
+}
+
+/// Stores the writes that a peer has pushed.
 pub(super) fn receive(
     engine: &mut Engine,
     step: &mut Step<'_>,

@@ -61,7 +61,7 @@ impl Engine {
                 let Report { origin, serial, .. } = stored.report;
                 !relay.has(origin, serial)
                     && if Some(origin) == step.view.replica() {
-                        self.needs_report(replica, &relay, origin)
+                        self.shards.layout.is_none() || self.needs_report(replica, &relay, origin)
                     } else {
                         !is_new && self.must_relay(step.view, stored, replica)
                     }

@@ -12,14 +12,19 @@
 use std::{collections::BTreeSet, sync::Arc};
 
 use grapevine_crdt::ReplicaId;
+use grapevine_model::PartitionSet;
 
 use super::{
     KnownVector, View,
     core::Engine,
     relay::MAX_BATCH,
-    state::{relay::Urgency, reports::StoredReport},
+    state::{
+        relay::Urgency,
+        reports::{Broadcast, StoredReport},
+    },
     step::Step,
     topology::Topology,
+    view::root_digest,
     violation::Violation,
 };
 use crate::{MAX_REPORTED, Message, Report};
@@ -81,7 +86,9 @@ impl Engine {
             }
             let (origin, status) = (report.origin, self.reported_status(report.origin));
             is_polled |= self.store_report(step, Some(sender), report);
-            self.follow_status(origin, status);
+            if self.reported_status(origin) != status {
+                self.follow_status(origin, status);
+            }
         }
         if is_polled {
             self.update_topology(step);
@@ -227,7 +234,7 @@ impl Engine {
         }
         if let Some(urgency) = self.reports.due.or_else(|| self.routine_report(step)) {
             self.issue_report(step, urgency);
-        } else {
+        } else if self.shards.layout.is_some() {
             self.report_to_replicas(step);
         }
         self.relay_reports(step);
@@ -265,7 +272,11 @@ impl Engine {
     /// Returns true if all peers have to hear of a change since our report `last`.
     pub(super) fn has_news(&self, step: &Step<'_>, last: &Report) -> bool {
         let age_ms = step.now.monotonic_ms.saturating_sub(self.reports.issued_ms);
-        self.has_writes_for_all(step.view, last, age_ms)
+        let has_writes = match &last.shards {
+            Some(shards) if !self.is_polled() => self.has_writes_for_all(step.view, shards, age_ms),
+            Some(_) | None => last.root != step.view.root(),
+        };
+        has_writes
             || self.has_new_status(last)
             || (self.open_polls()).any(|poll| !last.polls_seen.contains(&poll))
             || (last.catching_up && !self.is_fetching())
@@ -273,12 +284,21 @@ impl Engine {
             || (self.gc.members().take(MAX_REPORTED)).any(|it| last.cut.entries(it).is_none())
     }
 
+    /// Returns true if our partitions have changed since the report `last`.
+    fn has_new_status(&self, last: &Report) -> bool {
+        last.shards.as_ref().map(|shards| shards.status) != self.shards.status()
+    }
+
     /// Makes a new report for all peers.
     pub(super) fn issue_report(&mut self, step: &Step<'_>, urgency: Urgency) {
         if step.view.replica().is_some() {
             self.make_report(step, urgency);
             self.reports.issued_ms = step.now.monotonic_ms;
-            self.record_broadcast(step, self.reports.serial);
+            self.reports.broadcast = Broadcast {
+                serial: self.reports.serial,
+                system: root_digest(step.view, PartitionSet::SYSTEM),
+                reported_ms: step.now.monotonic_ms,
+            };
         }
     }
 

@@ -9,14 +9,11 @@ use grapevine_crdt::ReplicaId;
 use grapevine_model::{PartitionId, PartitionSet};
 
 use crate::{
-    Message, Report,
+    Message, Report, ShardReport,
     engine::{
         View,
         core::Engine,
-        state::{
-            relay::{RelayState, Urgency},
-            reports::Broadcast,
-        },
+        state::relay::{RelayState, Urgency},
         step::Step,
         view::root_digest,
     },
@@ -55,15 +52,6 @@ impl Engine {
         }
     }
 
-    /// Records that all peers get our report with this serial.
-    pub(in crate::engine) fn record_broadcast(&mut self, step: &Step<'_>, serial: u64) {
-        self.shards.broadcast = Broadcast {
-            serial,
-            system: root_digest(step.view, PartitionSet::SYSTEM),
-            reported_ms: step.now.monotonic_ms,
-        };
-    }
-
     /// Returns true if a peer needs our newest report.
     pub(in crate::engine) fn needs_report(
         &self,
@@ -71,39 +59,29 @@ impl Engine {
         relay: &RelayState,
         us: ReplicaId,
     ) -> bool {
-        self.shards.layout.is_none()
-            || !relay.has(us, self.shards.broadcast.serial)
-            || self.scope(peer) != PartitionSet::SYSTEM
+        !relay.has(us, self.reports.broadcast.serial) || self.scope(peer) != PartitionSet::SYSTEM
     }
 
-    /// Returns true if our partitions have changed since the report `last`.
-    pub(in crate::engine) fn has_new_status(&self, last: &Report) -> bool {
-        last.shards.as_ref().map(|shards| shards.status) != self.shard_status()
-    }
-
-    /// Returns true if all peers have to hear of writes since the report `last`. The last report to
+    /// Returns true if all peers have to hear of writes since we reported `shards`. The last report to
     /// all of them is `age_ms` old.
     pub(in crate::engine) fn has_writes_for_all(
         &self,
         view: &dyn View,
-        last: &Report,
+        shards: &ShardReport,
         age_ms: u64,
     ) -> bool {
-        let Some(shards) = last.shards.as_ref().filter(|_| !self.is_polled()) else {
-            return last.root != view.root();
-        };
         let member_list = PartitionId::member_list();
         let reported = (member_list, view.summary(member_list).into());
         !shards.summaries().any(|summary| summary == reported)
-            || (root_digest(view, PartitionSet::SYSTEM) != self.shards.broadcast.system
+            || (root_digest(view, PartitionSet::SYSTEM) != self.reports.broadcast.system
                 && age_ms >= self.pause_ms(self.peers.all_up().len()))
     }
 
     /// Reports new writes to the other replicas of our partitions, if that is due.
     pub(in crate::engine) fn report_to_replicas(&mut self, step: &Step<'_>) {
-        let broadcast = self.shards.broadcast;
+        let broadcast = self.reports.broadcast;
         let age_ms = step.now.monotonic_ms.saturating_sub(broadcast.reported_ms);
-        if self.shards.layout.is_none() || age_ms < self.config.report_period_ms {
+        if age_ms < self.config.report_period_ms {
             return;
         }
         let mut replicas = self.peers.all_up();
@@ -119,7 +97,7 @@ impl Engine {
         let is_due = |last: &Report| !self.has_news(step, last) && last.root != step.view.root();
         if ours.is_some_and(|stored| is_due(&stored.report)) {
             self.make_report(step, Urgency::Routine);
-            self.shards.broadcast.reported_ms = step.now.monotonic_ms;
+            self.reports.broadcast.reported_ms = step.now.monotonic_ms;
         }
     }
 

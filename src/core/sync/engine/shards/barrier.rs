@@ -5,26 +5,11 @@
 //! the id of the next one.
 
 use grapevine_crdt::ReplicaId;
-use grapevine_model::{Frontier, PartitionId};
+use grapevine_model::PartitionId;
 
 use crate::engine::{core::Engine, peer::PullReason, step::Step};
 
 impl Engine {
-    /// Records that the pull with this id has brought all that a peer has of a partition.
-    pub(in crate::engine) fn record_complete(
-        &mut self,
-        replica: ReplicaId,
-        partition: PartitionId,
-        id: u64,
-    ) {
-        if self.shards.layout.is_some()
-            && let Some(peer) = self.peers.up(replica)
-        {
-            peer.completed.insert(partition, id);
-            self.shards.wake();
-        }
-    }
-
     pub(super) fn has_passed(
         &self,
         replica: ReplicaId,
@@ -36,18 +21,6 @@ impl Engine {
             .get(replica)
             .and_then(|it| it.completed.get(&partition));
         completed.is_some_and(|id| *id >= barrier)
-    }
-
-    /// Returns true if taking over this GC frontier has to wait for the horizon of its source
-    /// (invariant 21). A source that has collected nothing lacks no tombstone.
-    pub(in crate::engine) fn needs_horizon(
-        &self,
-        partition: PartitionId,
-        frontier: &Frontier,
-    ) -> bool {
-        self.config.rules.waits_for_horizon
-            && self.shards.is_sharded(partition)
-            && !frontier.is_empty()
     }
 
     /// Returns true if this node has the horizon that a peer had at `barrier`. If not, it pulls the

@@ -21,11 +21,7 @@ use grapevine_crdt::{ReplicaId, Timestamp};
 use grapevine_model::{Claim, Op, PartitionId, PartitionSet, StoredLayout, Transition};
 use uuid::Uuid;
 
-use super::{
-    core::Engine,
-    state::{shards::Shards, tickets::Purpose},
-    step::Step,
-};
+use super::{core::Engine, state::tickets::Purpose, step::Step};
 use crate::ShardStatus;
 
 /// No bootstrap or purge begins for this long after the store refused one, in milliseconds.
@@ -35,16 +31,7 @@ impl Engine {
     /// Returns the status of this node; `None` without a layout.
     #[must_use]
     pub fn shard_status(&self) -> Option<ShardStatus> {
-        let Shards {
-            inventory,
-            releasing,
-            ..
-        } = self.shards;
-        Some(ShardStatus::new(
-            self.shards.layout_id()?,
-            inventory,
-            releasing,
-        ))
+        self.shards.status()
     }
 
     /// Returns the last reported status of each other store, also of those that are down.
@@ -64,23 +51,7 @@ impl Engine {
         self.shards.version
     }
 
-    /// Takes the layout and the presence of the partitions from the store. Each step begins so.
-    pub(super) fn follow_store(&mut self, step: &mut Step<'_>) {
-        let inventory = step.view.inventory();
-        if inventory != self.shards.inventory {
-            let gained = inventory.present.difference(self.shards.inventory.present);
-            self.shards.inventory = inventory;
-            self.shards.record_change();
-            self.share(step, gained);
-        }
-        let stored = step.view.layout();
-        if stored.map(|stored| stored.id) != self.shards.layout_id() {
-            self.change_layout(step, stored.cloned());
-        }
-        self.shards.was_unsharded = stored.is_none();
-    }
-
-    fn change_layout(&mut self, step: &mut Step<'_>, stored: Option<Arc<StoredLayout>>) {
+    pub(super) fn change_layout(&mut self, step: &mut Step<'_>, stored: Option<Arc<StoredLayout>>) {
         let layout = stored.as_ref().map(|stored| Arc::clone(&stored.layout));
         self.shards.layout = stored;
         self.shards.owned.clear();
@@ -114,11 +85,11 @@ impl Engine {
         self.announce(step, &peers);
     }
 
-    /// Lets all moves go on, if one may be able to. Each step ends so.
+    /// Lets all moves go on, if one may be able to. Each step with a layout ends so.
     pub(super) fn move_partitions(&mut self, step: &mut Step<'_>) {
         // Before the member list is read, any store may be evicted.
         let is_due = std::mem::take(&mut self.shards.is_due);
-        if !is_due || self.shards.layout.is_none() || !self.gc.has_member_list() {
+        if !is_due || !self.gc.has_member_list() {
             return;
         }
         self.advance_confirmations(step);

@@ -1,4 +1,4 @@
-//! The scope of sync with a peer: the partitions that both nodes have, under the same layout.
+//! The scope of sync under a layout: the partitions that both nodes have, if their layouts are equal.
 //!
 //! Invariant 14: nodes with different layouts exchange only the partitions of the system. A layout
 //! only rises, and a node reports only a durable one. So a node that gets a request has at least
@@ -7,7 +7,7 @@
 use std::{collections::BTreeMap, sync::Arc};
 
 use grapevine_crdt::ReplicaId;
-use grapevine_model::{CommitRecord, PARTITIONS, PartitionId, PartitionSet, Root};
+use grapevine_model::{CommitRecord, PARTITIONS, PartitionId, PartitionSet};
 use uuid::Uuid;
 
 use crate::{
@@ -17,35 +17,21 @@ use crate::{
 };
 
 impl Engine {
-    /// Returns the status that a node has reported since it connected.
-    pub(in crate::engine) fn reported_status(&self, replica: ReplicaId) -> Option<ShardStatus> {
-        let stored = self.reports.stored.get(&replica);
-        let report = &stored.filter(|stored| !stored.is_outdated)?.report;
-        Some(report.shards.as_ref()?.status)
-    }
-
     /// Returns the status of a node that has our layout.
-    pub(super) fn matching_status(&self, replica: ReplicaId) -> Option<ShardStatus> {
+    pub(in crate::engine) fn matching_status(&self, replica: ReplicaId) -> Option<ShardStatus> {
         let ours = self.shards.layout_id()?;
         let status = self.reported_status(replica);
         status.filter(|status| status.layout == ours || !self.config.rules.compares_layouts)
     }
 
     /// Returns true if the store is evicted, and so takes no part in moves (invariant 20).
-    pub(super) fn is_excluded(&self, store: Uuid) -> bool {
+    pub(in crate::engine) fn is_excluded(&self, store: Uuid) -> bool {
         self.config.rules.excludes_evicted_replicas && self.evictions.is_evicted(store)
     }
 
-    fn is_unsharded(&self, replica: ReplicaId) -> bool {
-        self.shards.layout.is_none() && self.reported_status(replica).is_none()
-    }
-
-    /// Returns the partitions that this node and a peer compare.
-    pub(in crate::engine) fn scope(&self, replica: ReplicaId) -> PartitionSet {
+    /// Returns the partitions that this node and a peer compare, if one of them has a layout.
+    pub(in crate::engine) fn sharded_scope(&self, replica: ReplicaId) -> PartitionSet {
         let present = self.shards.inventory.present;
-        if self.is_unsharded(replica) {
-            return present;
-        }
         // An evicted store does not rejoin user data from another one.
         let are_evicted = self.is_excluded(self.config.store)
             && (self.peers.get(replica)).is_some_and(|peer| self.is_excluded(peer.store));
@@ -54,37 +40,13 @@ impl Engine {
         theirs.intersection(present).union(PartitionSet::SYSTEM)
     }
 
-    /// Returns the root digest over the partitions that this node and a peer compare.
-    pub(in crate::engine) fn shared_root(&self, view: &dyn View, replica: ReplicaId) -> Root {
-        root_digest(view, self.scope(replica))
-    }
-
-    /// Returns true if this node takes data of a present partition from a peer.
-    pub(in crate::engine) fn takes(&self, replica: ReplicaId, partition: PartitionId) -> bool {
-        self.scope(replica).contains(partition) && !self.shards.releasing.contains(partition)
-    }
-
-    /// Returns true if this node answers a peer's request for data of a partition. A peer that gets
-    /// no response learns the reason from our report, or from the member list.
-    pub(in crate::engine) fn serves(&self, replica: ReplicaId, partition: PartitionId) -> bool {
-        let is_whole = self.shards.inventory.present.contains(partition)
-            || !self.config.rules.serves_whole_partitions;
-        let has_our_layout =
-            || self.matching_status(replica).is_some() && !self.is_excluded(self.config.store);
-        PartitionSet::SYSTEM.contains(partition)
-            || (is_whole && (self.is_unsharded(replica) || has_our_layout()))
-    }
-
-    /// Pushes local writes to the peers that have their partitions.
-    pub(in crate::engine) fn push(&self, step: &mut Step<'_>, records: Arc<[CommitRecord]>) {
-        let peers = self.peers.all_up();
-        if peers.is_empty() || records.is_empty() {
-            return;
-        }
-        if self.shards.layout.is_none() {
-            step.commands.push(Command::Push(peers, records));
-            return;
-        }
+    /// Pushes local writes to those of `peers` that have their partitions.
+    pub(in crate::engine) fn push_to_replicas(
+        &self,
+        step: &mut Step<'_>,
+        peers: Vec<ReplicaId>,
+        records: &Arc<[CommitRecord]>,
+    ) {
         let written: PartitionSet = records.iter().map(|record| record.partition).collect();
         let mut receivers: BTreeMap<PartitionSet, Vec<ReplicaId>> = BTreeMap::new();
         for peer in peers {
@@ -99,7 +61,7 @@ impl Engine {
         }
         for (partitions, peers) in receivers {
             let records = if partitions == written {
-                Arc::clone(&records)
+                Arc::clone(records)
             } else {
                 let selected = records
                     .iter()
@@ -110,16 +72,13 @@ impl Engine {
         }
     }
 
-    /// Handles a report of a node that had the status `before`.
+    /// Handles a report of a node that changes its status from `before`.
     pub(in crate::engine) fn follow_status(
         &mut self,
         origin: ReplicaId,
         before: Option<ShardStatus>,
     ) {
         let status = self.reported_status(origin);
-        if status == before {
-            return;
-        }
         self.shards.record_change();
         let layout = |status: Option<ShardStatus>| status.map(|status| status.layout);
         self.change_scope(origin, layout(status) != layout(before));
@@ -150,7 +109,7 @@ impl Engine {
     }
 
     /// Begins to compare partitions that have become present with their other replicas.
-    pub(super) fn share(&mut self, step: &Step<'_>, gained: PartitionSet) {
+    pub(in crate::engine) fn share(&mut self, step: &Step<'_>, gained: PartitionSet) {
         for (origin, stored) in &mut self.reports.stored {
             let theirs = stored.report.shards.as_ref().map(|it| it.status.present);
             if theirs.is_some_and(|theirs| !theirs.intersection(gained).is_empty()) {

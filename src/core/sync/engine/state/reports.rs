@@ -39,6 +39,7 @@ pub(crate) struct Reports {
     pub(crate) serial: u64,
     /// The time of the newest report that all peers get.
     pub(crate) issued_ms: u64,
+    pub(crate) broadcast: Broadcast,
     /// Set if our next report must be made at once, and how soon metered peers need it.
     pub(crate) due: Option<Urgency>,
     /// True if this node has stored writes since its last report that it cannot push.

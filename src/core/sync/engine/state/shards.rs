@@ -9,7 +9,7 @@ use grapevine_crdt::ReplicaId;
 use grapevine_model::{Inventory, LayoutId, PartitionId, PartitionSet, StoredLayout};
 use uuid::Uuid;
 
-use super::reports::Broadcast;
+use crate::ShardStatus;
 
 /// The state of sharding.
 #[derive(Debug)]
@@ -37,7 +37,6 @@ pub(crate) struct Shards {
     pub(crate) released_by: BTreeMap<PartitionId, ReplicaId>,
     /// The releases of peers that wait for this node; at most one for each peer and partition.
     pub(crate) confirmations: BTreeMap<(ReplicaId, PartitionId), Confirmation>,
-    pub(crate) broadcast: Broadcast,
 }
 
 impl Default for Shards {
@@ -56,7 +55,6 @@ impl Default for Shards {
             postponed: BTreeMap::new(),
             released_by: BTreeMap::new(),
             confirmations: BTreeMap::new(),
-            broadcast: Broadcast::default(),
         }
     }
 }
@@ -64,6 +62,12 @@ impl Default for Shards {
 impl Shards {
     pub(crate) fn layout_id(&self) -> Option<LayoutId> {
         self.layout.as_ref().map(|stored| stored.id)
+    }
+
+    /// Returns the status of this node; `None` without a layout.
+    pub(crate) fn status(&self) -> Option<ShardStatus> {
+        let layout = self.layout_id()?;
+        Some(ShardStatus::new(layout, self.inventory, self.releasing))
     }
 
     /// Returns true if a layout decides which nodes have the partition.
