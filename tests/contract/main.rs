@@ -6,6 +6,7 @@ mod support;
 
 mod calls;
 mod corpus;
+mod invariants;
 mod layers;
 mod merging;
 mod openapi;
