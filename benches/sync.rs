@@ -16,7 +16,7 @@ use grapevine_model::{
 use grapevine_store::{DeltaBudget, Edit, MemoryRows, State, WriteBatch, read_delta};
 use grapevine_sync::{
     Message, PROTOCOL_VERSION, PeerInfo,
-    engine::{Command, Engine, EngineConfig, Event, Now, PullRequest, Request, Ticket, View},
+    engine::{Engine, EngineCommand, EngineConfig, Event, Now, PullRequest, Request, Ticket, View},
 };
 use grapevine_util::codec;
 use rand::{SeedableRng, rngs::Xoshiro256PlusPlus};
@@ -187,30 +187,30 @@ impl Pair {
     fn execute(
         &mut self,
         number: usize,
-        command: Command,
+        command: EngineCommand,
     ) -> Option<(Ticket, grapevine_store::Outcome)> {
         let node = &mut self.nodes[number];
         match command {
-            Command::Send(_, message) => self.send(number, &message),
-            Command::Serve(_, Request::Page(request)) => {
+            EngineCommand::Send(_, message) => self.send(number, &message),
+            EngineCommand::Serve(_, Request::Page(request)) => {
                 let message = node.data.page(&request);
                 self.send(number, &message);
             }
-            Command::Apply {
+            EngineCommand::Apply {
                 ticket,
                 op,
                 announced,
             } => return Some((ticket, node.data.apply(op, announced))),
-            Command::Push(..)
-            | Command::Serve(..)
-            | Command::Collect { .. }
-            | Command::Compare(_)
-            | Command::Warn(_)
-            | Command::NewIncarnation
-            | Command::RenewIncarnation(_)
-            | Command::Returned(_)
-            | Command::Disconnect(..)
-            | Command::Diverged(..) => {
+            EngineCommand::Push(..)
+            | EngineCommand::Serve(..)
+            | EngineCommand::Collect { .. }
+            | EngineCommand::Compare(_)
+            | EngineCommand::Warn(_)
+            | EngineCommand::NewIncarnation
+            | EngineCommand::RenewIncarnation(_)
+            | EngineCommand::Returned(_)
+            | EngineCommand::Disconnect(..)
+            | EngineCommand::Diverged(..) => {
                 panic!("unexpected command {command:?}")
             }
         }

@@ -31,8 +31,8 @@ mod hlc;
 mod lww_map;
 mod malformed;
 mod observation;
+mod offline_write;
 mod or_map;
-mod outside;
 mod pn_counter;
 mod raw_bytes;
 mod request;
@@ -52,10 +52,10 @@ pub use hlc::{ClockError, HybridClock, Timestamp};
 pub use lww_map::LwwMap;
 pub use malformed::Malformed;
 pub use observation::Observation;
+pub use offline_write::{FieldOutcome, OfflineWrite};
 pub use or_map::{
     Deadline, Entry, GenerationId, LazyOrMap, LiveField, OrMap, OrMapWrite, Part, SharedLifetimes,
 };
-pub use outside::{OutsideEdit, Verdict};
 pub use pn_counter::{
     CounterError, MAX_COUNT, MAX_DELETED_TALLIES, MAX_REQUESTS, MAX_TALLIES, PnCounter, TallyCount,
 };

@@ -9,7 +9,7 @@ use grapevine_model::{PartitionId, PartitionState, PartitionSummary, Root};
 use grapevine_store::{MemoryRows, State, WriteBatch};
 use grapevine_sync::{
     Message, PROTOCOL_VERSION, PeerInfo,
-    engine::{Command, Engine, EngineConfig, Event, Now, View, check_hello},
+    engine::{Engine, EngineCommand, EngineConfig, Event, Now, View, check_hello},
 };
 use rand::{SeedableRng, rngs::Xoshiro256PlusPlus};
 
@@ -63,7 +63,7 @@ pub(super) fn run(bytes: &[u8]) {
         };
         engine.step(now, event, &view, &mut rng, &mut commands);
         for command in commands.drain(..) {
-            let Command::Apply {
+            let EngineCommand::Apply {
                 ticket,
                 op,
                 announced,

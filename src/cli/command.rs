@@ -52,11 +52,11 @@ const ALIASES: &[(&str, &[&str])] = &[
 )]
 struct Cli {
     #[command(subcommand)]
-    command: Command,
+    command: CliCommand,
 }
 
 #[derive(Debug, Subcommand)]
-enum Command {
+enum CliCommand {
     Serve(serve::Serve),
     Dev(dev::Dev),
     #[cfg(feature = "contacts")]
@@ -107,7 +107,7 @@ pub fn run() -> ExitCode {
     // Only the user may read the files that a command writes: data, backups, dumps, tokens. The
     // program that `lock` runs and the manual pages keep the mask of the user.
     #[cfg(unix)]
-    if !matches!(cli.command, Command::Lock(_) | Command::Man(_)) {
+    if !matches!(cli.command, CliCommand::Lock(_) | CliCommand::Man(_)) {
         rustix::process::umask(rustix::fs::Mode::RWXG | rustix::fs::Mode::RWXO);
     }
     let runtime = match grapevine_store::runtime_builder().build() {
@@ -116,37 +116,37 @@ pub fn run() -> ExitCode {
     };
     let result = runtime.block_on(async {
         match cli.command {
-            Command::Serve(serve) => done(serve.run().await),
-            Command::Dev(dev) => done(dev.run().await),
+            CliCommand::Serve(serve) => done(serve.run().await),
+            CliCommand::Dev(dev) => done(dev.run().await),
             #[cfg(feature = "contacts")]
-            Command::Contacts(contacts) => done(contacts.run().await),
-            Command::Counter(counter) => done(counter.run().await),
-            Command::Kv(kv) => done(kv.run().await),
-            Command::Map(map) => done(map.run().await),
-            Command::Set(set) => set.run().await,
-            Command::Topic(topic) => done(topic.run().await),
-            Command::Lock(lock) => lock.run().await,
-            Command::Lease(lease) => done(lease.run().await),
-            Command::Batch(batch) => done(batch.run().await),
-            Command::Watch(watch) => done(watch.run().await),
-            Command::Cluster(cluster) => done(cluster.run().await),
-            Command::Ping(ping) => ping.run().await,
-            Command::Health(health) => done(health.run().await),
-            Command::Stress(stress) => done(stress.run().await),
-            Command::Verify(verify) => verify.run(),
-            Command::Compact(compact) => compact.run(),
-            Command::RepairClock(repair) => repair.run(),
-            Command::Secret(secret) => done(secret.run()),
-            Command::Cert(cert) => done(cert.run()),
-            Command::Bundle(bundle) => done(bundle.run().await),
-            Command::Backup(backup) => done(backup.run().await),
-            Command::Restore(restore) => done(restore.run().await),
-            Command::Recover(recover) => done(recover.run().await),
-            Command::Dump(dump) => done(dump.run().await),
-            Command::Load(load) => done(load.run().await),
-            Command::Token(token) => token.run().await,
-            Command::Completions(completions) => done(completions.run::<Cli>()),
-            Command::Man(man) => done(man.run::<Cli>()),
+            CliCommand::Contacts(contacts) => done(contacts.run().await),
+            CliCommand::Counter(counter) => done(counter.run().await),
+            CliCommand::Kv(kv) => done(kv.run().await),
+            CliCommand::Map(map) => done(map.run().await),
+            CliCommand::Set(set) => set.run().await,
+            CliCommand::Topic(topic) => done(topic.run().await),
+            CliCommand::Lock(lock) => lock.run().await,
+            CliCommand::Lease(lease) => done(lease.run().await),
+            CliCommand::Batch(batch) => done(batch.run().await),
+            CliCommand::Watch(watch) => done(watch.run().await),
+            CliCommand::Cluster(cluster) => done(cluster.run().await),
+            CliCommand::Ping(ping) => ping.run().await,
+            CliCommand::Health(health) => done(health.run().await),
+            CliCommand::Stress(stress) => done(stress.run().await),
+            CliCommand::Verify(verify) => verify.run(),
+            CliCommand::Compact(compact) => compact.run(),
+            CliCommand::RepairClock(repair) => repair.run(),
+            CliCommand::Secret(secret) => done(secret.run()),
+            CliCommand::Cert(cert) => done(cert.run()),
+            CliCommand::Bundle(bundle) => done(bundle.run().await),
+            CliCommand::Backup(backup) => done(backup.run().await),
+            CliCommand::Restore(restore) => done(restore.run().await),
+            CliCommand::Recover(recover) => done(recover.run().await),
+            CliCommand::Dump(dump) => done(dump.run().await),
+            CliCommand::Load(load) => done(load.run().await),
+            CliCommand::Token(token) => token.run().await,
+            CliCommand::Completions(completions) => done(completions.run::<Cli>()),
+            CliCommand::Man(man) => done(man.run::<Cli>()),
         }
     });
     runtime.shutdown_timeout(THREADS_ABANDONED_AFTER);

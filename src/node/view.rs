@@ -133,8 +133,8 @@ impl ClusterView for NodeView {
         self.driver.clock_fault()
     }
 
-    fn times_fault(&self) -> Option<String> {
-        self.driver.times_fault()
+    fn future_timestamps_error(&self) -> Option<String> {
+        self.driver.future_timestamps_error()
     }
 
     fn catching_up(&self) -> Option<String> {

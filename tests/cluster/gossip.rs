@@ -4,7 +4,7 @@
 use std::net::SocketAddr;
 
 use chitchat::{ChitchatId, Serializable};
-use grapevine_cluster::{MAX_DATAGRAM_BYTES, driver::MAX_CARRIED_BYTES};
+use grapevine_cluster::{MAX_DATAGRAM_BYTES, driver::MAX_FALLBACK_BYTES};
 use grapevine_node::Node;
 use grapevine_secret::{Keyring, Secret, Secrets};
 use grapevine_sync::Message;
@@ -55,15 +55,20 @@ async fn gossip_goes_on_beyond_a_datagram(secrets: Secrets) {
     eve.say(&Message::Gossip {
         message: crowd.into(),
     });
-    let carried = |node: &Node| (node.gossip_totals().carried, node.sync_totals().carried);
+    let sent_over_tcp = |node: &Node| {
+        (
+            node.gossip_totals().sent_over_tcp,
+            node.sync_totals().sent_over_tcp,
+        )
+    };
     eventually("Ann's gossip reaches Bob over TCP", async || {
-        let (requests, sent) = carried(&ann);
+        let (requests, sent) = sent_over_tcp(&ann);
         (requests > 0 && sent > 0).then_some(())
     })
     .await;
     // Bob now knows all these nodes, so his messages are as long.
     eventually("Bob answers over TCP", async || {
-        let (requests, sent) = carried(&bob);
+        let (requests, sent) = sent_over_tcp(&bob);
         (requests > 5 && sent > 5).then_some(())
     })
     .await;
@@ -87,7 +92,7 @@ async fn gossip_goes_on_beyond_a_datagram(secrets: Secrets) {
     // The first link may be closed by now: the test did not read what Ann sent on it.
     let eve = RawPeer::connect_with(&ann, "eve", 8, &keyring).await;
     eve.say(&Message::Gossip {
-        message: vec![1; MAX_CARRIED_BYTES + 1].into(),
+        message: vec![1; MAX_FALLBACK_BYTES + 1].into(),
     });
     eve.say(&Message::Gossip {
         message: vec![1; 10].into(),

@@ -20,7 +20,7 @@ use crate::{
 };
 
 /// The longest time that a bundle takes.
-const MAX_CARRIED_MS: u64 = 4_000;
+const MAX_FALLBACK_MS: u64 = 4_000;
 /// How often a bundle is imported at most.
 const MAX_IMPORTS: u32 = 3;
 
@@ -60,7 +60,7 @@ impl World {
         for import in 0..self.rng.random_range(1..=MAX_IMPORTS) {
             let other = self.rng.random_range(0..self.nodes.len());
             let carried_to = if import == 0 { to } else { other };
-            let carried_ms = self.rng.random_range(1..=MAX_CARRIED_MS);
+            let carried_ms = self.rng.random_range(1..=MAX_FALLBACK_MS);
             self.after(
                 carried_ms,
                 SimEvent::Imports(carried_to, Arc::clone(&bundle)),

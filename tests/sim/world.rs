@@ -13,7 +13,7 @@ use grapevine_store::{compare_listing, read_delta, read_entities, read_listing, 
 use grapevine_sync::{
     Message,
     engine::{
-        Backlog, Command, Comparison, Engine, EngineConfig, Event, Now, PullRequest, Request,
+        Backlog, Comparison, Engine, EngineCommand, EngineConfig, Event, Now, PullRequest, Request,
     },
 };
 use rand::{RngExt, SeedableRng, rngs::Xoshiro256PlusPlus};

@@ -13,8 +13,8 @@ use super::{
     slot::Slot,
 };
 use crate::{
-    CausalContext, Cell, Dot, Field, FieldCell, FieldKey, Observation, OutsideEdit, Rank,
-    Timestamp, Value, Verdict,
+    CausalContext, Cell, Dot, Field, FieldCell, FieldKey, FieldOutcome, Observation, OfflineWrite,
+    Rank, Timestamp, Value,
 };
 
 /// Maximum number of offline edits of one key that wait for writes which their clients had read.
@@ -31,7 +31,7 @@ pub struct OrMapWrite<'a> {
     dot: Dot,
     time: Timestamp,
     now_ms: u64,
-    client: Option<(&'a Observation, OutsideEdit<'a>)>,
+    client: Option<(&'a Observation, OfflineWrite<'a>)>,
     /// The generation that new data joins; `None` if the key is absent for the writer.
     generation: Option<Generation>,
     /// A later cell replaces an earlier one of the same field.
@@ -63,7 +63,7 @@ impl<'a> OrMapWrite<'a> {
     pub fn offline(
         mut self,
         observation: &'a Observation,
-        edit: OutsideEdit<'a>,
+        edit: OfflineWrite<'a>,
         is_behind: bool,
     ) -> Self {
         // The client's earlier edits may have ended the generation that it read, or begun another.
@@ -117,11 +117,11 @@ impl<'a> OrMapWrite<'a> {
             return None;
         };
         match edit.decide(key.clone(), value, self.dot) {
-            Verdict::Written(cell) | Verdict::Beaten(cell, _) => {
+            FieldOutcome::Written(cell) | FieldOutcome::Beaten(cell, _) => {
                 self.cells.push(cell);
                 None
             }
-            Verdict::Unchanged | Verdict::Lost(_) => {
+            FieldOutcome::Unchanged | FieldOutcome::Lost(_) => {
                 // Only increments are left to cancel.
                 self.cancellation
                     .take_if(|it| it.observation.counts.is_empty());
@@ -262,7 +262,7 @@ impl<'a> OrMapWrite<'a> {
         &self,
         cells: impl IntoIterator<Item = &'a Cell>,
         nothing: &'e CausalContext,
-    ) -> Option<OutsideEdit<'e>>
+    ) -> Option<OfflineWrite<'e>>
     where
         'a: 'e,
     {
@@ -272,7 +272,7 @@ impl<'a> OrMapWrite<'a> {
             .filter(|cell| observation.covers(cell.dot))
             .map(|cell| cell.rank);
         let frontier = ranks.fold(edit.frontier.max(Rank::at(observation.time)), Rank::max);
-        Some(OutsideEdit {
+        Some(OfflineWrite {
             frontier,
             seen: nothing,
             ..edit

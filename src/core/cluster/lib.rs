@@ -52,7 +52,7 @@ pub use member_list::{
 pub use sealed_datagram::is_sealed_datagram;
 pub use shard_map::{METERED_WITH_LAYOUT, ShardMap, ShardNode};
 pub use socket::GossipTotals;
-pub use tcp_fallback::{Carrier, TcpFallback};
+pub use tcp_fallback::{FallbackSender, TcpFallback};
 pub use view::{
     ClusterView, ForgetError, LeaveError, MemberStatus, NodeStatus, Route, TransferStatus,
 };

@@ -24,7 +24,7 @@ use tokio::{
 };
 
 use super::{
-    Carrier, TcpFallback, datagram,
+    FallbackSender, TcpFallback, datagram,
     sealed_datagram::SealError,
     sealer::{Incoming, Outgoing, Sealer},
 };
@@ -43,7 +43,7 @@ struct SocketState {
     socket: UdpSocket,
     counters: Arc<Mutex<GossipTotals>>,
     sealer: Mutex<Sealer>,
-    carrier: Option<Arc<dyn Carrier>>,
+    outgoing: Option<Arc<dyn FallbackSender>>,
     incoming: tokio::sync::Mutex<Option<mpsc::Receiver<(SocketAddr, Bytes)>>>,
     /// No message is sent to these addresses.
     excluded: watch::Receiver<BTreeSet<SocketAddr>>,
@@ -63,15 +63,15 @@ impl BoundSocket {
         tcp_fallback: Option<TcpFallback>,
         excluded: watch::Receiver<BTreeSet<SocketAddr>>,
     ) -> Self {
-        let (carrier, incoming) = match tcp_fallback {
-            Some(TcpFallback { carrier, incoming }) => (Some(carrier), Some(incoming)),
+        let (outgoing, incoming) = match tcp_fallback {
+            Some(TcpFallback { outgoing, incoming }) => (Some(outgoing), Some(incoming)),
             None => (None, None),
         };
         Self(Arc::new(SocketState {
             socket,
             counters,
             sealer: Mutex::new(sealer),
-            carrier,
+            outgoing,
             incoming: tokio::sync::Mutex::new(incoming),
             excluded,
             warnings: Warnings::default(),
@@ -108,7 +108,7 @@ impl Socket for DatagramSocket {
         let bytes = match outgoing {
             Outgoing::Now(bytes) | Outgoing::AfterToken(bytes) => bytes,
             Outgoing::TooLarge(message) => {
-                bound.carry(to, message);
+                bound.send_gossip(to, message);
                 return Ok(());
             }
         };
@@ -128,7 +128,7 @@ impl Socket for DatagramSocket {
         loop {
             let received = tokio::select! {
                 received = bound.socket.recv_from(&mut self.buffer) => received,
-                (from, message) = bound.carried() => {
+                (from, message) = bound.receive_over_tcp() => {
                     if let Some(message) = bound.read(from, &message) {
                         return Ok((from, message));
                     }
@@ -161,26 +161,26 @@ impl SocketState {
     }
 
     /// Returns the next message from the TCP fallback. Without a fallback, it waits for ever.
-    async fn carried(&self) -> (SocketAddr, Bytes) {
+    async fn receive_over_tcp(&self) -> (SocketAddr, Bytes) {
         let mut incoming = self.incoming.lock().await;
         let next = match &mut *incoming {
             Some(incoming) => incoming.recv().await,
             None => None,
         };
         match next {
-            Some(carried) => carried,
+            Some(received) => received,
             None => std::future::pending().await,
         }
     }
 
-    fn carry(&self, to: SocketAddr, message: Vec<u8>) {
+    fn send_gossip(&self, to: SocketAddr, message: Vec<u8>) {
         let bytes = message.len();
         let taken = self
-            .carrier
+            .outgoing
             .as_ref()
-            .is_some_and(|carrier| carrier.carry(to, message.into()));
+            .is_some_and(|outgoing| outgoing.send_gossip(to, message.into()));
         if taken {
-            self.counters().carried += 1;
+            self.counters().sent_over_tcp += 1;
             return;
         }
         self.counters().too_large += 1;
@@ -274,7 +274,7 @@ counters! {
         /// with a token.
         pub unproven: u64 => "grapevine_gossip_unproven_messages",
         /// Gossip messages that were sent over TCP because they were too large for a datagram.
-        pub carried: u64 => "grapevine_gossip_carried_messages",
+        pub sent_over_tcp: u64 => "grapevine_gossip_carried_messages",
         /// Gossip messages that the operating system refused to send.
         pub unsent: u64 => "grapevine_gossip_unsent_messages",
         /// Gossip messages that were too large even for TCP.

@@ -6,16 +6,16 @@ use bytes::Bytes;
 use tokio::sync::mpsc;
 
 /// Sends gossip messages over the connections of sync.
-pub trait Carrier: Send + Sync + 'static {
+pub trait FallbackSender: Send + Sync + 'static {
     /// Sends `message` to the node that gossips at `to`. It can get lost, as a datagram can.
     /// Returns false if it is too large even for the TCP fallback.
-    fn carry(&self, to: SocketAddr, message: Bytes) -> bool;
+    fn send_gossip(&self, to: SocketAddr, message: Bytes) -> bool;
 }
 
 /// The TCP fallback, with its two directions.
 pub struct TcpFallback {
     /// Sends messages.
-    pub carrier: Arc<dyn Carrier>,
+    pub outgoing: Arc<dyn FallbackSender>,
     /// Receives messages, each with the gossip address of its sender. All senders are members.
     pub incoming: mpsc::Receiver<(SocketAddr, Bytes)>,
 }

@@ -192,7 +192,7 @@ pub trait ClusterView: Send + Sync + 'static {
 
     /// Returns why peers refuse this node although its clock is right: its data has timestamps in
     /// the future, and no peer is connected.
-    fn times_fault(&self) -> Option<String> {
+    fn future_timestamps_error(&self) -> Option<String> {
         None
     }
 

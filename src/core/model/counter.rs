@@ -1,7 +1,7 @@
 //! Counters: their values, and the cells of their edits.
 
 use grapevine_crdt::{
-    CounterError, Dot, Entity, FieldCell, KeyedCount, LwwMap, MAX_WRITER_BYTES, OutsideEdit,
+    CounterError, Dot, Entity, FieldCell, KeyedCount, LwwMap, MAX_WRITER_BYTES, OfflineWrite,
     PnCounter, RequestKey, TallyCount, Timestamp,
 };
 use serde::{Deserialize, Serialize};
@@ -125,7 +125,7 @@ impl OfflineOperation for OfflineCount {
     fn decide(
         &self,
         edit: &OfflineEdit,
-        outside: &OutsideEdit<'_>,
+        offline: &OfflineWrite<'_>,
         context: MergeContext<'_>,
     ) -> (Vec<FieldCell>, EditOutcome) {
         let hash = blake3::derive_key("grapevine 2025 offline count", edit.id.as_bytes());
@@ -138,7 +138,7 @@ impl OfflineOperation for OfflineCount {
             by: self.by,
             until: context.until,
         };
-        let counter = PnCounter::new(outside.entity);
+        let counter = PnCounter::new(offline.entity);
         match counter.count_once(request, count, context.dot, context.time) {
             Ok(cells) if cells.is_empty() => (cells, EditOutcome::AlreadyThere),
             Ok(cells) => (cells, EditOutcome::Applied(Vec::new())),

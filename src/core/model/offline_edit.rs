@@ -17,8 +17,8 @@ use core::fmt;
 use std::{collections::BTreeSet, sync::Arc};
 
 use grapevine_crdt::{
-    CausalContext, Cell, Dot, Entity, FieldCell, FieldKey, Observation, OrMap, OrMapWrite,
-    OutsideEdit, Rank, Timestamp, Value as CellValue, VersionVector,
+    CausalContext, Cell, Dot, Entity, FieldCell, FieldKey, Observation, OfflineWrite, OrMap,
+    OrMapWrite, Rank, Timestamp, Value as CellValue, VersionVector,
 };
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
@@ -35,7 +35,7 @@ pub trait OfflineOperation: fmt::Debug + Send + Sync {
     fn decide(
         &self,
         edit: &OfflineEdit,
-        outside: &OutsideEdit<'_>,
+        offline: &OfflineWrite<'_>,
         context: MergeContext<'_>,
     ) -> (Vec<FieldCell>, EditOutcome);
 }
@@ -196,7 +196,7 @@ impl OfflineEdit {
             return (Vec::new(), EditOutcome::Gone);
         }
         let seen = self.seen(context.entity, context.own);
-        let outside = OutsideEdit {
+        let offline = OfflineWrite {
             entity: context.entity,
             seen: &seen,
             frontier: context.forgotten,
@@ -204,7 +204,7 @@ impl OfflineEdit {
             latest: context.time,
             mark: self.mark(),
         };
-        self.operation.decide(self, &outside, context)
+        self.operation.decide(self, &offline, context)
     }
 
     /// Returns what the client had seen of `entity` when it made the edit. `own` has the writes of
@@ -266,14 +266,14 @@ impl OfflineEdit {
     /// Lets `change` make this edit of a key-value or a map. Returns the cells, and its result.
     pub(super) fn write<T>(
         &self,
-        outside: &OutsideEdit<'_>,
+        offline: &OfflineWrite<'_>,
         context: MergeContext<'_>,
         change: impl FnOnce(&mut OrMapWrite<'_>) -> T,
     ) -> (Vec<FieldCell>, T) {
         let (map, observation) = (OrMap::new(context.entity), self.observation(context.own));
         let is_behind = self.version.lacking(context.vector) > 0;
         let write = map.write(context.dot, context.time, context.time.unix_ms());
-        let mut write = write.offline(&observation, *outside, is_behind);
+        let mut write = write.offline(&observation, *offline, is_behind);
         let result = change(&mut write);
         (write.finish(), result)
     }
@@ -293,13 +293,13 @@ impl OfflineEdit {
 
 /// Applies an edit that leaves a trace. Writes nothing if the trace exists already.
 pub fn traced(
-    outside: &OutsideEdit<'_>,
+    offline: &OfflineWrite<'_>,
     trace: FieldKey,
     dot: Dot,
     decide: impl FnOnce() -> (Vec<FieldCell>, EditOutcome),
 ) -> (Vec<FieldCell>, EditOutcome) {
-    if outside.entity.field(&trace).is_some() {
-        let removed = matches!(trace, FieldKey::Attribute(_)) && !outside.entity.is_visible();
+    if offline.entity.field(&trace).is_some() {
+        let removed = matches!(trace, FieldKey::Attribute(_)) && !offline.entity.is_visible();
         let outcome = if removed {
             EditOutcome::Gone
         } else {
@@ -353,14 +353,14 @@ pub fn bring_back(entity: &Entity, cells: &mut Vec<FieldCell>, dot: Dot) {
 /// Deletes a visible entity as the write `dot`, and returns the cells and the result. If there are
 /// edits that the client had not seen, the entity stays visible.
 pub fn remove(
-    outside: &OutsideEdit<'_>,
+    offline: &OfflineWrite<'_>,
     dot: Dot,
     later: &dyn Fn(&str, &Cell) -> WinningEdit,
 ) -> (Vec<FieldCell>, EditOutcome) {
-    let Some(removal) = outside.remove(dot) else {
+    let Some(removal) = offline.remove(dot) else {
         return (Vec::new(), EditOutcome::without_version());
     };
-    let mut after = outside.entity.clone();
+    let mut after = offline.entity.clone();
     after.merge_cell(removal.clone());
     if !after.is_visible() {
         return (vec![removal], EditOutcome::Applied(Vec::new()));

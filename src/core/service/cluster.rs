@@ -238,7 +238,10 @@ impl Service {
             ("writes", self.store.write_fault()),
             ("caught_up", self.cluster.catching_up()),
             ("link", self.router.link_fault()),
-            ("clock", clock.or_else(|| self.cluster.times_fault())),
+            (
+                "clock",
+                clock.or_else(|| self.cluster.future_timestamps_error()),
+            ),
         ])
     }
 

@@ -13,7 +13,7 @@ use std::{
 use encoding_rs::Encoding;
 use grapevine_api::{CardReport, CardStatus, ImportCounts};
 use grapevine_contacts_model::{
-    Card, CardReader, Change, Groups, IndexList, RejectedCard, Source, UnreadableFile,
+    Card, CardReader, Change, Groups, ImportedCards, IndexList, RejectedCard, UnreadableFile,
     csv::{ColumnMap, InvalidCsv, RowReader, check_csv},
     vcard::edit::CardOwner,
 };
@@ -199,7 +199,7 @@ pub struct Import {
     counts: ImportCounts,
     written: Writes,
     /// The cards that each contact got so far, by a hash of its id.
-    sources: BTreeMap<u128, Source>,
+    sources: BTreeMap<u128, ImportedCards>,
     batches: mpsc::Receiver<Result<Batch, ImportError>>,
     permit: ImportPermit,
 }
@@ -384,7 +384,7 @@ impl Import {
             .await
     }
 
-    fn source_of(&mut self, id: &str) -> &mut Source {
+    fn source_of(&mut self, id: &str) -> &mut ImportedCards {
         let hash = blake3::hash(id.as_bytes());
         let (first, _) = hash
             .as_bytes()

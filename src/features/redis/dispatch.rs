@@ -10,7 +10,7 @@ use super::{
     pipeline::{CommandIndex, Pipeline},
     reply::{Protocol, RedisError, Reply},
     sets,
-    table::{Access, Alone, COMMANDS, Command, Run, find},
+    table::{Access, Alone, COMMANDS, CommandSpec, Run, find},
 };
 
 /// The commands that a client may send with RESP2 while it is subscribed.
@@ -174,7 +174,7 @@ fn fail_transaction(client: &mut Client) {
 }
 
 /// Refuses a command with a wrong number of arguments, or that the client may not use now.
-fn check(client: &Client, command: &Command, arguments: usize) -> Result<(), RedisError> {
+fn check(client: &Client, command: &CommandSpec, arguments: usize) -> Result<(), RedisError> {
     let name = command.name;
     if !command.accepts_arity(arguments) {
         return Err(wrong_arguments(name));

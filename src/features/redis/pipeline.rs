@@ -63,7 +63,7 @@ impl Plan {
 pub(super) type IndexedReply = (Option<CommandIndex>, Reply);
 
 /// The reply to a command, or how it is made of the result.
-enum Step {
+enum PendingReply {
     Ready(Reply),
     Waiting(Render),
 }
@@ -74,7 +74,7 @@ type Results = Vec<Result<ServiceReply, ServiceError>>;
 /// Commands that were not answered yet.
 #[derive(Default)]
 pub(super) struct Pipeline {
-    steps: VecDeque<(Option<CommandIndex>, Step)>,
+    steps: VecDeque<(Option<CommandIndex>, PendingReply)>,
     /// What the waiting steps ask of the service, in the same order.
     writes: VecDeque<Result<Write, ServiceError>>,
     /// Whether any of it changes data.
@@ -90,7 +90,7 @@ impl Pipeline {
 
     /// Adds a command that needs nothing of the service.
     pub(super) fn push_reply(&mut self, index: Option<CommandIndex>, reply: Reply) {
-        self.steps.push_back((index, Step::Ready(reply)));
+        self.steps.push_back((index, PendingReply::Ready(reply)));
     }
 
     /// Adds a command.
@@ -98,7 +98,7 @@ impl Pipeline {
         self.has_changes |= !plan.is_read;
         self.writes.push_back(Ok(plan.write));
         self.steps
-            .push_back((Some(index), Step::Waiting(plan.render)));
+            .push_back((Some(index), PendingReply::Waiting(plan.render)));
     }
 
     /// Adds a command, or the error of its arguments.
@@ -116,7 +116,7 @@ impl Pipeline {
         caller: &Caller,
     ) -> Result<Vec<IndexedReply>, RedisError> {
         for (_, step) in &self.steps {
-            if let Step::Ready(Reply::Error(error)) = step
+            if let PendingReply::Ready(Reply::Error(error)) = step
                 && error.is_refusal
             {
                 return Err(error.aborted());
@@ -239,7 +239,7 @@ impl Pipeline {
         result: Result<ServiceReply, RedisError>,
     ) {
         self.drain_ready(replies);
-        if let Some((index, Step::Waiting(render))) = self.steps.pop_front() {
+        if let Some((index, PendingReply::Waiting(render))) = self.steps.pop_front() {
             let reply = match (result, render) {
                 (Err(error), _) => Reply::Error(error),
                 (Ok(reply), Render::Keys(render)) => match reply.into_feature() {
@@ -254,8 +254,8 @@ impl Pipeline {
 
     /// Replies to the first commands, up to one that waits.
     fn drain_ready(&mut self, replies: &mut Vec<IndexedReply>) {
-        while matches!(self.steps.front(), Some((_, Step::Ready(_)))) {
-            if let Some((index, Step::Ready(reply))) = self.steps.pop_front() {
+        while matches!(self.steps.front(), Some((_, PendingReply::Ready(_)))) {
+            if let Some((index, PendingReply::Ready(reply))) = self.steps.pop_front() {
                 replies.push((index, reply));
             }
         }

@@ -11,7 +11,7 @@ use super::{
 };
 
 /// A command.
-pub(super) struct Command {
+pub(super) struct CommandSpec {
     /// The name in lower case.
     pub(super) name: &'static str,
     /// The number of arguments with the name; if it is negative, at least so many.
@@ -76,8 +76,8 @@ const fn data(
     access: Access,
     keys: [i8; 3],
     plan: fn(&Client, &[Bytes]) -> Result<Plan, RedisError>,
-) -> Command {
-    Command {
+) -> CommandSpec {
+    CommandSpec {
         name,
         arity,
         access,
@@ -86,8 +86,8 @@ const fn data(
     }
 }
 
-const fn other(name: &'static str, arity: i8, access: Access, run: Run) -> Command {
-    Command {
+const fn other(name: &'static str, arity: i8, access: Access, run: Run) -> CommandSpec {
+    CommandSpec {
         name,
         arity,
         access,
@@ -102,7 +102,7 @@ const PAIRS: [i8; 3] = [1, -1, 2];
 const NONE: [i8; 3] = [0; 3];
 
 /// All commands, the most frequent first.
-pub(super) static COMMANDS: &[Command] = &[
+pub(super) static COMMANDS: &[CommandSpec] = &[
     data("get", 2, Access::Read, ONE, keys::get),
     data("set", -3, Access::Write, ONE, keys::set),
     data("mget", -2, Access::Read, ALL, keys::mget),
@@ -238,11 +238,11 @@ pub(super) static COMMANDS: &[Command] = &[
 
 /// Finds the command with this name.
 pub(super) fn find(name: &[u8]) -> Option<CommandIndex> {
-    let is_it = |command: &Command| command.name.as_bytes().eq_ignore_ascii_case(name);
+    let is_it = |command: &CommandSpec| command.name.as_bytes().eq_ignore_ascii_case(name);
     COMMANDS.iter().position(is_it)
 }
 
-impl Command {
+impl CommandSpec {
     /// Checks the number of arguments, with the name.
     pub(super) fn accepts_arity(&self, arguments: usize) -> bool {
         let expected = usize::from(self.arity.unsigned_abs());
@@ -281,7 +281,7 @@ fn command(_: &mut Client, arguments: &[Bytes]) -> Result<Reply, RedisError> {
     }
 }
 
-fn described(command: &Command) -> Reply {
+fn described(command: &CommandSpec) -> Reply {
     let flags = match command.access {
         Access::Read => vec![Reply::Status("readonly")],
         Access::Add | Access::Write => vec![Reply::Status("write")],

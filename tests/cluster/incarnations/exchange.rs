@@ -10,7 +10,7 @@ use grapevine_model::{
 use grapevine_store::{DeltaBudget, Edit, MemoryRows, State, WriteBatch, read_delta, read_state};
 use grapevine_sync::{
     Message, PROTOCOL_VERSION, PeerInfo,
-    engine::{Command, Engine, EngineConfig, Event, Now, Request, View},
+    engine::{Engine, EngineCommand, EngineConfig, Event, Now, Request, View},
 };
 use grapevine_util::codec;
 use rand::{SeedableRng, rngs::Xoshiro256PlusPlus};
@@ -142,9 +142,9 @@ impl Side {
             .step(now, event, &self.view, &mut rng, &mut commands);
         for command in commands {
             match command {
-                Command::Send(_, message) => sent.push(message),
-                Command::Serve(_, request) => sent.push(self.serve(&request)),
-                Command::Apply {
+                EngineCommand::Send(_, message) => sent.push(message),
+                EngineCommand::Serve(_, request) => sent.push(self.serve(&request)),
+                EngineCommand::Apply {
                     ticket,
                     op,
                     announced,
@@ -153,7 +153,7 @@ impl Side {
                     let outcome = outcome.expect("rows in memory can be read");
                     self.step(at_ms, Event::Applied(ticket, outcome), sent);
                 }
-                Command::Disconnect(_, why) => panic!("{why}"),
+                EngineCommand::Disconnect(_, why) => panic!("{why}"),
                 other => panic!("{other:?}"),
             }
         }

@@ -20,7 +20,7 @@ mod time;
 use grapevine_crdt::Dot;
 use grapevine_model::{CommitRecord, DeltaPage, PartitionId};
 use grapevine_store::{CommitGroup, State};
-use grapevine_sync::engine::{Command, PullRequest};
+use grapevine_sync::engine::{EngineCommand, PullRequest};
 
 use crate::{offline_client::DecidedEdit, world::World, writer::PriorState};
 
@@ -56,7 +56,10 @@ pub(crate) enum Observation<'a> {
         decided: &'a DecidedEdit,
     },
     /// The engine of a node in a sharded world has given a command.
-    Commanded { node: usize, command: &'a Command },
+    Commanded {
+        node: usize,
+        command: &'a EngineCommand,
+    },
     /// A full check of all nodes.
     Everything,
 }

@@ -6,7 +6,7 @@
 
 use grapevine_crdt::Seq;
 use grapevine_model::{Claim, Collection, Op, PartitionId, PartitionSet, Transition};
-use grapevine_sync::{Message, engine::Command};
+use grapevine_sync::{Message, engine::EngineCommand};
 
 use super::Observation;
 use crate::{
@@ -24,7 +24,7 @@ fn require(holds: bool, node: usize, partition: PartitionId, what: &str) -> Chec
 const fn served(observed: &Observation<'_>) -> Option<(usize, PartitionId)> {
     let Observation::Commanded {
         node,
-        command: Command::Serve(_, request),
+        command: EngineCommand::Serve(_, request),
     } = observed
     else {
         return None;
@@ -36,7 +36,7 @@ const fn served(observed: &Observation<'_>) -> Option<(usize, PartitionId)> {
 fn requested(world: &World, observed: &Observation<'_>) -> Option<(usize, usize, PartitionId)> {
     let Observation::Commanded {
         node,
-        command: Command::Send(peer, message),
+        command: EngineCommand::Send(peer, message),
     } = observed
     else {
         return None;
@@ -53,7 +53,7 @@ const fn decided<'a>(observed: &Observation<'a>) -> Option<(usize, PartitionId, 
         Observation::Commanded {
             node,
             command:
-                Command::Apply {
+                EngineCommand::Apply {
                     op:
                         Op {
                             partition,
@@ -241,7 +241,7 @@ pub(super) fn evicted(world: &World, observed: &Observation<'_>) -> Checked {
             Observation::Commanded {
                 node,
                 command:
-                    Command::Send(
+                    EngineCommand::Send(
                         _,
                         Message::Confirmed {
                             partition,

@@ -3,10 +3,10 @@
 use super::*;
 
 impl World {
-    pub(super) fn execute(&mut self, number: usize, command: Command) {
+    pub(super) fn execute(&mut self, number: usize, command: EngineCommand) {
         match command {
-            Command::Send(peer, message) => self.send(number, peer, message),
-            Command::Push(peers, records) => {
+            EngineCommand::Send(peer, message) => self.send(number, peer, message),
+            EngineCommand::Push(peers, records) => {
                 self.check(&Observation::Pushed { records: &records });
                 let clock = self.nodes[number].state.clock();
                 for peer in peers {
@@ -14,12 +14,12 @@ impl World {
                     self.send(number, peer, Message::Push { clock, records });
                 }
             }
-            Command::Serve(peer, request) => {
+            EngineCommand::Serve(peer, request) => {
                 let delay = self.rng.random_range(0..=self.settings.max_delay_ms / 4);
                 let incarnation = self.nodes[number].incarnation;
                 self.after(delay, SimEvent::Serves(number, incarnation, peer, request));
             }
-            Command::Apply {
+            EngineCommand::Apply {
                 ticket,
                 op,
                 announced,
@@ -29,7 +29,7 @@ impl World {
                 self.nodes[number].jobs.push_back(job);
                 self.kick(number);
             }
-            Command::NewIncarnation => {
+            EngineCommand::NewIncarnation => {
                 if !self.nodes[number].rolled_back {
                     self.errors.push(format!(
                         "node {number} is told of writes that it never made"
@@ -37,12 +37,14 @@ impl World {
                 }
                 self.nodes[number].gives_up_incarnation = true;
             }
-            Command::RenewIncarnation(replica) => self.after(1, SimEvent::Renews(number, replica)),
-            Command::Returned(by) => {
+            EngineCommand::RenewIncarnation(replica) => {
+                self.after(1, SimEvent::Renews(number, replica))
+            }
+            EngineCommand::Returned(by) => {
                 self.print_trace(|| format!("node {number} has returned to {by:?}"));
                 self.nodes[number].returned = by;
             }
-            Command::Disconnect(peer, reason) => {
+            EngineCommand::Disconnect(peer, reason) => {
                 let node = &mut self.nodes[number];
                 node.sees.remove(&peer);
                 let incarnation = node.incarnation;
@@ -56,14 +58,14 @@ impl World {
                         .push(format!("node {number} disconnects {peer}: {reason}"));
                 }
             }
-            Command::Diverged(peer, partition) => {
+            EngineCommand::Diverged(peer, partition) => {
                 self.repairs += 1;
                 if !self.disturbed {
                     self.errors
                         .push(format!("node {number} and {peer} diverged in {partition}"));
                 }
             }
-            Command::Collect { partition, stable } => {
+            EngineCommand::Collect { partition, stable } => {
                 let node = &self.nodes[number];
                 let remembers = self.settings.collects && !Fault::forgets_at_once(self.fault);
                 let horizon = if remembers {
@@ -76,11 +78,11 @@ impl World {
                 self.nodes[number].jobs.push_back(job);
                 self.kick(number);
             }
-            Command::Compare(comparison) => {
+            EngineCommand::Compare(comparison) => {
                 let run = self.nodes[number].run;
                 self.after(1, SimEvent::Compares(number, run, comparison));
             }
-            Command::Warn(warning) => self.errors.push(warning),
+            EngineCommand::Warn(warning) => self.errors.push(warning),
         }
     }
 

@@ -32,7 +32,7 @@ pub(super) enum Control {
     ProbeAll,
     ExportReports(oneshot::Sender<Vec<Report>>),
     ImportReports(Vec<Report>),
-    Carry(SocketAddr, Bytes),
+    SendGossip(SocketAddr, Bytes),
     MemberList(MemberListRead),
     HorizonAdvanced,
     Health(oneshot::Sender<(GcProgress, Vec<Divergence>)>),

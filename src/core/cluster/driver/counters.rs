@@ -39,6 +39,6 @@ counters! {
         /// Tasks for the store that were postponed because the queue was full.
         pub tasks_dropped: u64 => "grapevine_sync_tasks_dropped",
         /// Gossip messages that were too large for a datagram and were sent over links.
-        pub carried: u64,
+        pub sent_over_tcp: u64,
     }
 }

@@ -13,7 +13,7 @@ use grapevine_model::{
 use grapevine_store::{Snapshot, Store};
 use grapevine_sync::{
     Message,
-    engine::{Activity, Command, Engine, Event, View},
+    engine::{Activity, Engine, EngineCommand, Event, View},
 };
 use rand::rngs::StdRng;
 use tokio::{
@@ -76,7 +76,7 @@ pub(super) struct EventLoop {
     pub(super) stalls_checked: Instant,
     /// Increases with every change in the state of peers.
     pub(super) changes: watch::Sender<u64>,
-    pub(super) commands: Vec<Command>,
+    pub(super) commands: Vec<EngineCommand>,
     /// True if the log says that our clock is wrong.
     pub(super) clock_is_off: bool,
     pub(super) shard_map: ShardMapSource,
@@ -258,7 +258,7 @@ impl EventLoop {
                 let _receiver_gone = reply.send(self.engine.reachable().collect());
             }
             Control::HorizonAdvanced => self.step(Event::HorizonAdvanced, None),
-            Control::Carry(to, message) => self.carry(to, message),
+            Control::SendGossip(to, message) => self.send_gossip(to, message),
             Control::ProbeAll => self.step(Event::ProbeAll, None),
             Control::ExportReports(reply) => {
                 let (view, now) = (self.view(), self.shared.now());
@@ -322,7 +322,7 @@ impl EventLoop {
                 };
                 if let Message::Gossip { message } = message {
                     if let Some(info) = self.peers.info(replica) {
-                        self.take_carried(&info.peer, message);
+                        self.receive_gossip(&info.peer, message);
                     }
                     return;
                 }
@@ -383,13 +383,18 @@ impl EventLoop {
         self.commands = commands;
     }
 
-    fn execute(&mut self, command: Command, view: &StoreView, memory: Option<&MemoryPermits>) {
+    fn execute(
+        &mut self,
+        command: EngineCommand,
+        view: &StoreView,
+        memory: Option<&MemoryPermits>,
+    ) {
         match command {
-            Command::Send(replica, message) => self.send(replica, &message),
-            Command::Push(replicas, records) => {
+            EngineCommand::Send(replica, message) => self.send(replica, &message),
+            EngineCommand::Push(replicas, records) => {
                 self.push(&replicas, view.snapshot.state().clock(), &records);
             }
-            Command::Serve(replica, request) => {
+            EngineCommand::Serve(replica, request) => {
                 let Some(sender) = self.peers.sender(replica).cloned() else {
                     return;
                 };
@@ -401,7 +406,7 @@ impl EventLoop {
                     self.shared.counters().pages_dropped += 1;
                 }
             }
-            Command::Apply {
+            EngineCommand::Apply {
                 ticket,
                 op,
                 announced,
@@ -414,27 +419,29 @@ impl EventLoop {
                     memory,
                 });
             }
-            Command::NewIncarnation => {
+            EngineCommand::NewIncarnation => {
                 self.shared.warn("a peer has writes under this replica id that this node never made; starting a new incarnation");
                 self.shared.store.begin_new_incarnation();
             }
-            Command::RenewIncarnation(replica) => self.shared.store.renew_incarnation(replica),
-            Command::Returned(by) => {
+            EngineCommand::RenewIncarnation(replica) => {
+                self.shared.store.renew_incarnation(replica)
+            }
+            EngineCommand::Returned(by) => {
                 self.shared.returned.send_replace(by);
             }
-            Command::Disconnect(replica, reason) => self.disconnect(replica, &reason),
-            Command::Diverged(replica, partition) => {
+            EngineCommand::Disconnect(replica, reason) => self.disconnect(replica, &reason),
+            EngineCommand::Diverged(replica, partition) => {
                 self.shared.counters().divergences += 1;
                 let warning = format!(
                     "partition {partition} differs from the copy of {replica} although both have the same writes; repairing it"
                 );
                 self.shared.warn(&warning);
             }
-            Command::Collect { partition, stable } => {
+            EngineCommand::Collect { partition, stable } => {
                 self.submit(Task::Collect { partition, stable });
             }
-            Command::Compare(comparison) => self.submit(Task::Compare(comparison)),
-            Command::Warn(warning) => self.shared.warn(&warning),
+            EngineCommand::Compare(comparison) => self.submit(Task::Compare(comparison)),
+            EngineCommand::Warn(warning) => self.shared.warn(&warning),
         }
     }
 

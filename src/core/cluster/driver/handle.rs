@@ -29,11 +29,10 @@ use tokio::{
 use tokio_util::{sync::CancellationToken, task::TaskTracker};
 
 use super::{
-    Alarms, DriverConfig, DriverTotals, Guard, Health, LocalPeer, MAX_CARRIED_BYTES, accept,
+    Alarms, DriverConfig, DriverTotals, Guard, Health, LocalPeer, MAX_FALLBACK_BYTES, accept,
     accounts::TrafficStats,
     apply,
     call_links::{MAX_CALL_LINKS_WAITING, guard},
-    carried::MAX_CARRIED_WAITING,
     clocks::Clocks,
     control::{Control, MemberListRead, PeerReport},
     dialer::{self, Addresses},
@@ -47,7 +46,9 @@ use super::{
     shards::ShardMapSource,
     shared::{Shared, UpPeers},
     strangers::Strangers,
-    tasks, uplink,
+    tasks,
+    tcp_fallback::MAX_FALLBACK_WAITING,
+    uplink,
 };
 use crate::{
     MemberList, RefusedStatus, ShardMap,
@@ -71,7 +72,7 @@ pub struct Driver {
     control: mpsc::Sender<Control>,
     addresses: watch::Sender<Arc<Addresses>>,
     changes: watch::Receiver<u64>,
-    carried: Arc<Mutex<Option<FallbackReceiver>>>,
+    gossip_receiver: Arc<Mutex<Option<FallbackReceiver>>>,
     call_links: Arc<Mutex<[Option<mpsc::Receiver<Link>>; 2]>>,
     pub(super) tasks: TaskTracker,
 }
@@ -92,7 +93,7 @@ impl Driver {
         let (control_sender, control) = mpsc::channel(MAX_CONTROL_WAITING);
         let (addresses, targets) = watch::channel(Arc::default());
         let (changes_sender, changes) = watch::channel(0);
-        let (carried_sender, carried) = mpsc::channel(MAX_CARRIED_WAITING);
+        let (gossip_sender, gossip_receiver) = mpsc::channel(MAX_FALLBACK_WAITING);
         let (lease_sender, lease_links) = mpsc::channel(MAX_CALL_LINKS_WAITING);
         let (replica_sender, replica_links) = mpsc::channel(MAX_CALL_LINKS_WAITING);
         let connector: Arc<dyn Connector> = Arc::new(connector);
@@ -113,7 +114,7 @@ impl Driver {
             clocks,
             strangers: Strangers::default(),
             handshakes: Arc::default(),
-            carried: carried_sender,
+            gossip_sender,
             call_links: [lease_sender, replica_sender],
             shards: watch::Sender::default(),
             inbound: inbound_sender,
@@ -173,7 +174,7 @@ impl Driver {
             control: control_sender,
             addresses,
             changes,
-            carried: Arc::new(Mutex::new(Some(carried))),
+            gossip_receiver: Arc::new(Mutex::new(Some(gossip_receiver))),
             call_links: Arc::new(Mutex::new([Some(lease_links), Some(replica_links)])),
             tasks,
         }
@@ -247,20 +248,23 @@ impl Driver {
     /// listens at `to`. The message is dropped if there is no link or the driver is busy. Returns
     /// false if it is too large for a link too.
     #[must_use]
-    pub fn carry(&self, to: SocketAddr, message: Bytes) -> bool {
-        if message.len() > MAX_CARRIED_BYTES {
+    pub fn send_gossip(&self, to: SocketAddr, message: Bytes) -> bool {
+        if message.len() > MAX_FALLBACK_BYTES {
             return false;
         }
-        let _busy = self.control.try_send(Control::Carry(to, message));
+        let _busy = self.control.try_send(Control::SendGossip(to, message));
         true
     }
 
     /// Returns the channel of gossip messages that arrive over links, each with the address at
     /// which its sender listens for peers. Returns `None` after the first call.
     #[must_use]
-    pub fn carried(&self) -> Option<FallbackReceiver> {
-        let mut carried = self.carried.lock().unwrap_or_else(PoisonError::into_inner);
-        carried.take()
+    pub fn take_gossip_receiver(&self) -> Option<FallbackReceiver> {
+        let mut gossip_receiver = self
+            .gossip_receiver
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner);
+        gossip_receiver.take()
     }
 
     /// Returns the connections that other nodes open for the calls of `channel`. Returns `None`
@@ -371,7 +375,7 @@ impl Driver {
     /// Returns why peers refuse this node although its clock is right: no peer is up, and the store
     /// has timestamps from a clock that was far ahead.
     #[must_use]
-    pub fn times_fault(&self) -> Option<String> {
+    pub fn future_timestamps_error(&self) -> Option<String> {
         let now = self.shared.now();
         let stored = self.shared.store.snapshot().state().clock();
         let ahead_ms = stored.unix_ms().saturating_sub(now.unix_ms);

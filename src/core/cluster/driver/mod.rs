@@ -18,7 +18,7 @@
 //! not stored yet take at most [`MAX_ROOM_BYTES`] for each link and [`MAX_ROOM_OF_ALL_BYTES`] in
 //! all.
 //!
-//! Gossip messages that are too large for a datagram pass through unread (`carried`). With a
+//! Gossip messages that are too large for a datagram pass through unread (`tcp_fallback`). With a
 //! cluster secret, a connection must prove that it has the secret before the handshake. `strangers`
 //! lists those that failed. Connections for calls are handed to the layer above (`call_links`).
 //!
@@ -28,7 +28,6 @@ mod accept;
 mod accounts;
 mod apply;
 mod call_links;
-mod carried;
 mod clocks;
 mod config;
 mod control;
@@ -49,11 +48,11 @@ mod shards;
 mod shared;
 mod strangers;
 mod tasks;
+mod tcp_fallback;
 mod uplink;
 
 pub use accept::MAX_LINKS;
 pub use accounts::MAX_PEERS_COUNTED;
-pub use carried::MAX_CARRIED_BYTES;
 pub use clocks::{MAX_REFUSED, RefusedStatus};
 pub use config::{DriverConfig, LocalPeer};
 pub use control::{MemberListRead, PeerReport};
@@ -65,3 +64,4 @@ pub use health::{Alarms, Health};
 pub use scrub::MAX_SCRUBBED_A_STEP;
 pub use session::{MAX_ROOM_BYTES, MAX_ROOM_OF_ALL_BYTES};
 pub use tasks::MAX_IDS_A_STEP;
+pub use tcp_fallback::MAX_FALLBACK_BYTES;

@@ -82,7 +82,7 @@ pub(super) struct Shared {
     pub(super) strangers: Strangers,
     pub(super) handshakes: Arc<Handshakes>,
     /// Gossip messages from peers, each with the address at which its sender listens for peers.
-    pub(super) carried: mpsc::Sender<(SocketAddr, Bytes)>,
+    pub(super) gossip_sender: mpsc::Sender<(SocketAddr, Bytes)>,
     /// Accepted connections for calls, for each channel.
     pub(super) call_links: [mpsc::Sender<Link>; 2],
     /// The shard map; `None` without a layout.

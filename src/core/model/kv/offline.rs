@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use base64::{Engine as _, engine::general_purpose::STANDARD};
-use grapevine_crdt::{Deadline, Entity, FieldCell, FieldKey, LwwMap, OutsideEdit, Timestamp};
+use grapevine_crdt::{Deadline, Entity, FieldCell, FieldKey, LwwMap, OfflineWrite, Timestamp};
 use serde_json::{Map, Value, json};
 use uuid::Uuid;
 
@@ -67,7 +67,7 @@ impl OfflineOperation for Operation {
     fn decide(
         &self,
         edit: &OfflineEdit,
-        outside: &OutsideEdit<'_>,
+        offline: &OfflineWrite<'_>,
         context: MergeContext<'_>,
     ) -> (Vec<FieldCell>, EditOutcome) {
         let dot = context.dot;
@@ -75,8 +75,8 @@ impl OfflineOperation for Operation {
             Self::Put(encoded) => Some(&encoded[..]),
             Self::Delete => None,
         };
-        let (mut cells, outcome) = traced(outside, FieldKey::Register(edit.trace()), dot, || {
-            let (cells, winner) = edit.write(outside, context, |write| {
+        let (mut cells, outcome) = traced(offline, FieldKey::Register(edit.trace()), dot, || {
+            let (cells, winner) = edit.write(offline, context, |write| {
                 let winner = write.set_register(bytes.map(|it| (it.to_vec(), Deadline::Never)));
                 let winner = winner.filter(|cell| cell.bytes() != bytes);
                 winner.map(|cell| (cell.rank.time(), cell.dot.replica))
@@ -85,7 +85,7 @@ impl OfflineOperation for Operation {
                 None if cells.is_empty() => EditOutcome::AlreadyThere,
                 None => EditOutcome::Applied(Vec::new()),
                 Some((time, replica)) => {
-                    let after = merged(outside.entity, &cells);
+                    let after = merged(offline.entity, &cells);
                     let value = kv_json(&after, context.time.unix_ms(), MAX_WINNER_BYTES);
                     EditOutcome::Lost(WinningEdit {
                         field: "value".to_owned(),
@@ -98,10 +98,10 @@ impl OfflineOperation for Operation {
             (cells, outcome)
         });
         let puts = matches!(self, Self::Put(_));
-        if puts && outside.entity.is_empty() && !context.frontier.is_empty() {
+        if puts && offline.entity.is_empty() && !context.frontier.is_empty() {
             // A later value may have been collected here and still be held elsewhere.
             let collected = &context.frontier.vector;
-            cells.push(LwwMap::new(outside.entity).clearing(collected, dot));
+            cells.push(LwwMap::new(offline.entity).clearing(collected, dot));
         }
         (cells, outcome)
     }

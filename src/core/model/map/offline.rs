@@ -1,6 +1,6 @@
 //! Edits of maps that clients made offline.
 
-use grapevine_crdt::{FieldCell, FieldKey, OutsideEdit};
+use grapevine_crdt::{FieldCell, FieldKey, OfflineWrite};
 use serde_json::{Map as Object, Value};
 use uuid::Uuid;
 
@@ -45,22 +45,22 @@ impl OfflineOperation for Operation {
     fn decide(
         &self,
         edit: &OfflineEdit,
-        outside: &OutsideEdit<'_>,
+        offline: &OfflineWrite<'_>,
         context: MergeContext<'_>,
     ) -> (Vec<FieldCell>, EditOutcome) {
         let (entity, dot, now_ms) = (context.entity, context.dot, context.time.unix_ms());
         if matches!(self, Self::Remove) && entity.field(&trace(edit)).is_some() {
             return (Vec::new(), EditOutcome::AlreadyThere);
         }
-        traced(outside, trace(edit), dot, || {
+        traced(offline, trace(edit), dot, || {
             let current = MapEdit::new(entity, dot, context.time, now_ms);
             let (mut cells, ()) = match self {
                 Self::Remove if current.exists() && edit.observation(context.own).is_empty() => {
                     return (Vec::new(), EditOutcome::without_version());
                 }
-                Self::Remove => edit.write(outside, context, |write| _ = write.clear()),
+                Self::Remove => edit.write(offline, context, |write| _ = write.clear()),
                 Self::Patch(patch) => match current.changes(patch.clone()) {
-                    Ok(changes) => edit.write(outside, context, |write| apply(&changes, write)),
+                    Ok(changes) => edit.write(offline, context, |write| apply(&changes, write)),
                     Err(error) => return (Vec::new(), EditOutcome::Rejected(error.to_string())),
                 },
             };

@@ -1,7 +1,7 @@
 //! Additions and removals that clients made offline.
 
 use grapevine_crdt::{
-    Cell, Field, FieldCell, FieldKey, GenerationId, OutsideEdit, Rank, Value as CellValue,
+    Cell, Field, FieldCell, FieldKey, GenerationId, OfflineWrite, Rank, Value as CellValue,
 };
 use serde_json::{Map, Value};
 use uuid::Uuid;
@@ -44,11 +44,11 @@ impl OfflineOperation for Operation {
     fn decide(
         &self,
         edit: &OfflineEdit,
-        outside: &OutsideEdit<'_>,
+        offline: &OfflineWrite<'_>,
         context: MergeContext<'_>,
     ) -> (Vec<FieldCell>, EditOutcome) {
         let (field, dot) = (FieldKey::Attribute(MEMBER.to_owned()), context.dot);
-        traced(outside, FieldKey::Attribute(edit.trace()), dot, || {
+        traced(offline, FieldKey::Attribute(edit.trace()), dot, || {
             let (observation, stored) =
                 (edit.observation(context.own), context.entity.field(&field));
             let additions = stored
@@ -64,7 +64,7 @@ impl OfflineOperation for Operation {
             let (rank, value) = match self {
                 Self::Add(bytes) => {
                     let generation = GenerationId::new(dot, context.time);
-                    (outside.rank(&field), generation.value(bytes.clone()))
+                    (offline.rank(&field), generation.value(bytes.clone()))
                 }
                 Self::Remove if !context.entity.is_visible() => {
                     return (Vec::new(), EditOutcome::AlreadyThere);

@@ -28,7 +28,7 @@ const PIECE_BYTES: usize = 64 * 1024;
 /// A bundle that is written piece by piece. Making a piece blocks the thread. Between two pieces,
 /// the export holds a snapshot, which pins its data, but no thread.
 pub struct Export {
-    source: Source,
+    source: ExportSource,
     since: Cut,
     writer: BundleWriter<Vec<u8>>,
     sealer: Option<Box<Sealer>>,
@@ -42,14 +42,14 @@ pub struct Export {
 }
 
 /// The data for a bundle.
-enum Source {
+enum ExportSource {
     /// Each partition in the state in which it is when it is written.
     Live(Store),
     /// Everything from one moment.
     Snapshot(Arc<Snapshot>),
 }
 
-impl Source {
+impl ExportSource {
     fn snapshot(&self) -> Arc<Snapshot> {
         match self {
             Self::Live(store) => store.snapshot(),
@@ -68,13 +68,13 @@ struct OpenPartition {
 impl Export {
     /// Exports the writes of `store` that `since` does not cover.
     pub fn new(store: Store, header: BundleHeader, since: Cut) -> Result<Self, BundleError> {
-        Self::from_source(Source::Live(store), header, since)
+        Self::from_source(ExportSource::Live(store), header, since)
     }
 
     /// Exports everything in `snapshot`. A store can be made from this bundle
     /// ([`restore`](super::restore())).
     pub fn backup(snapshot: Arc<Snapshot>, header: BundleHeader) -> Result<Self, BundleError> {
-        Self::from_source(Source::Snapshot(snapshot), header, Cut::default())
+        Self::from_source(ExportSource::Snapshot(snapshot), header, Cut::default())
     }
 
     /// Seals the file with `keys`, if there are any. Call it before the first piece.
@@ -98,7 +98,11 @@ impl Export {
         Ok(bytes)
     }
 
-    fn from_source(source: Source, header: BundleHeader, since: Cut) -> Result<Self, BundleError> {
+    fn from_source(
+        source: ExportSource,
+        header: BundleHeader,
+        since: Cut,
+    ) -> Result<Self, BundleError> {
         let partitions = source.snapshot().state().present();
         let header = BundleHeader {
             is_full: since == Cut::default(),

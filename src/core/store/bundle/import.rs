@@ -62,7 +62,7 @@ enum Piece {
 
 /// The result of the first reading of a bundle.
 #[derive(Default)]
-struct Outline {
+struct BundleIndex {
     heads: Vec<PartitionHead>,
     omissions: BTreeSet<PartitionId>,
     /// The pieces of the member list, which is not applied in its turn.
@@ -70,7 +70,7 @@ struct Outline {
     member_list_bytes: usize,
 }
 
-impl Outline {
+impl BundleIndex {
     fn add(&mut self, piece: Piece) -> Result<(), BundleError> {
         match &piece {
             Piece::Partition(head) => self.heads.push(head.clone()),
@@ -139,8 +139,8 @@ impl Importer {
         mut input: impl Read + Seek,
         admit: &mut dyn FnMut(&BundleHeader) -> Result<Admission, BundleError>,
     ) -> Result<ImportStats, BundleError> {
-        let mut outline = Outline::default();
-        let (header, mut imported) = walk(&mut input, &mut |piece| outline.add(piece))?;
+        let mut index = BundleIndex::default();
+        let (header, mut imported) = walk(&mut input, &mut |piece| index.add(piece))?;
         if header.cluster != self.cluster {
             return Err(BundleError::Foreign {
                 theirs: header.cluster,
@@ -155,8 +155,8 @@ impl Importer {
             return Err(BundleError::ReaderEvicted);
         }
         let mut missing: u64 = 0;
-        for head in &outline.heads {
-            match self.plan(head, admission, &outline.omissions) {
+        for head in &index.heads {
+            match self.plan(head, admission, &index.omissions) {
                 Err(BundleError::Base { missing: more }) => missing = missing.saturating_add(more),
                 plan => drop(plan?),
             }
@@ -170,7 +170,7 @@ impl Importer {
                 if admit(&header)? != admission {
                     return Err(BundleError::ReaderEvicted);
                 }
-                let plan = self.plan(&head, admission, &outline.omissions)?;
+                let plan = self.plan(&head, admission, &index.omissions)?;
                 imported.deferred += u64::from(plan == Plan::Defer);
                 imported
                     .skipped
@@ -185,7 +185,7 @@ impl Importer {
         // The member list comes first, so that garbage collection waits for a writer that has
         // returned before its data arrives. In our own return it comes last: it has the evictions,
         // which would make this node rejoin from its peers at the same time.
-        let mut member_list = outline.member_list.into_iter();
+        let mut member_list = index.member_list.into_iter();
         if !is_returning {
             member_list.try_for_each(&mut apply)?;
         }

@@ -8,7 +8,7 @@ use grapevine_crdt::{
 };
 use grapevine_model::{EntityCells, EntityId, PartitionId, PartitionState};
 
-use super::{WriteBatch, origin::Source, replace::PreviousRows};
+use super::{WriteBatch, origin::CellOrigin, replace::PreviousRows};
 use crate::{Rows, StoreError, Table, entity_cache::StoredEntity, layout};
 
 /// The reason for a refusal while the disk is nearly full.
@@ -158,7 +158,7 @@ impl<R: Rows + ?Sized> WriteBatch<'_, R> {
         old: &PreviousRows,
         entity: &Entity,
     ) -> Result<(), StoreError> {
-        if self.source != Source::Peer {
+        if self.source != CellOrigin::Peer {
             return Ok(());
         }
         for dot in old.dots_after(entity).difference(&old.dots) {

@@ -11,7 +11,7 @@ pub(crate) const MAX_MERGED_BYTES: usize = 8 * MAX_ENTITY_BYTES;
 
 /// The origin of the cells, which determines the checks on them.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Source {
+pub(super) enum CellOrigin {
     /// A local write.
     Local,
     /// A peer.
@@ -20,7 +20,7 @@ pub(super) enum Source {
     Wal,
 }
 
-impl Source {
+impl CellOrigin {
     pub(super) const fn max_bytes(self) -> usize {
         match self {
             Self::Local => MAX_ENTITY_BYTES,

@@ -12,7 +12,7 @@ use grapevine_model::{
     ReleaseCondition, Transition,
 };
 
-use super::{ONLY_DELETIONS, WriteBatch, frontier::raise_frontier, origin::Source};
+use super::{ONLY_DELETIONS, WriteBatch, frontier::raise_frontier, origin::CellOrigin};
 use crate::{Rows, StoreError, Table, layout};
 
 /// Maximum number of rows of each table that one purge deletes.
@@ -74,7 +74,7 @@ impl<R: Rows + ?Sized> WriteBatch<'_, R> {
             }
             (Transition::Bootstrap, Presence::Absent) => state.presence = Presence::Bootstrapping,
             // With other limits of the history, a replay has more rows than the purges deleted.
-            (Transition::Bootstrap, Presence::Deleting) if self.source == Source::Wal => {
+            (Transition::Bootstrap, Presence::Deleting) if self.source == CellOrigin::Wal => {
                 while self.has_rows(partition)? {
                     self.purge(partition)?;
                 }
@@ -110,7 +110,7 @@ impl<R: Rows + ?Sized> WriteBatch<'_, R> {
             layout: stored.id,
             steps: self.state().partition(partition).steps,
         });
-        let holds = self.source == Source::Wal || condition.is_none() || condition == current;
+        let holds = self.source == CellOrigin::Wal || condition.is_none() || condition == current;
         holds && PartitionSet::USER.contains(partition)
     }
 

@@ -16,7 +16,7 @@ use grapevine_model::{
 use super::{
     Changes, CommitGroup, Edit, GcStats, HistoryLimits,
     frontier::{raise_frontier, without_known_entries},
-    origin::Source,
+    origin::CellOrigin,
     weight::op_bytes,
 };
 use crate::{Rows, State, StoreError, Table, entity_cache::StoredEntity, rows::require};
@@ -36,7 +36,7 @@ pub struct WriteBatch<'a, R: Rows + ?Sized> {
     state: State,
     ops: Vec<Op>,
     /// The origin of the current operation.
-    pub(super) source: Source,
+    pub(super) source: CellOrigin,
     /// The number of received cells that differ from a stored cell with the same dot.
     pub(super) clashes: u64,
     /// The number of cells that garbage collection deleted.
@@ -82,7 +82,7 @@ impl<'a, R: Rows + ?Sized> WriteBatch<'a, R> {
             bytes: 0,
             state,
             ops: Vec::new(),
-            source: Source::Wal,
+            source: CellOrigin::Wal,
             clashes: 0,
             collected: GcStats {
                 tombstones: 0,
@@ -266,7 +266,7 @@ impl<'a, R: Rows + ?Sized> WriteBatch<'a, R> {
                 needs,
             },
         };
-        self.source = Source::Local;
+        self.source = CellOrigin::Local;
         self.execute(op, Some(stored)).map(drop)
     }
 
@@ -301,7 +301,7 @@ impl<'a, R: Rows + ?Sized> WriteBatch<'a, R> {
         if let Claim::Rejoin(rejoin) = &op.claim {
             self.state.observe(rejoin.frontier.rank.time());
         }
-        self.source = Source::Peer;
+        self.source = CellOrigin::Peer;
         let changed = self.execute(op, None)?;
         self.state.observe(announced);
         Ok(if changed {
@@ -359,7 +359,7 @@ impl<'a, R: Rows + ?Sized> WriteBatch<'a, R> {
 
     /// Applies a group from the write-ahead log again.
     pub fn replay(&mut self, group: CommitGroup) -> Result<(), StoreError> {
-        self.source = Source::Wal;
+        self.source = CellOrigin::Wal;
         for op in group.ops {
             self.execute(op, None)?;
         }

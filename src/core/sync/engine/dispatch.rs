@@ -5,8 +5,8 @@ use grapevine_model::{CompactVector, Cursor, HashedVector, PartitionId, Partitio
 use rand::Rng;
 
 use super::{
-    Activity, Command, Divergence, Event, FetchRequest, KnownVector, ListRequest, Now, PullRequest,
-    Request, View,
+    Activity, Divergence, EngineCommand, Event, FetchRequest, KnownVector, ListRequest, Now,
+    PullRequest, Request, View,
     core::Engine,
     peer::PullReason,
     push,
@@ -35,7 +35,7 @@ impl Engine {
         event: Event,
         view: &dyn View,
         rng: &mut dyn Rng,
-        commands: &mut Vec<Command>,
+        commands: &mut Vec<EngineCommand>,
     ) {
         let step = &mut Step {
             now,
@@ -189,10 +189,11 @@ impl Engine {
             self.pulls.forget_interrupted_from(sender);
             self.interrupted_rejoin = None;
             if matches!(violation, Violation::OurWrites(_)) {
-                step.commands.push(Command::NewIncarnation);
+                step.commands.push(EngineCommand::NewIncarnation);
             }
             let reason = violation.to_string();
-            step.commands.push(Command::Disconnect(sender, reason));
+            step.commands
+                .push(EngineCommand::Disconnect(sender, reason));
         }
         self.start_transfers(step);
     }
@@ -517,7 +518,7 @@ impl Engine {
             Self::send_behind(step, sender, &request);
         } else {
             let request = Request::Page(request);
-            step.commands.push(Command::Serve(sender, request));
+            step.commands.push(EngineCommand::Serve(sender, request));
         }
         Ok(())
     }

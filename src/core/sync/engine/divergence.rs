@@ -10,7 +10,7 @@ use std::collections::BTreeMap;
 use grapevine_crdt::ReplicaId;
 use grapevine_model::{PartitionId, PartitionSet};
 
-use super::{Command, Divergence, Now, step::Step};
+use super::{Divergence, EngineCommand, Now, step::Step};
 
 /// The wait before the first retry of a repair, in milliseconds. It doubles with each retry.
 pub(crate) const MIN_REPAIR_RETRY_MS: u64 = 1_000;
@@ -39,7 +39,7 @@ impl Divergences {
     pub(super) fn differ(&mut self, step: &mut Step<'_>, peer: ReplicaId, partition: PartitionId) {
         let now_ms = step.now.monotonic_ms;
         self.0.entry((peer, partition)).or_insert_with(|| {
-            step.commands.push(Command::Diverged(peer, partition));
+            step.commands.push(EngineCommand::Diverged(peer, partition));
             Alarm {
                 since_ms: now_ms,
                 due_ms: now_ms,
@@ -61,7 +61,7 @@ impl Divergences {
             return None;
         }
         if alarm.delay_ms > MIN_REPAIR_RETRY_MS {
-            step.commands.push(Command::Diverged(peer, at.1));
+            step.commands.push(EngineCommand::Diverged(peer, at.1));
         }
         alarm.due_ms = now_ms.saturating_add(alarm.delay_ms);
         alarm.delay_ms = alarm.delay_ms.saturating_mul(2).min(MAX_REPAIR_RETRY_MS);

@@ -6,7 +6,7 @@
 //! gone elsewhere. So no member exchanges deltas or pushes with an evicted store, except for the
 //! member list. The evicted store copies every partition as a whole ([`super::rejoin`]) from a
 //! member that is not evicted. It treats everything that this member hides as collected. When all
-//! partitions are done, it reports that ([`Command::Returned`]), and its evictions are cleared in
+//! partitions are done, it reports that ([`EngineCommand::Returned`]), and its evictions are cleared in
 //! the member list.
 //!
 //! Evictions name stores, not incarnations, because an evicted member comes back with another
@@ -26,7 +26,7 @@ use grapevine_crdt::ReplicaId;
 use grapevine_model::{Frontier, PARTITIONS, PartitionId, PartitionSummary};
 
 use super::{
-    Command, View,
+    EngineCommand, View,
     core::Engine,
     peer::PullReason,
     state::evictions::{EvictedStores, Relation},
@@ -210,7 +210,7 @@ impl Engine {
         if let Some(by) = us
             && self.evictions.done.len() == PARTITIONS
         {
-            step.commands.push(Command::Returned(by.clone()));
+            step.commands.push(EngineCommand::Returned(by.clone()));
         }
     }
 }

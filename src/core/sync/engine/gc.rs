@@ -44,7 +44,7 @@ use grapevine_crdt::{ReplicaId, VersionVector};
 use grapevine_model::{PARTITIONS, PartitionId, PartitionSet, PartitionState, Presence};
 
 use super::{
-    BlockCause, BlockedBy, Command, GcProgress, KnownVector, Now, View,
+    BlockCause, BlockedBy, EngineCommand, GcProgress, KnownVector, Now, View,
     core::Engine,
     state::{evictions::Relation, relay::Urgency, reports::StoredReport},
     step::Step,
@@ -119,7 +119,7 @@ impl Engine {
         }
     }
 
-    /// Handles the end of a [`Command::Collect`]. If it failed (`whole` is false), the next cycle
+    /// Handles the end of a [`EngineCommand::Collect`]. If it failed (`whole` is false), the next cycle
     /// tries the partition again.
     pub(super) fn on_collected(
         &mut self,
@@ -197,7 +197,8 @@ impl Engine {
             self.gc.in_flight = Some(partition);
             self.pulls.forget_interrupted(partition);
             self.forget_interrupted_rejoin(partition);
-            step.commands.push(Command::Collect { partition, stable });
+            step.commands
+                .push(EngineCommand::Collect { partition, stable });
             self.gc.snapshot = Some(snapshot);
             return;
         }
@@ -303,7 +304,7 @@ impl Engine {
                     Some(BlockCause::Ahead)
                 }
                 Some((stored, vectors)) if !self.excludes_evicted(stored, vectors) => {
-                    Some(BlockCause::Unwarned)
+                    Some(BlockCause::UnawareOfEviction)
                 }
                 Some((stored, _)) if !has_partition(stored) => None,
                 Some((_, vectors)) => {

@@ -84,5 +84,5 @@ pub use state::evictions::{EvictedStores, EvictionId};
 pub use state::repair::MAX_ENTRIES_LISTED;
 pub use status::BundleLiveness;
 pub use status::{BlockCause, BlockedBy, Divergence, GcProgress, PeerStatus};
-pub use types::{Activity, Command, EngineConfig, Event, Now, Ticket};
+pub use types::{Activity, EngineCommand, EngineConfig, Event, Now, Ticket};
 pub use view::View;

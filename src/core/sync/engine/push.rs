@@ -20,7 +20,7 @@ use grapevine_crdt::{ReplicaId, Timestamp};
 use grapevine_model::{Claim, CommitRecord, Op, Outcome, PartitionId};
 
 use super::{
-    Command, core::Engine, peer::PullReason, state::tickets::Purpose, step::Step, validate,
+    EngineCommand, core::Engine, peer::PullReason, state::tickets::Purpose, step::Step, validate,
     violation::Violation,
 };
 
@@ -33,7 +33,7 @@ pub(super) fn send(engine: &Engine, step: &mut Step<'_>, records: Arc<[CommitRec
     if engine.shards.layout.is_some() {
         engine.push_to_replicas(step, peers, &records);
     } else {
-        step.commands.push(Command::Push(peers, records));
+        step.commands.push(EngineCommand::Push(peers, records));
     }
 }
 
@@ -171,7 +171,8 @@ pub(super) fn forward(
     let mut peers = engine.topology.forwards_to(record.replica).to_vec();
     peers.retain(|peer| *peer != sender);
     if !peers.is_empty() {
-        step.commands.push(Command::Push(peers, [record].into()));
+        step.commands
+            .push(EngineCommand::Push(peers, [record].into()));
     }
 }
 

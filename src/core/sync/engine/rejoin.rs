@@ -259,7 +259,7 @@ impl Engine {
         let cells = rejoin.accept_page(page, vector, announced);
         if rejoin.builder.is_too_large() {
             let reason = format!("cannot rejoin partition {partition}: it is too large");
-            step.commands.push(super::Command::Warn(reason));
+            step.commands.push(super::EngineCommand::Warn(reason));
             self.rejoin = None;
             self.rejoin_not_before_ms = step.now.monotonic_ms.saturating_add(REJOIN_RETRY_MS);
             return Ok(());
@@ -417,7 +417,8 @@ impl Engine {
         };
         self.record_vector(step, sender, partition, vector);
         let request = super::Request::State(request);
-        step.commands.push(super::Command::Serve(sender, request));
+        step.commands
+            .push(super::EngineCommand::Serve(sender, request));
         Ok(())
     }
 }

@@ -13,7 +13,7 @@ use grapevine_crdt::{ReplicaId, Timestamp};
 use grapevine_model::{Claim, EntityCells, EntityId, ListingPage, Op, PartitionId};
 
 use super::{
-    Command, Comparison, FetchRequest, ListRequest, Request,
+    Comparison, EngineCommand, FetchRequest, ListRequest, Request,
     core::Engine,
     state::{
         repair::{MAX_IDS_FETCHED, RepairPhase, RepairSession},
@@ -72,7 +72,7 @@ impl Engine {
         repair.phase = RepairPhase::Comparison;
         let after = std::mem::replace(&mut repair.cursor, listing.next.clone());
         repair.is_listing_complete = listing.next.is_none();
-        step.commands.push(Command::Compare(Comparison {
+        step.commands.push(EngineCommand::Compare(Comparison {
             repair: repair.id,
             partition: repair.partition,
             after,
@@ -181,7 +181,7 @@ impl Engine {
     ) -> Result<(), Violation> {
         validate::cursor(request.partition, request.cursor.as_ref())?;
         step.commands
-            .push(Command::Serve(sender, Request::List(request)));
+            .push(EngineCommand::Serve(sender, Request::List(request)));
         Ok(())
     }
 
@@ -204,7 +204,7 @@ impl Engine {
             after = Some(id);
         }
         step.commands
-            .push(Command::Serve(sender, Request::Cells(request)));
+            .push(EngineCommand::Serve(sender, Request::Cells(request)));
         Ok(())
     }
 }

@@ -63,7 +63,7 @@ pub enum BlockCause {
     /// It has writes that this node does not have yet.
     Ahead,
     /// It may not know yet that a member was evicted, and could still accept data from that member.
-    Unwarned,
+    UnawareOfEviction,
     /// It is reachable, and has lacked writes of this node for a while. Or it has another layout,
     /// or has not bootstrapped its partitions yet.
     Behind,
@@ -79,7 +79,7 @@ impl BlockCause {
             Self::Silent => "silent",
             Self::Open => "open",
             Self::Ahead => "ahead",
-            Self::Unwarned => "unwarned",
+            Self::UnawareOfEviction => "unwarned",
             Self::Behind => "behind",
             Self::Unmet => "unmet",
         }

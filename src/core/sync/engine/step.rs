@@ -2,18 +2,18 @@
 
 use grapevine_crdt::ReplicaId;
 
-use super::{Command, Now, View};
+use super::{EngineCommand, Now, View};
 use crate::Message;
 
 /// The input and the output of one step.
 pub(super) struct Step<'a> {
     pub(super) now: Now,
     pub(super) view: &'a dyn View,
-    pub(super) commands: &'a mut Vec<Command>,
+    pub(super) commands: &'a mut Vec<EngineCommand>,
 }
 
 impl Step<'_> {
     pub(super) fn send(&mut self, peer: ReplicaId, message: Message) {
-        self.commands.push(Command::Send(peer, message));
+        self.commands.push(EngineCommand::Send(peer, message));
     }
 }

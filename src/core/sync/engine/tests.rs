@@ -89,7 +89,7 @@ impl Bench {
         }
     }
 
-    fn step(&mut self, event: Event) -> Vec<Command> {
+    fn step(&mut self, event: Event) -> Vec<EngineCommand> {
         let mut commands = Vec::new();
         let now = self.now();
         self.engine
@@ -97,7 +97,7 @@ impl Bench {
         commands
     }
 
-    fn receive(&mut self, peer: ReplicaId, message: Message) -> Vec<Command> {
+    fn receive(&mut self, peer: ReplicaId, message: Message) -> Vec<EngineCommand> {
         self.step(Event::Received(peer, message))
     }
 
@@ -138,10 +138,10 @@ impl Bench {
     }
 
     /// Advances the time, and returns the commands of a tick other than reports.
-    fn tick(&mut self, ms: u64) -> Vec<Command> {
+    fn tick(&mut self, ms: u64) -> Vec<EngineCommand> {
         self.now_ms += ms;
         let mut commands = self.step(Event::Tick);
-        commands.retain(|command| !matches!(command, Command::Send(_, Message::Reports(_))));
+        commands.retain(|command| !matches!(command, EngineCommand::Send(_, Message::Reports(_))));
         commands
     }
 
@@ -322,8 +322,8 @@ fn cursor(replica: ReplicaId, seq: u64) -> Cursor {
     Cursor(Dot::new(replica, Seq::new(seq)))
 }
 
-fn apply(ticket: u64, entities: Vec<EntityCells>, claim: Claim) -> Command {
-    Command::Apply {
+fn apply(ticket: u64, entities: Vec<EntityCells>, claim: Claim) -> EngineCommand {
+    EngineCommand::Apply {
         ticket: Ticket(ticket),
         op: Op {
             partition: partition(),
@@ -341,9 +341,13 @@ fn absorb(vector: VersionVector) -> Claim {
     }
 }
 
-fn disconnected(commands: &[Command]) -> bool {
+fn disconnected(commands: &[EngineCommand]) -> bool {
     matches!(
         commands,
-        [Command::Disconnect(ANN, _)] | [Command::NewIncarnation, Command::Disconnect(ANN, _)]
+        [EngineCommand::Disconnect(ANN, _)]
+            | [
+                EngineCommand::NewIncarnation,
+                EngineCommand::Disconnect(ANN, _)
+            ]
     )
 }

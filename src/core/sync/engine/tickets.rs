@@ -3,7 +3,7 @@
 use grapevine_crdt::Timestamp;
 use grapevine_model::{Op, Outcome, PartitionId};
 
-use super::{Command, Ticket, core::Engine, push, state::tickets::Purpose, step::Step};
+use super::{EngineCommand, Ticket, core::Engine, push, state::tickets::Purpose, step::Step};
 
 impl Engine {
     /// Returns true if cells of the partition wait to be committed.
@@ -34,7 +34,7 @@ impl Engine {
         let ticket = self.tickets.next();
         self.tickets.next += 1;
         self.tickets.open.insert(ticket, purpose);
-        step.commands.push(Command::Apply {
+        step.commands.push(EngineCommand::Apply {
             ticket,
             op,
             announced,

@@ -93,7 +93,7 @@ pub struct Activity {
     pub congested: bool,
 }
 
-/// Links a [`Command::Apply`] to the event with its result.
+/// Links a [`EngineCommand::Apply`] to the event with its result.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Ticket(pub u64);
 
@@ -140,9 +140,9 @@ pub enum Event {
     },
     /// More deletions by users can be garbage-collected than before.
     HorizonAdvanced,
-    /// A [`Command::Collect`] has ended. The flag is true if it was successful.
+    /// A [`EngineCommand::Collect`] has ended. The flag is true if it was successful.
     Collected(PartitionId, bool),
-    /// A [`Command::Compare`] of the repair with this id has ended. These entities differ.
+    /// A [`EngineCommand::Compare`] of the repair with this id has ended. These entities differ.
     Compared(u64, Vec<EntityId>),
     /// Time has passed. Comes at least every 100 ms.
     Tick,
@@ -150,7 +150,7 @@ pub enum Event {
 
 /// A command from the engine to the driver.
 #[derive(Clone, Debug, PartialEq)]
-pub enum Command {
+pub enum EngineCommand {
     /// Send this to a peer. It may get lost.
     Send(ReplicaId, Message),
     /// Send a push to each of these peers. It does not wait behind pages. It may get lost.

@@ -20,7 +20,7 @@ use opentelemetry_sdk::{
 };
 use tokio::{runtime::Handle, task::spawn_blocking};
 
-use super::{carrier::Carrier, write_name::WriteName};
+use super::{export_client::ExportClient, write_name::WriteName};
 
 /// The variables with the collector's address. The first one that is set counts.
 const ENDPOINTS: [&str; 2] = [
@@ -77,7 +77,7 @@ impl Traces {
         }
         let exporter = SpanExporter::builder()
             .with_http()
-            .with_http_client(Carrier::new(Handle::current()))
+            .with_http_client(ExportClient::new(Handle::current()))
             .with_protocol(Protocol::HttpBinary)
             .build()
             .map_err(|error| TracesError::Exporter(error.to_string()))?;

@@ -14,9 +14,9 @@
 //! ones are dropped. No span contains a key, a value or a token.
 
 #[cfg(feature = "otlp")]
-mod carrier;
-#[cfg(feature = "otlp")]
 mod collector;
+#[cfg(feature = "otlp")]
+mod export_client;
 #[cfg(not(feature = "otlp"))]
 mod off;
 #[cfg(feature = "otlp")]

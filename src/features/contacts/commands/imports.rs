@@ -1,7 +1,7 @@
 //! Writes one card of an imported file.
 
 use grapevine_contacts_model::{
-    Card, Change, Source,
+    Card, Change, ImportedCards,
     vcard::edit::{self, CardOwner},
 };
 use grapevine_model::EntityId;
@@ -17,7 +17,7 @@ pub struct ImportedCard {
     pub(crate) card: Card,
     pub(crate) owner: CardOwner,
     /// The cards of the file that the contact got so far.
-    pub(crate) source: Source,
+    pub(crate) source: ImportedCards,
 }
 
 impl ImportedCard {

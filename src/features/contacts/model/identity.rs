@@ -258,9 +258,9 @@ pub fn is_same_person(current: &Contact, card: &ContactDraft, in_one_file: bool)
 /// The cards of an import that a contact was made from. For each card: a hash over all cards up to
 /// it, and the hash of its text.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Source(Vec<[u8; SOURCE_BYTES]>);
+pub struct ImportedCards(Vec<[u8; SOURCE_BYTES]>);
 
-impl Source {
+impl ImportedCards {
     /// Adds a card. A card that was added before changes nothing.
     pub fn add(&mut self, card: &CardIdentity) {
         if self.0.iter().any(|it| it.ends_with(&card.text)) {

@@ -53,7 +53,7 @@ pub use duplicates::duplicate_groups;
 pub use edits::{Change, Creation, WriteStamp};
 pub use fold::is_same_text;
 pub use history::{ChangeKind, ContactVersion, FieldChange};
-pub use identity::{CardIdentity, Source};
+pub use identity::{CardIdentity, ImportedCards};
 pub use index::{ContactTerms, IndexList, IndexRow};
 pub use merge::{has_merged, is_alias, merge_into, release_merged, unmerge};
 pub use name_parts::NameParts;

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use grapevine_crdt::{FieldCell, FieldKey, OutsideEdit};
+use grapevine_crdt::{FieldCell, FieldKey, OfflineWrite};
 use grapevine_model::{
     EditOutcome, MergeContext, OfflineEdit, OfflineOperation, ReadOperation,
     offline_edit::{remove, text, traced},
@@ -92,7 +92,7 @@ impl OfflineOperation for Operation {
     fn decide(
         &self,
         edit: &OfflineEdit,
-        outside: &OutsideEdit<'_>,
+        offline: &OfflineWrite<'_>,
         context: MergeContext<'_>,
     ) -> (Vec<FieldCell>, EditOutcome) {
         let (dot, region) = (context.dot, context.region.and_then(Region::from_name));
@@ -101,12 +101,12 @@ impl OfflineOperation for Operation {
             Self::Create(draft, hash) => {
                 let stamp = WriteStamp {
                     dot,
-                    time: outside.rank(&FieldKey::Attribute(NAME.to_owned())).time(),
+                    time: offline.rank(&FieldKey::Attribute(NAME.to_owned())).time(),
                     // Fields that were collected under the same key must not come back.
                     collected: Some(&context.frontier.vector),
                     region,
                 };
-                match edits::create(outside.entity, draft, hash, stamp) {
+                match edits::create(offline.entity, draft, hash, stamp) {
                     Creation::Created(cells) => (cells, EditOutcome::Applied(Vec::new())),
                     Creation::Repeated => (Vec::new(), EditOutcome::AlreadyThere),
                     Creation::Deleted => (Vec::new(), EditOutcome::Gone),
@@ -116,15 +116,15 @@ impl OfflineOperation for Operation {
                     }
                 }
             }
-            Self::Patch(patch) => traced(outside, trace, dot, || {
-                patch.decide(outside, edit.at_ms, (dot, region))
+            Self::Patch(patch) => traced(offline, trace, dot, || {
+                patch.decide(offline, edit.at_ms, (dot, region))
             }),
-            Self::Remove if !outside.entity.is_visible() => (Vec::new(), EditOutcome::AlreadyThere),
-            Self::Remove => traced(outside, trace, dot, || {
-                let (mut cells, outcome) = remove(outside, dot, &patch::later_value);
+            Self::Remove if !offline.entity.is_visible() => (Vec::new(), EditOutcome::AlreadyThere),
+            Self::Remove => traced(offline, trace, dot, || {
+                let (mut cells, outcome) = remove(offline, dot, &patch::later_value);
                 if !cells.is_empty() {
                     // The trash shows when the contact disappeared for everybody else.
-                    cells.extend(deletion_mark(outside.entity, None, dot, context.time));
+                    cells.extend(deletion_mark(offline.entity, None, dot, context.time));
                 }
                 (cells, outcome)
             }),

@@ -4,7 +4,7 @@
 //! they are now. If nobody else has changed the edited parts, the result contains both edits, and
 //! replaces the current value without a conflict.
 
-use grapevine_crdt::{CausalContext, Field, FieldKey, OutsideEdit};
+use grapevine_crdt::{CausalContext, Field, FieldKey, OfflineWrite};
 use serde_json::{Map, Value, json};
 
 use super::{
@@ -40,17 +40,17 @@ impl PartialEdit {
     pub(super) fn apply(
         &self,
         attribute: &str,
-        outside: &OutsideEdit<'_>,
+        offline: &OfflineWrite<'_>,
     ) -> (Value, CausalContext) {
         let key = FieldKey::Attribute(attribute.to_owned());
-        let field = outside.entity.field(&key);
+        let field = offline.entity.field(&key);
         let current = field.and_then(|field| decoded(attribute, field.winner().bytes()?));
         // A name without parts is stored as a deletion.
         let current = current.or_else(|| (attribute == NameParts::FIELD).then(|| json!({})));
         let current = current.as_ref().and_then(Value::as_object);
-        let mut seen = outside.seen.clone();
+        let mut seen = offline.seen.clone();
         if let Some((field, current)) = field.zip(current)
-            && outside.entity.is_visible()
+            && offline.entity.is_visible()
             && self.is_independent_of(current)
             && can_replace_winner_alone(field, &seen)
         {
@@ -120,7 +120,7 @@ mod tests {
     fn merge_patch(contacts: &[Value; 2], (patch, base): (&Value, &Value), at_ms: u64) -> Contact {
         let read = put(&Entity::default(), &contacts[0], 1);
         let entity = put(&read, &contacts[1], 2);
-        let outside = OutsideEdit {
+        let offline = OfflineWrite {
             entity: &entity,
             seen: &EntityVersion::from_entity(&read).seen(&entity),
             frontier: Rank::default(),
@@ -129,7 +129,7 @@ mod tests {
             mark: 7,
         };
         let patch = ContactPatch::read(patch, base).expect("the patch is valid");
-        let (cells, _) = patch.decide(&outside, 0, (dot(3), None));
+        let (cells, _) = patch.decide(&offline, 0, (dot(3), None));
         read_contact("a", &merged(&entity, &cells)).expect("the contact is visible")
     }
 

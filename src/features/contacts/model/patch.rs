@@ -2,7 +2,8 @@
 //! fields stay.
 
 use grapevine_crdt::{
-    CausalContext, Cell, Dot, Entity, FieldCell, FieldKey, OutsideEdit, Value as CellValue, Verdict,
+    CausalContext, Cell, Dot, Entity, FieldCell, FieldKey, FieldOutcome, OfflineWrite,
+    Value as CellValue,
 };
 use grapevine_model::{EditOutcome, WinningEdit, offline_edit::bring_back, rfc3339};
 use serde_json::{Map, Value};
@@ -37,23 +38,23 @@ impl Change {
     fn apply(
         &self,
         attribute: &str,
-        outside: &OutsideEdit<'_>,
+        offline: &OfflineWrite<'_>,
         (position, region): (i64, Option<Region>),
     ) -> Result<(CellValue, CausalContext), InvalidField> {
         let (bytes, seen) = match self {
-            Self::Set(bytes) => (Some(bytes.clone()), outside.seen.clone()),
-            Self::Delete | Self::Group(..) => (None, outside.seen.clone()),
+            Self::Set(bytes) => (Some(bytes.clone()), offline.seen.clone()),
+            Self::Delete | Self::Group(..) => (None, offline.seen.clone()),
             Self::EditElement(kind, id, edit) => {
-                let (json, seen) = edit.apply(attribute, outside);
+                let (json, seen) = edit.apply(attribute, offline);
                 let draft = ElementDraft {
                     id: Some(id.clone()),
                     ..element(&json, *kind, &format!("{}.{id}", kind.list()))?
                 };
-                let bytes = encode_element(outside.entity, (*kind, region), &draft, position);
+                let bytes = encode_element(offline.entity, (*kind, region), &draft, position);
                 (Some(bytes), seen)
             }
             Self::EditNameParts(edit) => {
-                let (json, seen) = edit.apply(attribute, outside);
+                let (json, seen) = edit.apply(attribute, offline);
                 let parts = read_json::<NameParts>(&json, attribute)?.checked()?;
                 (parts.map(|parts| parts.encode()), seen)
             }
@@ -150,44 +151,44 @@ impl ContactPatch {
     /// are read as in `region`. New elements get the position `position`.
     pub(crate) fn decide(
         &self,
-        outside: &OutsideEdit<'_>,
+        offline: &OfflineWrite<'_>,
         position: i64,
         (dot, region): (Dot, Option<Region>),
     ) -> (Vec<FieldCell>, EditOutcome) {
-        let entity = outside.entity;
+        let entity = offline.entity;
         // A client that had read nothing of the deleted contact must not bring it back.
-        let is_known_gone = outside.seen.is_empty() || outside.knew_of_removal();
+        let is_known_gone = offline.seen.is_empty() || offline.knew_of_removal();
         if entity.is_empty() || (!entity.is_visible() && is_known_gone) {
             return (Vec::new(), EditOutcome::Gone);
         }
         let (mut cells, mut later, mut any_set) = (Vec::new(), Vec::new(), false);
         for (index, (name, change)) in self.changes(entity).iter().enumerate() {
             let position = position.saturating_add_unsigned(index as u64);
-            let (value, seen) = match change.apply(name, outside, (position, region)) {
+            let (value, seen) = match change.apply(name, offline, (position, region)) {
                 Ok(applied) => applied,
                 Err(error) => return (Vec::new(), EditOutcome::Rejected(error.to_string())),
             };
             any_set |= value != CellValue::Tombstone;
-            let outside = OutsideEdit {
+            let offline = OfflineWrite {
                 seen: &seen,
-                ..*outside
+                ..*offline
             };
-            match outside.decide(FieldKey::Attribute(name.clone()), value, dot) {
-                Verdict::Written(cell) => cells.push(cell),
-                Verdict::Beaten(cell, winner) => {
+            match offline.decide(FieldKey::Attribute(name.clone()), value, dot) {
+                FieldOutcome::Written(cell) => cells.push(cell),
+                FieldOutcome::Beaten(cell, winner) => {
                     cells.push(cell);
                     later.push(later_value(name, winner));
                 }
-                Verdict::Unchanged => {}
-                Verdict::Lost(winner) => later.push(later_value(name, winner)),
+                FieldOutcome::Unchanged => {}
+                FieldOutcome::Lost(winner) => later.push(later_value(name, winner)),
             }
         }
         if !cells.is_empty() && !any_set {
             // Tombstones are garbage-collected, so `touched` records the time of the edit.
             let touched = FieldKey::Attribute(TOUCHED.to_owned());
             let value = CellValue::Bytes(Vec::new());
-            if let Verdict::Written(cell) | Verdict::Beaten(cell, _) =
-                outside.decide(touched, value, dot)
+            if let FieldOutcome::Written(cell) | FieldOutcome::Beaten(cell, _) =
+                offline.decide(touched, value, dot)
             {
                 cells.push(cell);
             }

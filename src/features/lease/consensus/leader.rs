@@ -18,7 +18,7 @@ use super::{
     board::HeldLease,
     group::VoterGroup,
     leases::{AcquireRequest, Change, Outcome},
-    messages::{Command, Handover, NotDone, Reply},
+    messages::{CommandError, Handover, LeaderCommand, Reply},
     running_voter::{AGREE_TIMEOUT, RunningVoter},
 };
 use crate::token::Token;
@@ -34,16 +34,20 @@ fn count(total: &AtomicU64, number: usize) {
 
 impl RunningVoter {
     /// Does something that only the leader can do. This voter belongs to `node`.
-    pub(super) async fn command(&self, node: &Leasing, command: Command) -> Result<Reply, NotDone> {
+    pub(super) async fn command(
+        &self,
+        node: &Leasing,
+        command: LeaderCommand,
+    ) -> Result<Reply, CommandError> {
         match command {
-            Command::Acquire {
+            LeaderCommand::Acquire {
                 acquisition,
                 wait_ms,
             } => {
                 node.0.participant.wait_for_handovers(self).await;
                 self.acquire(acquisition, wait_ms).await
             }
-            Command::Renew { name, token } => {
+            LeaderCommand::Renew { name, token } => {
                 let requested_ms = self.board.now_ms();
                 self.confirm().await?;
                 let renewed = self.renew(&name, token, requested_ms, Reply::Renewed);
@@ -51,7 +55,7 @@ impl RunningVoter {
                 count(&self.context.totals.renewed, is_renewed.into());
                 Ok(renewed)
             }
-            Command::Release {
+            LeaderCommand::Release {
                 name,
                 token,
                 session,
@@ -68,13 +72,13 @@ impl RunningVoter {
                 }
                 Ok(Reply::Done)
             }
-            Command::LastRelease { name } => Ok(Reply::LastRelease(self.last_release(&name))),
-            Command::Observe {
+            LeaderCommand::LastRelease { name } => Ok(Reply::LastRelease(self.last_release(&name))),
+            LeaderCommand::Observe {
                 name,
                 seen,
                 wait_ms,
             } => self.observe(&name, seen, wait_ms).await,
-            Command::List {
+            LeaderCommand::List {
                 prefix,
                 after,
                 limit,
@@ -83,16 +87,20 @@ impl RunningVoter {
                 let limit = usize::try_from(limit).unwrap_or(usize::MAX);
                 Ok(Reply::Page(self.board.list(&prefix, &after, limit)))
             }
-            Command::Reconfigure { voters, above } => {
+            LeaderCommand::Reconfigure { voters, above } => {
                 let _one = self.reconfiguring.lock().await;
                 self.confirm().await?;
                 Ok(self.reconfigure(node, voters, above).await)
             }
-            Command::TakeOver(handover) => self.take_over(handover).await,
+            LeaderCommand::TakeOver(handover) => self.take_over(handover).await,
         }
     }
 
-    async fn acquire(&self, acquisition: AcquireRequest, wait_ms: u64) -> Result<Reply, NotDone> {
+    async fn acquire(
+        &self,
+        acquisition: AcquireRequest,
+        wait_ms: u64,
+    ) -> Result<Reply, CommandError> {
         let name = &acquisition.name;
         let deadline = Instant::now() + Duration::from_millis(wait_ms);
         let has_it = self.board.get(name);
@@ -145,9 +153,9 @@ impl RunningVoter {
             .read(|leases| leases.released(name).map(str::to_owned))
     }
 
-    pub(super) fn group(&self) -> Result<VoterGroup, NotDone> {
+    pub(super) fn group(&self) -> Result<VoterGroup, CommandError> {
         let group = self.groups().get(self.seat().group).cloned();
-        group.ok_or(NotDone::OtherGroups)
+        group.ok_or(CommandError::OtherGroups)
     }
 
     /// Gives a lease its full time from `requested_ms` on, unless it has ended or is ending.
@@ -171,7 +179,7 @@ impl RunningVoter {
         name: &str,
         seen: Option<Token>,
         wait_ms: u64,
-    ) -> Result<Reply, NotDone> {
+    ) -> Result<Reply, CommandError> {
         let deadline = Instant::now() + Duration::from_millis(wait_ms);
         loop {
             self.confirm().await?;
@@ -196,22 +204,22 @@ impl RunningVoter {
     }
 
     /// Makes sure that this voter may serve a client.
-    async fn confirm(&self) -> Result<(), NotDone> {
+    async fn confirm(&self) -> Result<(), CommandError> {
         self.confirm_leading().await?;
         self.note_contact(false);
         self.check_not_paused()
     }
 
-    fn check_not_paused(&self) -> Result<(), NotDone> {
+    fn check_not_paused(&self) -> Result<(), CommandError> {
         let awaited = self.awaited().pop_first();
-        awaited.map_or(Ok(()), |group| Err(NotDone::Paused(group)))
+        awaited.map_or(Ok(()), |group| Err(CommandError::Paused(group)))
     }
 
     /// Makes the voters agree on `change`.
-    async fn write(&self, change: Change) -> Result<Outcome, NotDone> {
+    async fn write(&self, change: Change) -> Result<Outcome, CommandError> {
         match timeout(AGREE_TIMEOUT, self.raft.client_write(change)).await {
             Ok(Ok(written)) => Ok(written.data),
-            Ok(Err(_)) | Err(_) => Err(NotDone::NoLeader),
+            Ok(Err(_)) | Err(_) => Err(CommandError::NoLeader),
         }
     }
 
@@ -244,7 +252,7 @@ impl RunningVoter {
     }
 
     /// Blocks the leases that a former group has given out, and continues above its tokens.
-    async fn take_over(&self, handover: Handover) -> Result<Reply, NotDone> {
+    async fn take_over(&self, handover: Handover) -> Result<Reply, CommandError> {
         self.confirm_leading().await?;
         let (groups, own) = (self.groups(), self.group()?);
         let former = groups.get(handover.group);

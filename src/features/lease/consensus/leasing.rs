@@ -27,7 +27,7 @@ use super::{
     data::LocalData,
     group::{Voter, VoterGroup},
     leases::{AcquireRequest, Leases},
-    messages::{Call, Command, Reply, Response},
+    messages::{Call, LeaderCommand, Reply, Response},
     participant::Participant,
     peers::Peers,
     running_voter::{Totals, VoterContext},
@@ -143,7 +143,7 @@ impl Leasing {
         wait: Duration,
     ) -> Result<(HeldLease, Option<String>), LeaseError> {
         let name = acquisition.name.clone();
-        let command = Command::Acquire {
+        let command = LeaderCommand::Acquire {
             acquisition,
             wait_ms: milliseconds(wait),
         };
@@ -158,7 +158,7 @@ impl Leasing {
 
     /// Gives a lease its full time again.
     pub async fn renew(&self, name: String, token: Token) -> Result<HeldLease, LeaseError> {
-        match self.command(Command::Renew { name, token }).await? {
+        match self.command(LeaderCommand::Renew { name, token }).await? {
             Reply::Renewed(current) => Ok(current),
             Reply::Refused(current) => Err(LeaseError::NotHeld(current.map(Box::new))),
             _ => Err(self.unexpected_reply()),
@@ -172,7 +172,7 @@ impl Leasing {
         token: Token,
         session: String,
     ) -> Result<(), LeaseError> {
-        let command = Command::Release {
+        let command = LeaderCommand::Release {
             name,
             token,
             session,
@@ -184,7 +184,12 @@ impl Leasing {
     /// if no leader responds within 2 s.
     pub async fn last_release(&self, name: String) -> Option<String> {
         self.0.participant.record().state.groups.current()?;
-        match timeout(ASK_TIMEOUT, self.command(Command::LastRelease { name })).await {
+        match timeout(
+            ASK_TIMEOUT,
+            self.command(LeaderCommand::LastRelease { name }),
+        )
+        .await
+        {
             Ok(Ok(Reply::LastRelease(session))) => session,
             Ok(_) | Err(_) => None,
         }
@@ -202,7 +207,7 @@ impl Leasing {
         seen: Option<Token>,
         wait: Duration,
     ) -> Result<Option<HeldLease>, LeaseError> {
-        let command = Command::Observe {
+        let command = LeaderCommand::Observe {
             name,
             seen,
             wait_ms: milliseconds(wait),
@@ -220,7 +225,7 @@ impl Leasing {
         after: String,
         limit: u32,
     ) -> Result<Vec<HeldLease>, LeaseError> {
-        let command = Command::List {
+        let command = LeaderCommand::List {
             prefix,
             after,
             limit,
@@ -333,7 +338,7 @@ impl Leasing {
                 let voter = voter.ok_or("this node does not vote under this id")?;
                 voter.handle_raft(*call, &min_indexes, has_quorum).await
             }
-            Call::Command {
+            Call::LeaderCommand {
                 groups,
                 command,
                 may_relay,

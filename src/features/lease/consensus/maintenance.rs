@@ -10,7 +10,7 @@ use super::{
     Leasing,
     group::{Groups, Voter},
     members::stores_without_leases,
-    messages::{Command, Reply},
+    messages::{LeaderCommand, Reply},
 };
 
 /// How often the voter and the connections are checked.
@@ -81,7 +81,9 @@ impl Leasing {
                 let _never_closed = changes.changed().await;
                 continue;
             };
-            let taken = self.command(Command::TakeOver(handover.clone())).await;
+            let taken = self
+                .command(LeaderCommand::TakeOver(handover.clone()))
+                .await;
             let participant = &self.0.participant;
             if !matches!(taken, Ok(Reply::Done))
                 || participant.forget_handover(handover.voter).await.is_err()

@@ -47,10 +47,10 @@ pub(super) enum Call {
         call: Box<RaftCall>,
     },
     /// Something that only the leader can do.
-    Command {
+    LeaderCommand {
         /// The groups that the caller knows. The leader must know the same.
         groups: BTreeSet<GroupId>,
-        command: Command,
+        command: LeaderCommand,
         /// A follower may pass it on to its leader.
         may_relay: bool,
     },
@@ -88,7 +88,7 @@ pub(super) enum Response {
     Raft(RaftResponse, MinIndexes),
     Data(Vec<u8>),
     Done(Reply),
-    NotDone(NotDone),
+    CommandError(CommandError),
     /// The node failed.
     Failed(String),
 }
@@ -137,7 +137,7 @@ pub(super) struct Handover {
 
 /// Something that only the leader can do.
 #[derive(Clone, Debug, Serialize, Deserialize)]
-pub(super) enum Command {
+pub(super) enum LeaderCommand {
     /// Gives a lease to a holder. Waits in the queue, at most for `wait_ms`.
     Acquire {
         acquisition: AcquireRequest,
@@ -200,7 +200,7 @@ pub(super) enum Reply {
 
 /// Why a voter has not run a command.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(super) enum NotDone {
+pub(super) enum CommandError {
     /// It does not lead, or too few voters respond to it.
     NoLeader,
     /// It knows other groups than the caller.

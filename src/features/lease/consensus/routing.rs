@@ -11,7 +11,7 @@ use tokio::time::{Instant, sleep, timeout_at};
 use super::{
     LeaseError, Leasing,
     group::{GroupId, Voter, VoterGroup},
-    messages::{Call, Command, NotDone, Reply, Response},
+    messages::{Call, CommandError, LeaderCommand, Reply, Response},
     reconfiguration::RECONFIGURE_TIMEOUT,
 };
 use crate::{leasing::Route, messages::milliseconds, mutex::lock};
@@ -26,7 +26,10 @@ const RETRY_PAUSE: Duration = Duration::from_millis(100);
 
 impl Leasing {
     /// Passes `command` to the leader. Tries again while the voters elect one.
-    pub(super) fn command(&self, command: Command) -> BoxFuture<'_, Result<Reply, LeaseError>> {
+    pub(super) fn command(
+        &self,
+        command: LeaderCommand,
+    ) -> BoxFuture<'_, Result<Reply, LeaseError>> {
         Box::pin(async move {
             self.current_group().await.ok_or(LeaseError::NoVoters)?;
             let wait_ends = Instant::now() + command.wait();
@@ -34,7 +37,7 @@ impl Leasing {
             let mut paused_by = None;
             while let Ok(voter) = timeout_at(deadline, self.route()).await {
                 let wait = wait_ends.saturating_duration_since(Instant::now());
-                let call = Call::Command {
+                let call = Call::LeaderCommand {
                     groups: self.0.participant.groups().ids(),
                     command: command.clone().waiting(wait),
                     may_relay: true,
@@ -43,7 +46,9 @@ impl Leasing {
                 paused_by = None;
                 match self.call(&voter, call, RESPONSE_TIMEOUT + wait).await {
                     Ok(Response::Done(reply)) => return Ok(reply),
-                    Ok(Response::NotDone(NotDone::Paused(group))) => paused_by = Some(group),
+                    Ok(Response::CommandError(CommandError::Paused(group))) => {
+                        paused_by = Some(group)
+                    }
                     // The search for the leader exchanges the groups too.
                     Ok(_) | Err(_) => *lock(&self.0.route) = None,
                 }
@@ -68,24 +73,24 @@ impl Leasing {
     pub(super) async fn handle_command(
         &self,
         groups: BTreeSet<GroupId>,
-        command: Command,
+        command: LeaderCommand,
         may_relay: bool,
     ) -> Response {
         if groups != self.0.participant.record().state.groups.ids() {
-            return Response::NotDone(NotDone::OtherGroups);
+            return Response::CommandError(CommandError::OtherGroups);
         }
-        let no_leader = Response::NotDone(NotDone::NoLeader);
+        let no_leader = Response::CommandError(CommandError::NoLeader);
         let Some(voter) = self.0.participant.voter() else {
             return no_leader;
         };
         match voter.leader() {
             Some((id, _)) if id == voter.seat().id => {
                 let done = voter.command(self, command).await;
-                done.map_or_else(Response::NotDone, Response::Done)
+                done.map_or_else(Response::CommandError, Response::Done)
             }
             Some((_, leader)) if may_relay && self.0.peers.is_open(leader.store) => {
                 let within = RESPONSE_TIMEOUT + command.wait();
-                let call = Call::Command {
+                let call = Call::LeaderCommand {
                     groups,
                     command,
                     may_relay: false,
@@ -173,7 +178,7 @@ impl Leasing {
     }
 }
 
-impl Command {
+impl LeaderCommand {
     /// Returns how long the command may wait.
     fn wait(&self) -> Duration {
         match self {

@@ -29,7 +29,7 @@ use super::{
     bootstrap::Seat,
     group::{GroupId, Groups, Voter, VoterGroup, VoterId, Voters},
     leases::Leases,
-    messages::{NotDone, RaftCall, RaftResponse, Response},
+    messages::{CommandError, RaftCall, RaftResponse, Response},
     peers::Peers,
     raft::{
         LeaseFile, LeaseFileError, Log, Machine, MinIndexes, Network, Raft, Record, Snapshot,
@@ -253,12 +253,12 @@ impl RunningVoter {
     }
 
     /// Makes sure that this voter leads, and knows everything that the voters have agreed on.
-    pub(super) async fn confirm_leading(&self) -> Result<(), NotDone> {
+    pub(super) async fn confirm_leading(&self) -> Result<(), CommandError> {
         let (sender, confirmed) = oneshot::channel();
         let sent = self.unconfirmed.send(sender).await;
-        sent.map_err(|_stopped| NotDone::NoLeader)?;
+        sent.map_err(|_stopped| CommandError::NoLeader)?;
         let is_confirmed = confirmed.await.unwrap_or(false);
-        is_confirmed.then_some(()).ok_or(NotDone::NoLeader)
+        is_confirmed.then_some(()).ok_or(CommandError::NoLeader)
     }
 
     /// Passes a message of another voter to `openraft`.

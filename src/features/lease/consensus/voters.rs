@@ -15,7 +15,7 @@ use super::{
     data::Fences,
     group::{Groups, VOTER_COUNTS, Voter},
     members::stores_without_leases,
-    messages::{Call, Command, Reply, Report, Response},
+    messages::{Call, LeaderCommand, Reply, Report, Response},
 };
 use crate::token::{FENCE_LIMIT, Token};
 
@@ -233,7 +233,9 @@ impl Leasing {
     async fn reconfigure(&self, request: Request, above: Token) -> Result<(), LeaseError> {
         self.wait_for_leader().await?;
         let voters = request.voters.into_values().collect();
-        let changed = self.command(Command::Reconfigure { voters, above }).await;
+        let changed = self
+            .command(LeaderCommand::Reconfigure { voters, above })
+            .await;
         match changed.map_err(|error| interrupted(&error))? {
             Reply::Voters(group) => {
                 let mut groups = self.0.participant.groups();

@@ -10,13 +10,13 @@
 use grapevine_crdt::{ReplicaId, VersionVector};
 use grapevine_model::{Frontier, PartitionId, PartitionSet, Transition};
 
-use crate::engine::{Command, core::Engine, peer::PullReason, step::Step};
+use crate::engine::{EngineCommand, core::Engine, peer::PullReason, step::Step};
 
 /// The time for which an interrupted bootstrap waits for its source, in milliseconds.
 const RESUMED_WITHIN_MS: u64 = 5_000;
 
 /// A peer from which partitions can be bootstrapped.
-struct Source {
+struct BootstrapSource {
     replica: ReplicaId,
     partitions: PartitionSet,
     /// The partitions in which it has no data. It may only be lagging.
@@ -88,11 +88,11 @@ impl Engine {
         partitions.collect()
     }
 
-    fn sources(&self) -> Vec<Source> {
+    fn sources(&self) -> Vec<BootstrapSource> {
         let source = |replica| {
             let report = self.reports.stored.get(&replica)?.report.shards.as_ref()?;
             let partitions = self.bootstrap_source(replica);
-            (!partitions.is_empty()).then(|| Source {
+            (!partitions.is_empty()).then(|| BootstrapSource {
                 replica,
                 partitions,
                 empty: report.empty(),
@@ -129,7 +129,7 @@ impl Engine {
         let mut released = self.shards.released_by.iter();
         let has_released = released.any(|(id, by)| *by == us && partitions.contains(*id));
         if has_released && self.config.rules.renews_incarnation {
-            step.commands.push(Command::RenewIncarnation(us));
+            step.commands.push(EngineCommand::RenewIncarnation(us));
             return false;
         }
         true
@@ -140,7 +140,7 @@ impl Engine {
         &mut self,
         step: &mut Step<'_>,
         partition: PartitionId,
-        sources: &[Source],
+        sources: &[BootstrapSource],
     ) {
         if self.is_applying(partition) {
             return;
@@ -155,7 +155,7 @@ impl Engine {
             }
             source
         } else if self.holds_nothing(step.view, partition) {
-            let load = |it: &Source| {
+            let load = |it: &BootstrapSource| {
                 self.peers
                     .get(it.replica)
                     .map(|peer| (peer.is_unresponsive, peer.transfers()))

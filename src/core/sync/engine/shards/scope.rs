@@ -12,7 +12,7 @@ use uuid::Uuid;
 
 use crate::{
     ShardStatus,
-    engine::{Command, View, core::Engine, step::Step},
+    engine::{EngineCommand, View, core::Engine, step::Step},
     shard_report::ShortSummary,
 };
 
@@ -68,7 +68,7 @@ impl Engine {
                     .filter(|it| partitions.contains(it.partition));
                 selected.cloned().collect()
             };
-            step.commands.push(Command::Push(peers, records));
+            step.commands.push(EngineCommand::Push(peers, records));
         }
     }
 

@@ -52,9 +52,9 @@ fn unknown(page: u32, holds: &[(ReplicaId, u64)]) -> Message {
     }
 }
 
-fn vector_of(command: &Command) -> &CompactVector {
+fn vector_of(command: &EngineCommand) -> &CompactVector {
     match command {
-        Command::Send(ANN, Message::Pull { vector, .. }) => vector,
+        EngineCommand::Send(ANN, Message::Pull { vector, .. }) => vector,
         other => panic!("{other:?}"),
     }
 }
@@ -66,12 +66,12 @@ fn a_hash_that_fits_no_known_vector_is_answered_with_unknown() {
     let reported = CompactVector::naming(&hashed(&theirs), [ANN]);
     let response = bench.receive(ANN, pull_request(reported, &theirs));
     // It gets a table of our vector. No page is served, and its vector is not recorded.
-    assert_eq!(response, [Command::Send(ANN, unknown(0, &past()))]);
+    assert_eq!(response, [EngineCommand::Send(ANN, unknown(0, &past()))]);
     assert_eq!(bench.statuses()[0].backlog, None);
     // Relative to the table, its vector is decoded, and the partition is pulled.
     let reported = CompactVector::beside(&hashed(&theirs), &Table::new(&vector(&past()), []), []);
     let response = bench.receive(ANN, pull_request(reported, &theirs));
-    let [Command::Serve(ANN, Request::Page(request)), pulled] = response.as_slice() else {
+    let [EngineCommand::Serve(ANN, Request::Page(request)), pulled] = response.as_slice() else {
         panic!("{response:?}");
     };
     assert_eq!(request.base, vector(&theirs));
@@ -121,7 +121,10 @@ fn a_repeated_request_for_a_first_page_reports_a_vector_too() {
     }
     let response = bench.receive(ANN, again);
     assert!(
-        matches!(response[..], [Command::Serve(..), Command::Send(..)]),
+        matches!(
+            response[..],
+            [EngineCommand::Serve(..), EngineCommand::Send(..)]
+        ),
         "{response:?}"
     );
 }
@@ -137,7 +140,10 @@ fn a_base_with_a_false_hash_is_refused() {
     }
     let response = bench.receive(ANN, pull);
     assert!(
-        matches!(response[..], [Command::Send(ANN, Message::Unknown { .. })]),
+        matches!(
+            response[..],
+            [EngineCommand::Send(ANN, Message::Unknown { .. })]
+        ),
         "{response:?}"
     );
 }
@@ -160,7 +166,7 @@ fn an_answer_with_a_false_hash_is_requested_again_in_full_and_only_once() {
     assert!(
         matches!(
             again[..],
-            [Command::Send(
+            [EngineCommand::Send(
                 ANN,
                 Message::Pull {
                     page: 1,
@@ -199,8 +205,8 @@ fn an_empty_node_is_not_sent_a_vector_in_full() {
         matches!(
             response[..],
             [
-                Command::Send(ANN, Message::Unknown { .. }),
-                Command::Send(ANN, Message::Pull { .. })
+                EngineCommand::Send(ANN, Message::Unknown { .. }),
+                EngineCommand::Send(ANN, Message::Pull { .. })
             ]
         ),
         "{response:?}"
@@ -227,7 +233,7 @@ fn a_frontier_that_cannot_be_decoded_is_requested_in_full() {
     assert!(
         matches!(
             again[..],
-            [Command::Send(ANN, Message::Pull { page: 1, .. })]
+            [EngineCommand::Send(ANN, Message::Pull { page: 1, .. })]
         ),
         "{again:?}"
     );

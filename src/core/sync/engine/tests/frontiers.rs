@@ -26,17 +26,17 @@ fn a_pull_from_a_peer_behind_the_frontier_is_answered_with_behind() {
     let response = behind(&[(US, 5)], &[(US, 4)]);
     assert_eq!(
         bench.receive(ANN, pull(0, &[(US, 3)], &[(US, 3)], None)),
-        [Command::Send(ANN, response.clone())]
+        [EngineCommand::Send(ANN, response.clone())]
     );
     assert_eq!(
         bench.receive(ANN, not_fresh(pull(0, &[], &[], None))),
-        [Command::Send(ANN, response)],
+        [EngineCommand::Send(ANN, response)],
         "it already has cells of the partition"
     );
     let served = bench.receive(ANN, pull(0, &[(US, 4)], &[(US, 4)], None));
     assert!(matches!(
         served[..],
-        [Command::Serve(ANN, Request::Page(_))]
+        [EngineCommand::Serve(ANN, Request::Page(_))]
     ));
 }
 
@@ -46,7 +46,7 @@ fn an_empty_peer_is_never_behind_the_frontier() {
     let served = bench.receive(ANN, pull(0, &[], &[], None));
     assert!(matches!(
         served[..],
-        [Command::Serve(ANN, Request::Page(_))]
+        [EngineCommand::Serve(ANN, Request::Page(_))]
     ));
 }
 
@@ -67,17 +67,23 @@ fn a_push_is_accepted_only_from_a_peer_known_to_cover_the_frontier() {
     let mut bench = collected();
     let pulled = bench.receive(ANN, push(vec![record(ANN, 0, 1)]));
     assert!(
-        matches!(pulled[..], [Command::Send(ANN, Message::Pull { .. })]),
+        matches!(pulled[..], [EngineCommand::Send(ANN, Message::Pull { .. })]),
         "{pulled:?}"
     );
     let mut bench = collected();
     bench.receive(ANN, pull(0, &[(US, 4)], &[(US, 4)], None));
     let taken = bench.receive(ANN, push(vec![record(ANN, 0, 1)]));
-    assert!(matches!(taken[..], [Command::Apply { .. }]), "{taken:?}");
+    assert!(
+        matches!(taken[..], [EngineCommand::Apply { .. }]),
+        "{taken:?}"
+    );
     // A reconnect makes its earlier reports invalid.
     bench.step(Event::PeerUp(info(ANN)));
     let pulled = bench.receive(ANN, push(vec![record(ANN, 0, 1)]));
-    assert!(matches!(pulled[..], [Command::Send(..)]), "{pulled:?}");
+    assert!(
+        matches!(pulled[..], [EngineCommand::Send(..)]),
+        "{pulled:?}"
+    );
 }
 
 #[test]
@@ -109,7 +115,7 @@ fn an_empty_node_takes_over_the_frontier_with_its_first_pull() {
     let mut bench = Bench::with_peers(&[ANN]);
     assert_eq!(
         bench.receive(ANN, summaries(&[(ANN, 3)])),
-        [Command::Send(ANN, pull(0, &[], &[], None))]
+        [EngineCommand::Send(ANN, pull(0, &[], &[], None))]
     );
     let mut last = delta(0, written(ANN, 3), &[(ANN, 3)], 5, None);
     if let Message::Delta { delta, .. } = &mut last {
@@ -140,6 +146,7 @@ fn an_empty_partition_is_pulled_from_one_peer_only() {
         )]
     );
     let commands = bench.step(Event::Applied(Ticket(0), Outcome::Gap));
-    let pulls = |command: &Command| matches!(command, Command::Send(BOB, Message::Pull { .. }));
+    let pulls =
+        |command: &EngineCommand| matches!(command, EngineCommand::Send(BOB, Message::Pull { .. }));
     assert!(!commands.iter().any(pulls), "{commands:?}");
 }

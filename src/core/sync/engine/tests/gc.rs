@@ -15,10 +15,10 @@ fn member_list(members: &[ReplicaId]) -> Event {
 
 impl Bench {
     /// Advances the time by a round, and returns the collections that begin in it.
-    fn cycle(&mut self) -> Vec<Command> {
+    fn cycle(&mut self) -> Vec<EngineCommand> {
         self.now_ms += EngineConfig::default().collect_period_ms;
         let mut commands = self.step(Event::Tick);
-        commands.retain(|command| matches!(command, Command::Collect { .. }));
+        commands.retain(|command| matches!(command, EngineCommand::Collect { .. }));
         commands
     }
 
@@ -34,8 +34,8 @@ impl Bench {
     }
 }
 
-fn collect(entries: &[(ReplicaId, u64)]) -> Vec<Command> {
-    vec![Command::Collect {
+fn collect(entries: &[(ReplicaId, u64)]) -> Vec<EngineCommand> {
+    vec![EngineCommand::Collect {
         partition: partition(),
         stable: vector(entries),
     }]
@@ -186,7 +186,7 @@ fn collection_waits_for_the_uncommitted_pages_of_an_abandoned_pull() {
     let page = delta(0, written(BOB, 1), &reported, 5, Some(cursor(BOB, 1)));
     let commands = bench.receive(ANN, page);
     let ticket = commands.iter().find_map(|command| match command {
-        Command::Apply { ticket, .. } => Some(*ticket),
+        EngineCommand::Apply { ticket, .. } => Some(*ticket),
         _ => None,
     });
     bench.step(Event::PeerDown(ANN));
@@ -292,7 +292,7 @@ fn a_report_from_before_an_eviction_does_not_count_if_the_eviction_came_in_parts
     bench.view.0.set(PartitionId::member_list(), claimed);
     evict(&mut bench, &[US, ANN]);
     assert_eq!(bench.cycle(), []);
-    assert_eq!(bench.blocked(), [(ANN, BlockCause::Unwarned)]);
+    assert_eq!(bench.blocked(), [(ANN, BlockCause::UnawareOfEviction)]);
     let after = report(&mut bench);
     bench.receive(ANN, Message::Reports(vec![after]));
     assert_eq!(bench.cycle(), collect(&[(US, 5)]));

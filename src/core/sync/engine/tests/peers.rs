@@ -47,13 +47,13 @@ fn the_number_of_pulls_is_bounded_and_the_others_wait() {
     let probe = Message::Probe { root: Root(0) };
     assert_eq!(
         stalled,
-        [Command::Send(ANN, probe)],
+        [EngineCommand::Send(ANN, probe)],
         "a silent peer gets no more requests"
     );
     let next = bench.receive(ANN, Message::Reports(Vec::new()));
     assert!(next.iter().any(|command| matches!(
         command,
-        Command::Send(ANN, Message::Pull { partition, .. }) if partition.get() == 5
+        EngineCommand::Send(ANN, Message::Pull { partition, .. }) if partition.get() == 5
     )));
 }
 
@@ -103,7 +103,7 @@ fn interrupted() -> (Bench, [(ReplicaId, u64); 2], Cursor) {
         commands,
         [
             apply(0, written(ANN, 1), Claim::Nothing),
-            Command::Send(ANN, not_fresh(second)),
+            EngineCommand::Send(ANN, not_fresh(second)),
         ]
     );
     bench.step(Event::PeerDown(ANN));
@@ -118,7 +118,7 @@ fn an_interrupted_pull_goes_on_after_a_reconnect() {
     let second = not_fresh(pull(1, &[(BOB, 1)], &[(BOB, 1)], Some(next)));
     assert_eq!(
         bench.receive(ANN, summaries(&reported)),
-        [Command::Send(ANN, second)]
+        [EngineCommand::Send(ANN, second)]
     );
     assert_eq!(
         bench.receive(ANN, delta(1, written(ANN, 2), &reported, 5, None)),
@@ -134,7 +134,7 @@ fn an_interrupted_pull_starts_again_if_it_cannot_go_on() {
         assert!(
             matches!(
                 &commands[..],
-                [Command::Send(
+                [EngineCommand::Send(
                     ANN,
                     Message::Pull {
                         page: 0,

@@ -8,7 +8,7 @@ fn a_peer_that_comes_up_is_probed_at_once() {
     let root = bench.view.0.root();
     assert_eq!(
         bench.step(Event::PeerUp(info(ANN))),
-        [Command::Send(ANN, Message::Probe { root })]
+        [EngineCommand::Send(ANN, Message::Probe { root })]
     );
 }
 
@@ -18,7 +18,7 @@ fn peers_that_agree_exchange_only_a_hash() {
     let root = bench.view.0.root();
     assert_eq!(
         bench.receive(ANN, Message::Probe { root }),
-        [Command::Send(ANN, Message::InSync { root })]
+        [EngineCommand::Send(ANN, Message::InSync { root })]
     );
     assert_eq!(bench.receive(ANN, Message::InSync { root }), []);
     let status = &bench.statuses()[0];
@@ -31,7 +31,7 @@ fn a_different_root_digest_is_answered_with_all_summaries() {
     let mut bench = Bench::with_peers(&[ANN]);
     bench.hold(&[(US, 1)]);
     let response = bench.receive(ANN, Message::Probe { root: Root(9) });
-    assert_eq!(response, [Command::Send(ANN, summaries(&[(US, 1)]))]);
+    assert_eq!(response, [EngineCommand::Send(ANN, summaries(&[(US, 1)]))]);
 }
 
 #[test]
@@ -40,7 +40,10 @@ fn a_partition_that_differs_is_pulled_and_claimed_with_the_last_page() {
     bench.hold(&[(BOB, 1)]);
     assert_eq!(
         bench.receive(ANN, summaries(&[(ANN, 1), (BOB, 1)])),
-        [Command::Send(ANN, pull(0, &[(BOB, 1)], &[(BOB, 1)], None))]
+        [EngineCommand::Send(
+            ANN,
+            pull(0, &[(BOB, 1)], &[(BOB, 1)], None)
+        )]
     );
     let reported = [(ANN, 1), (BOB, 1)];
     assert_eq!(
@@ -52,7 +55,7 @@ fn a_partition_that_differs_is_pulled_and_claimed_with_the_last_page() {
     let root = bench.view.0.root();
     assert_eq!(
         bench.step(Event::Applied(Ticket(0), Outcome::Applied)),
-        [Command::Send(ANN, Message::Probe { root })]
+        [EngineCommand::Send(ANN, Message::Probe { root })]
     );
 }
 
@@ -65,7 +68,7 @@ fn a_claim_waits_until_all_earlier_pages_are_durable() {
         bench.receive(ANN, delta(0, written(ANN, 1), &[(ANN, 2)], 5, next)),
         [
             apply(0, written(ANN, 1), Claim::Nothing),
-            Command::Send(ANN, pull(1, &[], &[], next)),
+            EngineCommand::Send(ANN, pull(1, &[], &[], next)),
         ]
     );
     let last = delta(1, written(ANN, 2), &[(ANN, 2)], 5, None);
@@ -103,7 +106,7 @@ fn a_pass_over_a_changing_state_is_followed_by_another_with_a_greater_base() {
     );
     assert_eq!(
         bench.step(Event::Applied(Ticket(0), Outcome::Applied)),
-        [Command::Send(ANN, pull(2, &[], &[(ANN, 2)], None))]
+        [EngineCommand::Send(ANN, pull(2, &[], &[(ANN, 2)], None))]
     );
     bench.step(Event::Applied(Ticket(1), Outcome::Applied));
     assert_eq!(
@@ -126,7 +129,7 @@ fn a_pass_with_equal_vectors_is_not_clean_if_the_content_changed() {
         bench.receive(ANN, moved),
         [
             apply(1, written(ANN, 2), Claim::Nothing),
-            Command::Send(ANN, pull(2, &[], &[(ANN, 2)], None)),
+            EngineCommand::Send(ANN, pull(2, &[], &[(ANN, 2)], None)),
         ]
     );
 }
@@ -159,8 +162,8 @@ fn a_pull_that_covers_more_than_ours_is_answered_with_a_page_and_a_pull() {
     assert_eq!(
         bench.receive(ANN, pull(0, &[(ANN, 3)], &[(ANN, 3)], None)),
         [
-            Command::Serve(ANN, Request::Page(request)),
-            Command::Send(ANN, pull(0, &[], &[], None)),
+            EngineCommand::Serve(ANN, Request::Page(request)),
+            EngineCommand::Send(ANN, pull(0, &[], &[], None)),
         ]
     );
 }
@@ -176,7 +179,11 @@ fn two_nodes_with_cells_that_nobody_can_claim_stop_pulling_from_each_other() {
         *open = true;
     }
     let commands = bench.receive(ANN, theirs);
-    let [Command::Serve(ANN, _), Command::Send(ANN, response)] = commands.as_slice() else {
+    let [
+        EngineCommand::Serve(ANN, _),
+        EngineCommand::Send(ANN, response),
+    ] = commands.as_slice()
+    else {
         panic!("{commands:?}");
     };
     let expected = not_fresh(pull(0, &[], &[], None));
@@ -210,7 +217,7 @@ fn complete_partitions_that_differ_under_equal_vectors_are_reported() {
     bench.view.0.set(partition(), damaged);
     assert_eq!(
         bench.receive(ANN, summaries(&[(BOB, 1)])).first(),
-        Some(&Command::Diverged(ANN, partition()))
+        Some(&EngineCommand::Diverged(ANN, partition()))
     );
 }
 
@@ -228,7 +235,7 @@ fn a_stalled_pull_is_abandoned_and_started_again_by_a_probe() {
     let again = bench.receive(ANN, summaries(&[(ANN, 1)]));
     assert!(matches!(
         again.as_slice(),
-        [Command::Send(
+        [EngineCommand::Send(
             ANN,
             Message::Pull {
                 pull: 1,

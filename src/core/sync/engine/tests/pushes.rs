@@ -9,7 +9,7 @@ fn a_commit_is_pushed_to_all_peers_that_are_up() {
     let records: Arc<[_]> = vec![record(US, 0, 1)].into();
     assert_eq!(
         bench.step(Event::Committed(records.clone())),
-        [Command::Push(vec![ANN], records)]
+        [EngineCommand::Push(vec![ANN], records)]
     );
 }
 
@@ -32,7 +32,7 @@ fn a_push_is_applied_and_a_gap_is_pulled() {
     );
     assert_eq!(
         bench.step(Event::Applied(Ticket(1), Outcome::Gap)),
-        [Command::Send(ANN, not_fresh(pull(0, &[], &[], None)))],
+        [EngineCommand::Send(ANN, not_fresh(pull(0, &[], &[], None)))],
         "the first record is not committed yet"
     );
     assert_eq!(

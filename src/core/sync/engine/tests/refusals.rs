@@ -100,7 +100,10 @@ fn writes_of_ours_that_we_never_made_start_a_new_incarnation() {
     assert!(
         matches!(
             commands.as_slice(),
-            [Command::NewIncarnation, Command::Disconnect(ANN, _)]
+            [
+                EngineCommand::NewIncarnation,
+                EngineCommand::Disconnect(ANN, _)
+            ]
         ),
         "{commands:?}"
     );

@@ -81,7 +81,7 @@ fn returned() -> Bench {
     bench.receive(ANN, summaries(&[(ANN, 5)]));
     assert_eq!(
         bench.receive(ANN, behind(&[(ANN, 5)], &[(ANN, 4)])),
-        [Command::Send(ANN, rejoin_pull(0, &[(US, 1)], None))]
+        [EngineCommand::Send(ANN, rejoin_pull(0, &[(US, 1)], None))]
     );
     bench
 }
@@ -108,7 +108,7 @@ fn a_rejoin_claims_the_vector_of_its_first_page_and_the_cells_of_all_pages() {
         bench.receive(ANN, first),
         [
             apply(0, cells(&one, 2), Claim::Nothing),
-            Command::Send(ANN, rejoin_pull(1, &[(US, 1)], Some(one.clone()))),
+            EngineCommand::Send(ANN, rejoin_pull(1, &[(US, 1)], Some(one.clone()))),
         ]
     );
     let last = state(
@@ -139,7 +139,7 @@ fn a_rejoin_claims_the_vector_of_its_first_page_and_the_cells_of_all_pages() {
     let root = bench.view.0.root();
     assert_eq!(
         bench.step(Event::Applied(Ticket(2), Outcome::Applied)),
-        [Command::Send(ANN, Message::Probe { root })]
+        [EngineCommand::Send(ANN, Message::Probe { root })]
     );
 }
 
@@ -156,7 +156,7 @@ fn of_two_nodes_behind_each_other_the_one_with_the_smaller_id_rejoins_first() {
     if let Message::RejoinPull { hints, .. } = &mut request {
         hints.frontier = hashed(&[(US, 2)]).hash();
     }
-    assert_eq!(began, [Command::Send(ANN, request)]);
+    assert_eq!(began, [EngineCommand::Send(ANN, request)]);
     let [one, _] = two();
     let page = state(
         0,
@@ -167,7 +167,7 @@ fn of_two_nodes_behind_each_other_the_one_with_the_smaller_id_rejoins_first() {
     );
     bench.receive(ANN, page);
     let claim = bench.step(Event::Applied(Ticket(0), Outcome::Applied));
-    let [Command::Apply { op, .. }] = claim.as_slice() else {
+    let [EngineCommand::Apply { op, .. }] = claim.as_slice() else {
         panic!("{claim:?}");
     };
     assert!(
@@ -316,5 +316,8 @@ fn a_request_for_the_whole_state_is_served() {
         cursor: Some(one),
         vector_encoding: vector_encoding(&[(ANN, 1)]),
     };
-    assert_eq!(commands, [Command::Serve(ANN, Request::State(request))]);
+    assert_eq!(
+        commands,
+        [EngineCommand::Serve(ANN, Request::State(request))]
+    );
 }

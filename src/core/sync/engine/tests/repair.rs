@@ -57,8 +57,8 @@ fn differing_entities_are_listed_compared_fetched_and_merged() {
     assert_eq!(
         bench.receive(ANN, summaries(&[(BOB, 1)])),
         [
-            Command::Diverged(ANN, partition()),
-            Command::Send(ANN, list(0, 0, None)),
+            EngineCommand::Diverged(ANN, partition()),
+            EngineCommand::Send(ANN, list(0, 0, None)),
         ]
     );
     let alarm = bench.engine.divergences(bench.now());
@@ -67,7 +67,7 @@ fn differing_entities_are_listed_compared_fetched_and_merged() {
     let entries = vec![(id(), 5)];
     assert_eq!(
         bench.receive(ANN, listing(0, entries.clone(), None)),
-        [Command::Compare(Comparison {
+        [EngineCommand::Compare(Comparison {
             repair: 0,
             partition: partition(),
             after: None,
@@ -77,7 +77,7 @@ fn differing_entities_are_listed_compared_fetched_and_merged() {
     );
     assert_eq!(
         bench.step(Event::Compared(0, vec![id()])),
-        [Command::Send(ANN, fetch(1, vec![id()]))]
+        [EngineCommand::Send(ANN, fetch(1, vec![id()]))]
     );
     assert_eq!(
         bench.receive(ANN, cells(1, 1, written(BOB, 1))),
@@ -91,7 +91,7 @@ fn differing_entities_are_listed_compared_fetched_and_merged() {
     let root = bench.view.0.root();
     assert_eq!(
         bench.step(Event::Applied(Ticket(0), Outcome::Applied)),
-        [Command::Send(ANN, Message::Probe { root })]
+        [EngineCommand::Send(ANN, Message::Probe { root })]
     );
     bench.receive(ANN, Message::InSync { root });
     assert_eq!(bench.engine.divergences(bench.now()), []);
@@ -108,8 +108,8 @@ fn an_unsuccessful_repair_is_repeated_with_growing_delays() {
     assert_eq!(
         bench.receive(ANN, summaries(&[(BOB, 1)])),
         [
-            Command::Diverged(ANN, partition()),
-            Command::Send(ANN, list(1, 0, None)),
+            EngineCommand::Diverged(ANN, partition()),
+            EngineCommand::Send(ANN, list(1, 0, None)),
         ]
     );
     bench.now_ms += MIN_REPAIR_RETRY_MS;
@@ -123,7 +123,7 @@ fn a_listing_goes_on_after_its_page_is_repaired() {
     bench.receive(ANN, listing(0, vec![(id(), 5)], Some(id())));
     assert_eq!(
         bench.step(Event::Compared(0, Vec::new())),
-        [Command::Send(ANN, list(0, 1, Some(id())))]
+        [EngineCommand::Send(ANN, list(0, 1, Some(id())))]
     );
 }
 
@@ -172,10 +172,13 @@ fn requests_for_entities_and_listings_are_served() {
         partition: partition(),
         ids: vec![id()],
     };
-    assert_eq!(commands, [Command::Serve(ANN, Request::Cells(request))]);
+    assert_eq!(
+        commands,
+        [EngineCommand::Serve(ANN, Request::Cells(request))]
+    );
     let commands = bench.receive(ANN, list(0, 0, Some(id())));
     assert!(matches!(
         commands[..],
-        [Command::Serve(ANN, Request::List(_))]
+        [EngineCommand::Serve(ANN, Request::List(_))]
     ));
 }

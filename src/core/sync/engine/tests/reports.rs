@@ -3,9 +3,9 @@
 use super::*;
 
 /// Returns the receiver and the origins of each batch of reports.
-fn batches(commands: &[Command]) -> Vec<(ReplicaId, Vec<ReplicaId>)> {
-    let batch = |command: &Command| match command {
-        Command::Send(to, Message::Reports(reports)) => {
+fn batches(commands: &[EngineCommand]) -> Vec<(ReplicaId, Vec<ReplicaId>)> {
+    let batch = |command: &EngineCommand| match command {
+        EngineCommand::Send(to, Message::Reports(reports)) => {
             Some((*to, reports.iter().map(|report| report.origin).collect()))
         }
         _ => None,
@@ -94,7 +94,7 @@ fn a_node_that_went_back_to_a_snapshot_reports_above_its_old_serial() {
     };
     bench.receive(ANN, Message::Reports(vec![old]));
     let commands = bench.step(Event::Tick);
-    let [Command::Send(ANN, Message::Reports(sent))] = &commands[..] else {
+    let [EngineCommand::Send(ANN, Message::Reports(sent))] = &commands[..] else {
         panic!("{commands:?}");
     };
     assert!(sent[0].serial > 2 * UNIX_MS);
@@ -110,7 +110,7 @@ fn a_reported_write_is_pulled_only_if_its_push_does_not_arrive() {
         assert_eq!(bench.tick(500), [], "pushes are still arriving");
     }
     let request = pull(0, &[(ANN, 2)], &[(ANN, 2)], None);
-    assert_eq!(bench.tick(500), [Command::Send(ANN, request)]);
+    assert_eq!(bench.tick(500), [EngineCommand::Send(ANN, request)]);
 }
 
 #[test]
@@ -119,7 +119,7 @@ fn a_peer_with_other_writes_of_an_ended_incarnation_is_probed() {
     bench.reports_vector(ANN, &[(ReplicaId::from_bytes([9; 16]), 1)]);
     assert_eq!(bench.tick(500), []);
     let probe = Message::Probe { root: Root(0) };
-    assert_eq!(bench.tick(500), [Command::Send(ANN, probe)]);
+    assert_eq!(bench.tick(500), [EngineCommand::Send(ANN, probe)]);
 }
 
 #[test]
@@ -162,7 +162,7 @@ fn a_poll_is_answered_when_its_origin_is_reachable_again() {
     bench.receive(ANN, Message::Reports(vec![relay]));
     bench.now_ms += 1_000;
     let commands = bench.step(Event::Tick);
-    let [Command::Send(ANN, Message::Reports(sent))] = &commands[..] else {
+    let [EngineCommand::Send(ANN, Message::Reports(sent))] = &commands[..] else {
         panic!("{commands:?}");
     };
     assert_eq!(sent[0].polls_seen, [(BOB, 7)]);

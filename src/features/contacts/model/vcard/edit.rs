@@ -11,7 +11,7 @@ use crate::{
     draft::ContactDraft,
     edits::{Change, WriteStamp, diff, draft_attributes, keep},
     element::{ElementDraft, Kind},
-    identity::{Source, is_among, was_last},
+    identity::{ImportedCards, is_among, was_last},
     merge::SINGLE,
     photo::view::{is_photo, photos},
     raw_property::{MAX_RAW_BYTES, MAX_RAW_PROPERTIES, RAW_PREFIX, RawProperty},
@@ -47,7 +47,7 @@ impl CardOwner {
     /// Returns true if the contact `entity` already has all cards of `source`. Then importing the
     /// last one changes nothing.
     #[must_use]
-    pub fn has_all(&self, entity: &Entity, source: &Source) -> bool {
+    pub fn has_all(&self, entity: &Entity, source: &ImportedCards) -> bool {
         let stored = LwwMap::new(entity).get(&self.attribute());
         stored.is_some_and(|stored| source.joined(stored).is_none())
     }
@@ -83,7 +83,7 @@ impl CardOwner {
 pub fn import(
     entity: &Entity,
     card: &Card,
-    (holder, source): (&CardOwner, &Source),
+    (holder, source): (&CardOwner, &ImportedCards),
     stamp: WriteStamp<'_>,
 ) -> Result<(Vec<FieldCell>, Change), InvalidField> {
     let attribute = holder.attribute();
@@ -216,7 +216,7 @@ pub fn import_alone(
     card: &Card,
     stamp: WriteStamp<'_>,
 ) -> Result<(Vec<FieldCell>, Change), InvalidField> {
-    let mut source = Source::default();
+    let mut source = ImportedCards::default();
     source.add(&card.identity);
     let holder = CardOwner::new(card.identity.id.clone());
     import(entity, card, (&holder, &source), stamp)

@@ -23,12 +23,12 @@ const MAX_RESPONSE_BYTES: usize = 64 * 1024;
 
 /// Sends spans over HTTP without TLS.
 #[derive(Debug)]
-pub(super) struct Carrier {
+pub(super) struct ExportClient {
     client: Client<HttpConnector, Full<Bytes>>,
     runtime: Handle,
 }
 
-impl Carrier {
+impl ExportClient {
     /// Makes a carrier that sends its requests on `runtime`.
     pub(super) fn new(runtime: Handle) -> Self {
         let client = Client::builder(TokioExecutor::new()).build_http();
@@ -37,7 +37,7 @@ impl Carrier {
 }
 
 #[async_trait]
-impl HttpClient for Carrier {
+impl HttpClient for ExportClient {
     async fn send_bytes(&self, request: Request<Bytes>) -> Result<Response<Bytes>, HttpError> {
         let client = self.client.clone();
         let asking = async move {

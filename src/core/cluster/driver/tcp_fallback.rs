@@ -1,8 +1,8 @@
 //! Gossip messages that are too large for a datagram. They are sent over the link to the peer, if
 //! there is one.
 //!
-//! Invariants: at most [`MAX_CARRIED_WAITING`] of them wait to be read, each of at most
-//! [`MAX_CARRIED_BYTES`]. Others are dropped, as datagrams can be. This module does not know their
+//! Invariants: at most [`MAX_FALLBACK_WAITING`] of them wait to be read, each of at most
+//! [`MAX_FALLBACK_BYTES`]. Others are dropped, as datagrams can be. This module does not know their
 //! content.
 
 use std::net::SocketAddr;
@@ -15,14 +15,14 @@ use super::event_loop::EventLoop;
 use crate::transport::Frame;
 
 /// Maximum number of bytes of a gossip message that is sent over a link: 1 MiB.
-pub const MAX_CARRIED_BYTES: usize = 1024 * 1024;
+pub const MAX_FALLBACK_BYTES: usize = 1024 * 1024;
 
 /// Maximum number of received gossip messages that wait to be read.
-pub(super) const MAX_CARRIED_WAITING: usize = 16;
+pub(super) const MAX_FALLBACK_WAITING: usize = 16;
 
 impl EventLoop {
     /// Sends a gossip message to the peer that listens at `to`, if there is a link to it.
-    pub(super) fn carry(&self, to: SocketAddr, message: Bytes) {
+    pub(super) fn send_gossip(&self, to: SocketAddr, message: Bytes) {
         let Some(sender) = self.peers.sender_at(&to.to_string()) else {
             tracing::debug!(%to, "dropped a large gossip message: there is no link to the peer");
             return;
@@ -30,7 +30,7 @@ impl EventLoop {
         match Frame::encode(&Message::Gossip { message }) {
             Ok(frame) => {
                 if sender.send_control(frame) {
-                    self.shared.counters().carried += 1;
+                    self.shared.counters().sent_over_tcp += 1;
                 }
             }
             Err(error) => self
@@ -40,18 +40,18 @@ impl EventLoop {
     }
 
     /// Passes a gossip message from a peer to gossip.
-    pub(super) fn take_carried(&self, from: &str, message: Bytes) {
+    pub(super) fn receive_gossip(&self, from: &str, message: Bytes) {
         let Ok(from) = from.parse() else {
             return;
         };
-        if message.len() > MAX_CARRIED_BYTES {
+        if message.len() > MAX_FALLBACK_BYTES {
             self.shared.warn(&format!(
-                "dropped a gossip message of {} bytes from {from}: at most {MAX_CARRIED_BYTES} are allowed",
+                "dropped a gossip message of {} bytes from {from}: at most {MAX_FALLBACK_BYTES} are allowed",
                 message.len()
             ));
             return;
         }
-        match self.shared.carried.try_send((from, message)) {
+        match self.shared.gossip_sender.try_send((from, message)) {
             Ok(()) => {}
             Err(mpsc::error::TrySendError::Full(_) | mpsc::error::TrySendError::Closed(_)) => {
                 tracing::debug!(%from, "dropped a large gossip message: too many wait");

@@ -2,8 +2,8 @@
 //! latest time allowed. An edit that arrives twice takes effect once.
 
 use grapevine_crdt::{
-    CausalContext, Dot, Entity, FieldKey, LwwMap, OutsideEdit, Rank, ReplicaId, Seq, Timestamp,
-    Value, Verdict,
+    CausalContext, Dot, Entity, FieldKey, FieldOutcome, LwwMap, OfflineWrite, Rank, ReplicaId, Seq,
+    Timestamp, Value,
 };
 use proptest::prelude::*;
 
@@ -66,7 +66,7 @@ proptest! {
         let (entity, seen) = (entity(&writes), first(seen));
         let latest = Timestamp::from_unix_ms(LATEST_MS + 1);
         let frontier = Rank::at(Timestamp::from_unix_ms(frontier_ms));
-        let edit = OutsideEdit {
+        let edit = OfflineWrite {
             entity: &entity,
             seen: &seen,
             frontier,
@@ -77,8 +77,8 @@ proptest! {
         let dot = Dot::new(replica(9), Seq::new(1));
         let stored: Vec<_> = entity.field(&field()).into_iter().flat_map(grapevine_crdt::Field::cells).collect();
         let (cell, beaten_by) = match edit.decide(field(), bytes("mine"), dot) {
-            Verdict::Written(cell) => (cell, None),
-            Verdict::Beaten(cell, winner) => (cell, Some(winner)),
+            FieldOutcome::Written(cell) => (cell, None),
+            FieldOutcome::Beaten(cell, winner) => (cell, Some(winner)),
             other => return Err(TestCaseError::fail(format!("{other:?}"))),
         };
         prop_assert_eq!(cell.check(), Ok(()));
@@ -121,7 +121,7 @@ proptest! {
         mark in any::<u16>(),
     ) {
         let (entity, seen) = (entity(&writes), first(seen));
-        let edit = |entity, edit_ms| OutsideEdit {
+        let edit = |entity, edit_ms| OfflineWrite {
             entity,
             seen: &seen,
             frontier: Rank::default(),
@@ -130,15 +130,15 @@ proptest! {
             mark,
         };
         let (here, there) = (Dot::new(replica(8), Seq::new(1)), Dot::new(replica(9), Seq::new(1)));
-        if let Verdict::Written(cell) = edit(&entity, edit_ms).decide(field(), bytes("mine"), here) {
+        if let FieldOutcome::Written(cell) = edit(&entity, edit_ms).decide(field(), bytes("mine"), here) {
             let mut once = entity.clone();
             once.merge_cell(cell);
             // The edit arrives again at the same node, whose clock now gives it another time.
             let again = edit(&once, edit_ms + apart_ms).decide(field(), bytes("mine"), here);
-            prop_assert_eq!(again, Verdict::Unchanged);
+            prop_assert_eq!(again, FieldOutcome::Unchanged);
             // The edit arrives at another node that has not received it.
             let other = edit(&entity, edit_ms + apart_ms).decide(field(), bytes("mine"), there);
-            if let Verdict::Written(cell) = other {
+            if let FieldOutcome::Written(cell) = other {
                 once.merge_cell(cell);
             }
             prop_assert_eq!(LwwMap::new(&once).get("title"), Some(&b"mine"[..]));
@@ -153,7 +153,7 @@ fn an_offline_removal_keeps_what_its_writer_had_not_seen() {
     let all = first([1, 1, 0, 0]);
     let dot = Dot::new(replica(9), Seq::new(1));
     let remove = |seen| {
-        let edit = OutsideEdit {
+        let edit = OfflineWrite {
             entity: &entity,
             seen,
             frontier: Rank::default(),

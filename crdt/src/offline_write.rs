@@ -24,11 +24,11 @@ const SAME_EDIT_WITHIN_MS: u64 = 5 * 60 * 1_000;
 ///
 /// ```
 /// use grapevine_crdt::{
-///     CausalContext, Dot, Entity, FieldKey, OutsideEdit, Rank, ReplicaId, Seq, Timestamp, Value,
-///     Verdict,
+///     CausalContext, Dot, Entity, FieldKey, OfflineWrite, Rank, ReplicaId, Seq, Timestamp, Value,
+///     FieldOutcome,
 /// };
 ///
-/// let edit = OutsideEdit {
+/// let edit = OfflineWrite {
 ///     entity: &Entity::default(),
 ///     seen: &CausalContext::default(),
 ///     frontier: Rank::default(),
@@ -38,12 +38,12 @@ const SAME_EDIT_WITHIN_MS: u64 = 5 * 60 * 1_000;
 /// };
 /// let dot = Dot::new(ReplicaId::from_bytes([1; 16]), Seq::new(1));
 /// let title = FieldKey::Attribute("title".to_owned());
-/// let verdict = edit.decide(title, Value::Bytes(b"Captain".to_vec()), dot);
-/// let Verdict::Written(cell) = verdict else { panic!("no other cell competes") };
+/// let outcome = edit.decide(title, Value::Bytes(b"Captain".to_vec()), dot);
+/// let FieldOutcome::Written(cell) = outcome else { panic!("no other cell competes") };
 /// assert_eq!(cell.cell.rank.time().unix_ms(), 1_000);
 /// ```
 #[derive(Clone, Copy, Debug)]
-pub struct OutsideEdit<'a> {
+pub struct OfflineWrite<'a> {
     /// The entity as this replica holds it.
     pub entity: &'a Entity,
     /// The writes to the entity that the writer had seen.
@@ -60,7 +60,7 @@ pub struct OutsideEdit<'a> {
 
 /// The result of an edit of one field.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Verdict<'a> {
+pub enum FieldOutcome<'a> {
     /// The edit is written as this cell, and it is shown.
     Written(FieldCell),
     /// The edit is written as the first cell, but the second, which the writer had not seen, is
@@ -73,7 +73,7 @@ pub enum Verdict<'a> {
     Lost(&'a Cell),
 }
 
-impl<'a> OutsideEdit<'a> {
+impl<'a> OfflineWrite<'a> {
     /// Returns the rank of an edit of `field`.
     #[must_use]
     pub fn rank(&self, field: &FieldKey) -> Rank {
@@ -106,32 +106,32 @@ impl<'a> OutsideEdit<'a> {
     /// Decides how the write `dot` sets `field`, a register or an attribute, to `value`. A
     /// tombstone deletes the field.
     #[must_use]
-    pub fn decide(&self, field: FieldKey, value: Value, dot: Dot) -> Verdict<'a> {
+    pub fn decide(&self, field: FieldKey, value: Value, dot: Dot) -> FieldOutcome<'a> {
         let rank = self.rank(&field);
         // In a register, a delete also counts against an earlier value that has not arrived yet.
         let is_idempotent = value == Value::Tombstone && field.rule() != MergeRule::Latest;
         let stored = self.entity.field(&field);
         let Some(stored) = stored else {
             return if is_idempotent {
-                Verdict::Unchanged
+                FieldOutcome::Unchanged
             } else {
-                Verdict::Written(self.cell(field, rank, value, dot))
+                FieldOutcome::Written(self.cell(field, rank, value, dot))
             };
         };
         if stored.cells().any(|cell| self.is_this(cell, &value)) {
-            return Verdict::Unchanged;
+            return FieldOutcome::Unchanged;
         }
         let winner = stored.winner();
         let removed = self.entity.removed().covers(winner.dot);
         if winner.value == value && (is_idempotent || (winner.rank >= rank && !removed)) {
-            return Verdict::Unchanged;
+            return FieldOutcome::Unchanged;
         }
         let written = self.cell(field, rank, value, dot);
         match (winner.beats(&written.cell), written.field.rule()) {
-            (false, _) => Verdict::Written(written),
-            (true, MergeRule::LatestWithMemory) => Verdict::Beaten(written, winner),
+            (false, _) => FieldOutcome::Written(written),
+            (true, MergeRule::LatestWithMemory) => FieldOutcome::Beaten(written, winner),
             (true, MergeRule::Latest | MergeRule::SingleWriterSlot | MergeRule::Maximum) => {
-                Verdict::Lost(winner)
+                FieldOutcome::Lost(winner)
             }
         }
     }
