@@ -5,6 +5,7 @@
 mod support;
 
 mod calls;
+mod circles;
 mod corpus;
 mod invariants;
 mod layers;
