@@ -289,9 +289,8 @@ impl<'a> PnCounter<'a> {
     /// Returns `None` if the stored count is already as high, because a late request says nothing
     /// new.
     ///
-    /// `writer` must have at most [`crate::MAX_WRITER_BYTES`] bytes.
-    /// Replicas refuse cells with longer
-    /// names.
+    /// `writer` must have at most [`crate::MAX_WRITER_BYTES`] bytes. Replicas refuse cells with
+    /// longer names.
     pub fn raise_tally(
         self,
         writer: &str,

@@ -195,7 +195,7 @@ impl Driver {
     }
 
     /// Asks all members for new reports, until the guard is dropped. A member has answered when its
-    /// [`PeerStatus::poll_seen`] is at least the returned number.
+    /// `PeerStatus::poll_seen` is at least the returned number.
     pub fn poll(&self) -> (u64, Guard) {
         let number = self.shared.last_poll.fetch_add(1, Ordering::SeqCst) + 1;
         (number, self.shared.polls.enter())

@@ -20,6 +20,6 @@ pub struct ImportStats {
     pub listed: Vec<PartitionId>,
     /// The partitions with data in the bundle that this node does not have.
     pub skipped: Vec<PartitionId>,
-    /// The secret that has sealed the file. Only [`verify`] sets it.
+    /// The secret that has sealed the file. Only [`verify`](super::verify) sets it.
     pub sealed_with: Option<Fingerprint>,
 }

@@ -4,16 +4,15 @@
 //! `dispatch` passes each event to its part. `core` and `state` have the data of all parts, and
 //! `peer` that of each peer. `scope` says which partitions two nodes exchange.
 //!
-//! `reports` has what each member
-//! says of itself, `relay` passes that on, `topology` finds the routes, and `progress` estimates the
-//! backlogs. `reconcile` and `probes` decide when to compare, and `pulls` what to fetch. `pull` is the state
-//! of one fetch, and `push` handles writes that arrive unasked. `gc` decides when garbage can be
-//! collected, `frontier` finds peers that are behind the GC frontier, and `rejoin` brings such a
-//! node up to date. `evictions` tracks evicted stores, and `bundles` applies
-//! these rules to bundles. `divergence` and `repair` handle partitions
-//! that differ although they must not. `vector_encoding` encodes vectors for peers. `validate` and
-//! `hello` refuse invalid messages. `shards` moves partitions by a layout.
-//! `docs/protocol.md` is the contract between two engines.
+//! `reports` has what each member says of itself, `relay` passes that on, `topology` finds the
+//! routes, and `progress` estimates the backlogs. `reconcile` and `probes` decide when to compare,
+//! and `pulls` what to fetch. `pull` is the state of one fetch, and `push` sends and receives new
+//! writes. `gc` decides when garbage can be collected, `frontier` finds peers that are behind the
+//! GC frontier, and `rejoin` brings such a node up to date. `evictions` tracks evicted stores, and
+//! `bundles` applies these rules to bundles. `divergence` and `repair` handle partitions that
+//! differ although they must not. `vector_encoding` encodes vectors for peers. `validate` and
+//! `hello` refuse invalid messages. `shards` moves partitions by a layout. `docs/protocol.md` is
+//! the contract between two engines.
 //!
 //! Invariants: an invalid message changes nothing. Lost, repeated, late or reordered messages only
 //! cost time. All state is bounded by [`EngineConfig`] or by a constant.

@@ -56,8 +56,8 @@ pub fn list_duplicates<E: From<StoreError>>(
         });
         while let Some(step) = next_shared(rows, &cursor, &mut budget)? {
             let value = match step {
-                Step::Shared(value) => value,
-                Step::Spent(value) => return Ok(Some(DuplicateCursor { value, ..cursor })),
+                ScanEnd::Shared(value) => value,
+                ScanEnd::Spent(value) => return Ok(Some(DuplicateCursor { value, ..cursor })),
             };
             let groups = read_groups(rows, reason, &value, &mut budget)?;
             for group in groups.into_iter().skip(cursor.visited) {
@@ -73,7 +73,7 @@ pub fn list_duplicates<E: From<StoreError>>(
 }
 
 /// The result of the search for the next value that several contacts share.
-enum Step {
+enum ScanEnd {
     /// The value that was found.
     Shared(String),
     /// The page has used up its work. All values up to this one were checked.
@@ -85,7 +85,7 @@ fn next_shared(
     rows: &dyn Rows,
     cursor: &DuplicateCursor,
     budget: &mut Budget,
-) -> Result<Option<Step>, StoreError> {
+) -> Result<Option<ScanEnd>, StoreError> {
     let list = list(cursor.reason);
     let from = after_prefix(&list.start(&cursor.value, false));
     let end = after_prefix(&list.start("", true));
@@ -96,10 +96,10 @@ fn next_shared(
             return Ok(ControlFlow::Continue(()));
         }
         if row.first == current {
-            return Ok(ControlFlow::Break(Step::Shared(mem::take(&mut current))));
+            return Ok(ControlFlow::Break(ScanEnd::Shared(mem::take(&mut current))));
         }
         if !budget.spend(1) {
-            return Ok(ControlFlow::Break(Step::Spent(mem::take(&mut current))));
+            return Ok(ControlFlow::Break(ScanEnd::Spent(mem::take(&mut current))));
         }
         row.first.clone_into(&mut current);
         Ok::<_, StoreError>(ControlFlow::Continue(()))

@@ -62,7 +62,7 @@ impl Purpose {
 }
 
 /// The operations that wait to be committed. There are at most
-/// [`MAX_PAGES_APPLYING`](super::MAX_PAGES_APPLYING) for each running pull and
+/// [`MAX_PAGES_APPLYING`](crate::engine::MAX_PAGES_APPLYING) for each running pull and
 /// `max_pushes_applying` for each peer, plus those of abandoned pulls.
 #[derive(Debug, Default)]
 pub(crate) struct Tickets {
