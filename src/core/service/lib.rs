@@ -2,6 +2,10 @@
 //!
 //! A protocol parses a request, calls the service and formats the result. Nothing here knows HTTP
 //! or a status code.
+//!
+//! Writes are [`commands`], and reads begin in `reads`. `live` has the listeners, and `concern` waits
+//! for copies. A cluster with a layout adds `sharding` and `hints`. A feature plugs in by the traits
+//! [`Feature`] and [`FeatureCommand`].
 
 mod access_control;
 mod audit;

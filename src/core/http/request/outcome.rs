@@ -98,7 +98,11 @@ impl<'a> WriteOutcome<'a> {
                 let tag = message_tag(message);
                 (Some(ResponseValue::Message(message)), true, Some(tag))
             }
-            _ => (None, false, None),
+            Reply::Deleted
+            | Reply::Recovered(_)
+            | Reply::Transaction(_)
+            | Reply::Merged { .. }
+            | Reply::Feature(_) => (None, false, None),
         };
         let json = value.as_ref().map(to_json).transpose()?;
         Ok(Self {

@@ -2,10 +2,11 @@
 //! without a layout.
 //!
 //! The `router` has the connections, and knows the layout if there is one. `call` sends a request,
-//! and `server` runs the requests of other nodes.
+//! and `server` runs the requests of other nodes. `encoding` decodes the commands in them.
 
 mod call;
 mod counts;
+mod encoding;
 mod failure;
 mod router;
 mod server;

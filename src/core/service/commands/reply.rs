@@ -30,7 +30,7 @@ pub trait FeatureReply: Any + Debug + Send + Sync + erased_serde::Serialize {
 
 /// The reply to a write.
 #[derive(Clone, Debug, Serialize, Deserialize)]
-// `sharding::encoding` adds the replies of features to the derived code.
+// `calls::encoding` adds the replies of features to the derived code.
 #[serde(remote = "Self")]
 pub enum Reply {
     /// The entity does not exist any more.

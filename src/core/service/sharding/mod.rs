@@ -2,8 +2,8 @@
 //! decide. Without a layout, reads and writes do not come here.
 //!
 //! `attempts` chooses a replica for each partition. A replica trusts its coordinator, which has
-//! checked the rights, and never forwards a call. `rows` reads data, `forward` and `replica` write
-//! it, and `encoding` decodes the commands.
+//! checked the rights, and never forwards a call. `rows` reads data, and `forward` and `replica`
+//! write it.
 //!
 //! The [`Coordinator`] serves `sessions` and `positions`. Both refer to the known cut, which
 //! `vectors` and `cut_worker` maintain. `changes` and `messages` read what a client has missed, and
@@ -15,7 +15,6 @@ mod capacity;
 mod changes;
 mod coordinator;
 mod cut_worker;
-mod encoding;
 mod follower;
 mod forward;
 mod layout_status;
