@@ -2,13 +2,13 @@
 
 use std::{fs, os::unix::fs::PermissionsExt as _};
 
-use crate::support::program::{grapevine_behind, run, stdout_of};
+use crate::support::program::{grapevine, run, stdout_of};
 
 #[test]
 fn every_user_can_read_a_manual_page_for_each_command() {
     let directory = tempfile::tempdir().expect("a temporary directory can be made");
     let pages = directory.path().join("man/man1");
-    stdout_of(&run(grapevine_behind("umask 022").arg("man").arg(&pages)));
+    stdout_of(&run(grapevine().arg("man").arg(&pages)));
     for (name, text) in [
         ("grapevine.1", r"grapevine\-serve(1)"),
         ("grapevine-serve.1", r"\-\-cache\-mib"),

@@ -16,6 +16,7 @@ use reqwest::StatusCode;
 use serde_json::Value;
 
 use crate::support::{
+    client::http_client,
     nodes::{Site, all_equal, get, put, sees_alive},
     wait::eventually,
 };
@@ -55,7 +56,7 @@ async fn start(config: NodeConfig, clock: &Arc<MovedClock>) -> Node {
 /// is one.
 async fn client_put(node: &Node, key: &str) -> (StatusCode, Option<String>, Value) {
     let url = format!("http://{}/v1/kv/{key}", node.http_addr());
-    let request = reqwest::Client::new().put(url).body("value");
+    let request = http_client().put(url).body("value");
     let response = request.send().await.expect("the node answers");
     let retry_after = response.headers().get("retry-after").cloned();
     let retry_after = retry_after.and_then(|value| value.to_str().ok().map(str::to_owned));
@@ -69,7 +70,11 @@ async fn client_put(node: &Node, key: &str) -> (StatusCode, Option<String>, Valu
 
 async fn cluster(node: &Node) -> Value {
     let url = format!("http://{}/v1/cluster", node.http_addr());
-    let response = reqwest::get(url).await.expect("the node answers");
+    let response = http_client()
+        .get(url)
+        .send()
+        .await
+        .expect("the node answers");
     response.json().await.expect("JSON")
 }
 
@@ -301,7 +306,11 @@ async fn a_node_that_starts_in_2100_does_not_affect_the_others() {
     // The node itself reports this, because its writes reach no other node.
     eventually("the node is not ready", async || {
         let url = format!("http://{}/readyz", carol.http_addr());
-        let response = reqwest::get(url).await.expect("the node answers");
+        let response = http_client()
+            .get(url)
+            .send()
+            .await
+            .expect("the node answers");
         let is_refused = response.status() == StatusCode::SERVICE_UNAVAILABLE;
         let report: Value = response.json().await.expect("JSON");
         let reason = report["checks"]["clock"]["reason"].as_str()?;

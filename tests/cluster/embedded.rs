@@ -7,6 +7,7 @@ use grapevine::{
 use serde_json::{Map, json};
 
 use crate::support::{
+    client::http_client,
     nodes::{Site, secrets, start, url},
     wait::{DEADLINE, eventually},
 };
@@ -18,7 +19,7 @@ async fn an_embedded_node_shares_its_data_and_needs_no_port_and_no_access_token(
     let mut config = site.config("office", &[]);
     config.cluster_secrets = secrets();
     let office = start(config).await;
-    let token = reqwest::Client::new().post(url(&office) + "/v1/tokens");
+    let token = http_client().post(url(&office) + "/v1/tokens");
     token
         .json(&json!({"name": "first", "role": "admin"}))
         .send()

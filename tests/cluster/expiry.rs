@@ -3,6 +3,7 @@
 use grapevine_node::Node;
 
 use crate::support::{
+    client::http_client,
     nodes::{Site, sees_alive},
     wait::eventually,
 };
@@ -17,7 +18,7 @@ async fn a_value_expires_on_every_node() {
     let ann = site.start("ann", &[]).await;
     let bob = site.start("bob", &[&ann]).await;
     sees_alive(&ann, &["ann", "bob"]).await;
-    let client = reqwest::Client::new();
+    let client = http_client();
     let put = client.put(format!("{}?ttl=2", url(&ann))).body("hi");
     let put = put.send().await.expect("the node answers");
     let expires = put.headers()["grapevine-expires"].clone();

@@ -9,6 +9,7 @@ use grapevine_node::Node;
 use serde_json::Value;
 
 use crate::support::{
+    client::http_client,
     nodes::{Site, all_equal, sees_alive},
     wait::eventually,
 };
@@ -24,7 +25,10 @@ fn client(node: &Node) -> Client {
 
 /// Returns the status and the body of `/readyz`.
 async fn readiness(node: &Node) -> (u16, Value) {
-    let response = reqwest::get(format!("http://{}/readyz", node.http_addr())).await;
+    let response = http_client()
+        .get(format!("http://{}/readyz", node.http_addr()))
+        .send()
+        .await;
     let response = response.expect("the node answers");
     let status = response.status().as_u16();
     (status, response.json().await.expect("JSON"))

@@ -8,6 +8,7 @@ use grapevine_util::clock::WallClock as _;
 use serde_json::{Value, json};
 
 use crate::support::{
+    client::http_client,
     manual_cluster::pull,
     nodes::{Site, close, url},
     redis::RedisClient,
@@ -44,7 +45,7 @@ impl Pair {
         Self {
             nodes,
             clock,
-            http: reqwest::Client::new(),
+            http: http_client(),
             _site: site,
         }
     }

@@ -6,6 +6,7 @@ use grapevine_node::Node;
 use serde_json::{Value, json};
 
 use crate::support::{
+    client::http_client,
     events::Events,
     nodes::{Site, all_equal, sees_alive},
     wait::eventually,
@@ -52,7 +53,7 @@ async fn a_message_reaches_listeners_on_every_node_in_one_order() {
         sees_alive(node, &["ann", "bob", "cat"]).await;
     }
     all_equal(&nodes).await;
-    let client = reqwest::Client::new();
+    let client = http_client();
     let mut streams = Vec::new();
     for node in nodes {
         let mut stream = Events::open(client.get(url(node, "/v1/topics/news/stream"))).await;

@@ -9,6 +9,7 @@ use reqwest::{Client, Method, Response, header::CONTENT_TYPE};
 use serde_json::{Value, json};
 
 use crate::support::{
+    client::http_client,
     nodes::{node, url},
     wait::until,
 };
@@ -330,7 +331,10 @@ fn bearing(token: &str) -> Client {
     let mut headers = reqwest::header::HeaderMap::new();
     let value = format!("Bearer {token}").parse().expect("a header");
     headers.insert(reqwest::header::AUTHORIZATION, value);
-    let client = Client::builder().default_headers(headers).build();
+    let client = Client::builder()
+        .no_proxy()
+        .default_headers(headers)
+        .build();
     client.expect("the client can be built")
 }
 
@@ -361,7 +365,7 @@ async fn every_example_in_the_api_description_works() {
     Logging::new(&LogConfig::default(), "error").start();
     let directory = tempfile::tempdir().expect("a directory");
     let here = node(directory.path(), "here", &[]).await;
-    let (client, http) = (Client::new(), url(&here));
+    let (client, http) = (http_client(), url(&here));
     let description = described(&client, &http).await;
     let voters = client.put(format!("{http}/v1/cluster/voters"));
     let voters = voters.json(&json!({"voters": ["here"]})).send().await;
@@ -450,7 +454,7 @@ async fn every_example_in_the_api_description_works() {
 async fn exactly_the_documented_operations_exist() {
     let directory = tempfile::tempdir().expect("a directory");
     let here = node(directory.path(), "here", &[]).await;
-    let (client, http) = (Client::new(), url(&here));
+    let (client, http) = (http_client(), url(&here));
     let description = described(&client, &http).await;
     assert_eq!(
         description["openapi"].as_str().map(|version| &version[..4]),
@@ -487,7 +491,7 @@ async fn exactly_the_documented_operations_exist() {
 async fn every_example_of_a_response_matches_its_schema() {
     let directory = tempfile::tempdir().expect("a directory");
     let here = node(directory.path(), "here", &[]).await;
-    let client = Client::new();
+    let client = http_client();
     let description = described(&client, &url(&here)).await;
     let mut checked = 0;
     for operation in operations(&description) {
@@ -513,7 +517,7 @@ async fn every_example_of_a_response_matches_its_schema() {
 async fn the_documentation_page_works_without_a_network() {
     let directory = tempfile::tempdir().expect("a directory");
     let here = node(directory.path(), "here", &[]).await;
-    let (client, http) = (Client::new(), url(&here));
+    let (client, http) = (http_client(), url(&here));
     let page = get(&client, &http, "/docs").await;
     let policy = page.headers()["content-security-policy"].to_str();
     let policy = policy.expect("ASCII").to_owned();

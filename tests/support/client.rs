@@ -8,6 +8,12 @@ use serde_json::{Value, json};
 /// The longest time that a request may take.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(20);
 
+/// An HTTP client that ignores the proxy variables of the person who runs the tests.
+pub(crate) fn http_client() -> Client {
+    let client = Client::builder().no_proxy().build();
+    client.expect("the client can be built")
+}
+
 /// The reason why a request did not succeed, as a user's program would see it.
 #[derive(Debug)]
 pub(crate) struct RequestError(pub String);

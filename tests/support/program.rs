@@ -1,36 +1,54 @@
-//! The `grapevine` program as a command, without the settings of the person who runs the tests.
+//! The `grapevine` program as a command that does not depend on how the tests were started.
 
 use std::{
     env,
     io::Write as _,
     path::Path,
     process::{Command, Output, Stdio},
+    sync::LazyLock,
 };
 
 use serde_json::Value;
 
 const PROGRAM: &str = env!("CARGO_BIN_EXE_grapevine");
 
-/// The program under test, without inherited `GRAPEVINE_*` and `RUST_LOG` variables.
+/// The only variables that a command inherits. The last one is for coverage tools.
+const INHERITED: [&str; 3] = ["TMPDIR", "LD_LIBRARY_PATH", "LLVM_PROFILE_FILE"];
+
+/// Undoes what `nohup` or a shell's `&` did to signals. A shell cannot do that itself.
+const RESET_SIGNALS: &str = "--default-signal";
+
+/// The program under test, in the surroundings of [`shell`].
 pub(crate) fn grapevine() -> Command {
-    clean(Command::new(PROGRAM))
+    grapevine_behind("true")
 }
 
-/// The program under test, started by a shell that runs `prelude` first.
+/// The program under test, started by a [`shell`] that runs `prelude` first.
 pub(crate) fn grapevine_behind(prelude: &str) -> Command {
-    let mut command = Command::new("sh");
-    command.args(["-c", &format!("{prelude}; exec \"$@\""), "sh", PROGRAM]);
-    clean(command)
+    let mut command = shell(&format!("{prelude}; exec \"$@\""));
+    command.args(["sh", PROGRAM]);
+    command
 }
 
-fn clean(mut command: Command) -> Command {
-    for (name, _) in env::vars_os() {
-        let text = name.to_string_lossy();
-        if text.starts_with("GRAPEVINE_") || text == "RUST_LOG" {
-            command.env_remove(name);
-        }
-    }
-    command.stdin(Stdio::null());
+/// A shell that runs `script`, and finds `grapevine` in its `PATH`. It has no input, the usual
+/// umask, no ignored or blocked signals, and no settings, locale or proxy of the caller.
+pub(crate) fn shell(script: &str) -> Command {
+    // Only the `env` of GNU has this option.
+    static CAN_RESET_SIGNALS: LazyLock<bool> = LazyLock::new(|| {
+        let probe = Command::new("env").args([RESET_SIGNALS, "true"]).output();
+        probe.is_ok_and(|output| output.status.success())
+    });
+    let programs = Path::new(PROGRAM).with_file_name("");
+    let path = env::var("PATH").unwrap_or_default();
+    let inherited = env::vars_os().filter(|(name, _)| INHERITED.iter().any(|it| name == it));
+    let mut command = Command::new("env");
+    command
+        .args(CAN_RESET_SIGNALS.then_some(RESET_SIGNALS))
+        .args(["sh", "-c", &format!("umask 022; {script}")])
+        .env_clear()
+        .envs(inherited)
+        .env("PATH", format!("{}:{path}", programs.display()))
+        .stdin(Stdio::null());
     command
 }
 

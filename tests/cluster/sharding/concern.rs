@@ -11,6 +11,7 @@ use reqwest::{Method, RequestBuilder};
 use serde_json::{Value, json};
 
 use crate::support::{
+    client::http_client,
     nodes::{Site, close, secrets, sees_alive, start, url},
     redis::RedisClient,
     responses::{expect, expect_problem, send, token},
@@ -58,7 +59,7 @@ async fn pair(site: &Site, config_of_ann: NodeConfig) -> (Node, Node) {
 fn request(node: &Node, line: &str, concern: &str) -> RequestBuilder {
     let (method, path) = line.split_once(' ').expect("a method and a path");
     let method = Method::from_bytes(method.as_bytes()).expect("a method");
-    let request = reqwest::Client::new().request(method, format!("{}{path}", url(node)));
+    let request = http_client().request(method, format!("{}{path}", url(node)));
     request.header(HEADER, concern)
 }
 

@@ -12,6 +12,7 @@ use grapevine_util::clock::{SystemClock, WallClock};
 use serde_json::json;
 
 use crate::support::{
+    client::http_client,
     nodes::{Site, close, secrets, start, url},
     responses::{expect, send},
     shards::{Shards, apply},
@@ -111,7 +112,7 @@ async fn hints_survive_a_restart_and_reach_the_replica_in_the_end() {
     put(&gateway, "gone", "soon").await;
     client(&gateway).kv().delete("gone").await.expect("a hint");
     let create = |node: &Node| {
-        let request = reqwest::Client::new().post(format!("{}/v1/contacts", url(node)));
+        let request = http_client().post(format!("{}/v1/contacts", url(node)));
         let request = request.header("grapevine-write-concern", "any");
         send(request.header("idempotency-key", "ada").json(&ada()))
     };
@@ -142,7 +143,7 @@ async fn hints_survive_a_restart_and_reach_the_replica_in_the_end() {
     // The replica recognizes the idempotency key.
     let contact = expect(create(&replica).await, 201).await;
     assert_eq!([&contact["id"], &contact["name"]], [id, "Ada Byron"]);
-    let conflicts = reqwest::Client::new().get(format!("{}/v1/conflicts", url(&replica)));
+    let conflicts = http_client().get(format!("{}/v1/conflicts", url(&replica)));
     let conflicts = expect(send(conflicts).await, 200).await;
     assert_eq!(conflicts["items"].as_array().map(Vec::len), Some(1));
     close(vec![gateway, replica]).await;

@@ -1,13 +1,13 @@
 //! Runs the steps of "Lock out a stolen machine" in `docs/security.md`.
 
-use std::{env, fs, path::Path, process::Command};
+use std::fs;
 
 use serde_json::json;
 
 use super::{Operator, assert_refused, until_logged};
 use crate::support::{
     process::{NodeProcess, Start},
-    program::{run, stdout_of},
+    program::{run, shell, stdout_of},
     wait::{DEADLINE, until},
 };
 
@@ -21,11 +21,7 @@ fn run_commands(operator: &Operator, node: &NodeProcess) {
     let script = block.and_then(|block| block.strip_prefix("sh\n"));
     let script = script.expect("the section has commands");
     let script = script.replace("0123456789abcdef", &operator.token_id("till.token"));
-    let programs = Path::new(env!("CARGO_BIN_EXE_grapevine")).with_file_name("");
-    let path = env::var("PATH").unwrap_or_default();
-    let mut command = Command::new("sh");
-    command.args(["-ec", &script]).env_clear();
-    command.env("PATH", format!("{}:{path}", programs.display()));
+    let mut command = shell(&format!("set -e\n{script}"));
     command.env("GRAPEVINE_NODE", node.url());
     command.env("GRAPEVINE_TOKEN_FILE", "admin.token");
     stdout_of(&run(command.current_dir(operator.directory())));

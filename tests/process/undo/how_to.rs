@@ -1,7 +1,7 @@
 //! Runs the commands of the page "Undo a mistake".
 
 use std::{
-    env, fs,
+    fs,
     path::Path,
     process::{Child, Command, Stdio},
 };
@@ -11,7 +11,7 @@ use serde_json::Value;
 
 use crate::support::{
     process::{NodeProcess, Start, lines_of},
-    program::{run, stdout_of},
+    program::{self, run, stdout_of},
     wait::DEADLINE,
 };
 
@@ -31,19 +31,8 @@ impl Drop for KillOnDrop {
 }
 
 fn shell(script: &str, directory: &Path, node: &str) -> Command {
-    let program = Path::new(env!("CARGO_BIN_EXE_grapevine"));
-    let programs = program.parent().expect("the program is in a directory");
-    let path = format!(
-        "{}:{}",
-        programs.display(),
-        env::var("PATH").unwrap_or_default()
-    );
-    let mut command = Command::new("sh");
-    command.args(["-ec", script]).current_dir(directory);
-    command
-        .env_clear()
-        .env("PATH", path)
-        .env("GRAPEVINE_NODE", node);
+    let mut command = program::shell(&format!("set -e\n{script}"));
+    command.current_dir(directory).env("GRAPEVINE_NODE", node);
     command
 }
 
