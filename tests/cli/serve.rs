@@ -3,9 +3,11 @@
 
 use std::fs;
 
+use reqwest::Method;
 use serde_json::Value;
 
 use crate::support::{
+    client::NodeClient,
     process::{NodeProcess, Start},
     program::{grapevine, run},
 };
@@ -27,6 +29,21 @@ fn a_node_prints_its_addresses_and_exits_with_zero_after_sigterm() {
         let line: Value = serde_json::from_str(line).expect("every line is JSON");
         assert!(line["level"].is_string(), "{line}");
     }
+}
+
+/// Without the feature `float_roundtrip` of `serde_json`, the last digits change.
+#[tokio::test]
+async fn a_number_comes_back_with_the_digits_that_were_written() {
+    let directory = tempfile::tempdir().expect("a temporary directory can be made");
+    let node = NodeProcess::start(Start::new("one", directory.path(), &[]));
+    let client = NodeClient::new(node.url());
+    let fields = r#"{"latitude":51.248178375505404}"#;
+    let body = Some(("application/json", fields.into()));
+    let written = client.bytes(Method::PUT, "/v1/maps/home", body).await;
+    written.expect("the write is acknowledged");
+    let read = client.bytes(Method::GET, "/v1/maps/home", None).await;
+    let read = read.expect("the node responds");
+    assert_eq!(String::from_utf8_lossy(&read), fields);
 }
 
 #[cfg(not(feature = "otlp"))]

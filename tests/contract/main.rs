@@ -5,6 +5,7 @@
 mod support;
 
 mod architecture;
+mod build;
 mod calls;
 mod circles;
 mod corpus;
