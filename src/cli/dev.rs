@@ -124,6 +124,11 @@ impl Dev {
                 nodes.len()
             ));
         }
+        if cfg!(debug_assertions) {
+            print(
+                "This build is not optimized. For a fast one, use `cargo run --release -- dev`.\n",
+            );
+        }
         print(&welcome(&nodes));
         stop.requested().await?;
         print("\nStopping the nodes. The next run uses the same data.");

@@ -116,6 +116,8 @@ async fn dev_serves_a_joined_cluster_and_the_next_run_has_the_same_data() {
         .filter(|line| line.contains("curl "))
         .count();
     assert_eq!(curls, 3, "{:?}", dev.output);
+    let names_release = dev.output.iter().any(|line| line.contains("--release"));
+    assert_eq!(names_release, cfg!(debug_assertions), "{:?}", dev.output);
     let clients = dev.clients();
     clients[0]
         .put_kv("greeting", "hello")
