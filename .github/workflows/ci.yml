@@ -58,6 +58,7 @@ jobs:
           - openapi
           - otlp
           - packaging
+          - seeds
           - sharding
           - soak
           - upgrade

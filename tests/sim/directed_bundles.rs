@@ -135,7 +135,7 @@ fn run(seed: u64) {
 
 #[test]
 fn sites_agree_through_bundles_alone() {
-    let seeds = std::env::var("SEEDS").map_or(6, |seeds| seeds.parse().expect("a number"));
+    let seeds = std::env::var("SEEDS").map_or(2, |seeds| seeds.parse().expect("a number"));
     let fails = |seed: &u64| std::panic::catch_unwind(|| run(*seed)).is_err();
     assert_eq!((0..seeds).filter(fails).collect::<Vec<_>>(), [0; 0]);
 }

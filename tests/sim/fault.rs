@@ -113,6 +113,7 @@ impl Fault {
     /// enter the seed that its test prints.
     const fn known_seed(self) -> u64 {
         match self {
+            Self::CountsRetries => 1,
             Self::CollectsWithoutTheAbsent | Self::ForgetsTooEarly => 4,
             Self::RejoinsWithoutIssuing => 24,
             _ => 0,

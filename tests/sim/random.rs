@@ -13,7 +13,8 @@ use std::{
 
 use crate::{fault::Fault, invariants::Observation, world::World};
 
-const DEFAULT_SEEDS: u64 = 24;
+/// `.ci/seeds` runs many more each night.
+const DEFAULT_SEEDS: u64 = 3;
 /// A long run prints its progress each time it has begun this many seeds.
 const SEEDS_PER_NOTE: u64 = 1_000;
 /// The number of failed seeds after which a run ends.

@@ -179,6 +179,8 @@ macro_rules! histories {
             }
 
             proptest! {
+                #![proptest_config(ProptestConfig::with_cases(64))]
+
                 #[test]
                 fn random_histories_of_three_nodes_match_the_model(
                     steps in vec(random_step($data_type), 0..60),

@@ -12,7 +12,8 @@ use crate::{
     world::World,
 };
 
-const DEFAULT_SEEDS: u64 = 2;
+/// `.ci/sharding` runs many more each night.
+const DEFAULT_SEEDS: u64 = 1;
 
 /// The longest time in which all partitions must be on their owners once the faults are over.
 const MAX_HEALING_MS: u64 = 240_000;

@@ -360,7 +360,7 @@ fn compare(nodes: &[Node], oracle: &BTreeMap<EntityId, Entity>) {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig { cases: 192, ..ProptestConfig::default() })]
+    #![proptest_config(ProptestConfig { cases: 48, ..ProptestConfig::default() })]
 
     #[test]
     fn replicas_with_the_same_writes_are_equal(

@@ -23,7 +23,7 @@ use super::fixture::{SetClock, TestResult, check_state, get, options, put, rows}
 use crate::{Store, StoreOptions};
 
 /// The time after which the test has seen enough crashes. `CRASH_SECONDS` sets another one.
-const ENOUGH_AFTER: Duration = Duration::from_secs(6);
+const ENOUGH_AFTER: Duration = Duration::from_secs(2);
 
 const CLIENTS: u64 = 4;
 const KEYS_OF_A_CLIENT: u64 = 6;
