@@ -148,6 +148,9 @@ pub struct CollectionRules {
     pub has_references: bool,
     /// Which entities share a partition.
     pub partitioning: Partitioning,
+    /// Whether an entity is removed as a whole, as an [`LwwMap`](grapevine_crdt::LwwMap) is. An edit
+    /// that the remover had not seen brings all of it back.
+    pub is_removed_whole: bool,
     /// Whether several writes together determine what an entity shows.
     pub has_fields: bool,
     /// Whether an edit replaces only what its writer had seen. A peer then needs those writes
@@ -167,6 +170,7 @@ impl CollectionRules {
             is_of_users: true,
             feature: None,
             has_references: false,
+            is_removed_whole: false,
             partitioning: Partitioning::Keys,
             has_fields: false,
             keeps_conflicts: false,
@@ -290,6 +294,7 @@ const FENCES: CollectionRules = CollectionRules {
 const CONTACTS: CollectionRules = CollectionRules {
     feature: Some(FeatureName::Contacts),
     has_references: true,
+    is_removed_whole: true,
     has_fields: true,
     keeps_conflicts: true,
     ..CollectionRules::user("contacts")

@@ -24,7 +24,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
 use uuid::Uuid;
 
-use super::{Collection, DELETION_PREFIX, EntityId, EntityVersion, Frontier};
+use super::{DELETION_PREFIX, EntityId, EntityVersion, Frontier};
 
 /// The prefix of the name of a trace. The id of the edit follows.
 const TRACE_PREFIX: &str = "edit/";
@@ -190,8 +190,8 @@ impl OfflineEdit {
     /// Applies the edit. Returns the cells of the write, and the result.
     #[must_use]
     pub fn bring(&self, context: MergeContext<'_>) -> (Vec<FieldCell>, EditOutcome) {
-        if self.target.collection() == Collection::Contacts && !self.version.is_of(context.entity) {
-            // The contact that the client had read was removed and forgotten. Another one now has
+        if self.target.collection().rules().is_removed_whole && !self.version.is_of(context.entity) {
+            // The entity that the client had read was removed and forgotten. Another one now has
             // its key.
             return (Vec::new(), EditOutcome::Gone);
         }
@@ -234,7 +234,7 @@ impl OfflineEdit {
         own: &BTreeSet<Dot>,
         vector: &VersionVector,
     ) -> EntityVersion {
-        if self.target.collection() == Collection::Contacts {
+        if self.target.collection().rules().is_removed_whole {
             let seen = self.seen(after, own);
             let has_seen_all = after.cells().all(|(_, cell)| seen.covers(cell.dot));
             return if has_seen_all {
