@@ -12,13 +12,13 @@ use std::{
     collections::BTreeSet,
     hash::{DefaultHasher, Hash as _, Hasher as _},
     ops::ControlFlow,
-    sync::Arc,
+    sync::{Arc, Weak},
     time::Duration,
 };
 
 use futures_util::future::{BoxFuture, join_all};
 use grapevine_crdt::{Dot, Fence, ReplicaId, VersionVector};
-use grapevine_lease_consensus::{Fences, Leasing, LocalData, Token, Voter};
+use grapevine_lease_consensus::{Fences, Leasing, LocalData, ProposalRecords, Token, Voter};
 use grapevine_model::{Collection, Origin, PartitionId, SessionToken};
 use grapevine_service::{Caller, Checkpoints, LeaseHook, Service, ServiceError, Session, behind};
 use grapevine_store::{Listing, Snapshot, Store, StoreError};
@@ -27,11 +27,17 @@ use grapevine_util::codec;
 use serde::{Deserialize, Serialize};
 use tokio::{task::spawn_blocking, time::timeout};
 
-use crate::sharded_handover::{gather_for_new_holder, writes_of_earlier_holders};
+use crate::{
+    proposals,
+    sharded_handover::{gather_for_new_holder, writes_of_earlier_holders},
+};
 
 /// How long `acquire` waits for writes that are on their way. After that, the reads and writes of
 /// the holder wait for them.
 const ACQUIRE_WAIT: Duration = Duration::from_secs(1);
+
+/// How long a proposal of voters waits for the members without leases.
+const CONVERGENCE_WAIT: Duration = Duration::from_secs(5);
 
 /// The request of a node to a neighbour.
 #[derive(Debug, Serialize, Deserialize)]
@@ -48,6 +54,7 @@ type Vectors = Vec<(PartitionId, VersionVector)>;
 pub(super) struct StoredData {
     pub(super) store: Store,
     pub(super) checkpoints: Arc<Checkpoints>,
+    pub(super) service: Weak<Service>,
 }
 
 #[async_trait::async_trait]
@@ -57,6 +64,22 @@ impl LocalData for StoredData {
         let fences = spawn_blocking(move || fences(&snapshot)).await;
         let fences = fences.map_err(|error| error.to_string())?;
         fences.map_err(|error| error.to_string())
+    }
+
+    async fn proposals(&self) -> Result<ProposalRecords, String> {
+        proposals::read(&self.store).map_err(|error| error.to_string())
+    }
+
+    async fn record_proposal(&self, record: Vec<u8>) -> Result<(), String> {
+        let written = proposals::write(&self.store, record).await;
+        written.map_err(|error| error.to_string())
+    }
+
+    async fn converge(&self) -> bool {
+        match self.service.upgrade() {
+            Some(service) => service.cluster().converged(CONVERGENCE_WAIT).await.is_ok(),
+            None => false,
+        }
     }
 
     async fn respond(&self, query: &[u8]) -> Result<Vec<u8>, String> {

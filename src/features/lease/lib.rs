@@ -12,6 +12,7 @@
 mod handover;
 #[cfg(feature = "http")]
 pub mod http;
+mod proposals;
 mod requests;
 mod sharded_handover;
 mod start;

@@ -59,6 +59,7 @@ impl Leases {
         leasing.set_data(StoredData {
             store: service.store().clone(),
             checkpoints: Arc::clone(service.checkpoints()),
+            service: Arc::downgrade(&service),
         });
         Self { service, leasing }
     }

@@ -3,17 +3,30 @@
 use std::collections::BTreeSet;
 
 use serde::{Deserialize, Serialize};
+use uuid::Uuid;
 
 use crate::token::{FENCE_LIMIT, Token};
 
 /// Maximum number of leases without room that are named.
 const MAX_NAMED: usize = 100;
 
+/// The proposals of groups that members have recorded, each with the store of that member.
+pub type ProposalRecords = Vec<(Uuid, Vec<u8>)>;
+
 /// The data of this node.
 #[async_trait::async_trait]
 pub trait LocalData: Send + Sync + 'static {
     /// Returns the fences in the data, or why they cannot be read.
     async fn fences(&self) -> Result<Fences, String>;
+
+    /// Returns the last proposal of each member.
+    async fn proposals(&self) -> Result<ProposalRecords, String>;
+
+    /// Stores the proposal of this node in data that every member replicates.
+    async fn record_proposal(&self, record: Vec<u8>) -> Result<(), String>;
+
+    /// Waits until all live members have the same data as this node. Returns false after a timeout.
+    async fn converge(&self) -> bool;
 
     /// Responds to a query that another node has sent with [`Leasing::ask`](super::Leasing::ask).
     async fn respond(&self, query: &[u8]) -> Result<Vec<u8>, String>;

@@ -68,7 +68,7 @@ pub(super) struct Inner {
     pub(super) driver: Driver,
     pub(super) peers: Peers,
     pub(super) participant: Arc<Participant>,
-    data: OnceLock<Box<dyn LocalData>>,
+    pub(super) data: OnceLock<Box<dyn LocalData>>,
     totals: Arc<Totals>,
     /// The way to the leader that worked last.
     pub(super) route: Mutex<Option<Route>>,
@@ -310,6 +310,7 @@ impl Leasing {
                 Response::Report(Box::new(participant.settled_report().await))
             }
             Call::Fences => Response::Fences(data()?.fences().await?),
+            Call::Proposals => Response::Proposals(data()?.proposals().await?),
             Call::Data(query) => Response::Data(data()?.respond(&query).await?),
             Call::Accept(proposal) => {
                 let accepted = participant.update(move |it| it.state.accept(store, &proposal));

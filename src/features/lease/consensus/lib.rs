@@ -8,8 +8,8 @@
 //! * `leases` has the leases that are held, and `deadlines` when they end. Both are pure. `board`
 //!   holds them in memory.
 //! * `group` says who the voters are, and `bootstrap` how a group begins. Both are pure. `voters`
-//!   shows and sets the voters, `seeds` checks the seeds first, and `participant`
-//!   stores the part of this node.
+//!   shows and sets the voters, `seeds` checks the seeds first, `proposers` the earlier proposals,
+//!   and `participant`   stores the part of this node.
 //! * `raft` connects `openraft` with the lease file and the network.
 //! * `running_voter` is a voter, and `leader` what it does if it leads. `reconfiguration` changes
 //!   the voters of a working group.
@@ -36,6 +36,7 @@ mod messages;
 mod mutex;
 mod participant;
 mod peers;
+mod proposers;
 mod raft;
 mod reconfiguration;
 mod routing;
@@ -46,7 +47,7 @@ mod voters;
 mod wait_queue;
 
 pub use board::HeldLease;
-pub use data::{Fences, LocalData};
+pub use data::{Fences, LocalData, ProposalRecords};
 pub use error::LeaseError;
 pub use group::{VOTER_COUNTS, Voter};
 pub use leases::{AcquireRequest, Lease, MAX_LEASES};

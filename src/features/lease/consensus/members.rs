@@ -1,7 +1,7 @@
 //! Decides which members this node talks to about leases, and calls them.
 //!
 //! A member whose program lacks the feature `lease` is not called and counts in no majority, unless
-//! it was a voter before. Then it counts like a voter that is down.
+//! it was a voter before. Then it counts like a voter that is down. `proposers` says why that is safe.
 
 use std::{
     collections::{BTreeMap, BTreeSet},

@@ -13,7 +13,7 @@ use serde::{Deserialize, Serialize};
 use super::{
     board::HeldLease,
     bootstrap::{NodeState, Seat},
-    data::Fences,
+    data::{Fences, ProposalRecords},
     group::{GroupId, Groups, Voter, VoterGroup, VoterId},
     leases::AcquireRequest,
     raft::{MinIndexes, SnapshotMeta, Types, Vote},
@@ -56,6 +56,8 @@ pub(super) enum Call {
     },
     /// A query for the [`LocalData`](super::LocalData) of the node.
     Data(Vec<u8>),
+    /// Which proposals are recorded in your data?
+    Proposals,
 }
 
 /// The messages of `openraft`.
@@ -91,6 +93,7 @@ pub(super) enum Response {
     CommandError(CommandError),
     /// The node failed.
     Failed(String),
+    Proposals(ProposalRecords),
 }
 
 /// A node's description of itself.

@@ -16,6 +16,7 @@ use super::{
     group::{Groups, VOTER_COUNTS, Voter},
     members::stores_without_leases,
     messages::{Call, LeaderCommand, Reply, Report, Response},
+    proposers::check_proposers,
 };
 use crate::token::{FENCE_LIMIT, Token};
 
@@ -138,15 +139,19 @@ impl Leasing {
             let all_members = self.members(listed).await;
             let voters = named(&all_members, names).map_err(LeaseError::Refused)?;
             check_features(&voters, &without_leases)?;
-            let mut members = all_members.clone();
-            members.retain(|store, _| !without_leases.contains(store) || self.is_voter(*store));
             let request = Request {
                 voters: voters.into_iter().map(|it| (Uuid::now_v7(), it)).collect(),
                 uuid: Uuid::now_v7(),
                 anew,
                 min_token,
             };
-            let reports = self.exchange_all(members.values()).await;
+            let with_leases = all_members
+                .values()
+                .filter(|it| !without_leases.contains(&it.store));
+            let reports = self.exchange_all(with_leases.collect::<Vec<_>>()).await;
+            // The reports may name voters that this node did not know.
+            let mut members = all_members.clone();
+            members.retain(|store, _| !without_leases.contains(store) || self.is_voter(*store));
             let responders = members
                 .values()
                 .filter(|it| reports.contains_key(&it.store));
@@ -162,7 +167,11 @@ impl Leasing {
                     if proposal.former().next().is_none() && !has_metered_seed {
                         self.check_seeds(&all_members).await?;
                     }
-                    self.propose(&proposal, &survey.members, &responders)
+                    let has_others = all_members.keys().any(|it| without_leases.contains(it));
+                    let proposers = self
+                        .record_proposal(&proposal, (&all_members, has_others), &responders)
+                        .await?;
+                    self.propose(&proposal, &survey.members, &proposers, &responders)
                         .await?;
                 }
             }
@@ -196,11 +205,12 @@ impl Leasing {
         Ok(all)
     }
 
-    /// Asks the members to accept `proposal`, and founds it if enough do.
+    /// Asks the members to accept `proposal`, and founds it if enough do, with all `proposers`.
     async fn propose(
         &self,
         proposal: &Groups,
         members: &BTreeSet<Uuid>,
+        proposers: &[Voter],
         responders: &[&Voter],
     ) -> Result<(), LeaseError> {
         let mut agreeing = BTreeSet::new();
@@ -225,6 +235,7 @@ impl Leasing {
             }
         }
         bootstrap::check_quorum(proposal, members, &agreeing).map_err(LeaseError::Interrupted)?;
+        check_proposers(proposers, &agreeing).map_err(LeaseError::Interrupted)?;
         self.0.participant.learn(&bootstrap::found(proposal)).await;
         Ok(())
     }

@@ -1,0 +1,140 @@
+//! Keeps members without the feature `lease` from hiding a group.
+//!
+//! `bootstrap` relies on two proposals having a member in common that has accepted both. But a member
+//! without the feature accepts nothing, and it may have the feature after its next start. So two
+//! proposals could be accepted by different members.
+//!
+//! Such a member still stores all data. So a node records each proposal in the replicated data, and
+//! goes on only if most of all members have that record. A later proposal then finds it. Unless its
+//! members know the recorded group, it needs the consent of the node that proposed it.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use futures_util::future::join_all;
+use grapevine_util::codec;
+use uuid::Uuid;
+
+use super::{
+    LeaseError, Leasing,
+    data::{LocalData, ProposalRecords},
+    group::{GroupId, Groups, Voter},
+    messages::{Call, Response},
+    peers::ASK_TIMEOUT,
+};
+
+impl Leasing {
+    /// Records `proposal`, and returns the members without whose consent it must not be founded.
+    /// `all_members` includes those without the feature, and `has_others` says if there are any.
+    pub(super) async fn record_proposal(
+        &self,
+        proposal: &Groups,
+        (all_members, has_others): (&BTreeMap<Uuid, Voter>, bool),
+        responders: &[&Voter],
+    ) -> Result<Vec<Voter>, LeaseError> {
+        let starting = || LeaseError::Refused("the node is starting".to_owned());
+        let data = &**self.0.data.get().ok_or_else(starting)?;
+        let responding = responders.iter().map(|it| it.store).collect();
+        let check = async || {
+            let records = self.records(data, responders).await?;
+            let proposers = unknown_proposers(&records, proposal, all_members);
+            check_proposers(&proposers, &responding).map(|()| proposers)
+        };
+        let recorded = async {
+            let proposers = check().await?;
+            let record = codec::encode(&proposal.current_id()).map_err(|it| it.to_string())?;
+            data.record_proposal(record).await?;
+            if !has_others {
+                return Ok(proposers);
+            }
+            self.share_records(data, all_members).await?;
+            check().await
+        };
+        recorded.await.map_err(LeaseError::Refused)
+    }
+
+    /// Returns the records of this node and of the `responders`.
+    async fn records(
+        &self,
+        data: &dyn LocalData,
+        responders: &[&Voter],
+    ) -> Result<ProposalRecords, String> {
+        let mut records = data.proposals().await?;
+        let mut calls = Vec::new();
+        for member in responders {
+            calls.push(self.call(member, Call::Proposals, ASK_TIMEOUT));
+        }
+        // Version 0.2.0 responds with an error. This node then relies on sync for its records.
+        for response in join_all(calls).await {
+            if let Ok(Response::Proposals(more)) = response {
+                records.extend(more);
+            }
+        }
+        Ok(records)
+    }
+
+    /// Waits until most of all members have the same records as this node.
+    async fn share_records(
+        &self,
+        data: &dyn LocalData,
+        all_members: &BTreeMap<Uuid, Voter>,
+    ) -> Result<(), String> {
+        let connected = self.connected().await;
+        let reachable: BTreeSet<Uuid> = connected.values().map(|it| it.store).collect();
+        let is_counted = |store: &&Uuid| **store == self.0.ours.store || reachable.contains(store);
+        let (count, all) = (
+            all_members.keys().filter(is_counted).count(),
+            all_members.len(),
+        );
+        if count * 2 <= all {
+            return Err(format!(
+                "only {count} of {all} members are connected; more than half are needed, so that no \
+                 other part of the cluster names other voters"
+            ));
+        }
+        let has_converged = data.converge().await;
+        // A member that was lost during the wait may lack the record.
+        let still_connected = self.connected().await;
+        if !has_converged || connected.keys().any(|it| !still_connected.contains_key(it)) {
+            return Err(
+                "the members do not have the same data yet; try again when `grapevine \
+                        cluster wait` succeeds"
+                    .to_owned(),
+            );
+        }
+        Ok(())
+    }
+}
+
+/// Returns the members that have proposed a group which `proposal` neither replaces nor follows.
+fn unknown_proposers(
+    records: &ProposalRecords,
+    proposal: &Groups,
+    all_members: &BTreeMap<Uuid, Voter>,
+) -> Vec<Voter> {
+    let is_known = |id: GroupId| {
+        proposal
+            .former()
+            .any(|it| it.id == id || it.id.epoch > id.epoch)
+    };
+    let unknown = records.iter().filter(|(_, record)| {
+        let id: Option<GroupId> = codec::decode(record).ok().flatten();
+        !id.is_some_and(is_known)
+    });
+    unknown
+        .filter_map(|(store, _)| all_members.get(store).cloned())
+        .collect()
+}
+
+/// Refuses a proposal unless all `proposers` are among the stores `agreeing`.
+pub(super) fn check_proposers(
+    proposers: &[Voter],
+    agreeing: &BTreeSet<Uuid>,
+) -> Result<(), String> {
+    match proposers.iter().find(|it| !agreeing.contains(&it.store)) {
+        Some(Voter { name, .. }) => Err(format!(
+            "{name} may have named voters that the other members do not know; start it with the \
+             feature `lease`, or remove it with `grapevine cluster forget`"
+        )),
+        None => Ok(()),
+    }
+}
