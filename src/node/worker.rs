@@ -194,7 +194,7 @@ pub(super) mod tests {
                 id,
                 layout: Arc::clone(&layout),
                 local: Uuid::from_u128(*local),
-                owner_features: FeatureSet::ALL,
+                replica_features: FeatureSet::ALL,
                 nodes: [1, 2, 3, 4]
                     .map(|it| (Uuid::from_u128(it), node(it)))
                     .into(),

@@ -228,6 +228,45 @@ async fn nodes_without_leases_cannot_vote_and_block_no_lease() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn members_that_gain_leases_do_not_found_a_second_group() {
+    let site = Site::new();
+    let ann = site.start("ann", &[]).await;
+    let bob = start(slim(site.config("bob", &[&ann]))).await;
+    let cy = start(slim(site.config("cy", &[&ann]))).await;
+    all_equal(&[&ann, &bob, &cy]).await;
+    sees_alive(&ann, &["ann", "bob", "cy"]).await;
+    expect(send(set_voters(&ann, "ann")).await, 200).await;
+    close(vec![ann, bob, cy]).await;
+
+    // They are most of the members, and cannot tell whether ann still grants leases.
+    let bob = site.start("bob", &[]).await;
+    let cy = site.start("cy", &[&bob]).await;
+    all_equal(&[&bob, &cy]).await;
+    let refused = expect(send(set_voters(&bob, "bob")).await, 409).await;
+    assert!(
+        refused.to_string().contains("ann may have named voters"),
+        "{refused}"
+    );
+    close(vec![bob, cy]).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_node_that_is_cut_off_from_members_without_leases_names_no_voters() {
+    let site = Site::new();
+    let ann = site.start("ann", &[]).await;
+    let bob = start(slim(site.config("bob", &[&ann]))).await;
+    all_equal(&[&ann, &bob]).await;
+    close(vec![ann, bob]).await;
+    let ann = site.start("ann", &[]).await;
+    let refused = expect(send(set_voters(&ann, "ann")).await, 409).await;
+    assert!(
+        refused.to_string().contains("only 1 of 2 members"),
+        "{refused}"
+    );
+    ann.shutdown().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn an_owner_needs_the_features_of_the_other_members() {
     let site = Site::new();
     let body = RebalanceBody {
@@ -288,6 +327,17 @@ async fn a_node_refuses_contacts_if_the_owners_lack_them() {
     assert_refused(put.json(&json!({ "name": "Ada" })), "contacts").await;
     let written = client(&full).put_kv("key", "value").await;
     written.expect("the core works");
+    let batch = json!({ "writes": [
+        { "collection": "contacts", "op": "put", "key": "ada", "contact": { "name": "Ada" } },
+        { "collection": "counters", "op": "increment", "key": "visits" },
+    ]});
+    let batch = request(&full, Method::POST, "/v1/batch").json(&batch);
+    let results = &expect(send(batch).await, 200).await["results"];
+    assert_eq!(
+        [&results[0]["status"], &results[1]["status"]],
+        [503, 200],
+        "{results}"
+    );
     // The owner has lost no feature, so it may start again.
     owner.shutdown().await;
     let owner = start(slim(site.config("owner", &[&full]))).await;

@@ -41,8 +41,8 @@ pub struct ShardMap {
     pub local: Uuid,
     /// All members by the ids of their stores, this node included.
     pub nodes: BTreeMap<Uuid, ShardNode>,
-    /// The features that all owners of partitions have.
-    pub owner_features: FeatureSet,
+    /// The features that all owners have, and all other nodes that still have partitions.
+    pub replica_features: FeatureSet,
 }
 
 impl ShardMap {

@@ -190,7 +190,8 @@ impl OfflineEdit {
     /// Applies the edit. Returns the cells of the write, and the result.
     #[must_use]
     pub fn bring(&self, context: MergeContext<'_>) -> (Vec<FieldCell>, EditOutcome) {
-        if self.target.collection().rules().is_removed_whole && !self.version.is_of(context.entity) {
+        if self.target.collection().rules().is_removed_whole && !self.version.is_of(context.entity)
+        {
             // The entity that the client had read was removed and forgotten. Another one now has
             // its key.
             return (Vec::new(), EditOutcome::Gone);

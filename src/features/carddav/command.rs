@@ -11,7 +11,7 @@ use grapevine_contacts::{
     },
 };
 use grapevine_crdt::{Entity, FieldCell, VersionVector};
-use grapevine_model::EntityId;
+use grapevine_model::{EntityId, FeatureName};
 use grapevine_service::{
     Feature, FeatureCommand, Preconditions, Reply, ServiceError, Tag, Tags, Writer, cbor,
 };
@@ -52,6 +52,10 @@ pub(crate) enum CardOperation {
 }
 
 impl FeatureCommand for CardCommand {
+    fn feature(&self) -> FeatureName {
+        FeatureName::CardDav
+    }
+
     fn tag(&self) -> &'static str {
         COMMAND_TAG
     }

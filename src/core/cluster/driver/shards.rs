@@ -112,12 +112,21 @@ impl ShardMapSource {
     }
 }
 
-fn owner_features(layout: &Layout, members: &MemberListSnapshot) -> FeatureSet {
+fn replica_features(
+    layout: &Layout,
+    members: &MemberListSnapshot,
+    nodes: &BTreeMap<Uuid, ShardNode>,
+) -> FeatureSet {
     // A later incarnation of a store replaces an earlier one.
     let members = members.members.values();
     let features: BTreeMap<_, _> = members.map(|it| (it.store_id, it.features())).collect();
     let owners = layout.members.iter().filter(|member| member.weight > 0);
-    let features = owners.filter_map(|owner| features.get(&owner.store).copied());
+    // A former owner serves its partitions until it has released them.
+    let former = nodes.iter().filter(|(_, node)| !node.present.is_empty());
+    let replicas = owners
+        .map(|owner| &owner.store)
+        .chain(former.map(|(store, _)| store));
+    let features = replicas.filter_map(|store| features.get(store).copied());
     features.fold(FeatureSet::ALL, FeatureSet::intersection)
 }
 
@@ -132,8 +141,8 @@ fn publish(
             id: stored.id,
             layout: Arc::clone(&stored.layout),
             local: shared.store.identity().store_id,
+            replica_features: replica_features(&stored.layout, members, &nodes),
             nodes,
-            owner_features: owner_features(&stored.layout, members),
         })
     });
     shared.shards.send_if_modified(|current| {

@@ -2,7 +2,7 @@
 
 use std::{any::Any, sync::Arc};
 
-use grapevine_model::{Collection, EntityId, PartitionId, Role, read_topic_key};
+use grapevine_model::{Collection, EntityId, FeatureName, PartitionId, Role, read_topic_key};
 use grapevine_store::Snapshot;
 use serde::{Deserialize, Serialize, Serializer};
 
@@ -109,6 +109,15 @@ impl Write {
                 .map(FeatureCommand::other_partitions);
             others.into_iter().flatten().chain([write.id.partition()])
         })
+    }
+
+    /// Returns the feature that a replica needs to make this write, if it needs one.
+    pub(crate) fn required_feature(&self) -> Option<FeatureName> {
+        match &self.command {
+            Command::Feature(command) => Some(command.feature()),
+            Command::Transaction(writes) => writes.iter().find_map(Self::required_feature),
+            _ => self.id.collection().feature(),
+        }
     }
 
     /// Returns the entities that this write will probably read.

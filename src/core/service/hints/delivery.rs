@@ -23,6 +23,7 @@ const MAX_RETRY_AFTER: Duration = Duration::from_secs(60);
 
 const GONE: &str = "gone: the replica does not have the contact";
 const TOO_OLD: &str = "too_old: the deletions of its time are forgotten";
+const MISSING_FEATURE: &str = "waiting: start this node with the feature of the collection";
 const UNREADABLE: &str = "rejected: the hint is damaged, or of another version";
 
 /// The result of one attempt to deliver a hint.
@@ -160,6 +161,9 @@ fn write_of_hint(
     service
         .store
         .observe(Timestamp::from_unix_ms(id.unix_ms() + 1));
+    if service.features.require(hint.target.collection()).is_err() {
+        return Err(Delivery::Refused(MISSING_FEATURE.to_owned()));
+    }
     let source = EditSource::Hint(hint.into_edit(id));
     let edit = service
         .features

@@ -229,7 +229,9 @@ fn plan_chunk(
         let mut backup = Entity::default();
         backup.merge_under(fence.as_ref(), cells);
         let current = with_lifetimes(view, &id, reader.entity(&id)?)?;
-        features.require(id.collection())?;
+        if backup.is_visible() {
+            features.require(id.collection())?;
+        }
         let rules = features.collection(id.collection());
         let shows_same = |one: &_, other: &_| rules.is_some_and(|it| it.shows_same(one, other));
         let entities = [&backup, &current];

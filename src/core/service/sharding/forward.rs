@@ -77,12 +77,14 @@ impl Service {
             let mut outcomes = Vec::with_capacity(writes.len());
             let mut pending = Vec::with_capacity(writes.len());
             for (index, write) in writes.into_iter().enumerate() {
-                outcomes.push(
-                    write
-                        .and_then(|it| split(index, it, &mut pending))
-                        .err()
-                        .map(Err),
-                );
+                let added = write.and_then(|write| {
+                    // A replica that cannot decode one write refuses all writes of the call.
+                    if let Some(feature) = write.required_feature() {
+                        self.require_on_owners(feature)?;
+                    }
+                    split(index, write, &mut pending)
+                });
+                outcomes.push(added.err().map(Err));
             }
             let mut forwarding = Forwarding {
                 service: self,

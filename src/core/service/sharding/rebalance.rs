@@ -88,7 +88,7 @@ impl Service {
         if self
             .router
             .map()
-            .is_some_and(|map| !map.owner_features.contains(feature))
+            .is_some_and(|map| !map.replica_features.contains(feature))
         {
             return Err(ServiceError::Unavailable(format!(
                 "some owners of partitions lack the feature `{}`; start them with a build that has it",

@@ -9,7 +9,7 @@ use grapevine_contacts_model::{
     trash::is_deleted_group,
 };
 use grapevine_crdt::{Entity, FieldCell};
-use grapevine_model::{Collection, EntityId, PartitionId, merged};
+use grapevine_model::{Collection, EntityId, FeatureName, PartitionId, merged};
 use grapevine_service::{
     Caller, FeatureCommand, HintedChange, IDEMPOTENCY_KEY, Preconditions, Reply, ServiceError, Tag,
     Writer,
@@ -27,6 +27,10 @@ use super::{
 use crate::search::read_first_rows;
 
 impl FeatureCommand for ContactCommand {
+    fn feature(&self) -> FeatureName {
+        FeatureName::Contacts
+    }
+
     fn tag(&self) -> &'static str {
         COMMAND_TAG
     }

@@ -6,7 +6,9 @@
 use std::{collections::BTreeSet, ops::ControlFlow};
 
 use grapevine_crdt::Entity;
-use grapevine_model::{Collection, EntityId, ExpiryRow, KEY_COLLECTIONS, PartitionSet, Role};
+use grapevine_model::{
+    Collection, EntityId, ExpiryRow, FeatureName, KEY_COLLECTIONS, PartitionSet, Role,
+};
 use grapevine_store::{Rows, Snapshot, Table, has_key};
 use serde::{Deserialize, Serialize};
 
@@ -109,6 +111,7 @@ pub(crate) async fn count_keys(
     if caller.limit().is_some() {
         return Ok(None);
     }
+    service.require_on_owners(FeatureName::Redis)?;
     let counts = Box::pin(service.call_for_all_partitions(CountKeys)).await?;
     Ok(Some(counts.into_iter().sum()))
 }

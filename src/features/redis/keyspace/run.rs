@@ -3,7 +3,7 @@
 
 use std::{any::Any, collections::BTreeMap, sync::Arc};
 
-use grapevine_model::{Collection, EntityId, PartitionId, Role};
+use grapevine_model::{Collection, EntityId, FeatureName, PartitionId, Role};
 use grapevine_service::{
     Caller, CommandPart, Feature, FeatureCommand, FeatureReply, Preconditions, Reader, Reply,
     ServiceError, Writer, cbor, check_reply_size,
@@ -36,6 +36,10 @@ impl Feature for Hooks {
 }
 
 impl FeatureCommand for KeysCommand {
+    fn feature(&self) -> FeatureName {
+        FeatureName::Redis
+    }
+
     fn tag(&self) -> &'static str {
         COMMAND_TAG
     }
