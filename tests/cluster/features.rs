@@ -155,6 +155,13 @@ async fn a_node_without_features_passes_on_all_data_and_collects_its_garbage() {
     put_contact(&ann, "ada", "Ada Lovelace").await;
     put_contact(&ann, "bo", "Bo").await;
     all_equal(&[&ann, &relay]).await;
+    // A position after the contacts would hide them from the client on every node.
+    assert_refused(request(&relay, Method::GET, "/v1/changes"), "contacts").await;
+    expect(
+        send(request(&relay, Method::GET, "/v1/changes?collection=kv")).await,
+        200,
+    )
+    .await;
     let deleted = client(&ann).delete_contact("bo").await;
     deleted.expect("the contact is deleted");
     eventually("garbage collection on both nodes", async || {

@@ -69,17 +69,21 @@ impl Service {
         let (now, now_ms) = (self.checkpoints.now().await?, self.clock.unix_ms());
         let features = self.features.clone();
         self.read_page(now, since, budget, (selection, caller), move |page| {
+            // A client that got the position of this page would never read what it leaves out.
+            for (id, _) in &page.entities {
+                features.require(id.collection())?;
+            }
             let items = page.entities.iter();
             let items = items
                 .filter_map(|(id, entity)| change(&features, id, entity, now_ms, MAX_VALUE_BYTES));
             let token = page.since.to_text();
-            ChangesPage {
+            Ok(ChangesPage {
                 items: items.collect(),
                 next: page.has_more().then(|| token.clone()),
                 token,
-            }
+            })
         })
-        .await
+        .await?
     }
 
     /// Reads the page after `since` with the entities of `selection` that `caller` may see.
@@ -199,8 +203,8 @@ impl Service {
 }
 
 /// Returns the change of an entity, with its current value. A key-value with more than
-/// `max_value_bytes` is shown without its bytes. Returns `None` if the entity is not for users,
-/// or belongs to a feature that this node lacks.
+/// `max_value_bytes` is shown without its bytes, and an entity of a feature that this node lacks
+/// without its value. Returns `None` if the entity is not for users.
 pub(crate) fn change(
     features: &Features,
     id: &EntityId,
@@ -209,9 +213,14 @@ pub(crate) fn change(
     max_value_bytes: usize,
 ) -> Option<Change> {
     let value = match id.collection() {
-        Collection::Contacts => features
-            .collection(id.collection())?
-            .to_json(id.key(), entity),
+        Collection::Contacts => {
+            let Some(rules) = features.collection(id.collection()) else {
+                let mut change = Change::new(id.collection().name(), id.key(), None);
+                change.deleted = !entity.is_visible();
+                return Some(change);
+            };
+            rules.to_json(id.key(), entity)
+        }
         Collection::Counters => entity
             .is_visible()
             .then(|| to_api::counter(id.key(), entity).to_json()),
