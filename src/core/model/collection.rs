@@ -137,6 +137,10 @@ impl fmt::Display for Collection {
 
 /// What is special about a collection.
 #[derive(Debug)]
+#[allow(
+    clippy::struct_excessive_bools,
+    reason = "the rules are independent of each other"
+)]
 pub struct CollectionRules {
     /// The name that users see. The partitions of the entities follow from it, too.
     pub name: &'static str,

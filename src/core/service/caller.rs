@@ -199,6 +199,7 @@ impl Caller {
 
     /// Returns the error for a request that the token does not allow. The audit log has an entry
     /// for each.
+    #[must_use]
     pub fn refuse(&self, id: Option<&EntityId>, detail: String) -> ServiceError {
         audit::refused(self.audit, &self.source, Some(&self.principal), id);
         ServiceError::Forbidden(detail)
@@ -206,6 +207,7 @@ impl Caller {
 }
 
 /// Returns the name under which an access token appears in the history and conflicts of contacts.
+#[must_use]
 pub fn author(grant: &Grant) -> String {
     match grant.name() {
         "" => grant.id().to_string(),

@@ -68,6 +68,7 @@ pub struct Preconditions {
 
 impl Preconditions {
     /// The precondition that the entity has `tag`.
+    #[must_use]
     pub fn matching(tag: &Tag) -> Self {
         let (is_weak, text) = (false, tag.text().to_owned());
         Self {

@@ -38,7 +38,7 @@ impl World {
                 self.nodes[number].gives_up_incarnation = true;
             }
             EngineCommand::RenewIncarnation(replica) => {
-                self.after(1, SimEvent::Renews(number, replica))
+                self.after(1, SimEvent::Renews(number, replica));
             }
             EngineCommand::Returned(by) => {
                 self.print_trace(|| format!("node {number} has returned to {by:?}"));

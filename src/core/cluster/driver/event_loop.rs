@@ -424,7 +424,7 @@ impl EventLoop {
                 self.shared.store.begin_new_incarnation();
             }
             EngineCommand::RenewIncarnation(replica) => {
-                self.shared.store.renew_incarnation(replica)
+                self.shared.store.renew_incarnation(replica);
             }
             EngineCommand::Returned(by) => {
                 self.shared.returned.send_replace(by);

@@ -42,7 +42,6 @@ where
 }
 
 /// Returns a body of the pieces that another task sends.
-#[must_use]
 pub fn relayed(pieces: mpsc::Receiver<Bytes>) -> Body {
     Body::new(RelayedBody(pieces))
 }

@@ -19,7 +19,8 @@ pub const MAX_TTL_S: u64 = 3_153_600_000;
 /// A change of a key-value.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub enum KvCommand {
-    /// Stores a value, and replaces the one that was there: see [`Service::put_value`].
+    /// Stores a value, and replaces the one that was there: see
+    /// [`Service::put_value`](crate::Service::put_value).
     Put(EncodedValue),
     /// Deletes the value.
     Delete,

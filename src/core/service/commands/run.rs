@@ -143,18 +143,18 @@ fn run(
             Some(rules) => rules.recover(&command, id, writer),
             None => command.run(id, writer),
         },
-        Command::Transaction(writes) => run_transaction(writes, features, writer),
+        Command::Transaction(parts) => run_transaction(parts, features, writer),
     }
 }
 
 fn run_transaction(
-    writes: Vec<Write>,
+    parts: Vec<Write>,
     features: &Features,
     writer: &mut Writer<'_, '_>,
 ) -> Result<Reply, ServiceError> {
-    let (mut replies, mut bytes) = (Vec::with_capacity(writes.len()), 0);
+    let (mut replies, mut bytes) = (Vec::with_capacity(parts.len()), 0);
     writer.is_in_transaction = true;
-    for write in writes {
+    for write in parts {
         if !replies.is_empty() && writer.batch.check_space().is_err() {
             let detail = "the transaction changes too much data for one commit";
             return Err(ServiceError::too_large(None, detail));

@@ -36,6 +36,7 @@ impl Filter {
     }
 
     /// Returns the entities that must be read for `caller`. It may not see all of them.
+    #[must_use]
     pub fn selection(&self, caller: &Caller, has_messages: bool) -> Selection {
         let limit = caller.limit();
         let allowed = limit.map(|limit| limit.prefix.as_str());

@@ -266,7 +266,7 @@ impl Coordinator<'_> {
         budget: DeltaBudget,
     ) -> Result<BTreeMap<PartitionId, PartitionPage>, ServiceError> {
         let mut pages = BTreeMap::<_, PartitionPage>::new();
-        let (mut attempts, mut last_error) = (Attempts::new(&self.router), None);
+        let (mut attempts, mut last_error) = (Attempts::new(self.router), None);
         while !partitions.is_empty() {
             let (routes, unreachable) = attempts.plan(partitions).await;
             if let Some(partition) = unreachable.iter().next() {

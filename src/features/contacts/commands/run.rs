@@ -77,7 +77,7 @@ impl FeatureCommand for ContactCommand {
     fn follow_up_failed(&self, error: ServiceError) -> Option<ServiceError> {
         let is_required = matches!(self, Self::Step(step) if step.is_required());
         let detail = format!("only the first of the two contacts was changed: {error}");
-        is_required.then(|| match error {
+        is_required.then_some(match error {
             ServiceError::Conflict { field, .. } => ServiceError::Conflict { field, detail },
             _ => ServiceError::Unavailable(detail),
         })

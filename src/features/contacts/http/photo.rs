@@ -118,7 +118,7 @@ pub(crate) async fn put(PathOf(id): PathOf<String>, mut request: ApiRequest) -> 
     let media_type = media_type(request.headers())?.unwrap_or_default();
     let max_bytes = request.state.limits.max_body_bytes.min(MAX_PHOTO_BYTES);
     let photo = NewPhoto::new(&media_type, &request.bytes(max_bytes).await?);
-    let photo = photo.map_err(|error| photo_problem(&error))?;
+    let photo = photo.map_err(photo_problem)?;
     request
         .write(id, ContactCommand::SetPhoto(photo), preconditions)
         .await
@@ -143,7 +143,7 @@ pub(crate) async fn delete(PathOf(id): PathOf<String>, request: ApiRequest) -> A
         .await
 }
 
-fn photo_problem(error: &InvalidPhoto) -> Problem {
+fn photo_problem(error: InvalidPhoto) -> Problem {
     let (kind, field) = match error {
         InvalidPhoto::MediaType => (ProblemKind::UnsupportedMediaType, "Content-Type"),
         InvalidPhoto::Empty => (ProblemKind::MalformedRequest, "body"),

@@ -47,7 +47,7 @@ impl Leasing {
                 match self.call(&voter, call, RESPONSE_TIMEOUT + wait).await {
                     Ok(Response::Done(reply)) => return Ok(reply),
                     Ok(Response::CommandError(CommandError::Paused(group))) => {
-                        paused_by = Some(group)
+                        paused_by = Some(group);
                     }
                     // The search for the leader exchanges the groups too.
                     Ok(_) | Err(_) => *lock(&self.0.route) = None,
