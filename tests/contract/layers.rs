@@ -97,6 +97,14 @@ fn the_store_names_no_collection() {
 }
 
 #[test]
+fn only_the_key_space_of_redis_knows_the_store() {
+    let all = sources(Path::new("src/features/redis"));
+    let users = all.iter().filter(|it| it.code.contains("grapevine_store"));
+    let folders: BTreeSet<&str> = users.map(|it| it.module[0].as_str()).collect();
+    assert_eq!(folders, ["keyspace"].into());
+}
+
+#[test]
 fn the_checks_find_impure_code() {
     let source = |module: &str, code: &str| Source {
         module: vec![module.to_owned()],
@@ -150,7 +158,7 @@ fn no_crate_depends_on_what_it_must_not_know() {
         ("grapevine-client", "99", &["grapevine-model", "axum"]),
         ("grapevine-service", "99", &["axum", "hyper"]),
         ("grapevine-http", "1", &data),
-        ("grapevine-redis", "1", &data),
+        ("grapevine-redis", "1", &data[1..]),
     ] {
         let found = dependencies(package, depth);
         assert!(
