@@ -15,7 +15,7 @@ use grapevine_contacts_model::{
 use grapevine_crdt::{Entity, ReplicaId};
 use grapevine_model::{Collection, EntityId};
 use grapevine_store::{MemoryRows, Rows, State, StoreError, WriteBatch, read_entity};
-use proptest::prelude::*;
+use proptest::{prelude::*, test_runner::FileFailurePersistence};
 use serde_json::json;
 
 use super::*;
@@ -216,7 +216,12 @@ fn query() -> impl Strategy<Value = String> {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig { cases: 24, max_shrink_iters: 500, ..ProptestConfig::default() })]
+    #![proptest_config(ProptestConfig {
+        cases: 24,
+        max_shrink_iters: 500,
+        failure_persistence: Some(Box::new(FileFailurePersistence::WithSource("regressions"))),
+        ..ProptestConfig::default()
+    })]
 
     #[test]
     fn a_list_has_all_contacts_in_order(
