@@ -1,10 +1,14 @@
 //! The API description against running nodes: every documented operation exists and no other, and
 //! every example works and gets a documented response.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::{Arc, Mutex, PoisonError},
+};
 
 use grapevine_config::{LogConfig, logging::Logging};
 use grapevine_node::Node;
+use jsonschema::Validator;
 use reqwest::{Client, Method, Response, header::CONTENT_TYPE};
 use serde_json::{Value, json};
 
@@ -131,9 +135,16 @@ fn operations(description: &Value) -> Vec<Operation<'_>> {
 
 /// Checks `value` against a schema of the description.
 fn check(description: &Value, schema: &Value, value: &Value, what: &str) {
-    let mut whole = schema.clone();
-    whole["components"] = description["components"].clone();
-    let validator = jsonschema::validator_for(&whole).expect("the schema is valid");
+    // Each validator reads all components, which takes long. All nodes have the same description.
+    static VALIDATORS: Mutex<BTreeMap<String, Arc<Validator>>> = Mutex::new(BTreeMap::new());
+    let compile = || {
+        let mut whole = schema.clone();
+        whole["components"] = description["components"].clone();
+        Arc::new(jsonschema::validator_for(&whole).expect("the schema is valid"))
+    };
+    let mut validators = VALIDATORS.lock().unwrap_or_else(PoisonError::into_inner);
+    let validator = Arc::clone(validators.entry(schema.to_string()).or_insert_with(compile));
+    drop(validators);
     let errors: Vec<String> = validator
         .iter_errors(value)
         .map(|error| format!("{}: {error}", error.instance_path()))
@@ -541,7 +552,7 @@ async fn the_documentation_page_works_without_a_network() {
 async fn description_of_new_node() -> Value {
     let directory = tempfile::tempdir().expect("a directory");
     let here = node(directory.path(), "here", &[]).await;
-    let description = described(&Client::new(), &url(&here)).await;
+    let description = described(&http_client(), &url(&here)).await;
     here.shutdown().await;
     description
 }
