@@ -4,8 +4,11 @@
 //! To learn that, the node writes a *barrier* into the partition, once the deadline has passed on
 //! every clock. When the barrier is causally stable, this node has all that was renewed in time.
 //!
-//! An absent member blocks the barriers. If the expired values then take more space than the limit,
-//! the oldest are removed early. One live replica is chosen for each key.
+//! An absent member blocks the barriers, and an evicted one delays the keys that it knew. If the
+//! expired values then take more space than the limit, the oldest are removed early. One live
+//! replica is chosen for each key.
+
+mod evicted;
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -28,6 +31,7 @@ use grapevine_telemetry::metrics::{Exposition, to_f64};
 use grapevine_util::clock::WallClock;
 use tokio::sync::{Mutex, watch};
 
+use self::evicted::EvictedMembers;
 use super::worker::{WorkShare, Worker, blocking};
 
 /// The pause between two rounds. Data needs two of them: for its barrier, and for its removal.
@@ -51,6 +55,7 @@ pub(super) struct Expiry {
     stable: watch::Receiver<BTreeMap<PartitionId, VersionVector>>,
     max_clock_skew_ms: u64,
     max_retained_bytes: u64,
+    remember_deletions_ms: u64,
     metrics: Arc<ExpiryMetrics>,
     state: Mutex<ExpiryState>,
 }
@@ -65,10 +70,7 @@ pub(super) struct ExpiryMetrics {
 struct ExpiryState {
     /// For each partition, its barrier and a time that all clocks had passed when it was written.
     barriers: BTreeMap<PartitionId, (Dot, u64)>,
-    /// The names of the members that were absent in the last round.
-    absent: BTreeSet<String>,
-    /// The last time at which an absent member was found to be evicted.
-    evicted_ms: u64,
+    evicted: Option<Arc<EvictedMembers>>,
 }
 
 impl Worker for Expiry {
@@ -87,7 +89,7 @@ impl Worker for Expiry {
         let is_ours = |row: &ExpiryRow| share.includes(row.id.partition(), row.id.key());
         let before_ms = self.clock.unix_ms().saturating_sub(self.max_clock_skew_ms);
         let mut state = self.state.lock().await;
-        self.find_evictions(&mut state).await;
+        self.read_evictions(&mut state).await?;
         self.clean_up(&mut state, &is_ours).await?;
         state
             .barriers
@@ -120,25 +122,42 @@ impl Expiry {
             stable,
             max_clock_skew_ms: config.max_clock_skew_ms,
             max_retained_bytes: config.retain_expired_mib.saturating_mul(1_024 * 1_024),
+            remember_deletions_ms: config.remember_deletions_s.saturating_mul(1_000),
             metrics,
             state: Mutex::default(),
         }
     }
 
-    async fn find_evictions(&self, state: &mut ExpiryState) {
-        let members = self.cluster.members().await;
-        if state
-            .absent
-            .iter()
-            .any(|name| members.iter().all(|member| member.name != *name))
-        {
-            state.evicted_ms = self.clock.unix_ms();
+    async fn read_evictions(&self, state: &mut ExpiryState) -> Result<(), StoreError> {
+        let store = self.store.clone();
+        let evicted = blocking(move || EvictedMembers::read(&store)).await?;
+        if evicted.as_ref() != state.evicted.as_deref() {
+            // They may have become stable without a member that has returned since.
+            state.barriers.clear();
+            state.evicted = evicted.map(Arc::new);
         }
-        state.absent = members
-            .into_iter()
-            .filter(|it| !it.alive)
-            .map(|it| it.name)
-            .collect();
+        Ok(())
+    }
+
+    /// Leaves out the rows whose clean-up waits for an evicted member.
+    async fn without_delayed(
+        &self,
+        state: &ExpiryState,
+        mut rows: Vec<ExpiryRow>,
+    ) -> Result<Vec<ExpiryRow>, StoreError> {
+        let Some(evicted) = state.evicted.clone() else {
+            return Ok(rows);
+        };
+        let forgotten_ms = self
+            .clock
+            .unix_ms()
+            .saturating_sub(self.remember_deletions_ms);
+        let snapshot = self.store.snapshot();
+        blocking(move || {
+            rows.retain(|row| row.due_ms < forgotten_ms || !evicted.may_need(&snapshot, row));
+            Ok(rows)
+        })
+        .await
     }
 
     /// Cleans up the partitions whose barriers are stable, and forgets these barriers.
@@ -159,6 +178,7 @@ impl Expiry {
         let (passed, mut scan) = (Arc::new(passed), DueRowScan::new(latest_ms));
         while let Some(mut rows) = scan.next(&self.store).await? {
             rows.retain(|row| passed.contains_key(&row.id.partition()) && is_ours(row));
+            let mut rows = self.without_delayed(state, rows).await?;
             let mut sets = BTreeSet::new();
             rows.retain(|row| SetKey::from_id(&row.id).map(|it| sets.insert(it)).is_none());
             let sets = sets.into_iter().map(|set| {
@@ -171,13 +191,7 @@ impl Expiry {
                 let (stable, before_ms) = &passed[&row.id.partition()];
                 OrMap::new(edit.entity).clean_up(stable, *before_ms, edit.dot, edit.time)
             });
-            let removed = removed.await?;
-            self.count_early(
-                removed
-                    .iter()
-                    .filter(|(row, _)| row.due_ms < state.evicted_ms)
-                    .count(),
-            );
+            removed.await?;
         }
         Ok(())
     }
@@ -214,6 +228,7 @@ impl Expiry {
         while let Some(mut rows) = scan.next(&self.store).await? {
             retained += rows.iter().map(|row| row.bytes).sum::<u64>();
             rows.retain(|row| !state.barriers.contains_key(&row.id.partition()) && is_ours(row));
+            let rows = self.without_delayed(state, rows).await?;
             let mut done = BTreeSet::new();
             let written = self.write(rows, move |row, edit| {
                 let map = OrMap::new(edit.entity);
@@ -259,7 +274,8 @@ impl Expiry {
                 OrMap::new(edit.entity).remove_expired(row.due_ms, edit.dot, edit.time)
             });
             let removed = removed.await?.len();
-            self.count_early(removed);
+            let early_removals = &self.metrics.early_removals;
+            early_removals.fetch_add(removed as u64, Ordering::Relaxed);
             keys += removed;
         }
         if keys > 0 {
@@ -269,12 +285,6 @@ impl Expiry {
             );
         }
         Ok(())
-    }
-
-    fn count_early(&self, keys: usize) {
-        self.metrics
-            .early_removals
-            .fetch_add(keys as u64, Ordering::Relaxed);
     }
 
     /// Writes the cells that `decide` returns for each row. Returns the writes that were made.
@@ -368,7 +378,7 @@ impl ExpiryMetrics {
         );
         out.count(
             "grapevine_expired_early_removals",
-            "Expired keys that were removed without waiting for a member: above retain_expired_mib, or after an eviction",
+            "Expired keys that were removed without waiting for a member, above retain_expired_mib",
             self.early_removals.load(Ordering::Relaxed),
         );
     }

@@ -15,6 +15,7 @@ mod copies;
 mod disk_full;
 mod drain;
 #[cfg(target_os = "linux")]
+mod forget;
 mod hostile;
 mod kill;
 mod leases;

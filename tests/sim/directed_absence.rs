@@ -148,13 +148,10 @@ fn away_from_one(fault: Option<Fault>, first: usize, restarts: bool) -> (World, 
     (world, entities)
 }
 
-fn assert_alone_and_not_back(world: &mut World, entities: &Entities) {
+fn assert_returned_without_repair(world: &mut World, entities: &Entities) {
     let repairs = world.repairs;
     world.converge();
     assert_eq!((repairs, world.repairs), (0, 0), "no repair was needed");
-    assert!(world.all_show(&entities.contact, &[("note", 7)]));
-    assert!(world.all_show(&entities.key, &[("value", 7)]));
-    assert!(world.all_show(&entities.field, &[("name", 1), ("note", 7)]));
     assert!(world.all_show(&entities.gone, &[]));
     for number in 0..3 {
         assert!(
@@ -166,18 +163,27 @@ fn assert_alone_and_not_back(world: &mut World, entities: &Entities) {
 }
 
 #[test]
-fn an_evicted_node_that_meets_a_node_with_old_garbage_revives_nothing() {
+fn deletions_that_the_first_peer_remembers_merge_as_without_an_eviction() {
     for restarts in [false, true] {
         let (mut world, entities) = away_from_one(None, 1, restarts);
-        assert_alone_and_not_back(&mut world, &entities);
+        assert_returned_without_repair(&mut world, &entities);
+        assert!(world.all_show(&entities.contact, &[("name", 1), ("note", 7)]));
+        // Without a restart, the new removal covers no field, and these nodes forget it at once.
+        let is_revived = |node| world.entity(node, &entities.contact).is_revived();
+        assert!(!restarts || (0..3).all(is_revived));
+        assert!(world.all_show(&entities.key, &[]));
+        assert!(world.all_show(&entities.field, &[("name", 1)]));
     }
 }
 
 #[test]
-fn an_evicted_node_that_meets_a_node_without_garbage_ends_the_same() {
+fn deletions_that_the_first_peer_has_collected_lose_to_unseen_edits_on_all_nodes() {
     for restarts in [false, true] {
         let (mut world, entities) = away_from_one(None, 0, restarts);
-        assert_alone_and_not_back(&mut world, &entities);
+        assert_returned_without_repair(&mut world, &entities);
+        assert!(world.all_show(&entities.contact, &[("note", 7)]));
+        assert!(world.all_show(&entities.key, &[("value", 7)]));
+        assert!(world.all_show(&entities.field, &[("name", 1), ("note", 7)]));
     }
 }
 

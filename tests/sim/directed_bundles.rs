@@ -93,7 +93,9 @@ fn an_evicted_site_keeps_its_edit_whether_or_not_the_writer_has_collected() {
         assert!(world.carry(2, 1));
         world.converge_by_bundles();
         assert!(world.all_show(&ids[0], &[]));
-        assert!(world.all_show(&ids[1], &[("note", 7)]));
+        // Only node 1 still had the other fields.
+        let fields = [("name", 1), ("note", 7)];
+        assert!(world.all_show(&ids[1], &fields[usize::from(writer == 0)..]));
     }
 }
 

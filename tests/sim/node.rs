@@ -9,8 +9,9 @@ use std::{
 use grapevine_contacts::SCHEMA;
 use grapevine_crdt::{Dot, ReplicaId, Timestamp, VersionVector};
 use grapevine_model::{
-    Claim, CommitRecord, Cut, EditOutcome, EntityId, Inventory, Issue, Op, Outcome, PartitionId,
-    PartitionSet, PartitionState, PartitionSummary, Presence, Rejoin, Root, StoredLayout,
+    Claim, CommitRecord, Cut, EditOutcome, EntityId, Inventory, Issue, IssueKind, Op, Outcome,
+    PartitionId, PartitionSet, PartitionState, PartitionSummary, Presence, Rejoin, Root,
+    StoredLayout,
 };
 use grapevine_store::{
     Changes, ClockWatch, CommitGroup, MemoryRows, State, StoreError, Table, WriteBatch, indexed,
@@ -534,7 +535,7 @@ fn issued_long_ago(mut op: Op, replica: ReplicaId) -> Op {
         rejoin.issue = Some(Issue {
             replica,
             time,
-            outside: None,
+            kind: IssueKind::Rejoin { now: time },
         });
     }
     op

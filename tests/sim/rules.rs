@@ -361,8 +361,9 @@ fn three_outside(fault: Option<Fault>) -> (World, EntityId) {
 
 #[test]
 fn evicted_nodes_have_to_stay_apart() {
-    let alone = [("note", 7)];
-    assert_needed(Fault::MeetsAmongTheEvicted, three_outside, &alone);
+    // Node 0 still has the removal, so the edit brings back the whole contact.
+    let revived = [("name", 1), ("note", 7)];
+    assert_needed(Fault::MeetsAmongTheEvicted, three_outside, &revived);
 }
 
 /// Node 2 restarted twice while it was away, and edits something that was removed. Node 0 has

@@ -7,7 +7,7 @@ use super::{
     keys::{content, lifetimes_key},
     part::Content,
 };
-use crate::{Cell, Dot, Field, FieldCell, FieldKey, Timestamp, Value, VersionVector};
+use crate::{Cell, Dot, Field, FieldCell, FieldKey, Origin, Timestamp, Value, VersionVector};
 
 impl OrMap<'_> {
     /// Returns the times from which there is something to clean up (milliseconds since 1970), each
@@ -35,6 +35,21 @@ impl OrMap<'_> {
             times.entry(oldest).or_default();
         }
         times
+    }
+
+    /// Returns true if a replica that has been away since `since` may have writes that depend on
+    /// this map's data, deadlines or baselines. `is_away` says if that replica may have further
+    /// increments of the owner of a slot. [`Self::clean_up`] could change the result of such writes.
+    #[must_use]
+    pub fn concerns_absent_replica(
+        &self,
+        since: Timestamp,
+        is_away: impl Fn(Origin) -> bool,
+    ) -> bool {
+        let starts = self.generations().map(|generation| generation.id.time);
+        starts.chain(self.lifetimes.starts()).any(|it| it <= since)
+            || self.slots.iter().any(|stored| is_away(stored.slot.owner))
+            || !self.cancellations.is_empty()
     }
 
     /// Returns the cells of the write `dot` at `time` that removes what nobody needs any more.

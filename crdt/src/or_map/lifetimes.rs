@@ -128,6 +128,12 @@ impl Lifetimes {
         deadlines
     }
 
+    /// Returns the times at which the generations began. A summary has only that of its first one.
+    pub(super) fn starts(&self) -> impl Iterator<Item = Timestamp> {
+        let summaries = self.summaries.values().map(|summary| summary.first);
+        self.changes.iter().map(|(id, ..)| id.time).chain(summaries)
+    }
+
     /// Returns true if `stable` covers the current changes of a generation.
     pub(super) fn is_stable(&self, generation: GenerationId, stable: &VersionVector) -> bool {
         self.changes_of(generation)

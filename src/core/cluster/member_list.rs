@@ -118,7 +118,7 @@ pub struct Eviction {
     pub store: Uuid,
     /// The id of the store that evicted it.
     pub by: Uuid,
-    /// Distinguishes several evictions of one incarnation.
+    /// The timestamp of the eviction. It distinguishes several evictions of one incarnation.
     pub mark: u64,
     /// The write that records it.
     pub dot: Dot,

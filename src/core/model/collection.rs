@@ -96,6 +96,14 @@ impl Collection {
         self.rules().is_of_users
     }
 
+    /// Returns true if the times of collected cells count for the GC frontier. Those of messages do
+    /// not: they are collected within seconds, and would make recent edits of other keys look older
+    /// than the remembered deletions.
+    #[must_use]
+    pub const fn raises_frontier_time(self) -> bool {
+        !self.is_of_users() || !matches!(self.rules().deletions, Deletions::Passing)
+    }
+
     /// Returns the user collection with this name.
     #[must_use]
     pub fn from_user_name(name: &str) -> Option<Self> {

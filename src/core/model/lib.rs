@@ -90,7 +90,7 @@ pub use register::register_cell;
 pub use replication::compact_vector::{CompactVector, HashedVector, InvalidCompactVector, Table};
 pub use replication::frontier::Frontier;
 pub use replication::pages::{CellName, EntityState, ListingPage, StatePage};
-pub use replication::rejoin::{Issue, Rejoin};
+pub use replication::rejoin::{Issue, IssueKind, Rejoin};
 pub use replication::rejoin_builder::{MAX_REJOIN_BYTES, RejoinBuilder, RejoinCause};
 pub use replication::{
     Claim, CommitRecord, Cursor, DeltaPage, EntityCells, Invalid, Op, Outcome, PartitionSummary,

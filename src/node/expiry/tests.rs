@@ -1,4 +1,5 @@
-use grapevine_crdt::{GenerationId, SharedLifetimes};
+use grapevine_cluster::{Member, MemberList};
+use grapevine_crdt::{Entity, GenerationId, Seq, SharedLifetimes, Timestamp};
 use grapevine_model::{Collection, EntityId, kv, set};
 use grapevine_store::{StoreOptions, group_size};
 use grapevine_util::clock::SystemClock;
@@ -53,6 +54,7 @@ impl Fixture {
             stable: stable.subscribe(),
             max_clock_skew_ms: 600_000,
             max_retained_bytes,
+            remember_deletions_ms: u64::MAX,
             metrics: Arc::default(),
             state: Mutex::default(),
         };
@@ -61,6 +63,36 @@ impl Fixture {
             stable,
             _directory: directory,
         }
+    }
+
+    /// Evicts the incarnation of the store, as if it belonged to another node.
+    async fn evict_writer(&self) {
+        let member = Member {
+            name: "ship".to_owned(),
+            http: String::new(),
+            peer: String::new(),
+            metered: false,
+            zone: String::new(),
+            weight: 1,
+            store_id: [1_u8; 16].to_vec().try_into().expect("16 bytes"),
+            version: String::new(),
+            secret_fingerprints: Vec::new(),
+        };
+        let list = MemberList::new(self.expiry.store.clone());
+        let replica = list.enter(&member).await.expect("the entry is written");
+        list.evict(replica).await.expect("the eviction is written");
+    }
+
+    /// Writes to a key, and returns its entity.
+    async fn write(&self, key: u64, cells: fn(&Edit<'_>) -> Vec<FieldCell>) -> Entity {
+        let write = move |edit: Edit<'_>| Ok::<_, Infallible>((cells(&edit), ()));
+        self.expiry
+            .store
+            .write(id(key), write)
+            .await
+            .expect("the store is open");
+        let entity = self.expiry.store.snapshot().entity(&id(key));
+        entity.expect("the store can be read").unwrap_or_default()
     }
 
     /// Lets all members acknowledge all writes so far.
@@ -124,18 +156,52 @@ async fn above_the_limit_the_oldest_values_are_removed_and_counted() {
 }
 
 #[tokio::test]
-async fn removals_after_an_eviction_are_counted() {
-    let fixture = Fixture::new(u64::MAX).await;
+async fn keys_that_an_evicted_member_knew_stay_while_deletions_are_remembered() {
+    let (number, later) = (1_000, 1_001);
+    let mut fixture = Fixture::new(u64::MAX).await;
+    let add = |it: &Edit<'_>| {
+        OrMap::new(it.entity)
+            .write(it.dot, it.time, 0)
+            .add("", 100)
+            .finish()
+    };
+    let mut on_ship = fixture.write(number, add).await;
+    let time = fixture.expiry.store.clock();
+    let dot = Dot::new(
+        fixture.expiry.store.replica().expect("it has written"),
+        Seq::new(9_999),
+    );
+    on_ship.merge_under(
+        None,
+        OrMap::new(&on_ship).write(dot, time, 0).add("", 7).finish(),
+    );
+    fixture.evict_writer().await;
+    // The deletion is long past on every clock.
+    let delete = |it: &Edit<'_>| {
+        OrMap::new(it.entity)
+            .write(it.dot, Timestamp::from_unix_ms(1), 0)
+            .clear()
+            .finish()
+    };
+    fixture.write(number, delete).await;
+    let put = |it: &Edit<'_>| {
+        let value = kv::encode("a/b", b"hi", Some(1)).expect("a valid value");
+        kv::put(it.entity, value, it.dot, it.time)
+    };
+    fixture.write(later, put).await;
+    for _ in 0..2 {
+        fixture.assert_round_leaves_out(0, 0).await;
+        fixture.acknowledge();
+    }
+    assert!(!fixture.write(later, |_| Vec::new()).await.is_visible());
+    on_ship.merge(&fixture.write(number, |_| Vec::new()).await);
+    assert_eq!(OrMap::new(&on_ship).get("", 0).map(|it| it.sum), Some(7));
+
+    fixture.expiry.remember_deletions_ms = 1_000;
     fixture.assert_round_leaves_out(0, 0).await;
-    fixture
-        .expiry
-        .state
-        .lock()
-        .await
-        .absent
-        .insert("ship".to_owned());
     fixture.acknowledge();
-    fixture.assert_round_leaves_out(OLD_KEYS, OLD_KEYS).await;
+    fixture.assert_round_leaves_out(OLD_KEYS, 0).await;
+    assert!(!fixture.write(number, |_| Vec::new()).await.is_visible());
     fixture.expiry.store.close().await;
 }
 

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use grapevine_contacts::SCHEMA;
 use grapevine_crdt::{Rank, Timestamp, VersionVector};
-use grapevine_model::{EntityVersion, OfflineEdit};
+use grapevine_model::{EntityVersion, OfflineEdit, RejoinCause};
 use grapevine_service::{Command, EditSource, OfflineCommand};
 use serde_json::{Value, json};
 use uuid::Uuid;
@@ -44,6 +44,10 @@ pub(super) enum Step {
     Sync,
     Wait,
     Restart(usize),
+    /// The first node evicts another. The model knows nothing of that, because it changes no result.
+    Evict(usize),
+    /// An evicted node returns through the first node.
+    Rejoin(usize, RejoinCause),
     CleanUp(usize),
     CollectGarbage(usize),
     /// The offline client reads the key, with its version or without, and makes edits.
@@ -66,6 +70,8 @@ pub(super) struct Cluster {
     history: History,
     client: Option<OfflineClient>,
     steps: Vec<Step>,
+    /// True if a node has collected garbage without an evicted one since the last [`Step::Sync`].
+    has_forgotten: bool,
 }
 
 impl Cluster {
@@ -78,6 +84,7 @@ impl Cluster {
             history: History::new(data_type),
             client: None,
             steps: Vec::new(),
+            has_forgotten: false,
         }
     }
 
@@ -94,11 +101,17 @@ impl Cluster {
         match *step {
             Step::Run(node, request, protocol) => self.request(node, request, protocol),
             Step::Pull(node, peer) => {
-                if let Ok([node, peer]) = self.nodes.get_disjoint_mut([node, peer]) {
+                if let Ok([node, peer]) = self.nodes.get_disjoint_mut([node, peer])
+                    && node.is_evicted == peer.is_evicted
+                {
                     node.pull(peer);
                 }
             }
             Step::Sync => {
+                for node in 1..self.nodes.len() {
+                    self.rejoin(node, RejoinCause::Evicted);
+                }
+                self.has_forgotten = false;
                 let (first, others) = self.nodes.split_first_mut().expect("there are nodes");
                 for other in &*others {
                     first.pull(other);
@@ -111,17 +124,23 @@ impl Cluster {
             }
             Step::Wait => self.now_ms += SHORT_MS + 100,
             Step::Restart(node) => self.nodes[node].replica += 3,
+            Step::Evict(node) => self.nodes[node].is_evicted |= !self.has_forgotten,
+            Step::Rejoin(node, cause) => self.rejoin(node, cause),
+            // The clean-up of a key waits for the evicted members that knew it.
             Step::CleanUp(node) => {
-                if let Some(stable) = self.stable(node)
+                if let Some(stable) = self.stable(node).filter(|_| !self.has_evicted())
                     && self.nodes[node].clean_up(&stable, self.now_ms)
                     && let Some(client) = &mut self.client
                 {
                     client.missed_clean_up = true;
                 }
             }
-            // Deletions are remembered for as long as offline edits are accepted.
+            // Deletions are remembered for as long as offline edits are accepted. The first node
+            // also remembers them until the evicted ones are back, but the others need not.
             Step::CollectGarbage(node) => {
-                if let Some(stable) = self.stable(node).filter(|_| self.client.is_none()) {
+                let remembers = self.client.is_some() || (node == 0 && self.has_evicted());
+                if let Some(stable) = self.stable(node).filter(|_| !remembers) {
+                    self.has_forgotten |= self.has_evicted();
                     self.nodes[node].collect_garbage(stable);
                 }
             }
@@ -132,10 +151,25 @@ impl Cluster {
         }
     }
 
-    /// Returns the writes that all nodes have, if `node` has the writes of all others.
+    fn has_evicted(&self) -> bool {
+        self.nodes.iter().any(|node| node.is_evicted)
+    }
+
+    fn rejoin(&mut self, node: usize, cause: RejoinCause) {
+        if let Ok([node, first]) = self.nodes.get_disjoint_mut([node, 0])
+            && node.is_evicted
+        {
+            node.rejoin(first, cause);
+        }
+    }
+
+    /// Returns the writes that all members have, if `node` is one and has the writes of all others.
     fn stable(&self, node: usize) -> Option<VersionVector> {
-        let ours = self.nodes[node].vector();
-        let mut vectors = self.nodes.iter().map(Node::vector);
+        let ours = Some(&self.nodes[node])
+            .filter(|it| !it.is_evicted)?
+            .vector();
+        let members = self.nodes.iter().filter(|node| !node.is_evicted);
+        let mut vectors = members.map(Node::vector);
         vectors.try_fold(ours.clone(), |stable, it| {
             ours.includes(it).then(|| stable.meet(it))
         })

@@ -1,5 +1,9 @@
 //! The histories: all short ones of two nodes, random ones of three, and a few long ones.
 
+use std::convert::Infallible;
+
+use grapevine_crdt::{LwwMap, ReplicaId};
+use grapevine_model::{Claim, MessageDraft, Op, RejoinCause, Topic};
 use proptest::{collection::vec, prelude::*, sample::select};
 
 use super::{
@@ -8,12 +12,17 @@ use super::{
         Request::{self, Add, Delete, Expire, Put, PutText, Remove, Set},
         SHORT_MS, Step,
     },
-    node::{NAMES, Protocol},
+    node::{KEY, NAMES, Protocol},
     reference::{DataType, NEVER, Name},
 };
 
 const P: Name = NAMES[0];
 const Q: Name = NAMES[1];
+const CAUSES: [RejoinCause; 3] = [
+    RejoinCause::Evicted,
+    RejoinCause::EvictedByBundle,
+    RejoinCause::MutualEviction,
+];
 
 /// Returns the requests of the short histories. The first creates the key.
 fn requests(data_type: DataType) -> Vec<Request> {
@@ -72,6 +81,37 @@ fn check_short_histories(data_type: DataType) {
     }
 }
 
+/// An evicted node and a member each make one request, in both orders. A third node may have
+/// collected the garbage of the member's request.
+fn check_evictions(data_type: DataType) {
+    let requests = requests(data_type);
+    let pairs = requests
+        .iter()
+        .flat_map(|one| requests.iter().map(move |other| (*one, *other)));
+    for (first, second) in pairs {
+        for (cause, (early, late)) in CAUSES
+            .into_iter()
+            .flat_map(|it| [(it, (0, 1)), (it, (1, 0))])
+        {
+            for third in [Step::Wait, Step::CollectGarbage(2)] {
+                Cluster::new(data_type, 3).run(&[
+                    run(0, requests[0]),
+                    Step::Sync,
+                    Step::Evict(1),
+                    run(early, first),
+                    Step::Restart(2),
+                    run(late, second),
+                    Step::Pull(2, 0),
+                    third,
+                    Step::Rejoin(1, cause),
+                    Step::Sync,
+                    Step::Wait,
+                ]);
+            }
+        }
+    }
+}
+
 fn random_step(data_type: DataType) -> impl Strategy<Value = Step> {
     // The first offline edit of a list stores a value.
     let (more, offline) = match data_type {
@@ -122,6 +162,8 @@ fn random_step(data_type: DataType) -> impl Strategy<Value = Step> {
         4 => Just(Step::Sync),
         2 => Just(Step::Wait),
         1 => node().prop_map(Step::Restart),
+        3 => (1..3_usize).prop_map(Step::Evict),
+        2 => (1..3_usize, select(&CAUSES[..])).prop_map(|(node, cause)| Step::Rejoin(node, cause)),
         4 => node().prop_map(Step::CleanUp),
         3 => node().prop_map(Step::CollectGarbage),
         2 => (node(), prop::bool::weighted(0.8), select(edits))
@@ -176,6 +218,11 @@ macro_rules! histories {
             #[test]
             fn all_short_histories_of_two_nodes_match_the_model() {
                 check_short_histories($data_type);
+            }
+
+            #[test]
+            fn an_eviction_changes_no_result() {
+                check_evictions($data_type);
             }
 
             proptest! {
@@ -284,4 +331,39 @@ fn a_pushed_put_waits_for_the_delete_that_its_node_had_observed() {
         .batch
         .apply(group.ops.pop().expect("the put"), group.clock);
     assert_eq!(outcome.ok(), Some(grapevine_model::Outcome::Gap));
+}
+
+#[test]
+fn a_collected_message_does_not_change_the_order_of_the_edits_of_evicted_nodes() {
+    let mut cluster = Cluster::new(DataType::KeyValue, 3);
+    cluster.run(&[
+        Step::Evict(1),
+        Step::Evict(2),
+        run(1, Put("", NEVER)),
+        run(2, Delete),
+        Step::Wait,
+    ]);
+    // A topic with the name of the key is in the same partition.
+    let id = Topic::new(KEY).expect("a valid name").request_id(&[0; 16]);
+    let draft = MessageDraft::new("ann".into(), "hi".into()).expect("a valid message");
+    let (node, replica) = (&mut cluster.nodes[0], ReplicaId::from_bytes([1; 16]));
+    for is_post in [true, false] {
+        let written = node.batch.write(&id, replica, cluster.now_ms, |edit| {
+            Ok::<_, Infallible>(if is_post {
+                vec![draft.post(edit.dot, edit.time)]
+            } else {
+                LwwMap::new(edit.entity).remove(edit.dot)
+            })
+        });
+        assert!(written.is_ok());
+    }
+    let (stable, ids) = (node.vector().clone(), vec![id.clone()]);
+    let collect = Op::from_claim(id.partition(), Claim::Collect { stable, ids });
+    assert!(
+        node.batch
+            .apply(collect, node.batch.state().clock())
+            .is_ok()
+    );
+    assert!(node.batch.entity(&id).is_ok_and(|it| it.is_empty()));
+    cluster.run(&[Step::Sync]);
 }

@@ -10,7 +10,8 @@ use grapevine_contacts::{
 };
 use grapevine_crdt::{Entity, OrMap, ReplicaId, VersionVector};
 use grapevine_model::{
-    Claim, Collection, Direction, EntityId, Op, counter, kv::KeyValue, map::Map, set::SetKey,
+    Claim, Collection, Direction, EntityId, Op, RejoinBuilder, RejoinCause, counter, kv::KeyValue,
+    map::Map, set::SetKey,
 };
 use grapevine_redis::keyspace::{ExpiryCondition, KeyOperation, KeyReply, KeysCommand, KeysReply};
 use grapevine_service::{
@@ -18,7 +19,7 @@ use grapevine_service::{
     ServiceError, SetCleanUp, SetCommand, Write, cbor, read_set,
 };
 use grapevine_store::{
-    BatchWriter, DeltaBudget, Snapshot, Store, StoreOptions, WriteBatch, read_delta,
+    BatchWriter, DeltaBudget, Snapshot, Store, StoreOptions, WriteBatch, read_delta, read_state,
 };
 use grapevine_util::clock::SystemClock;
 use serde_json::{Value, json};
@@ -28,6 +29,11 @@ use super::reference::{DataType, EventSet, NEVER, Name, Operation, Visible};
 pub(super) const KEY: &str = "k";
 /// The fields of maps and contacts, and the members of sets.
 pub(super) const NAMES: [Name; 2] = ["title", "note"];
+
+const ONE_PAGE: DeltaBudget = DeltaBudget {
+    entities: usize::MAX,
+    bytes: usize::MAX,
+};
 
 /// An empty store. Each node is a write batch on top of it that is never committed.
 static EMPTY: LazyLock<Arc<Snapshot>> = LazyLock::new(|| {
@@ -52,6 +58,7 @@ pub(super) struct Node {
     pub(super) replica: u8,
     /// The events that the node has received.
     pub(super) known: EventSet,
+    pub(super) is_evicted: bool,
 }
 
 fn id(collection: Collection) -> EntityId {
@@ -70,6 +77,7 @@ impl Node {
             batch,
             replica,
             known: EventSet::new(),
+            is_evicted: false,
         }
     }
 
@@ -166,17 +174,13 @@ impl Node {
     pub(super) fn pull(&mut self, peer: &Self) {
         let partition = self.id("").partition();
         let state = peer.batch.state();
-        let budget = DeltaBudget {
-            entities: usize::MAX,
-            bytes: usize::MAX,
-        };
         let page = read_delta(
             &peer.batch,
             partition,
             state.partition(partition),
             self.vector(),
             None,
-            budget,
+            ONE_PAGE,
         );
         let page = page.expect("the rows are valid");
         let claim = Claim::Absorb {
@@ -195,6 +199,34 @@ impl Node {
             .apply(op, state.clock())
             .expect("the delta is valid");
         self.known.extend(&peer.known);
+    }
+
+    /// Returns from an eviction, with the whole state of `peer`.
+    pub(super) fn rejoin(&mut self, peer: &Self, cause: RejoinCause) {
+        let (partition, state) = (self.id("").partition(), peer.batch.state());
+        let theirs = state.partition(partition);
+        let page = read_state(
+            &peer.batch,
+            partition,
+            theirs,
+            self.vector(),
+            None,
+            ONE_PAGE,
+        );
+        let (page, mut builder) = (page.expect("the rows are valid"), RejoinBuilder::new(cause));
+        let cells = Op {
+            entities: builder.add(page.entities),
+            ..Op::from_claim(partition, Claim::Nothing)
+        };
+        let ours = &self.batch.state().partition(partition).frontier;
+        let finish = builder.finish(partition, page.vector, &page.frontier, ours);
+        let replica = ReplicaId::from_bytes([self.replica; 16]);
+        for op in [cells, finish] {
+            let applied = self.batch.apply_as(op, state.clock(), || replica);
+            applied.expect("the state is valid");
+        }
+        self.known.extend(&peer.known);
+        self.is_evicted = false;
     }
 
     /// Removes what had expired by `before_ms`. Returns true if there was anything.

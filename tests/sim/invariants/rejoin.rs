@@ -1,8 +1,8 @@
 //! Invariant 9: after a rejoin a node holds nothing that the other side covers and does not hold.
-//! Data that only this node had is shown only under new dots, because a tombstone that another node
-//! still holds could win over a cell with an old dot.
+//! A value that only this node had is later than all that was collected, because a tombstone that
+//! another node still holds could win over an earlier one.
 
-use grapevine_crdt::FieldKey;
+use grapevine_crdt::{FieldKey, Value};
 use grapevine_model::{CellName, Claim, Collection, Rejoin};
 
 use super::{Invariant, Observation, fault_test::assert_finds};
@@ -35,7 +35,6 @@ pub(crate) fn check(world: &World, observed: &Observation<'_>) -> Result<(), Str
 }
 
 fn check_contents(stored: &PartitionContents, rejoin: &Rejoin) -> Result<(), String> {
-    let issuer = rejoin.issue.map(|issue| issue.replica);
     for (id, entity) in &stored.entities {
         if id.collection() == Collection::Counters {
             continue;
@@ -52,15 +51,18 @@ fn check_contents(stored: &PartitionContents, rejoin: &Rejoin) -> Result<(), Str
                     "the peer has dropped {dot:?} of {id}, and this node still holds it"
                 ));
             }
-            let is_content =
-                matches!(key, FieldKey::Register(_) | FieldKey::Attribute(_)) && !cell.is_marker();
+            // The tombstones in the attributes of an observed-remove map have no time.
+            let can_lose = matches!(
+                (key, &cell.value),
+                (FieldKey::Register(_), Value::Part(_)) | (_, Value::Bytes(_))
+            );
             // A cell that loses to an unchanged cell would win over it with a new timestamp.
             let wins = entity
                 .field(key)
                 .is_some_and(|field| field.winner().dot == dot);
-            if is_content && wins && entity.is_visible() && Some(dot.replica) != issuer {
+            if can_lose && wins && entity.is_visible() && cell.rank <= rejoin.frontier.rank {
                 return Err(format!(
-                    "the peer does not know {dot:?} of {id}, and it was not written again"
+                    "the peer does not know {dot:?} of {id}, and its time was not raised"
                 ));
             }
         }

@@ -12,8 +12,8 @@ pub struct Frontier {
     /// Covers the writes whose cells were collected, and all writes before them. It may also cover
     /// cells that are still held.
     pub vector: VersionVector,
-    /// The greatest time of the collected cells. An offline edit, which has its own time, must be
-    /// above it.
+    /// The greatest time of the collected cells, except those of topics. A rejoin raises older
+    /// edits above it.
     pub rank: Rank,
 }
 

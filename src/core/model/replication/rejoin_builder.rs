@@ -1,7 +1,7 @@
 //! Builds a [`Rejoin`] from the whole state of a partition, whether that comes from a peer or from
 //! a bundle.
 
-use grapevine_crdt::{FieldCell, FieldKey, Value, VersionVector};
+use grapevine_crdt::VersionVector;
 
 use crate::{
     CellName, Claim, EntityCells, EntityId, EntityState, Frontier, Op, PartitionId, Rejoin,
@@ -35,9 +35,6 @@ pub enum RejoinCause {
 pub struct RejoinBuilder {
     cause: RejoinCause,
     names: Vec<(EntityId, Vec<CellName>)>,
-    /// Deletions of registers from the other side. They are applied at the end, so that they do not
-    /// replace edits that must stay.
-    withheld: Vec<EntityCells>,
     bytes: usize,
 }
 
@@ -48,7 +45,6 @@ impl RejoinBuilder {
         Self {
             cause,
             names: Vec::new(),
-            withheld: Vec::new(),
             bytes: 0,
         }
     }
@@ -68,12 +64,7 @@ impl RejoinBuilder {
     /// Takes entities, in any order. Returns the cells to store now, with [`Claim::Nothing`].
     pub fn add(&mut self, entities: impl IntoIterator<Item = EntityState>) -> Vec<EntityCells> {
         let mut cells = Vec::new();
-        for mut entity in entities {
-            // A deletion under a fence replaces exactly the edits of earlier holders, so it is
-            // merged at once.
-            if self.cause != RejoinCause::Frontier && entity.fence.is_none() {
-                self.withhold(&entity.id, &mut entity.cells);
-            }
+        for entity in entities {
             self.bytes += entity.id.key().len() + DOT_BYTES * entity.names.len();
             if !entity.cells.is_empty() {
                 cells.push(EntityCells {
@@ -85,25 +76,6 @@ impl RejoinBuilder {
             self.names.push((entity.id, entity.names));
         }
         cells
-    }
-
-    /// Moves the deletions of registers from `cells` to `withheld`.
-    fn withhold(&mut self, id: &EntityId, cells: &mut Vec<FieldCell>) {
-        let is_deletion = |incoming: &FieldCell| {
-            matches!(incoming.field, FieldKey::Register(_))
-                && incoming.cell.value == Value::Tombstone
-        };
-        if !cells.iter().any(is_deletion) {
-            return;
-        }
-        let (withheld, rest) = std::mem::take(cells).into_iter().partition(is_deletion);
-        *cells = rest;
-        self.bytes += id.key().len() + DOT_BYTES;
-        self.withheld.push(EntityCells {
-            id: id.clone(),
-            fence: None,
-            cells: withheld,
-        });
     }
 
     /// Returns the operation that finishes the rejoin once all cells are stored. `vector` and
@@ -135,7 +107,7 @@ impl RejoinBuilder {
         };
         Op {
             partition,
-            entities: std::mem::take(&mut self.withheld),
+            entities: Vec::new(),
             claim: Claim::Rejoin(Box::new(rejoin)),
         }
     }

@@ -50,7 +50,7 @@ impl<R: Rows + ?Sized> WriteBatch<'_, R> {
                 continue;
             }
             for gone in &gone {
-                add(&mut frontier, gone);
+                add(&mut frontier, id, gone);
                 collected.add(&gone.cell);
             }
             let digest = state.digest;
@@ -66,7 +66,7 @@ impl<R: Rows + ?Sized> WriteBatch<'_, R> {
 
 /// Adds a deleted cell to the GC frontier, with all dots that the cell names. A later writer of the
 /// entity must be able to exclude every write that the deleted cell had replaced or hidden.
-fn add(frontier: &mut Frontier, FieldCell { field, cell }: &FieldCell) {
+fn add(frontier: &mut Frontier, id: &EntityId, FieldCell { field, cell }: &FieldCell) {
     let named = match &cell.value {
         Value::Dots(dots) => Some(dots),
         Value::Bytes(_)
@@ -79,7 +79,7 @@ fn add(frontier: &mut Frontier, FieldCell { field, cell }: &FieldCell) {
     for dot in cell.seen.iter().chain(named).chain([cell.dot]) {
         frontier.vector.advance(dot.replica, dot.seq);
     }
-    if field.is_timed() {
+    if field.is_timed() && id.collection().raises_frontier_time() {
         frontier.rank = frontier.rank.max(cell.rank);
     }
 }

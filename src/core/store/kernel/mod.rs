@@ -7,7 +7,7 @@
 //! and state yields the same changes: nothing here reads a clock or draws a random number.
 //!
 //! Each kind of operation has its own file: `merge` (writes, deltas, pushes), `gc`, `rejoin` (with
-//! `returning`, for evicted members), `repair`, and `transition` (bootstraps and releases).
+//! `unseen_edits` and `rewrite`), `repair`, and `transition` (bootstraps and releases).
 //! `replace` is the only place where the row of an entity changes, together with its log rows,
 //! index rows and digest. `history` stores the earlier versions of entities.
 
@@ -22,9 +22,10 @@ mod origin;
 mod rejoin;
 mod repair;
 mod replace;
-mod returning;
+mod rewrite;
 mod rows;
 mod transition;
+mod unseen_edits;
 mod weight;
 mod write_batch;
 

@@ -10,13 +10,15 @@ use grapevine_crdt::{
     CausalContext, Dot, Entity, Fence, FieldCell, HybridClock, ReplicaId, Seq, Timestamp, Value,
 };
 use grapevine_model::{
-    Claim, EntityCells, EntityId, Issue, Op, Outcome, PartitionId, PartitionState, Schema,
+    Claim, EntityCells, EntityId, Issue, IssueKind, Op, Outcome, PartitionId, PartitionState,
+    Schema,
 };
 
 use super::{
     Changes, CommitGroup, Edit, GcStats, HistoryLimits,
     frontier::{raise_frontier, without_known_entries},
     origin::CellOrigin,
+    rewrite::tick_after,
     weight::op_bytes,
 };
 use crate::{Rows, State, StoreError, Table, entity_cache::StoredEntity, rows::require};
@@ -323,12 +325,11 @@ impl<'a, R: Rows + ?Sized> WriteBatch<'a, R> {
     ) -> Result<Outcome, StoreError> {
         if let Claim::Rejoin(rejoin) = &mut op.claim {
             let ours = self.state.partition(op.partition).frontier.rank;
-            let collected = ours.max(rejoin.frontier.rank).get();
-            let first = collected.checked_add(1).ok_or(StoreError::Exhausted)?;
+            let now = tick_after(self.state.clock().max(announced))?;
             rejoin.issue = Some(Issue {
                 replica: replica(),
-                time: Timestamp::from_u64(first),
-                outside: None,
+                time: tick_after(ours.max(rejoin.frontier.rank).time())?,
+                kind: IssueKind::Rejoin { now },
             });
         }
         self.apply(op, announced)

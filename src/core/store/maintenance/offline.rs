@@ -6,7 +6,7 @@
 use std::{path::Path, sync::Arc};
 
 use grapevine_crdt::{HybridClock, Rank, ReplicaId, Timestamp};
-use grapevine_model::{Claim, Frontier, Issue, Op, PartitionId, Rejoin, Schema};
+use grapevine_model::{Claim, Frontier, Issue, IssueKind, Op, PartitionId, Rejoin, Schema};
 use uuid::Uuid;
 
 use super::alarm::Alarm;
@@ -165,7 +165,7 @@ pub fn repair_clock(
         let issue = Issue {
             replica,
             time,
-            outside: Some((earliest, latest)),
+            kind: IssueKind::ClockRepair(earliest, latest),
         };
         let op = Op {
             partition,

@@ -5,9 +5,8 @@
 //! collected yet. A normal exchange of deltas would then bring back data at that member that is
 //! gone elsewhere. So no member exchanges deltas or pushes with an evicted store, except for the
 //! member list. The evicted store copies every partition as a whole ([`super::rejoin`]) from a
-//! member that is not evicted. It treats everything that this member hides as collected. When all
-//! partitions are done, it reports that ([`EngineCommand::Returned`]), and its evictions are cleared in
-//! the member list.
+//! member that is not evicted. When all partitions are done, it reports that
+//! ([`EngineCommand::Returned`]), and its evictions are cleared in the member list.
 //!
 //! Evictions name stores, not incarnations, because an evicted member comes back with another
 //! incarnation.

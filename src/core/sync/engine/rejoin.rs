@@ -4,8 +4,8 @@
 //! The peer sends, page by page, the dots of all its cells, and the cells that our vector does not
 //! cover. The cells are stored as they arrive, but our vector does not cover (*claim*) them yet.
 //! The dots are collected in memory. Once every page is durable, one operation ([`Claim::Rejoin`])
-//! finishes the rejoin: it deletes what the peer covers but does not have, and writes again what
-//! only this node has.
+//! finishes the rejoin: it deletes what the peer covers but does not have, and keeps what only
+//! this node has.
 //!
 //! This operation claims the vector of the *first* page, and the GC frontier of the last page,
 //! limited to this vector. That is safe. If the first vector covers a write but a later page lacks

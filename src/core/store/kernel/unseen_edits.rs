@@ -1,0 +1,152 @@
+//! Makes the result of a rejoin the same on all nodes, whatever each has garbage-collected.
+//!
+//! Garbage collection did not wait for the edits that a rejoin brings. So one node may still have a
+//! deletion that such an edit meets, while another has collected it. The rejoin has compared the
+//! edit with one node. This file adds the writes that give the others the same result:
+//!
+//! | that node has | another node may have | so the rejoin |
+//! |---|---|---|
+//! | collected a tombstone | the tombstone | raises the time of an older edit above it |
+//! | collected a removed map | its fields | clears them |
+//! | a tombstone that hides the edit | collected it | writes the tombstone again |
+//! | a removed map, which the edit revives | collected it | writes the map again |
+//!
+//! All other cells keep their dots and times. So they merge as they would without a rejoin
+//! (invariant 32).
+
+use std::collections::BTreeSet;
+
+use grapevine_crdt::{
+    CausalContext, Cell, Dot, Entity, FieldKey, LwwMap, Timestamp, Value, VersionVector,
+};
+
+use super::rewrite::{DotAllocator, TimePolicy, rewrite};
+use crate::StoreError;
+
+const SAME_TIME: TimePolicy = TimePolicy::AtLeast(Timestamp::ZERO);
+
+/// One of the two nodes of a rejoin. It stands for all nodes that collected garbage together with it.
+pub(super) struct Side<'a> {
+    /// Returns true for the cells that the node had before the rejoin.
+    pub(super) has_seen: &'a dyn Fn(&FieldKey, &Cell) -> bool,
+    /// Its GC frontier.
+    pub(super) collected: &'a VersionVector,
+    /// A time after all cells that it has collected.
+    pub(super) min_time: Timestamp,
+}
+
+impl Side<'_> {
+    /// Adds the writes that the nodes of this side need with the edits that they have not seen.
+    pub(super) fn prepare_unseen_edits(
+        &self,
+        entity: &mut Entity,
+        allocator: &mut DotAllocator,
+    ) -> Result<(), StoreError> {
+        if !entity.is_visible() || entity.cells().all(|(key, cell)| (self.has_seen)(key, cell)) {
+            return Ok(());
+        }
+        let mut seen = entity.clone();
+        seen.retain(self.has_seen);
+        self.raise_old_edits(entity, allocator)?;
+        if !is_lww_map(entity) {
+            return Ok(());
+        }
+        if seen.is_visible() {
+            return self.rewrite_tombstones(entity, allocator);
+        }
+        self.rewrite_removed_map(entity, allocator)?;
+        if !self.collected.is_empty() {
+            let clearing = LwwMap::new(entity).clearing(self.collected, allocator.next_dot()?);
+            entity.merge_cell(clearing);
+        }
+        Ok(())
+    }
+
+    /// Raises the unseen edits that win their field, but could lose to a collected cell.
+    fn raise_old_edits(
+        &self,
+        entity: &mut Entity,
+        allocator: &mut DotAllocator,
+    ) -> Result<(), StoreError> {
+        // The tombstones in the attributes of an observed-remove map have no time.
+        let are_attributes_timed = is_lww_map(entity);
+        let old = entity.fields().filter(|(key, field)| {
+            (key.attribute().is_none() || are_attributes_timed)
+                && field.winner().rank.time() < self.min_time
+                && !(self.has_seen)(key, field.winner())
+                && field.cells().any(|cell| cell.value != Value::Tombstone)
+        });
+        let old: BTreeSet<FieldKey> = old.map(|(key, _)| key.clone()).collect();
+        let times = TimePolicy::AtLeast(self.min_time);
+        rewrite(entity, allocator, times, |key, cell| {
+            old.contains(key) && !(self.has_seen)(key, cell)
+        })
+    }
+
+    /// Writes the tombstones again that hide an unseen value.
+    fn rewrite_tombstones(
+        &self,
+        entity: &mut Entity,
+        allocator: &mut DotAllocator,
+    ) -> Result<(), StoreError> {
+        let is_seen_tombstone = |key: &FieldKey, cell: &Cell| {
+            cell.value == Value::Tombstone && (self.has_seen)(key, cell)
+        };
+        let hiding = entity.fields().filter(|(key, field)| {
+            let is_unseen_value = |it: &Cell| it.bytes().is_some() && !(self.has_seen)(key, it);
+            is_seen_tombstone(key, field.winner()) && field.cells().any(is_unseen_value)
+        });
+        let hiding: BTreeSet<FieldKey> = hiding.map(|(key, _)| key.clone()).collect();
+        rewrite(entity, allocator, SAME_TIME, |key, cell| {
+            hiding.contains(key) && is_seen_tombstone(key, cell)
+        })
+    }
+
+    /// Writes the fields of a map again that this side has removed, and that an unseen edit has
+    /// revived. A new removal keeps it marked as revived.
+    fn rewrite_removed_map(
+        &self,
+        entity: &mut Entity,
+        allocator: &mut DotAllocator,
+    ) -> Result<(), StoreError> {
+        let (is_revived, mut removed) = (entity.is_revived(), entity.removed());
+        let reviving = values_outside(entity, &removed);
+        if entity
+            .digested()
+            .any(|(key, cell)| (self.has_seen)(key, cell))
+        {
+            rewrite(entity, allocator, SAME_TIME, self.has_seen)?;
+            // The removal covers the new cells, as it covered the old ones. But it would cover all
+            // earlier writes of our replica with them, and these may be the reviving edits.
+            let mut extended = removed.clone();
+            extended.insert(allocator.last);
+            if values_outside(entity, &extended) == reviving {
+                removed = extended;
+            }
+        }
+        if is_revived {
+            for mut removal in LwwMap::new(entity).remove(allocator.next_dot()?) {
+                removal.cell.value = Value::Dots(removed.clone());
+                entity.merge_cell(removal);
+            }
+        }
+        Ok(())
+    }
+}
+
+/// Returns the dots of the values that `removed` does not cover.
+fn values_outside(entity: &Entity, removed: &CausalContext) -> Vec<Dot> {
+    let values = entity.cells().filter(|(_, cell)| cell.bytes().is_some());
+    let dots = values.map(|(_, cell)| cell.dot);
+    dots.filter(|dot| !removed.covers(*dot)).collect()
+}
+
+/// Returns true if deletions can hide values of the entity. An observed-remove map hides none. A
+/// clearing would harm it: it could remove the winner of its register, and leave the loser on
+/// another node.
+fn is_lww_map(entity: &Entity) -> bool {
+    entity.cells().any(|(key, _)| key.attribute().is_some())
+        && !entity
+            .cells()
+            .any(|(_, cell)| matches!(cell.value, Value::Part(_)))
+}
