@@ -264,7 +264,9 @@ impl Membership {
             let same_store = member.store_id == self.ourselves.store_id;
             if *replica != self.replica && same_store && !alive.contains(replica) {
                 tracing::info!(%replica, "removing an earlier incarnation of this node from the member list");
-                self.member_list.remove(*replica).await?;
+                self.member_list
+                    .remove_earlier(*replica, self.replica)
+                    .await?;
             }
         }
         self.warn_of_namesakes(known, alive);

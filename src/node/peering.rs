@@ -136,7 +136,7 @@ async fn enter(member_list: &MemberList, member: &Member) -> Result<ReplicaId, N
     let replica = member_list.enter(member).await?;
     for (earlier, entry) in read_member_list(member_list).await?.members {
         if entry.store_id == member.store_id && earlier != replica {
-            member_list.remove(earlier).await?;
+            member_list.remove_earlier(earlier, replica).await?;
         }
     }
     Ok(replica)

@@ -245,3 +245,27 @@ impl World {
         }
     }
 }
+
+/// Node 1 restarts. Node 0 is still pulling its new entry when the removal of the old one is pushed.
+#[test]
+fn a_member_stays_listed_if_its_removal_arrives_before_its_next_entry() {
+    use grapevine_sync::Message;
+
+    for fault in [None, Some(Fault::ShowsPushesTooEarly)] {
+        let mut world = crate::directed::world(2, fault);
+        world.gather();
+        let (earlier, store) = (world.nodes[1].incarnation, world.nodes[1].store);
+        world.crash(1);
+        world.disconnect(0, earlier);
+        world.restart(1);
+        let entry = entry_id(world.nodes[1].incarnation);
+        world.write_durably(1, &entry, Change::Put(store));
+        let is_page = |what: &SimEvent| matches!(what, SimEvent::Arrives(it) if matches!(it.message, Message::Delta { .. }));
+        world.connect(0, 1);
+        world.settle_but(is_page);
+        world.write_durably(1, &entry_id(earlier), Change::RemoveMember);
+        world.settle_but(is_page);
+        let is_listed = world.members(0).iter().any(|(_, it)| *it == store);
+        assert_eq!(is_listed, fault.is_none());
+    }
+}

@@ -161,6 +161,13 @@ impl MemberListSnapshot {
         }
     }
 
+    /// Returns the newest entry of each store.
+    #[must_use]
+    pub fn into_stores(self) -> BTreeMap<Uuid, Member> {
+        let members = self.members.into_values();
+        members.map(|member| (member.store_id, member)).collect()
+    }
+
     /// Returns the names that more than one store uses, with the incarnations that use them.
     ///
     /// Names are for people. Nothing depends on them, so no node is refused or removed because of
@@ -255,7 +262,22 @@ impl MemberList {
         Err(MemberListError::IncarnationChanged)
     }
 
-    /// Deletes the entry of an earlier incarnation of this store, if there is one.
+    /// Deletes the entry of an earlier incarnation of this store, as a write of `successor`, which
+    /// has entered the list. So every node gets the new entry first. Does nothing if `successor`
+    /// has ended too.
+    pub async fn remove_earlier(
+        &self,
+        earlier: ReplicaId,
+        successor: ReplicaId,
+    ) -> Result<(), MemberListError> {
+        self.change(earlier, move |edit| match bytes_of(edit.entity) {
+            Some(_) if edit.dot.replica == successor => vec![cell(edit, field(), Value::Tombstone)],
+            Some(_) | None => Vec::new(),
+        })
+        .await
+    }
+
+    /// Deletes an entry without an eviction, if there is one.
     pub async fn remove(&self, replica: ReplicaId) -> Result<(), MemberListError> {
         self.change(replica, |edit| match bytes_of(edit.entity) {
             Some(_) => vec![cell(edit, field(), Value::Tombstone)],

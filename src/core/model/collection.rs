@@ -193,7 +193,7 @@ impl CollectionRules {
     /// Returns the rules of a plain collection of the system, which has `partition` for itself.
     ///
     /// Every node receives the writes of a replica to one partition in their order. So no node sees
-    /// a new incarnation on the member list before it sees the removal of the old one. One check of
+    /// the removal of an incarnation from the member list before it sees the next one. One check of
     /// the partition of tokens also shows whether any token has changed.
     #[must_use]
     const fn system(name: &'static str, partition: PartitionId) -> Self {

@@ -65,10 +65,15 @@ impl ReplicaCache {
         if let Some((_, stores)) = cached.as_ref().filter(|(at, _)| *at == steps) {
             return Ok(Arc::clone(stores));
         }
-        let members = MemberList::new(store.clone()).members();
-        let members = members.map_err(|error| ServiceError::Unavailable(error.to_string()))?;
-        let stores = members.into_iter().filter(|(_, member)| !member.metered);
-        let stores = stores.map(|(_, member)| member.store_id);
+        let list = MemberList::new(store.clone()).read();
+        let list = list.map_err(|error| ServiceError::Unavailable(error.to_string()))?;
+        let members = list.members.values().filter(|member| !member.metered);
+        // A member whose entry has not arrived in full counts too, although it cannot confirm.
+        let unknown = list
+            .unreadable
+            .iter()
+            .map(|it| Uuid::from_bytes(*it.as_bytes()));
+        let stores = members.map(|member| member.store_id).chain(unknown);
         let stores = Arc::new(stores.chain([store.identity().store_id]).collect());
         *cached = Some((steps, Arc::clone(&stores)));
         Ok(stores)

@@ -7,7 +7,7 @@ use std::{collections::BTreeMap, convert::Infallible, sync::Arc, time::Duration}
 
 use futures_util::future::{BoxFuture, join_all};
 use grapevine_api::{MemberMoves, RebalanceBody, RebalancePlan};
-use grapevine_cluster::{Member, MemberList, Route};
+use grapevine_cluster::{Member, MemberList, MemberListSnapshot, Route};
 use grapevine_model::{
     FeatureName, FeatureSet, Layout, LayoutMember, PartitionId, PartitionSet, PlacementError, Role,
     StoredLayout,
@@ -100,10 +100,12 @@ impl Service {
 
     /// Returns the newest entry of each store on the member list.
     pub async fn member_entries(&self) -> Result<BTreeMap<Uuid, Member>, ServiceError> {
+        Ok(self.member_list().await?.into_stores())
+    }
+
+    async fn member_list(&self) -> Result<MemberListSnapshot, ServiceError> {
         let member_list = MemberList::new(self.store.clone());
-        let members = long_read(move || Ok(member_list.members()?)).await?;
-        let entries = members.into_iter().map(|(_, it)| (it.store_id, it));
-        Ok(entries.collect())
+        long_read(move || Ok(member_list.read()?)).await
     }
 
     /// Makes a plan, and stores its layout unless it is a dry run. `leaving` gets no partition.
@@ -178,7 +180,14 @@ impl Service {
 
     /// Asks all members. Fails unless each of them has a direct link to every other.
     async fn survey(&self) -> Result<Survey, ServiceError> {
-        let mut entries: Vec<_> = self.member_entries().await?.into_values().collect();
+        let list = self.member_list().await?;
+        if let Some(replica) = list.unreadable.first() {
+            return Err(refusal(format!(
+                "the entry of the member {replica} has not arrived in full; try again later, or \
+                 remove it with `grapevine cluster forget {replica}`"
+            )));
+        }
+        let mut entries: Vec<_> = list.into_stores().into_values().collect();
         entries.sort_by(|one, other| one.name.cmp(&other.name));
         let statuses = self.cluster.members().await;
         for entry in &entries {

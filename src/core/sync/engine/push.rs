@@ -17,7 +17,7 @@
 use std::sync::Arc;
 
 use grapevine_crdt::{ReplicaId, Timestamp};
-use grapevine_model::{Claim, CommitRecord, Op, Outcome, PartitionId};
+use grapevine_model::{Claim, CommitRecord, Op, Outcome, PartitionId, PartitionSet};
 
 use super::{
     EngineCommand, core::Engine, peer::PullReason, state::tickets::Purpose, step::Step, validate,
@@ -80,7 +80,10 @@ fn apply_early(
 ) {
     let (partition, ours) = (record.partition, step.view.partition(record.partition));
     let is_complete = record.needs.iter().all(|dot| ours.vector.covers(dot));
-    if (is_complete || !engine.config.rules.checks_early_pushes)
+    // The writes of the system depend on their order. For example, a node enters its new
+    // incarnation into the member list before it removes the old one.
+    let is_independent = is_complete && PartitionSet::USER.contains(partition);
+    if (is_independent || !engine.config.rules.checks_early_pushes)
         && !engine.is_rejoining(partition)
         && accepts(engine, step, sender, record)
     {
