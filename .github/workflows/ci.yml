@@ -98,10 +98,10 @@ jobs:
         run: |
           cargo build --release --locked
           .ci/soak target/release/grapevine
-      - name: Upgrade from the first release
+      - name: Upgrade from the oldest release with a common protocol
         if: matrix.script == 'upgrade'
         run: |
-          # Before the tag exists, the commit that added the fixtures stands for the release.
-          revision=$(git rev-parse --quiet --verify v0.2.0 ||
-            git log --diff-filter=A --format=%H -- tests/data/releases/0.2.0 | tail -1)
+          # Before the tag exists, the first commit with its protocol stands for the release.
+          revision=$(git rev-parse --quiet --verify v0.3.0 ||
+            git log --no-renames --diff-filter=A --format=%H -- tests/data/protocol/10.txt | tail -1)
           .ci/upgrade "$revision"

@@ -266,10 +266,13 @@ impl Wait {
                 status => status?,
             };
             let alive = status.members.iter().filter(|member| member.alive).count();
-            if alive >= self.members {
+            if alive >= self.members && status.node.unmet.is_none() {
                 break;
             }
             if Instant::now() >= deadline {
+                if let Some(reason) = status.node.unmet {
+                    bail!("{}", printable(&reason));
+                }
                 let alive = counted(alive, "member is", "members are");
                 bail!("{alive} alive; expected {}", self.members);
             }
@@ -352,6 +355,9 @@ fn status_text(status: &ClusterStatus) -> String {
     }
     if let Some(sharding) = &status.sharding {
         text.extend(["\n\n", &layout::sharding_text(sharding)]);
+    }
+    if let Some(reason) = &node.unmet {
+        text.extend(["\n\n", &printable(reason)]);
     }
     if let Some(fault) = &node.clock_fault {
         text.push_str("\n\nrefuses writes: ");

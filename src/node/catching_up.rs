@@ -33,8 +33,6 @@ pub(super) struct CatchUp {
     pub(super) checkpoints: Arc<Checkpoints>,
     pub(super) driver: Driver,
     pub(super) known: watch::Receiver<Arc<KnownMembers>>,
-    /// True if the settings name seeds.
-    pub(super) has_seeds: bool,
     /// With this token, the node has not caught up until it has a token.
     pub(super) first_token: Option<FirstToken>,
 }
@@ -61,6 +59,9 @@ impl CatchUp {
     }
 
     async fn check(&self, uptime: Duration) -> Option<String> {
+        if !self.store.snapshot().state().has_met_cluster() {
+            return Some("this node has not met its cluster".to_owned());
+        }
         let reports = self.driver.peers().await;
         let known = Arc::clone(&self.known.borrow());
         let up = || reports.iter().filter(|report| report.status.up);
@@ -72,12 +73,10 @@ impl CatchUp {
                 "no replica of {unheard} partitions has responded yet"
             ));
         }
-        if let Some(token) = &self.first_token {
-            let mut current = vec![self.driver.local().peer.clone()];
-            current.extend(up().filter_map(|it| Some(it.info.as_ref()?.peer.clone())));
-            if let Some(reason) = token.try_add(&current, uptime >= AWAITED_FOR).await {
-                return Some(reason);
-            }
+        if let Some(token) = &self.first_token
+            && let Err(error) = token.add().await
+        {
+            return Some(format!("cannot add the first token: {error}"));
         }
         if uptime >= AWAITED_FOR {
             return None;
@@ -91,7 +90,8 @@ impl CatchUp {
         let linked = |replica| reachable().any(|report| report.status.replica == replica);
         let silent = known.gossip.iter().filter(|peer| peer.alive);
         let silent = silent.filter(|peer| !linked(peer.replica)).count();
-        let expected = self.has_seeds || others.count() > 0 || !known.read;
+        let waits_for_seeds = !self.store.snapshot().state().inventory().partial.is_empty();
+        let expected = waits_for_seeds || others.count() > 0 || !known.read;
         if silent > 0 || (expected && up().next().is_none()) {
             return Some("not connected yet to a peer that should be there".to_owned());
         }

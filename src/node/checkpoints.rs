@@ -93,10 +93,11 @@ impl Worker for CheckpointWorker {
 
     async fn round(&self) -> Result<(), StoreError> {
         // A checkpoint of a node that is still catching up would keep deletions from being
-        // garbage-collected. But with a layout, one unreachable partition keeps it catching up, and
-        // its clients need checkpoints.
-        let is_awaited =
-            self.checkpoints.unheard_partitions() > 0 && self.checkpoints.is_awaited().await;
+        // garbage-collected. But an unreachable seed or partition keeps it catching up, and its
+        // clients need checkpoints.
+        let is_cut_off =
+            self.checkpoints.unheard_partitions() > 0 || self.cluster.unmet().is_some();
+        let is_awaited = is_cut_off && self.checkpoints.is_awaited().await;
         if self.cluster.catching_up().is_none() || is_awaited {
             self.checkpoints.publish_if_due().await?;
         }

@@ -98,7 +98,8 @@ impl Departure<'_> {
         let Some(map) = self.driver.shards().borrow().clone() else {
             return Ok(());
         };
-        let stored = map.nodes.get(&map.local).map(|node| node.present);
+        let stored = map.nodes.get(&map.local);
+        let stored = stored.map(|node| node.present.union(node.bootstrapping));
         let partitions = map
             .layout
             .partitions_of(map.local)

@@ -15,6 +15,7 @@
 //! * `peer_audit` logs the tokens and members that arrive from other nodes.
 //! * `view` reports the state of the cluster, `metrics` the metrics, and `census` the number of
 //!   entities.
+//! * `seed_check` finds out if the seeds of a new node have a cluster.
 //! * `catching_up` tells when a node that was away is up to date.
 //!
 //! This crate must not know what a request or a message means.
@@ -39,6 +40,7 @@ mod peering;
 mod retention;
 mod running;
 mod secret_file;
+mod seed_check;
 #[cfg(feature = "servers")]
 mod servers;
 mod tcp_fallback;

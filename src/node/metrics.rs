@@ -58,6 +58,11 @@ pub(super) async fn export(node: &NodeMetrics, view: &dyn ClusterView, out: &mut
         view.clock_fault().is_some(),
     );
     out.flag(
+        "grapevine_cluster_met",
+        "1 once this node has founded its cluster, or has synced with a member",
+        view.unmet().is_none(),
+    );
+    out.flag(
         "grapevine_caught_up",
         "1 once this node has caught up with its peers since its start",
         view.catching_up().is_none(),

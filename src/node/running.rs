@@ -6,7 +6,9 @@ use std::{
     time::Instant,
 };
 
-use grapevine_cluster::{ClusterView, GossipTotals, cluster_of_copy, driver::DriverTotals};
+use grapevine_cluster::{
+    ClusterView, GossipTotals, cluster_of_copy, driver::DriverTotals, expect_cluster, found_cluster,
+};
 use grapevine_config::NodeConfig;
 use grapevine_service::{Checkpoints, Hints, Service, ServiceOptions, access::Grants};
 use grapevine_store::{HistoryLimits, Store, StoreError, StoreOptions};
@@ -26,6 +28,7 @@ use super::{
     metrics::NodeMetrics,
     peering::Peering,
     retention::TopicRetention,
+    seed_check::SeedCheck,
     trimming::TrimWorker,
     view::NodeView,
     worker::{Worker as _, WorkerHandle},
@@ -155,6 +158,11 @@ impl NodeCore {
         store: Store,
         clock: Arc<dyn WallClock>,
     ) -> Result<Self, NodeError> {
+        if config.seeds.is_empty() || config.new_cluster {
+            found_cluster(&store).await?;
+        } else {
+            expect_cluster(&store).await?;
+        }
         let first_token = FirstToken::open(config, &store, &clock).await?;
         let hints = open_hints(config).await?;
         let peer_addr = addresses.peer_addr;
@@ -167,7 +175,6 @@ impl NodeCore {
             store: store.clone(),
             driver: driver.clone(),
             known: peering.known.clone(),
-            has_seeds: !config.seeds.is_empty(),
             first_token,
         };
         let metrics = NodeMetrics {
@@ -189,6 +196,7 @@ impl NodeCore {
             gossip: Arc::clone(&peering.gossip),
             leaving: peering.leaving.clone(),
             metrics,
+            seeds: SeedCheck::start(config, &store, driver, stopping.clone()),
             catching_up: catch_up.start(stopping.clone()),
         });
         let checkpointing = CheckpointWorker::new(config, &checkpoints, &store, &cluster, driver);

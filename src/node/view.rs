@@ -25,6 +25,7 @@ use super::{
     leaving::{Departure, LeaveState},
     membership::{KnownMembers, read_member_list},
     metrics::{self, NodeMetrics},
+    seed_check::SeedStatus,
 };
 
 /// How often the members are compared again while a request waits for them to agree.
@@ -45,6 +46,7 @@ pub(super) struct NodeView {
     pub(super) gossip: Arc<Gossip>,
     pub(super) leaving: LeaveState,
     pub(super) metrics: NodeMetrics,
+    pub(super) seeds: SeedStatus,
     pub(super) catching_up: CatchUpStatus,
 }
 
@@ -137,6 +139,10 @@ impl ClusterView for NodeView {
         self.driver.future_timestamps_error()
     }
 
+    fn unmet(&self) -> Option<String> {
+        self.seeds.unmet()
+    }
+
     fn catching_up(&self) -> Option<String> {
         self.catching_up.borrow().clone()
     }
@@ -159,11 +165,15 @@ impl ClusterView for NodeView {
         loop {
             changes.borrow_and_update();
             commits.borrow_and_update();
+            let (has_met, is_late) = (self.unmet().is_none(), began.elapsed() >= wait);
+            // Directly after a start, running members are not alive here yet.
+            let is_connecting =
+                self.catching_up().is_some() && self.driver.reachable().await.is_empty();
             let disagreeing = self.disagreeing(poll).await;
-            if disagreeing.is_empty() {
+            if has_met && disagreeing.is_empty() && (is_late || !is_connecting) {
                 return Ok(());
             }
-            if began.elapsed() >= wait {
+            if is_late {
                 return Err(disagreeing);
             }
             tokio::select! {

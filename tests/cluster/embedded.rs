@@ -133,3 +133,19 @@ async fn an_embedded_node_refuses_a_setting_that_is_out_of_range() {
         Err(NodeError::Config(_))
     ));
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn convergence_waits_for_the_seed_at_the_first_start_and_at_later_ones() -> anyhow::Result<()>
+{
+    let site = Site::new();
+    let office = site.start("office", &[]).await;
+    for starts in 1..=2 {
+        office.handle().increment("visits", 1).await?;
+        let kiosk = EmbeddedNode::start(site.config("kiosk", &[&office])).await?;
+        assert_eq!(kiosk.cluster().converged(DEADLINE).await, Ok(()));
+        assert_eq!(kiosk.handle().counter("visits").await?, starts);
+        kiosk.shutdown().await;
+    }
+    office.shutdown().await;
+    Ok(())
+}

@@ -187,3 +187,60 @@ async fn a_layout_that_needs_more_disk_space_than_a_member_has_is_refused() {
     assert!(error_message(&run_on(&ann.url(), &rebalance[..4])).contains(reason));
     assert!(layout(&ann).members[1].owns.is_empty());
 }
+
+/// Returns a cluster in which `ann` runs, and the way to start `bob`, who has the only copy of half
+/// of the partitions. The node `new` has joined after it has written to the partitions of all keys.
+async fn joined_with_own_writes(directory: &Path, had_seeds: bool) -> ([NodeProcess; 2], Start) {
+    let mut nodes = sharded(directory, &["ann", "bob"], "1").await;
+    let (bob, ann) = (nodes.remove(1).kill_nine(), nodes.remove(0));
+    let seeds = Vec::from_iter(had_seeds.then(|| bob.peer.clone()));
+    let new = NodeProcess::start(Start::new("new", directory, &seeds));
+    let client = NodeClient::new(new.url());
+    for key in 0..KEYS {
+        let written = client.put_kv(&format!("{{{key}}}new"), "value").await;
+        written.expect("the key is written");
+    }
+    let seeds = vec![ann.seed()];
+    let new = NodeProcess::start(Start {
+        seeds,
+        ..new.kill_nine()
+    });
+    succeed(&new, &["cluster", "wait", "--members", "2", "--live"]).await;
+    for client in [client, NodeClient::new(ann.url())] {
+        for key in 0..KEYS {
+            let value = client.get_kv(&key.to_string()).await;
+            assert!(!matches!(value, Ok(None)), "{key} reads as absent");
+        }
+    }
+    ([ann, new], bob)
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_new_node_is_no_replica_of_the_partitions_that_it_has_written_to() {
+    let directory = tempfile::tempdir().expect("a temporary directory");
+    let ([ann, _new], _) = joined_with_own_writes(directory.path(), true).await;
+    let remaining = layout(&ann).members.remove(0).has;
+    succeed(&ann, &["cluster", "forget", "bob"]).await;
+    let plan = json_of(&ann.url(), &["cluster", "rebalance", "--dry-run"]).remove(0);
+    assert_eq!(
+        plan["lost"].as_array().map(Vec::len),
+        Some(253 - remaining.len())
+    );
+    let accept = ["cluster", "rebalance", "--accept-loss"];
+    stdout_of(&run_with_input(&ann.url(), &accept, b"yes\n"));
+    let client = NodeClient::new(ann.url());
+    for key in 0..KEYS {
+        let value = client.get_kv(&format!("{{{key}}}new")).await;
+        assert_eq!(value.expect("a response").as_deref(), Some("value"));
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_node_that_has_run_alone_hands_its_writes_to_the_owners_when_they_return() {
+    let directory = tempfile::tempdir().expect("a temporary directory");
+    let ([ann, new], bob) = joined_with_own_writes(directory.path(), false).await;
+    let _bob = NodeProcess::start(bob);
+    succeed(&ann, &["cluster", "rebalance"]).await;
+    succeed(&new, &["cluster", "wait", "--members", "3"]).await;
+    assert_eq!(count_keys(&new).await, 2 * KEYS);
+}

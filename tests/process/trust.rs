@@ -4,6 +4,7 @@ mod certificate;
 mod first_token;
 mod sealed_files;
 mod stolen_laptop;
+mod unmet;
 
 use std::{
     fs,

@@ -171,7 +171,8 @@
 /**
  * @typedef {object} ClusterStatus
  * @property {{ name: string, cluster: string, replica: string | null, http: string, peer: string,
- *   root: string, clock_fault: string | null, uptime_ms: number, version: string }} node
+ *   root: string, unmet: string | null, clock_fault: string | null, uptime_ms: number,
+ *   version: string }} node
  * @property {Member[]} members
  * @property {ShardingStatus | null} sharding
  * @property {{ name: string, address: string, reason: string, offset_ms: number | null,

@@ -47,6 +47,9 @@ pub struct NodeStatus {
     pub peer: String,
     /// The root digest of its data.
     pub root: String,
+    /// Why it has not met its cluster; null once it has. Until then it knows no other members.
+    #[schema(required)]
+    pub unmet: Option<String>,
     /// Why it refuses writes, if its clock is wrong.
     #[schema(required)]
     pub clock_fault: Option<String>,

@@ -6,7 +6,7 @@ use std::{env, io, path::PathBuf, sync::Arc};
 use anyhow::Context as _;
 use clap::Args;
 use grapevine_cluster::make_copy;
-use grapevine_model::{PartitionId, rfc3339};
+use grapevine_model::{ClusterMark, PartitionId, rfc3339};
 use grapevine_node::{BUILT_FEATURES, schema};
 use grapevine_secret::Secrets;
 use grapevine_store::{
@@ -190,5 +190,6 @@ impl Restore {
 fn has_tokens(store: &Store) -> bool {
     let snapshot = store.snapshot();
     let tokens = snapshot.state().partition(PartitionId::tokens());
-    !tokens.vector.is_empty() || tokens.unclaimed > 0
+    let mut writers = tokens.vector.iter();
+    writers.any(|(replica, _)| replica != ClusterMark::REPLICA) || tokens.unclaimed > 0
 }

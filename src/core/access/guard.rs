@@ -206,6 +206,12 @@ impl Guard {
         }
     }
 
+    /// Returns true if this node has the access tokens of its cluster, or knows that there are none.
+    #[must_use]
+    pub fn knows_tokens(&self) -> bool {
+        self.store.snapshot().state().has_met_cluster()
+    }
+
     /// Returns the grant of a token.
     fn recognize(&self, token: &str, client: IpAddr) -> Result<Arc<Grant>, Refusal> {
         let bearer = Bearer::parse(token).ok_or_else(|| self.fail(client))?;

@@ -7,6 +7,7 @@ use std::{
     time::Duration,
 };
 
+use grapevine_model::ClusterMark;
 use grapevine_store::{
     Store, StoreError,
     bundle::{Admission, BundleError, BundleFile, BundleHeader, ImportStats, Importer},
@@ -21,7 +22,7 @@ use tokio::{
     time::{Instant, sleep},
 };
 
-use super::{Member, MemberList, MemberListError, driver::Driver};
+use super::{Member, MemberList, MemberListError, driver::Driver, founding::mark_founded};
 
 /// How long an export waits for a settled report, and how often it asks.
 const SETTLED_WITHIN: Duration = Duration::from_secs(2);
@@ -105,6 +106,14 @@ impl BundleLink {
                     MemberListError::IncarnationChanged => BundleError::Store(StoreError::Closed),
                 })?;
             tracing::info!(from = stats.from, "this node was evicted and has rejoined");
+        }
+        // Version 0.2.0 wrote no mark, and its nodes count as having met their cluster.
+        let mark = membership
+            .as_ref()
+            .map(|it| ClusterMark::read(&it.evictions.vector));
+        let has_met = self.store.snapshot().state().has_met_cluster();
+        if is_trusted && !has_met && mark == Some(ClusterMark::Missing) {
+            Handle::current().block_on(mark_founded(&self.store))?;
         }
         if let (Some(driver), Some(membership)) = (&self.driver, membership)
             && is_trusted

@@ -4,7 +4,8 @@
 //! a few short texts for each node. None of these grows with the data. The member list
 //! ([`MemberList`]) is a replicated collection like any other. It says which nodes belong to the
 //! cluster. Its entries are keyed by replica id, and a new incarnation removes the entries of
-//! earlier ones. The reports of the sync engine say which members are alive.
+//! earlier ones. The reports of the sync engine say which members are alive. `founding` decides
+//! whether a new node begins a cluster, or waits for its own.
 //!
 //! `datagram` encodes a gossip message, `sealed_datagram` encodes an encrypted one. `sealer`
 //! encrypts, decrypts and refuses replays. `socket` sends and receives. `seeds` resolves the host
@@ -26,6 +27,7 @@ pub mod calls;
 mod copy;
 mod datagram;
 pub mod driver;
+mod founding;
 mod gossip;
 mod losses;
 mod member_list;
@@ -43,6 +45,7 @@ pub use bundle_link::BundleLink;
 pub use copy::{cluster_of_copy, make_copy};
 pub use datagram::{DatagramError, MAX_DATAGRAM_BYTES, decode as decode_datagram};
 pub use driver::{Alarms, Health, RefusedStatus};
+pub use founding::{expect_cluster, found_cluster, found_with_seeds};
 pub use gossip::{Gossip, GossipConfig, GossipPeer};
 pub use grapevine_sync::engine::{BlockCause, BlockedBy, Divergence, GcProgress};
 pub use losses::loss_count;

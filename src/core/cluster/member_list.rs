@@ -386,7 +386,7 @@ fn listed(snapshot: &Snapshot) -> Result<MemberListSnapshot, StoreError> {
     listed.vector.clone_from(&member_list.vector);
     let is_whole = |dot| member_list.vector.covers(dot);
     snapshot.list(&listing, &mut |id, entity| {
-        if [COPY_KEY, Layout::KEY, losses::LOSSES_KEY].contains(&id.key()) {
+        if [COPY_KEY, SEEDS_KEY, Layout::KEY, losses::LOSSES_KEY].contains(&id.key()) {
             return ControlFlow::Continue(());
         }
         let Ok(incarnation) = Uuid::parse_str(id.key()) else {
@@ -479,6 +479,9 @@ fn entry_id(replica: ReplicaId) -> EntityId {
 /// The key under which a restored copy (`copy`) stores the name of its cluster, and the name of
 /// that register.
 pub(crate) const COPY_KEY: &str = "copy";
+
+/// The key under which new nodes record their seeds (`founding`).
+pub(crate) const SEEDS_KEY: &str = "seeds";
 
 #[cfg(test)]
 mod tests;

@@ -196,6 +196,12 @@ pub trait ClusterView: Send + Sync + 'static {
         None
     }
 
+    /// Returns why this node has not met its cluster (invariant 31), and what the operator can do.
+    /// Returns `None` from the moment when it has, also after a restart.
+    fn unmet(&self) -> Option<String> {
+        None
+    }
+
     /// Returns why this node has not caught up with its peers since its start. Returns `None` from
     /// the moment when it has.
     fn catching_up(&self) -> Option<String> {
@@ -211,8 +217,11 @@ pub trait ClusterView: Send + Sync + 'static {
     async fn measure(&self, _out: &mut Exposition) {}
 
     /// Waits at most `wait` until every live member has the same data as this node. Returns those
-    /// that do not. Without peers, it returns at once. With a layout, it compares the live replicas
-    /// of each partition, also of those that this node lacks.
+    /// that do not. With a layout, it compares the live replicas of each partition, also of those
+    /// that this node lacks.
+    ///
+    /// After a start, it also waits for the first links. It never succeeds while the cluster is
+    /// [unmet](Self::unmet); the error may then name no member.
     async fn converged(&self, wait: Duration) -> Result<(), Vec<MemberStatus>>;
 
     /// Starts a comparison with every peer, which fetches what is missing here. Does not wait for

@@ -79,6 +79,9 @@ settings! {
     advertise_peer: Option<String>, "HOST:PORT", reachable_host();
     /// Peer addresses of nodes to join through; repeat the flag, or separate them with commas
     seeds as "seed": Vec<String>, "HOST:PORT", seed();
+    /// Found a new cluster without waiting for the seeds; use it for one start of one node, and
+    /// only if no cluster exists yet
+    new_cluster: bool = false, "BOOL", switch();
     /// Kind of the node's network connection; a metered node keeps one outgoing connection to one
     /// member, accepts none, and does not gossip
     #[serde(skip)]

@@ -7,6 +7,7 @@ mod address;
 mod attributes;
 mod bearer;
 mod channel;
+mod cluster_mark;
 mod collection;
 pub mod counter;
 mod expiry_index;
@@ -47,6 +48,7 @@ pub use attributes::{
 };
 pub use bearer::{Bearer, SECRET_BYTES};
 pub use channel::{Channel, InvalidChannel};
+pub use cluster_mark::ClusterMark;
 pub use collection::{Collection, CollectionRules, Deletions, GROUP_SEPARATOR, Partitioning};
 pub use counter::{CountKey, Direction};
 pub use expiry_index::ExpiryRow;

@@ -8,7 +8,8 @@
 //!    Purge
 //! ```
 //!
-//! Without a layout, every partition is present. Those of the system always are.
+//! Without a layout, every partition is present. Those of the system always are. On a new node with
+//! seeds, the partitions of user data begin as [`Presence::Partial`].
 
 use grapevine_crdt::VersionVector;
 use serde::{Deserialize, Serialize};
@@ -27,13 +28,26 @@ pub enum Presence {
     Deleting,
     /// The node has no rows of the partition.
     Absent,
+    /// The partition is present, but may have only the writes of a new node. With a layout, the
+    /// node is no replica of it (invariant 31).
+    Partial,
+}
+
+impl Presence {
+    /// Returns true if the partition has a version vector, and takes part in sync.
+    #[must_use]
+    pub const fn is_present(self) -> bool {
+        matches!(self, Self::Present | Self::Partial)
+    }
 }
 
 /// The partitions of a node, by their presence. All others are absent.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Inventory {
-    /// See [`Presence::Present`].
+    /// See [`Presence::is_present`].
     pub present: PartitionSet,
+    /// Those of `present` that are [`Presence::Partial`].
+    pub partial: PartitionSet,
     /// See [`Presence::Bootstrapping`].
     pub bootstrapping: PartitionSet,
     /// See [`Presence::Deleting`].
@@ -44,6 +58,7 @@ impl Inventory {
     /// The inventory of a node without a layout.
     pub const FULL: Self = Self {
         present: PartitionSet::ALL,
+        partial: PartitionSet::EMPTY,
         bootstrapping: PartitionSet::EMPTY,
         deleting: PartitionSet::EMPTY,
     };
@@ -51,6 +66,7 @@ impl Inventory {
     /// Changes the presence of a partition.
     pub const fn set(&mut self, partition: PartitionId, presence: Presence) {
         self.present.remove(partition);
+        self.partial.remove(partition);
         self.bootstrapping.remove(partition);
         self.deleting.remove(partition);
         match presence {
@@ -58,7 +74,17 @@ impl Inventory {
             Presence::Bootstrapping => self.bootstrapping.insert(partition),
             Presence::Deleting => self.deleting.insert(partition),
             Presence::Absent => {}
+            Presence::Partial => {
+                self.present.insert(partition);
+                self.partial.insert(partition);
+            }
         }
+    }
+
+    /// Returns the partitions that the node has in full.
+    #[must_use]
+    pub fn whole(&self) -> PartitionSet {
+        self.present.difference(self.partial)
     }
 
     /// Returns the partitions without any row.
@@ -89,6 +115,10 @@ pub enum Transition {
     Release(Option<ReleaseCondition>),
     /// Deletes some rows of an absent partition.
     Purge,
+    /// Makes a present partition partial.
+    MarkPartial,
+    /// Makes a partial partition whole.
+    MarkWhole,
 }
 
 /// The state that the owners of a partition have confirmed (invariant 17).

@@ -86,6 +86,18 @@ pub struct Op {
     pub claim: Claim,
 }
 
+impl Op {
+    /// Returns a step without cells.
+    #[must_use]
+    pub const fn from_claim(partition: PartitionId, claim: Claim) -> Self {
+        Self {
+            partition,
+            entities: Vec::new(),
+            claim,
+        }
+    }
+}
+
 /// The result of a step.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Outcome {

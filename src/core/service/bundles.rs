@@ -9,7 +9,7 @@ use grapevine_secret::Key;
 use grapevine_store::bundle::{BundleError, BundleFile, BundleHeader, Export, FileKeys, Importer};
 use tokio::{sync::SemaphorePermit, task::spawn_blocking};
 
-use super::{Caller, Service, ServiceError, audit::AuditEntry};
+use super::{Caller, Service, ServiceError, access::Principal, audit::AuditEntry};
 
 /// The permission to import a bundle. Until it is dropped, other imports are refused.
 pub struct BundleImport<'a> {
@@ -78,7 +78,11 @@ impl Service {
         caller: &Caller,
         file_key: Option<&str>,
     ) -> Result<BundleImport<'_>, ServiceError> {
-        caller.require(Role::Admin)?;
+        // A bundle is a way to meet the cluster. It needs the cluster secret, as a peer does.
+        let is_open = matches!(caller.principal, Principal::Open);
+        if !is_open || file_key.is_some() || self.cluster.unmet().is_none() {
+            caller.require(Role::Admin)?;
+        }
         let file_key = file_key.map(|text| {
             let detail = "the key of a file must be 64 hexadecimal digits";
             Key::from_hex(text).ok_or_else(|| ServiceError::malformed("Grapevine-File-Key", detail))

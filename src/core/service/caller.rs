@@ -61,8 +61,22 @@ impl Caller {
                 );
                 Err(self.refuse(None, detail))
             }
+            Principal::Open if role == Role::Admin => self.require_open_cluster(),
             Principal::By(_) | Principal::Open | Principal::Owner => Ok(()),
         }
+    }
+
+    /// A client without a token is an admin only if the cluster is known to have no tokens.
+    fn require_open_cluster(&self) -> Result<(), ServiceError> {
+        if !self.guard.knows_tokens() {
+            let detail = "this node has not met its cluster, which may need a token with the role \
+                admin for this request; /readyz says what the node waits for";
+            return Err(ServiceError::Unavailable(detail.to_owned()));
+        }
+        // The tokens may have arrived while the client was sending its request.
+        let detail = "this request needs a token with the role admin";
+        self.check_valid()
+            .map_err(|_| self.refuse(None, detail.to_owned()))
     }
 
     /// Refuses a client whose token is limited to a part of the data.

@@ -81,15 +81,15 @@ impl Service {
         let until = Instant::now() + wait;
         self.unless_closing(async {
             loop {
-                let convergence = self.compare(until).await;
+                let convergence = self.compare(until).await?;
                 if only_live || convergence.uncompared.is_empty() {
-                    return convergence;
+                    return Ok(convergence);
                 }
                 // A comparison costs bytes on every link. So the next one waits for all members.
                 loop {
                     sleep_until(until.min(Instant::now() + ABSENCE_PERIOD)).await;
                     if Instant::now() >= until {
-                        return convergence;
+                        return Ok(convergence);
                     }
                     if self.absent_members().await.is_empty() {
                         break;
@@ -97,21 +97,27 @@ impl Service {
                 }
             }
         })
-        .await
+        .await?
     }
 
-    async fn compare(&self, until: Instant) -> Convergence {
+    async fn compare(&self, until: Instant) -> Result<Convergence, ServiceError> {
         // A member that comes or goes during the comparison may have had no part in it.
         let mut absent = self.absent_members().await;
         let converged = self.cluster.converged(until - Instant::now()).await;
+        if converged.as_ref().is_err_and(Vec::is_empty) {
+            let just_met = || "this node has only just met its cluster".to_owned();
+            return Err(ServiceError::NotConverged(
+                self.cluster.unmet().unwrap_or_else(just_met),
+            ));
+        }
         absent.extend(self.absent_members().await);
         let disagreeing = converged.err().unwrap_or_default();
         let mut uncompared: Vec<Member> = absent.into_values().map(member).collect();
         uncompared.sort_by(|one, other| one.name.cmp(&other.name));
-        Convergence {
+        Ok(Convergence {
             disagreeing: disagreeing.into_iter().map(member).collect(),
             uncompared,
-        }
+        })
     }
 
     async fn absent_members(&self) -> BTreeMap<ReplicaId, MemberStatus> {
@@ -145,6 +151,7 @@ impl Service {
     /// have all of its data. With a layout, it rebalances without this node.
     pub async fn leave_cluster(&self, caller: &Caller, wait: Duration) -> Result<(), ServiceError> {
         caller.require(Role::Admin)?;
+        self.require_cluster()?;
         self.check_clock()?;
         let audited = caller.begin(Role::Admin, "cluster leave");
         let until = Instant::now() + wait;
@@ -222,7 +229,7 @@ impl Service {
     }
 
     /// Checks whether this node should get requests. This needs no access token.
-    pub fn readiness(&self) -> Result<[HealthCheck; 6], ServiceError> {
+    pub fn readiness(&self) -> Result<[HealthCheck; 7], ServiceError> {
         let probe = EntityId::new(Collection::Members, PROBE_KEY);
         let read = self
             .store
@@ -236,6 +243,7 @@ impl Service {
             ("leaving", is_leaving.then(|| leaving.to_owned())),
             ("reads", read.err().map(|error| error.to_string())),
             ("writes", self.store.write_fault()),
+            ("cluster", self.cluster.unmet()),
             ("caught_up", self.cluster.catching_up()),
             ("link", self.router.link_fault()),
             (
@@ -254,6 +262,7 @@ impl Service {
             http: node.http,
             peer: node.peer,
             root: node.root.to_string(),
+            unmet: self.cluster.unmet(),
             clock_fault: self.cluster.clock_fault(),
             uptime_ms: milliseconds(node.uptime),
             version: env!("CARGO_PKG_VERSION").to_owned(),

@@ -305,6 +305,12 @@ impl Service {
         }
     }
 
+    /// Refuses a request that needs to know the other members, until this node has met its cluster.
+    pub fn require_cluster(&self) -> Result<(), ServiceError> {
+        let reason = self.cluster.unmet();
+        reason.map_or(Ok(()), |reason| Err(ServiceError::Unavailable(reason)))
+    }
+
     /// Refuses writes while the clock is wrong.
     pub(super) fn check_clock(&self) -> Result<(), ServiceError> {
         let fault = self.cluster.clock_fault();

@@ -31,6 +31,7 @@ impl Service {
     /// needs a token.
     pub async fn create_first_token(&self, caller: &Caller) -> Result<NewToken, ServiceError> {
         caller.require(Role::Admin)?;
+        self.require_cluster()?;
         let _writing = self.begin_writing()?;
         audit_creation(
             caller,

@@ -54,7 +54,7 @@ impl Snapshot {
 
     /// Returns [`StoreError::NotReplica`] unless the snapshot has all of `partitions` in full.
     pub fn require(&self, partitions: PartitionSet) -> Result<(), StoreError> {
-        let missing = partitions.difference(self.state.present()).iter().next();
+        let missing = partitions.difference(self.state.served()).iter().next();
         missing.map_or(Ok(()), |partition| Err(StoreError::NotReplica(partition)))
     }
 

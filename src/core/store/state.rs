@@ -8,8 +8,8 @@ use std::{
 
 use grapevine_crdt::Timestamp;
 use grapevine_model::{
-    Cut, Inventory, PARTITIONS, PartitionId, PartitionSet, PartitionState, Root, StoredLayout,
-    root_term,
+    ClusterMark, Cut, Inventory, PARTITIONS, PartitionId, PartitionSet, PartitionState, Root,
+    StoredLayout, root_term,
 };
 
 /// The number of partitions in a block. A change of one partition copies only its block and the
@@ -62,10 +62,38 @@ impl State {
         PartitionId::all().map(|id| (id, self.partition(id)))
     }
 
-    /// Returns the partitions that this node has in full, those of the system included.
+    /// Returns the partitions that take part in sync, those of the system included.
     #[must_use]
     pub const fn present(&self) -> PartitionSet {
         self.inventory.present
+    }
+
+    /// Returns the partitions from which this node may serve requests. Without a layout, it serves
+    /// what it has. With one, it must be a replica.
+    #[must_use]
+    pub fn served(&self) -> PartitionSet {
+        match self.layout() {
+            Some(_) => self.inventory.whole(),
+            None => self.inventory.present,
+        }
+    }
+
+    /// Returns the cluster mark of the member list.
+    #[must_use]
+    pub fn cluster_mark(&self) -> ClusterMark {
+        ClusterMark::read(&self.partition(PartitionId::member_list()).vector)
+    }
+
+    /// Returns true if this node knows the members and the access tokens of its cluster
+    /// (invariant 31). On a running node, that never becomes false again.
+    #[must_use]
+    pub fn has_met_cluster(&self) -> bool {
+        let tokens = ClusterMark::read(&self.partition(PartitionId::tokens()).vector);
+        match self.cluster_mark() {
+            ClusterMark::Missing => true,
+            ClusterMark::New => false,
+            ClusterMark::Founded => tokens == ClusterMark::Founded,
+        }
     }
 
     /// Returns the partitions by their presence.

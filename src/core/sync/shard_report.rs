@@ -13,9 +13,10 @@ use crate::engine::View;
 pub struct ShardStatus {
     /// The newest layout that it has stored.
     pub layout: LayoutId,
-    /// The partitions that it has in full.
+    /// The partitions that it syncs. See [`Self::whole`].
     pub present: PartitionSet,
-    /// The partitions that it copies from other replicas.
+    /// The partitions that it copies from other replicas. Those that are also `present` are
+    /// [partial](grapevine_model::Presence::Partial).
     pub bootstrapping: PartitionSet,
     /// The present partitions that it is about to drop. It takes no more data of them.
     pub releasing: PartitionSet,
@@ -29,9 +30,15 @@ impl ShardStatus {
         Self {
             layout,
             present,
-            bootstrapping: inventory.bootstrapping,
+            bootstrapping: inventory.bootstrapping.union(inventory.partial),
             releasing: releasing.intersection(present),
         }
+    }
+
+    /// Returns the partitions of which the node is a replica.
+    #[must_use]
+    pub fn whole(&self) -> PartitionSet {
+        self.present.difference(self.bootstrapping)
     }
 }
 

@@ -44,7 +44,9 @@ async fn a_revoked_first_token_comes_back_neither_by_a_restart_nor_by_an_empty_d
     until("the reason why the node is not ready", async || {
         let response = client.send(Method::GET, "/readyz", None).await;
         let text = response.expect("a response").text().await.expect("a text");
-        text.contains("first token").then_some(()).ok_or(text)
+        text.contains("not met its cluster")
+            .then_some(())
+            .ok_or(text)
     })
     .await;
     assert!(!operator.is_accepted(&two, "first.token").await);

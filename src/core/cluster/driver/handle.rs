@@ -18,7 +18,7 @@ use grapevine_model::{Collection, EntityId, Horizon, PartitionId};
 use grapevine_store::{Edit, Store};
 use grapevine_sync::{
     Channel, PeerInfo, Report,
-    engine::{Engine, EngineConfig, EvictionId, MAX_CLOCK_AHEAD_MS},
+    engine::{Engine, EngineConfig, EvictionId, MAX_CLOCK_AHEAD_MS, Refusal},
 };
 use grapevine_util::{clock::WallClock, warnings::Warnings};
 use rand::{SeedableRng, rngs::StdRng};
@@ -38,7 +38,7 @@ use super::{
     dialer::{self, Addresses},
     event_loop::{EventLoop, Sources},
     guards::Guards,
-    handshake::{Handshake, Purpose, establish},
+    handshake::{Handshake, HandshakeError, Purpose, establish},
     partials::PartialPages,
     peers::Peers,
     scrub, serve,
@@ -457,6 +457,22 @@ impl Driver {
         address: &str,
         channel: Channel,
     ) -> Result<(PeerInfo, Link), String> {
+        let handshake = self.dial(address, channel).await?;
+        let handshake = handshake.ok_or_else(|| Refusal::Ourselves.to_string())?;
+        Ok(self.guarded(handshake, channel))
+    }
+
+    /// Returns the incarnation that listens at `address`; `None` if it is this node itself.
+    pub async fn identify(&self, address: &str) -> Result<Option<ReplicaId>, String> {
+        let handshake = self.dial(address, Channel::Replicas).await?;
+        Ok(handshake.map(|handshake| {
+            handshake.sender.finish();
+            handshake.theirs.replica
+        }))
+    }
+
+    /// Returns `None` if the address leads to this node itself.
+    async fn dial(&self, address: &str, channel: Channel) -> Result<Option<Handshake>, String> {
         let shared = &self.shared;
         let mut refused = String::new();
         // While the secrets of the cluster are being changed, the other node may not accept our
@@ -468,7 +484,8 @@ impl Driver {
             let connection = connected.map_err(|error| error.to_string())?;
             let role = Role::Dialled { attempt };
             match establish(shared, connection, role, Purpose::Calls(channel)).await {
-                Ok(handshake) => return Ok(self.guarded(handshake, channel)),
+                Ok(handshake) => return Ok(Some(handshake)),
+                Err(HandshakeError::Refused(Refusal::Ourselves)) => return Ok(None),
                 Err(error) => refused = error.to_string(),
             }
         }

@@ -154,19 +154,27 @@ async fn exchange_hello(
             Ok(()) => {}
             Err(Refusal::WallClock { .. } | Refusal::LogicalClock { .. })
                 if channel == Channel::Leases => {}
-            Err(refusal) => return Err(refusal.into()),
+            Err(refusal) => return Err(refuse(sender, receiver, refusal).await),
         }
         return Ok((ours, theirs, purpose, base_ms(now)));
     }
     shared.clocks.heard(&theirs, checked.as_ref().err(), now);
     if let Err(refusal) = checked {
         log_refusal(shared, &theirs, &refusal);
-        // Our introduction tells the peer the reason, so it must be sent before the link ends.
-        sender.finish();
-        let _already_refused = linger(receiver).await;
-        return Err(refusal.into());
+        return Err(refuse(sender, receiver, refusal).await);
     }
     Ok((ours, theirs, purpose, base_ms(now)))
+}
+
+/// Ends the link after our introduction is sent, because that tells the peer the reason.
+async fn refuse(
+    sender: &LinkSender,
+    receiver: &mut LinkReceiver,
+    refusal: Refusal,
+) -> HandshakeError {
+    sender.finish();
+    let _already_refused = linger(receiver).await;
+    refusal.into()
 }
 
 /// Logs a refused peer. Warnings are rate-limited for each peer and kind.

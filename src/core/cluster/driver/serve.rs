@@ -96,7 +96,10 @@ fn read_page(
     damaged: &mut Vec<EntityId>,
 ) -> anyhow::Result<Frame> {
     let snapshot = shared.store.snapshot();
-    snapshot.require(request.partition().into())?;
+    // Peers also pull a partial partition, which clients cannot read.
+    if !snapshot.state().present().contains(request.partition()) {
+        return Err(StoreError::NotReplica(request.partition()).into());
+    }
     let message = read(&snapshot, request, damaged)?;
     Ok(Frame::encode(&message)?)
 }

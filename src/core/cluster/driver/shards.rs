@@ -72,7 +72,7 @@ impl ShardMapSource {
                 is_up: store == us,
                 is_evicted: self.members.evictions.iter().any(|it| it.store == store),
                 layout: status.map(|status| status.layout),
-                present: status.map_or(PartitionSet::EMPTY, |it| it.present),
+                present: status.map_or(PartitionSet::EMPTY, ShardStatus::whole),
                 bootstrapping: status.map_or(PartitionSet::EMPTY, |it| it.bootstrapping),
                 releasing: status.map_or(PartitionSet::EMPTY, |it| it.releasing),
             };

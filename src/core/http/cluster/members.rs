@@ -69,7 +69,7 @@ pub(crate) struct ConvergenceQuery {
         (
             status = 504,
             description = "`disagreeing` lists the live members that do not agree, and \
-                `uncompared` those that are not alive"
+                `uncompared` those that are not alive; or the node has not met its cluster"
         )
     )
 )]

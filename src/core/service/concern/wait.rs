@@ -54,8 +54,11 @@ impl Service {
         let Some(tracker) = caller.tracker().filter(|it| it.needs_confirmation()) else {
             return Ok(());
         };
+        if let Some(reason) = self.cluster.unmet() {
+            return Err(ServiceError::NoReplica(reason));
+        }
         let copies = self.confirming_replicas()?.copies();
-        // A new node would be its own majority.
+        // A node that has run alone, and now has seeds, would be its own majority.
         if let Some(reason) = self.cluster.catching_up().filter(|_| copies == 1) {
             let detail = format!("this node does not know the other replicas yet: {reason}");
             return Err(ServiceError::NoReplica(detail));

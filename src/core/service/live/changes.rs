@@ -192,7 +192,7 @@ impl Service {
             is_origin(member.replica) && (member.alive || was_here)
         });
         Err(match behind {
-            _ if !may_come => PositionError::Gone.into(),
+            _ if !may_come && self.cluster.unmet().is_none() => PositionError::Gone.into(),
             ServiceError::Behind { detail, .. } => ServiceError::Behind {
                 field: "since".to_owned(),
                 detail,

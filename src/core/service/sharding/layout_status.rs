@@ -192,7 +192,8 @@ fn count_partitions(map: &ShardMap) -> ShardingStatus {
         for (store, node) in map.nodes.iter().filter(|(_, node)| node.is_up) {
             let is_present = node.present.contains(partition);
             replicas += usize::from(is_present && !node.is_evicted);
-            is_moving |= is_present != map.layout.is_owner(*store, partition);
+            is_moving |= is_present != map.layout.is_owner(*store, partition)
+                || node.bootstrapping.contains(partition);
         }
         status.moving += usize::from(is_moving);
         if replicas == 0 {

@@ -38,6 +38,7 @@ impl Service {
     ) -> BoxFuture<'a, Result<RebalancePlan, ServiceError>> {
         Box::pin(async move {
             caller.require(Role::Admin)?;
+            self.require_cluster()?;
             if body.dry_run {
                 return self.change_layout(body, None).await;
             }

@@ -103,7 +103,7 @@ impl Export {
         header: BundleHeader,
         since: Cut,
     ) -> Result<Self, BundleError> {
-        let partitions = source.snapshot().state().present();
+        let partitions = source.snapshot().state().served();
         let header = BundleHeader {
             is_full: since == Cut::default(),
             partitions,

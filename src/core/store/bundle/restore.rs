@@ -19,8 +19,7 @@ use std::{
     sync::Arc,
 };
 
-use grapevine_crdt::Timestamp;
-use grapevine_model::{Claim, Op, PartitionSet, Schema, Transition};
+use grapevine_model::{PartitionSet, Schema, Transition};
 use grapevine_util::clock::WallClock;
 use tokio::runtime::Handle;
 
@@ -159,21 +158,8 @@ fn create_store(
 
 /// A new store has all partitions. Those that the backup lacks must not count as empty.
 fn release_others(store: &Store, listed: PartitionSet) -> Result<(), StoreError> {
-    Handle::current().block_on(async {
-        let mut outcomes = Vec::new();
-        for partition in PartitionSet::USER.difference(listed).iter() {
-            let op = Op {
-                partition,
-                entities: Vec::new(),
-                claim: Claim::Transition(Transition::Release(None)),
-            };
-            outcomes.push(store.enqueue(op, Timestamp::ZERO).await?);
-        }
-        for outcome in outcomes {
-            outcome.await.unwrap_or(Err(StoreError::Closed))?;
-        }
-        Ok(())
-    })
+    let others = PartitionSet::USER.difference(listed);
+    Handle::current().block_on(store.transition(others, Transition::Release(None)))
 }
 
 /// Moves the files to their place, the write-ahead log last: without it, `data.redb` does not open.

@@ -35,25 +35,28 @@ const PARTITIONED: [Table; 7] = [
 impl<R: Rows + ?Sized> WriteBatch<'_, R> {
     /// Returns [`StoreError::NotReplica`] if the partition does not take the data of `op`.
     pub(crate) fn admit(&self, op: &Op) -> Result<(), StoreError> {
-        let required = match &op.claim {
+        let presence = self.state().partition(op.partition).presence;
+        let is_admitted = match &op.claim {
             Claim::Transition(Transition::Page | Transition::Complete { .. }) => {
-                Presence::Bootstrapping
+                presence == Presence::Bootstrapping
             }
             Claim::Transition(
                 Transition::Bootstrap
                 | Transition::Abort
                 | Transition::Release(_)
-                | Transition::Purge,
-            ) => return Ok(()),
+                | Transition::Purge
+                | Transition::MarkPartial
+                | Transition::MarkWhole,
+            ) => true,
             Claim::Nothing
             | Claim::Advance { .. }
             | Claim::Absorb { .. }
             | Claim::Repair
             | Claim::Recount
             | Claim::Collect { .. }
-            | Claim::Rejoin(_) => Presence::Present,
+            | Claim::Rejoin(_) => presence.is_present(),
         };
-        if self.state().partition(op.partition).presence == required {
+        if is_admitted {
             Ok(())
         } else {
             Err(StoreError::NotReplica(op.partition))
@@ -90,7 +93,9 @@ impl<R: Rows + ?Sized> WriteBatch<'_, R> {
                 self.merge_all(partition, &before, state, entities, None)?;
                 state.presence = Presence::Present;
             }
-            (Transition::Release(condition), Presence::Present)
+            (Transition::MarkPartial, Presence::Present) => state.presence = Presence::Partial,
+            (Transition::MarkWhole, Presence::Partial) => state.presence = Presence::Present,
+            (Transition::Release(condition), Presence::Present | Presence::Partial)
                 if self.may_release(partition, *condition) =>
             {
                 self.make_absent(partition, state)?;

@@ -41,7 +41,7 @@
 use std::{collections::BTreeSet, sync::Arc};
 
 use grapevine_crdt::{ReplicaId, VersionVector};
-use grapevine_model::{PARTITIONS, PartitionId, PartitionSet, PartitionState, Presence};
+use grapevine_model::{ClusterMark, PARTITIONS, PartitionId, PartitionSet, PartitionState};
 
 use super::{
     BlockCause, BlockedBy, EngineCommand, GcProgress, KnownVector, Now, View,
@@ -119,6 +119,13 @@ impl Engine {
         }
     }
 
+    /// Returns true if this node has met a member since its start. New nodes that know only each
+    /// other do not count.
+    pub(super) fn has_met_member(&self, view: &dyn View) -> bool {
+        let member_list = view.partition(self.gc.member_list);
+        self.gc.met && ClusterMark::read(&member_list.vector) != ClusterMark::New
+    }
+
     /// Handles the end of a [`EngineCommand::Collect`]. If it failed (`whole` is false), the next cycle
     /// tries the partition again.
     pub(super) fn on_collected(
@@ -150,7 +157,8 @@ impl Engine {
         let Some(members) = self.gc.members.clone() else {
             return;
         };
-        let may = self.gc.met || self.gc.alone || !self.config.rules.waits_for_absent;
+        let may =
+            self.has_met_member(step.view) || self.gc.alone || !self.config.rules.waits_for_absent;
         let snapshot = self.gc.snapshot.take();
         let snapshot = snapshot.unwrap_or_else(|| {
             let partitions = PartitionId::all().map(|partition| step.view.partition(partition));
@@ -234,7 +242,7 @@ impl Engine {
     /// reports the partition as absent has passed its writes only to the owners.
     fn collects(&self, state: &PartitionState, partition: PartitionId) -> bool {
         let is_owner = self.shards.owned_by(self.config.store).contains(partition);
-        state.presence == Presence::Present && (is_owner || !self.shards.is_sharded(partition))
+        state.presence.is_present() && (is_owner || !self.shards.is_sharded(partition))
     }
 
     /// Returns true if the origin of a report may get a copy of the partition that the report does

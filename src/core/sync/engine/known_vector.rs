@@ -3,7 +3,7 @@
 use std::sync::{Arc, LazyLock};
 
 use grapevine_crdt::VersionVector;
-use grapevine_model::{HashedVector, PartitionId, PartitionState, Presence};
+use grapevine_model::{HashedVector, PartitionId, PartitionState};
 
 use super::View;
 
@@ -57,7 +57,7 @@ impl KnownVector {
 
     /// Compares it with our state of the partition.
     pub(super) fn backlog(&self, ours: &PartitionState) -> Backlog {
-        let is_shared = !matches!(self, Self::Unshared) && ours.presence == Presence::Present;
+        let is_shared = !matches!(self, Self::Unshared) && ours.presence.is_present();
         if !is_shared || self.hash() == ours.vector_hash {
             return Backlog::default();
         }

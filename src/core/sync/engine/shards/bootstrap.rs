@@ -4,6 +4,9 @@
 //! incarnation. Otherwise its rows are deleted and it starts again: pages of two sources could each
 //! bring what the other has garbage-collected.
 //!
+//! A new node may have written to a partition before it met its cluster. It keeps this *partial*
+//! partition, and completes it by the usual sync.
+//!
 //! Invariant 18: an incarnation that has written to a partition and released it does not bootstrap
 //! it. The source may lack its last writes, and it would use their dots again.
 
@@ -33,7 +36,7 @@ impl Engine {
         if self.is_excluded(peer.store) || self.is_excluded(self.config.store) {
             return PartitionSet::EMPTY;
         }
-        let mut theirs = status.present.difference(status.releasing);
+        let mut theirs = status.whole().difference(status.releasing);
         if !self.config.rules.serves_whole_partitions {
             theirs = theirs.union(status.bootstrapping);
         }
@@ -76,6 +79,43 @@ impl Engine {
                 self.commit_transition(step, partition, empty);
             }
         }
+    }
+
+    /// Makes the partial partitions whole that lack nothing any more (invariant 31). In a cluster
+    /// without a layout these are all, because a new node is then like any node that lags.
+    pub(in crate::engine) fn complete_partial(&mut self, step: &mut Step<'_>) {
+        let partial = (self.shards.inventory.partial).difference(self.shards.committing);
+        if partial.is_empty() || step.now.monotonic_ms < self.shards.retry_ms {
+            return;
+        }
+        let whole = match self.shards.layout {
+            Some(_) => self
+                .copied_from_replicas(step)
+                .union(self.accepted_losses()),
+            None if self.has_met_member(step.view) => partial,
+            None => return,
+        };
+        for partition in partial.intersection(whole).iter() {
+            self.commit_transition(step, partition, Transition::MarkWhole);
+        }
+    }
+
+    /// Returns the partitions that this node owns, and of which it has all that a replica reports.
+    fn copied_from_replicas(&self, step: &Step<'_>) -> PartitionSet {
+        let mut copied = PartitionSet::EMPTY;
+        for replica in self.peers.all_up() {
+            let report = self.reports.stored.get(&replica);
+            let Some(vectors) = report.and_then(|stored| stored.current_vectors()) else {
+                continue;
+            };
+            for partition in self.bootstrap_source(replica).iter() {
+                let theirs = vectors[partition.index()].vector();
+                if step.view.partition(partition).vector.includes(theirs) {
+                    copied.insert(partition);
+                }
+            }
+        }
+        copied
     }
 
     /// Returns the partitions that are fetched from some peer, or have to be.

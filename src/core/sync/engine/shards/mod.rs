@@ -97,6 +97,7 @@ impl Engine {
         self.resume_after_horizons(step);
         self.advance_releases(step);
         self.advance_bootstraps(step);
+        self.complete_partial(step);
         self.purge(step);
         self.rejoin_unshared(step);
         self.start_transfers(step);
@@ -118,11 +119,7 @@ impl Engine {
         transition: Transition,
     ) {
         self.shards.committing.insert(partition);
-        let op = Op {
-            partition,
-            entities: Vec::new(),
-            claim: Claim::Transition(transition),
-        };
+        let op = Op::from_claim(partition, Claim::Transition(transition));
         self.apply(step, Purpose::Transition(partition), op, Timestamp::ZERO);
     }
 

@@ -94,7 +94,7 @@ impl Engine {
         let (mut owned, mut lacking) = (PartitionSet::EMPTY, PartitionSet::EMPTY);
         for (store, theirs) in &self.shards.owned {
             let status = owners.get(store).and_then(|it| self.matching_status(*it));
-            let present = status.map_or(PartitionSet::EMPTY, |status| status.present);
+            let present = status.map_or(PartitionSet::EMPTY, |status| status.whole());
             owned = owned.union(*theirs);
             lacking = lacking.union(theirs.difference(present));
         }

@@ -36,7 +36,12 @@ impl Engine {
         let are_evicted = self.is_excluded(self.config.store)
             && (self.peers.get(replica)).is_some_and(|peer| self.is_excluded(peer.store));
         let status = self.matching_status(replica).filter(|_| !are_evicted);
-        let theirs = status.map_or(PartitionSet::EMPTY, |status| status.present);
+        let theirs = match status {
+            // It must rejoin from a node that has all deletions.
+            Some(status) if self.is_excluded(self.config.store) => status.whole(),
+            Some(status) => status.present,
+            None => PartitionSet::EMPTY,
+        };
         theirs.intersection(present).union(PartitionSet::SYSTEM)
     }
 
@@ -147,7 +152,8 @@ impl Engine {
     pub(super) fn stored_by(&self, nodes: impl Iterator<Item = ReplicaId>) -> Option<PartitionSet> {
         let mut statuses = nodes.map(|node| self.matching_status(node));
         statuses.try_fold(PartitionSet::EMPTY, |stored, status| {
-            Some(stored.union(status?.present).union(status?.bootstrapping))
+            let copying = status?.bootstrapping.difference(status?.present);
+            Some(stored.union(status?.whole()).union(copying))
         })
     }
 

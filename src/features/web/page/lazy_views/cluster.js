@@ -121,6 +121,7 @@ function Problems({ status: { node, members, sharding, refused, namesakes, alarm
   const problems = [
     sharding?.unreachable && t.layout.unreachable(sharding.unreachable),
     sharding?.under_replicated && t.layout.underReplicated(sharding.under_replicated),
+    node.unmet,
     node.clock_fault && `${t.cluster.clockFault}: ${node.clock_fault}`,
     ...members.filter(({ stalled }) => stalled).map(({ name }) => t.cluster.stalledWith(name)),
     ...namesakes.map(({ name }) => t.cluster.namesakes(name)),

@@ -1,0 +1,147 @@
+//! Founds a cluster, or makes a new node wait for its own (invariant 31).
+//!
+//! New nodes that are seeds of each other found a cluster together. But a seed that is new may
+//! itself wait for a seed that does not respond. So each new node records in the member list which
+//! nodes its seeds lead to. A node founds the cluster once all nodes that it reaches by these
+//! records have a record too.
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    convert::Infallible,
+};
+
+use grapevine_crdt::{FieldKey, ReplicaId, Value};
+use grapevine_model::{
+    ClusterMark, Collection, EntityId, PartitionId, PartitionSet, Transition, register_cell,
+};
+use grapevine_store::{Edit, Store, StoreError, WriteError};
+use grapevine_util::codec;
+
+use crate::member_list::{MemberList, SEEDS_KEY};
+
+/// The format of a record: the incarnations that the seeds of its writer lead to.
+const FORMAT: u8 = 1;
+
+/// Prepares the store of a node with seeds, before its first write at each start.
+pub async fn expect_cluster(store: &Store) -> Result<(), StoreError> {
+    let (state, member_list) = (store.snapshot().state().clone(), PartitionId::member_list());
+    if state.partition(member_list).vector.is_empty() {
+        store
+            .apply_all(vec![ClusterMark::New.to_op(member_list)])
+            .await?;
+    } else if state.cluster_mark() == ClusterMark::Missing {
+        mark_founded(store).await?;
+    }
+    // The seeds may lead to a sharded cluster, also if this node has first run without them.
+    let is_new = state.cluster_mark() == ClusterMark::New || is_alone(store)?;
+    if is_new && state.layout().is_none() {
+        store
+            .transition(PartitionSet::USER, Transition::MarkPartial)
+            .await?;
+    }
+    Ok(())
+}
+
+/// Founds a cluster with the data of this node. Changes nothing if it has one.
+pub async fn found_cluster(store: &Store) -> Result<(), StoreError> {
+    let state = store.snapshot().state().clone();
+    if state.layout().is_none() {
+        store
+            .transition(state.inventory().partial, Transition::MarkWhole)
+            .await?;
+    }
+    // With this mark, it may still have to get the access tokens of an existing cluster.
+    if state.cluster_mark() != ClusterMark::Founded {
+        mark_founded(store).await?;
+    }
+    Ok(())
+}
+
+/// Records that the store has the members and the access tokens of its cluster.
+pub(crate) async fn mark_founded(store: &Store) -> Result<(), StoreError> {
+    // The member list is the last, so that the next start repeats this after a crash.
+    for partition in [PartitionId::tokens(), PartitionId::member_list()] {
+        store
+            .apply_all(vec![ClusterMark::Founded.to_op(partition)])
+            .await?;
+    }
+    Ok(())
+}
+
+/// Founds a cluster if all seeds are new. `seeds` are the other nodes that the seeds of this node
+/// lead to; all of them have responded.
+pub async fn found_with_seeds(
+    store: &Store,
+    seeds: &BTreeSet<ReplicaId>,
+) -> Result<(), StoreError> {
+    let members = MemberList::new(store.clone()).read()?.incarnations();
+    let snapshot = store.snapshot();
+    if seeds.is_empty() {
+        return found_cluster(store).await;
+    }
+    // A seed that has met its cluster brings the mark together with its entry.
+    if snapshot.state().cluster_mark() != ClusterMark::New || !seeds.is_subset(&members) {
+        return Ok(());
+    }
+    let entity = snapshot.entity(&records_id())?.unwrap_or_default();
+    // The records of an existing cluster can arrive a moment before its vector, which has the mark.
+    let vector = &snapshot
+        .state()
+        .partition(PartitionId::member_list())
+        .vector;
+    let cells = entity
+        .cells()
+        .filter(|(_, cell)| vector.covers(cell.dot))
+        .filter_map(|(_, cell)| Some((cell.dot.replica, cell.bytes()?)));
+    let records: SeedRecords = cells
+        .filter_map(|(writer, bytes)| Some((writer, codec::decode_versioned(FORMAT, bytes).ok()?)))
+        .collect();
+    if store.replica().and_then(|ours| records.get(&ours)) != Some(seeds) {
+        record_seeds(store, seeds).await
+    } else if all_have_records(seeds, &records) {
+        tracing::info!("all seeds are new, so this node founds the cluster");
+        found_cluster(store).await
+    } else {
+        Ok(())
+    }
+}
+
+/// For each incarnation, those that its seeds lead to.
+type SeedRecords = BTreeMap<ReplicaId, BTreeSet<ReplicaId>>;
+
+/// Returns true if `seeds`, their seeds and so on all have a record.
+fn all_have_records(seeds: &BTreeSet<ReplicaId>, records: &SeedRecords) -> bool {
+    let (mut pending, mut visited) = (Vec::from_iter(seeds), BTreeSet::new());
+    while let Some(replica) = pending.pop() {
+        match records.get(replica) {
+            None => return false,
+            Some(next) if visited.insert(replica) => pending.extend(next),
+            Some(_) => {}
+        }
+    }
+    true
+}
+
+/// Each store has one register, so its restarts add none.
+async fn record_seeds(store: &Store, seeds: &BTreeSet<ReplicaId>) -> Result<(), StoreError> {
+    let key = FieldKey::Register(store.identity().store_id.to_string());
+    let value = Value::Bytes(codec::encode_versioned(FORMAT, seeds)?);
+    let put = |edit: Edit<'_>| {
+        Ok::<_, Infallible>((vec![register_cell(key, value, edit.dot, edit.time)], ()))
+    };
+    let written = store.write(records_id(), put).await;
+    written.map_err(|WriteError::Store(error)| error)
+}
+
+/// Returns true if the member list has no trace of another store.
+fn is_alone(store: &Store) -> Result<bool, StoreError> {
+    let (list, ours) = (
+        MemberList::new(store.clone()).read()?,
+        store.identity().store_id,
+    );
+    Ok(list.evictions.is_empty() && list.members.values().all(|it| it.store_id == ours))
+}
+
+fn records_id() -> EntityId {
+    EntityId::new(Collection::Members, SEEDS_KEY).expect("the key is short")
+}

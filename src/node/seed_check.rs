@@ -1,0 +1,141 @@
+//! Finds out where the seeds of a new node lead, until the node has met its cluster or founded one.
+//!
+//! Invariant: no timeout founds a cluster. A seed that does not respond may have one.
+
+use std::{collections::BTreeSet, net::SocketAddr, time::Duration};
+
+use futures_util::future::join_all;
+use grapevine_cluster::{driver::Driver, found_with_seeds};
+use grapevine_config::NodeConfig;
+use grapevine_crdt::ReplicaId;
+use grapevine_store::Store;
+use tokio::{
+    net::lookup_host,
+    sync::watch,
+    time::{sleep, timeout},
+};
+use tokio_util::sync::CancellationToken;
+
+/// The pause before the first check. Most nodes have met their cluster by then.
+const MIN_PAUSE: Duration = Duration::from_millis(250);
+/// The pause grows up to this time.
+const MAX_PAUSE: Duration = Duration::from_secs(2);
+/// The time limit for resolving the name of a seed.
+const RESOLVE_TIMEOUT: Duration = Duration::from_secs(5);
+/// The cause until a check has found a more exact one.
+const NOT_SYNCED: &str = "it has not synced with a member";
+
+/// The last known cause why this node has not met its cluster.
+#[derive(Clone)]
+pub(super) struct SeedStatus {
+    store: Store,
+    cause: watch::Receiver<String>,
+}
+
+impl SeedStatus {
+    /// See [`ClusterView::unmet`](grapevine_cluster::ClusterView::unmet).
+    pub(super) fn unmet(&self) -> Option<String> {
+        (!self.store.snapshot().state().has_met_cluster()).then(|| {
+            format!(
+                "this node has not met its cluster: {}; connect it to a member, or import a bundle \
+                 of one. If no cluster exists yet, start it with --new-cluster",
+                *self.cause.borrow()
+            )
+        })
+    }
+}
+
+/// The task that checks the seeds.
+pub(super) struct SeedCheck {
+    seeds: Vec<String>,
+    store: Store,
+    driver: Driver,
+}
+
+impl SeedCheck {
+    /// Starts the task. A metered node has none: it is no seed of others, so they found the cluster.
+    pub(super) fn start(
+        config: &NodeConfig,
+        store: &Store,
+        driver: &Driver,
+        stopping: CancellationToken,
+    ) -> SeedStatus {
+        let (sender, cause) = watch::channel(NOT_SYNCED.to_owned());
+        let check = Self {
+            seeds: config.seeds.clone(),
+            store: store.clone(),
+            driver: driver.clone(),
+        };
+        if !driver.local().metered && check.is_needed() {
+            tokio::spawn(async move { stopping.run_until_cancelled(check.run(sender)).await });
+        }
+        let store = store.clone();
+        SeedStatus { store, cause }
+    }
+
+    fn is_needed(&self) -> bool {
+        let snapshot = self.store.snapshot();
+        snapshot.state().layout().is_none() && !snapshot.state().inventory().partial.is_empty()
+    }
+
+    async fn run(self, status: watch::Sender<String>) {
+        let mut pause = MIN_PAUSE;
+        loop {
+            sleep(pause).await;
+            if !self.is_needed() {
+                return;
+            }
+            if let Err(cause) = self.check().await {
+                if status.send_replace(cause.clone()) != cause {
+                    tracing::warn!(cause, "this node waits for its seeds");
+                }
+            } else {
+                status.send_replace(NOT_SYNCED.to_owned());
+            }
+            pause = (pause + MIN_PAUSE).min(MAX_PAUSE);
+        }
+    }
+
+    async fn check(&self) -> Result<(), String> {
+        let mut others = BTreeSet::new();
+        for nodes in join_all(self.seeds.iter().map(|seed| self.nodes_at(seed))).await {
+            others.extend(nodes?);
+        }
+        let shared = self.seeds.iter().find(|seed| self.may_name_others(seed));
+        let has_met = self.store.snapshot().state().has_met_cluster();
+        if let Some(seed) = shared.filter(|_| others.is_empty() && !has_met) {
+            return Err(format!("its seed {seed} leads only to this node so far"));
+        }
+        let founded = found_with_seeds(&self.store, &others).await;
+        founded.map_err(|error| error.to_string())
+    }
+
+    /// Returns the other nodes that a seed leads to. All its addresses of IPv4, or all those of
+    /// IPv6, must respond: a name such as `localhost` has both, and a node listens on one.
+    async fn nodes_at(&self, seed: &str) -> Result<Vec<ReplicaId>, String> {
+        let resolved = timeout(RESOLVE_TIMEOUT, lookup_host(seed)).await;
+        let (ipv4, ipv6): (Vec<_>, Vec<_>) =
+            (resolved.into_iter().flatten().flatten()).partition(SocketAddr::is_ipv4);
+        let mut first_error = None;
+        for addresses in [ipv4, ipv6].into_iter().filter(|it| !it.is_empty()) {
+            let addresses: Vec<_> = addresses.iter().map(ToString::to_string).collect();
+            let nodes = join_all(addresses.iter().map(|it| self.driver.identify(it))).await;
+            match nodes.into_iter().filter_map(Result::transpose).collect() {
+                Ok(others) => return Ok(others),
+                Err(error) => first_error = first_error.or(Some(error)),
+            }
+        }
+        let error = first_error.unwrap_or_else(|| "its name has no address".to_owned());
+        Err(format!("it cannot reach its seed {seed} ({error})"))
+    }
+
+    /// Returns true for a DNS name that is not the node's own. It may be the name of a service,
+    /// which lacks the addresses of the other nodes while they restart.
+    fn may_name_others(&self, seed: &str) -> bool {
+        let local = self.driver.local();
+        let host = seed.rsplit_once(':').map_or(seed, |(host, _port)| host);
+        let first_label = host.split('.').next().unwrap_or(host);
+        let is_own = seed == local.peer || [host, first_label].contains(&local.name.as_str());
+        seed.parse::<SocketAddr>().is_err() && host != "localhost" && !is_own
+    }
+}
