@@ -192,7 +192,12 @@ fn is_feature(package: &str) -> bool {
 #[test]
 fn no_crate_of_the_core_depends_on_a_feature_even_in_its_tests() {
     for package in packages_in("src/core") {
-        let found = tree(&package, &["--all-features", "--edges=normal,build,dev"]);
+        let mut found = tree(&package, &["--edges=normal,build,dev"]);
+        // For optional dependencies, `cargo tree` would have to download what no test has built.
+        let folder = package.replace("grapevine-", "src/core/");
+        let path = Path::new(env!("CARGO_MANIFEST_DIR")).join(folder);
+        let manifest = fs::read_to_string(path.join("Cargo.toml")).expect("it has a manifest");
+        found.extend(manifest.lines().map(str::to_owned));
         assert_eq!(found.iter().find(|it| is_feature(it)), None, "{package}");
     }
 }
