@@ -47,7 +47,7 @@ metadata:
 spec:
   serviceName: grapevine-peers
   replicas: 3
-  # The nodes do not depend on each other, so they can start at the same time.
+  # The pods must start at the same time: the first is not ready until it has met another.
   podManagementPolicy: Parallel
   selector:
     matchLabels: {app.kubernetes.io/name: grapevine}
