@@ -1,7 +1,7 @@
 // The operations on contacts, counters, key-values, maps, sets and topics.
 import { GrapevineError, problemError } from "./error.js";
 import { lines, Subscription } from "./subscription.js";
-import { idempotent, path, setBounded } from "./util.js";
+import { idempotent, LONE_SURROGATE, path, setBounded } from "./util.js";
 
 /** @import { Grapevine } from "./grapevine.js" */
 /** @import { CardReport, Conflict, Contact, ContactChange, ContactsSummary, Counter } from "./types.js" */
@@ -236,10 +236,9 @@ export class Counters {
    * @param {string} [key]
    * @returns {Promise<Counter>}
    */
-  #count(name, op, by, key) {
-    // `JSON.stringify` takes no `bigint`.
-    const call = { body: `{"by":${by}}`, repeatable: key !== undefined };
-    const headers = { "Content-Type": "application/json", ...(key && idempotent(key).headers) };
+  async #count(name, op, by, key) {
+    const call = { json: { by: BigInt(by) }, repeatable: key !== undefined };
+    const headers = key ? idempotent(key).headers : {};
     return this.#client.request("POST", path("counters", name, op), { ...call, headers });
   }
   /** @param {string} name @returns {Promise<Counter>} */
@@ -263,7 +262,7 @@ export class Counters {
    * Reports the absolute count of a device. It is safe to repeat.
    * @param {string} name
    * @param {string} writer
-   * @param {number} value
+   * @param {number | bigint} value
    * @returns {Promise<Tally>}
    */
   tally(name, writer, value) {
@@ -306,6 +305,8 @@ export class KeyValues {
     // `fetch` would store an object as "[object Object]".
     if (typeof value !== "string" && !isBytes)
       throw new TypeError("the value must be a string, a Blob or bytes");
+    if (typeof value === "string" && LONE_SURROGATE.test(value))
+      throw new TypeError("the value has half of a character, which UTF-8 cannot hold");
     const defaultType =
       typeof value === "string"
         ? "text/plain; charset=utf-8"
@@ -318,11 +319,11 @@ export class KeyValues {
   /**
    * Adds to a value that is a whole number. `by` may be negative. The client sends this once.
    * @param {string} key
-   * @param {number} [by]
+   * @param {number | bigint} [by]
    * @returns {Promise<{ key: string, value: number | bigint }>}
    */
-  add(key, by = 1) {
-    return this.#client.request("POST", path("kv", key), { json: { by } });
+  async add(key, by = 1) {
+    return this.#client.request("POST", path("kv", key), { json: { by: BigInt(by) } });
   }
   /** @param {string} key @returns {Promise<void>} */
   delete(key) {
@@ -382,12 +383,12 @@ export class Maps {
    * Adds to a field that is a whole number. `by` may be negative. The client sends this once.
    * @param {string} key
    * @param {string} field
-   * @param {number} [by]
+   * @param {number | bigint} [by]
    * @returns {Promise<{ key: string, field: string, value: number | bigint }>}
    */
-  add(key, field, by = 1) {
+  async add(key, field, by = 1) {
     return this.#client.request("POST", path("maps", key, "fields", field, "increment"), {
-      json: { by },
+      json: { by: BigInt(by) },
     });
   }
   /** @param {string} key @returns {Promise<void>} */

@@ -1,6 +1,6 @@
 // Offline edits: checks them, and applies them to values as a node does.
 
-import { writeJson } from "./util.js";
+import { exactInteger, formatJson, readJson, writeJson } from "./util.js";
 
 /** @import { GrapevineError } from "./error.js" */
 /** @import { Grapevine } from "./grapevine.js" */
@@ -69,7 +69,7 @@ const EMPTY_CONTACT = {
  * @returns {Edit}
  */
 export function checkEdit(given) {
-  const { seq, id, at, version, base, name, isSent, ...edit } = JSON.parse(writeJson(given));
+  const { seq, id, at, version, base, name, isSent, ...edit } = readJson(writeJson(given));
   const rule = OPERATIONS[`${edit.collection} ${edit.op}`];
   if (!rule) throw new TypeError(`${edit.collection} has no operation ${edit.op}`);
   if (!isText(edit.key) || !edit.key) throw new TypeError("key must be a string, and not empty");
@@ -113,7 +113,7 @@ export async function lostFields(client, { collection, key, patch }) {
       const fields = await client.maps.get(key);
       const { items } = fields ? await client.maps.conflicts(key) : { items: [] };
       const isOurs = (/** @type {LostField} */ { field, value }) =>
-        JSON.stringify(patch[field]) === JSON.stringify(value);
+        formatJson(patch[field]) === formatJson(value);
       later = items.filter(isOurs).map(({ field, at }) => ({ field, value: fields?.[field], at }));
     } else {
       const { items } = await client.contacts.conflicts(key);
@@ -144,9 +144,9 @@ export function applyEdit(value, edit) {
     case "contacts patch":
       return value && { ...value, ...patchContact(value, edit), updated_at: at };
     case "counters increment":
-      return { name: key, value: Number(value?.value ?? 0) + by };
+      return { name: key, value: exactInteger(BigInt(value?.value ?? 0) + BigInt(by)) };
     case "counters decrement":
-      return { name: key, value: Number(value?.value ?? 0) - by };
+      return { name: key, value: exactInteger(BigInt(value?.value ?? 0) - BigInt(by)) };
     case "kv put":
       return {
         content_type: edit.content_type ?? "text/plain",

@@ -1,5 +1,7 @@
 // The error of a request, and how a problem document becomes one.
 
+import { readJson } from "./util.js";
+
 /**
  * The problems after which a write may have happened. Other responses say that nothing was written.
  */
@@ -42,7 +44,10 @@ export class GrapevineError extends Error {
 
 /** @param {string} node @param {Response} response */
 export async function readProblem(node, response) {
-  const problem = await response.json().catch(() => ({}));
+  const problem = await response
+    .text()
+    .then(readJson)
+    .catch(() => ({}));
   return problemError(node, { status: response.status, ...problem });
 }
 

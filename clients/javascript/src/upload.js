@@ -2,7 +2,7 @@
 
 import { begin, committed, resultOf, rowKey } from "./database.js";
 import { applyEdit, isMerged, lostFields } from "./edits.js";
-import { setBounded } from "./util.js";
+import { formatJson, setBounded } from "./util.js";
 
 /** @import { GrapevineError } from "./error.js" */
 /** @import { Grapevine } from "./grapevine.js" */
@@ -61,7 +61,7 @@ export class Uploader {
     const waiting = await resultOf(queue.getAll(null, this.#maxEdits));
     let chars = 0;
     const batch = waiting.filter((edit, index) => {
-      chars += JSON.stringify(edit).length;
+      chars += formatJson(edit).length;
       return chars < MAX_EDITS_CHARS || index === 0;
     });
     if (batch.length === 0) {

@@ -7,7 +7,7 @@ export const MAX_BACKOFF_MS = 5_000;
  */
 const MAX_CACHE_ENTRIES = 10_000;
 /** Half of a character, which UTF-8 cannot hold. */
-const LONE_SURROGATE = /\p{Surrogate}/u;
+export const LONE_SURROGATE = /\p{Surrogate}/u;
 
 /**
  * Adds an entry to a map, and forgets the oldest if there are too many.
@@ -45,19 +45,62 @@ export function uuid() {
 }
 
 /**
- * Parses JSON. Counts that a `number` cannot hold become a `bigint`.
+ * `JSON` knows only doubles. Other numbers pass through it as strings with this prefix. It is
+ * random, so no stored text begins with it.
+ */
+const NUMBER_MARK = uuid();
+const MARKED_NUMBER = new RegExp(`"${NUMBER_MARK}([^"]+)"`, "g");
+
+/** Replaces the numbers in JSON by marked strings. Throws if it is no JSON. @param {string} text */
+function markNumbers(text) {
+  JSON.parse(text);
+  let isInString = false;
+  return text.replace(/\\.|"|-?\d[\d.e+-]*/gi, (token) => {
+    if (token === '"') isInString = !isInString;
+    return isInString || token === '"' ? token : `"${NUMBER_MARK}${token}"`;
+  });
+}
+
+/**
+ * Parses JSON. Integers that a `number` cannot hold become a `bigint`.
  * @param {string} text
  */
 export function readJson(text) {
-  const large = /"(value|counted)":(-?\d{16,})(?=[,}])/g;
-  if (!large.test(text)) return JSON.parse(text);
-  // A text in a response cannot match: its quotation marks are escaped.
-  const marked = text.replace(large, '"$1":"\\u0001$2"');
-  return JSON.parse(marked, (_, value) => {
-    if (typeof value !== "string" || value[0] !== "\u0001") return value;
-    const count = BigInt(value.slice(1));
-    return Number.isSafeInteger(Number(count)) ? Number(count) : count;
+  if (!/(^|[\s:,[])-?\d{16}/.test(text)) return JSON.parse(text);
+  return JSON.parse(markNumbers(text), (_, value) => {
+    if (typeof value !== "string" || !value.startsWith(NUMBER_MARK)) return value;
+    const digits = value.slice(NUMBER_MARK.length);
+    return /[.e]/i.test(digits) ? Number(digits) : exactInteger(digits);
   });
+}
+
+/** Returns a `number` if that is exact, and otherwise a `bigint`. @param {string | bigint} it */
+export function exactInteger(it) {
+  return Number.isSafeInteger(Number(it)) ? Number(it) : BigInt(it);
+}
+
+/** Indents JSON, and keeps the digits of its numbers. @param {string} text */
+export function indentJson(text) {
+  return formatJson(JSON.parse(markNumbers(text)), 2);
+}
+
+/**
+ * Like `JSON.stringify`, but it also writes a `bigint`, and a double stays the same double.
+ * @param {unknown} value
+ * @param {number} [indent]
+ * @param {(this: any, name: string, it: any) => void} [check] Is called for each value.
+ */
+export function formatJson(value, indent, check) {
+  /** @this {any} @param {string} name @param {any} it */
+  function replace(name, it) {
+    check?.call(this, name, it);
+    if (typeof it === "bigint") return NUMBER_MARK + it;
+    if (Object.is(it, -0)) return `${NUMBER_MARK}-0.0`;
+    // Without an exponent, 2 ** 60 would be the integer 1152921504606847000, which is 24 more.
+    const isLarge = Number.isInteger(it) && !Number.isSafeInteger(it);
+    return isLarge ? NUMBER_MARK + it.toExponential() : it;
+  }
+  return JSON.stringify(value, replace, indent)?.replace(MARKED_NUMBER, "$1");
 }
 
 /**
@@ -66,7 +109,7 @@ export function readJson(text) {
  * @param {unknown} value
  */
 export function writeJson(value) {
-  return JSON.stringify(value, function (name, it) {
+  return formatJson(value, 0, function (name, it) {
     // `toJSON` has run. An invalid date gives null.
     const isPlain = Array.isArray(it) || Object.prototype.toString.call(it) === "[object Object]";
     const isValid =
@@ -74,9 +117,10 @@ export function writeJson(value) {
       (it === null && this[name] === null) ||
       (typeof it === "string" && !LONE_SURROGATE.test(it)) ||
       typeof it === "boolean" ||
+      (typeof it === "bigint" && it >= -(2n ** 63n) && it < 2n ** 64n) ||
       Number.isFinite(it) ||
       isPlain;
-    if (isValid && !LONE_SURROGATE.test(name)) return it;
+    if (isValid && !LONE_SURROGATE.test(name)) return;
     const what = name ? `the value of ${JSON.stringify(name)}` : "the value";
     throw new TypeError(
       `${what} cannot be stored as JSON: ${typeof it} ${String(it).slice(0, 40)}`,

@@ -102,19 +102,45 @@ test("all rejected edits stay, however many there are", async () => {
   assert.deepEqual([(await direct.contacts.get("c0")).birthday, copy.state.failed], ["1990-04-25", 209]);
 });
 
+test("a value comes back as it was sent, directly and as an offline edit", async () => {
+  const copy = await open();
+  const integers = [2n ** 64n - 1n, -(2n ** 63n), 2n ** 53n + 1n, 2 ** 53 - 1];
+  const doubles = [-0, 2 ** 60, 1e20, 97.45424510282939, 5e-324, Number.MAX_VALUE];
+  const texts = ["\u00017", "\u0001x", "\\", '"value":12345678901234567890,'];
+  const fields = { value: integers[0], nested: { integers, doubles, texts } };
+  assert.deepEqual(await direct.maps.put("exact", fields), fields);
+  for (const value of [...integers, ...doubles]) assert.equal(await direct.maps.set("exact", "one", value), value);
+  assert.equal((await direct.maps.add("exact", "sum", -0)).value, 0);
+  await copy.edit({ collection: "maps", key: "exact offline", op: "patch", patch: fields });
+  await copy.sync();
+  assert.deepEqual(await direct.maps.get("exact offline"), fields);
+  assert.deepEqual((await copy.get("maps", "exact")).fields.nested, fields.nested);
+});
+
 test("values that cannot be stored are refused at the call", async () => {
   const copy = await open();
   /** @type {any} */
   const cycle = {};
   cycle.self = cycle;
-  const values = [1n, NaN, Infinity, () => 1, Symbol(), new Map(), new Set(), new Blob([]), new Uint8Array(1), new Date(NaN)];
-  for (const value of [...values, cycle, [undefined], { deep: [1n] }, "\ud800", { "\ud800": 1 }]) {
+  const values = [
+    2n ** 64n,
+    NaN,
+    Infinity,
+    () => 1,
+    Symbol(),
+    new Map(),
+    new Set(),
+    new Blob([]),
+    new Uint8Array(1),
+    new Date(NaN),
+  ];
+  for (const value of [...values, cycle, [undefined], { deep: [-(2n ** 63n) - 1n] }, "\ud800", { "\ud800": 1 }]) {
     await assert.rejects(copy.edit({ collection: "maps", key: "m", op: "patch", patch: { value } }), TypeError);
     await assert.rejects(direct.maps.patch("m", { value }), TypeError);
   }
   /** @type {any[]} */
   const edits = [
-    ...[1n, 1.5, 0, "1"].map((by) => ({ collection: "counters", key: "c", op: "increment", by })),
+    ...[2n ** 64n, 1.5, 0, "1"].map((by) => ({ collection: "counters", key: "c", op: "increment", by })),
     { collection: "kv", key: "k", op: "put", text: 1 },
     { collection: "kv", key: 1, op: "delete" },
     { collection: "sets", key: "s", op: "add" },
@@ -123,6 +149,7 @@ test("values that cannot be stored are refused at the call", async () => {
   ];
   for (const edit of edits) await assert.rejects(copy.edit(edit), TypeError);
   await assert.rejects(direct.kv.put("k", /** @type {any} */ ({ a: 1 })), TypeError);
+  await assert.rejects(direct.kv.put("k", "\ud800"), TypeError);
   await copy.edit({ collection: "maps", key: "m", op: "patch", patch: { day: new Date(0), absent: undefined, text: "😀" } });
   await copy.sync();
   assert.deepEqual(await direct.maps.get("m"), { day: "1970-01-01T00:00:00.000Z", text: "😀" });

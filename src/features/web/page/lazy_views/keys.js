@@ -1,4 +1,5 @@
 // Key-values: browse by prefix, look at a value, and change it.
+import { indentJson } from "../../../../../clients/javascript/src/util.js";
 import { grapevine, list, mayWrite, now, read, saveFile } from "../data.js";
 import { formatNumber, formatSize, t } from "../texts.js";
 import { Ago, ask, Failure, go, html, link, notify, useAction, useData } from "../ui.js";
@@ -161,7 +162,7 @@ function Editor({ name, type = "text/plain; charset=utf-8", text = "", isEdited 
   };
   const format = (/** @type {any} */ event) => {
     const area = event.target.form.elements.value;
-    run(async () => (area.value = JSON.stringify(JSON.parse(area.value), null, 2)));
+    run(async () => (area.value = indentJson(area.value)));
   };
   return html`<form onSubmit=${submit}>
     ${

@@ -1,4 +1,5 @@
 // Maps: JSON objects whose fields merge one by one.
+import { formatJson, readJson } from "../../../../../clients/javascript/src/util.js";
 import { edit, grapevine, list, mayWrite } from "../data.js";
 import { t } from "../texts.js";
 import { ask, Failure, go, html, IconButton, useAction, useData } from "../ui.js";
@@ -97,7 +98,7 @@ function Field({ map, field, value, edited }) {
       <span class="entry-name mono">${field}</span>
       ${inputText.includes("\n") ? html`<textarea rows=${Math.min(16, inputText.split("\n").length)} ...${input}></textarea>` : html`<input ...${input} />`}
       ${
-        Number.isInteger(value) &&
+        (Number.isSafeInteger(value) || typeof value === "bigint") &&
         !draft &&
         mayWrite &&
         html`<${IconButton} icon="minus" label=${t.counters.decrement} disabled=${isRunning} onClick=${() => add(-1)} />
@@ -184,20 +185,22 @@ function difference(before, after) {
   const isObject = (/** @type {any} */ it) => typeof it === "object" && it !== null && !Array.isArray(it);
   if (!isObject(before) || !isObject(after)) return after;
   const names = [...new Set([...Object.keys(before), ...Object.keys(after)])].filter(
-    (name) => JSON.stringify(before[name]) !== JSON.stringify(after[name]),
+    (name) => formatJson(before[name]) !== formatJson(after[name]),
   );
-  return Object.fromEntries(names.map((name) => [name, name in after ? difference(before[name], after[name]) : null]));
+  return Object.fromEntries(
+    names.map((name) => [name, Object.hasOwn(after, name) ? difference(before[name], after[name]) : null]),
+  );
 }
 
 /** Writes a value as people read it: a text stands in quotation marks only if it would otherwise be read as JSON. @param {any} value */
 function write(value) {
-  return typeof value === "string" && parse(value) === value ? value : JSON.stringify(value, null, 2);
+  return typeof value === "string" && parse(value) === value ? value : formatJson(value, 2);
 }
 
 /** @param {string} text */
 function parse(text) {
   try {
-    return JSON.parse(text);
+    return readJson(text);
   } catch {
     return text;
   }

@@ -1,5 +1,6 @@
 // Work without a network: whether it is possible here, what waits, and what became of edits.
 import { isMerged } from "../../../../../clients/javascript/src/edits.js";
+import { formatJson } from "../../../../../clients/javascript/src/util.js";
 import { copy, mayWrite, readContact } from "../data.js";
 import { chooseLanguage, LANGUAGES, language, t } from "../texts.js";
 import { Ago, ask, Empty, Failure, html, link, nameOfCollection, useAction, useCopyState, useData } from "../ui.js";
@@ -127,7 +128,7 @@ function nameOf(field) {
 
 /** Returns the fields that an edit writes, each with its text. @param {PendingEdit} edit @returns {string[][]} */
 function rowsOf({ collection, contact, patch = {} }) {
-  const textOf = (/** @type {any} */ value) => (typeof value === "string" ? value : value === null ? "–" : JSON.stringify(value));
+  const textOf = (/** @type {any} */ value) => (typeof value === "string" ? value : value === null ? "–" : formatJson(value));
   if (collection !== "contacts") return Object.entries(patch).map(([field, value]) => [field, textOf(value)]);
   const { name, ...created } = contact ?? {};
   const partsOf = (/** @type {any} */ { id, ...parts }) =>
