@@ -90,8 +90,7 @@ async fn a_handle_lists_every_collection_page_by_page() -> anyhow::Result<()> {
             .patch_map(key, Map::from_iter([("f".into(), json!(1))]))
             .await?;
         handle.add_member(key, "bo").await?;
-        let (author, body) = ("ada".to_owned(), key.to_owned());
-        posted.push(handle.post("news", MessageBody { author, body }).await?);
+        posted.push(handle.post("news", MessageBody::new("ada", key)).await?);
     }
     assert_eq!(
         handle.counters("a", None).await?.items,

@@ -39,9 +39,28 @@ pub struct MessageBody {
         pattern = "^[^\\x00-\\x1f\\x7f-\\x9f]+$"
     )]
     pub author: String,
-    /// 1 to 262,144 bytes.
-    #[schema(min_length = 1, max_length = 65536)]
+    /// 1 to 262,144 bytes. With `encoding` or `channel`, it can be empty.
+    #[schema(max_length = 65536)]
     pub body: String,
+    /// `base64` if `body` has the bytes of the message in this encoding.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(pattern = "^base64$")]
+    pub encoding: Option<String>,
+    /// The channel for Redis subscribers, percent-encoded, if its topic has another name.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub channel: Option<String>,
+}
+
+impl MessageBody {
+    /// Creates a message with a text.
+    pub fn new(author: impl Into<String>, body: impl Into<String>) -> Self {
+        Self {
+            author: author.into(),
+            body: body.into(),
+            encoding: None,
+            channel: None,
+        }
+    }
 }
 
 /// The order in which messages are listed.

@@ -88,7 +88,7 @@ pub use options::{ClientOptions, MAX_NODES};
 pub use problem::{Problem, ProblemKind};
 pub use sets::{SetChange, SetEntry, Sets};
 pub use tokens::Tokens;
-pub use topics::{Change, Message, Topics};
+pub use topics::{Change, Message, MessageBody, Topics};
 pub use trash::Trash;
 
 pub use grapevine_api::{

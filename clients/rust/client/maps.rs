@@ -63,6 +63,13 @@ impl Maps<'_> {
         self.0.send(call.with_condition(condition)?).await?.tagged()
     }
 
+    /// Replaces the value of one field, and settles its conflicts.
+    pub async fn set(&self, key: &str, field: &str, value: &Value) -> Result<(), ClientError> {
+        let path = path(key, &format!("/fields/{}", escaped(field)));
+        let call = Call::new(Method::PUT, path).json(value)?;
+        self.0.send(call).await.map(drop)
+    }
+
     /// Adds `by`, which may be negative, to the number in a field. A missing field stands at 0. The
     /// client does not retry this request: if there is no response, the result is unknown.
     pub async fn add(&self, key: &str, field: &str, by: i64) -> Result<FieldNumber, ClientError> {

@@ -1,6 +1,5 @@
 //! The operations on topics, and the feed of changes.
 
-use grapevine_api::MessageBody;
 use hyper::Method;
 use uuid::Uuid;
 
@@ -11,7 +10,7 @@ use super::{
     feed::Feed,
     list::List,
 };
-pub use grapevine_api::{Change, Message};
+pub use grapevine_api::{Change, Message, MessageBody};
 
 /// The operations on topics.
 #[derive(Clone, Copy, Debug)]
@@ -45,12 +44,20 @@ impl Topics<'_> {
         body: &str,
         key: &str,
     ) -> Result<Message, ClientError> {
+        let message = MessageBody::new(author, body);
+        self.post_message(topic, &message, key).await
+    }
+
+    /// Like [`Self::post_once`], for a message that may have an encoding or a channel.
+    pub async fn post_message(
+        &self,
+        topic: &str,
+        message: &MessageBody,
+        key: &str,
+    ) -> Result<Message, ClientError> {
         let call = Call::new(Method::POST, path(topic, "messages"))
             .with_idempotency_key(key)?
-            .json(&MessageBody {
-                author: author.to_owned(),
-                body: body.to_owned(),
-            })?;
+            .json(message)?;
         self.0.send(call).await?.json()
     }
 

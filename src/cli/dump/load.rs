@@ -11,6 +11,7 @@ use anyhow::{Context as _, bail};
 use base64::{Engine as _, engine::general_purpose::STANDARD};
 use bytes::Bytes;
 use clap::Args;
+use grapevine_api::MessageBody;
 use grapevine_client::{Client, ClientError, Condition};
 use grapevine_model::read_instant;
 use grapevine_util::clock::{SystemClock, WallClock as _};
@@ -239,12 +240,14 @@ async fn write(client: &Client, kind: Kind, item: &Value, key: &str) -> anyhow::
                 raw_data.put_topic(name, count, seconds).await?;
             }
         }
-        // Only Redis clients can publish an empty message.
-        Kind::Message if item["body"] == "" => {}
         Kind::Message => {
-            let (topic, author, body) = (text("topic")?, text("author")?, text("body")?);
-            let key = format!("load/{name}");
-            client.topics().post_once(topic, author, body, &key).await?;
+            let mut message = MessageBody::new(text("author")?, text("body")?);
+            // Only an encoded body can be empty.
+            let if_empty = message.body.is_empty().then_some("base64");
+            message.encoding = item["encoding"].as_str().or(if_empty).map(str::to_owned);
+            message.channel = item["channel"].as_str().map(str::to_owned);
+            let (topic, key) = (text("topic")?, format!("load/{name}"));
+            client.topics().post_message(topic, &message, &key).await?;
         }
     }
     Ok(())
@@ -272,14 +275,13 @@ async fn put_map(
         Err(error) if error.problem().is_some_and(|problem| problem.status == 413) => {}
         whole => return whole.map(drop),
     }
-    let mut parts = fields
-        .clone()
-        .into_iter()
-        .map(|field| Map::from_iter([field]));
-    maps.put(key, &parts.next().unwrap_or_default(), ttl_s, always)
-        .await?;
-    for part in parts {
-        maps.patch(key, &part, always).await?;
+    // A path cannot name the field with the empty name, but that one comes first.
+    let mut fields = fields.clone().into_iter();
+    let first = fields.by_ref().take(1).collect();
+    maps.put(key, &first, ttl_s, always).await?;
+    // A merge patch would drop the nulls in an object.
+    for (name, value) in fields {
+        maps.set(key, &name, &value).await?;
     }
     Ok(())
 }

@@ -6,7 +6,7 @@
 
 use axum::http::StatusCode;
 use base64::{Engine as _, engine::general_purpose::STANDARD};
-use grapevine_api::{BatchBody, BatchResults, InvalidField, MessageBody, WriteBody, WriteResult};
+use grapevine_api::{BatchBody, BatchResults, InvalidField, WriteBody, WriteResult};
 use grapevine_model::{
     Collection, Direction, EntityId, MessageDraft, Topic, kv::DEFAULT_CONTENT_TYPE, set::SetKey,
 };
@@ -124,9 +124,12 @@ fn check_schema(write: Value) -> Result<WriteBody, InvalidField> {
         return Err(InvalidField::new(name, detail));
     }
     let body: WriteBody = serde_path_to_error::deserialize(write)?;
-    if let Some(MessageBody { author, body }) = body.message.clone() {
+    if let Some(message) = body.message.clone()
+        && message.encoding.is_none()
+        && message.channel.is_none()
+    {
         let invalid = |error| InvalidField::new("message", format!("is not valid: {error}"));
-        MessageDraft::new(author, body).map_err(invalid)?;
+        MessageDraft::new(message.author, message.body).map_err(invalid)?;
     }
     Ok(body)
 }

@@ -37,7 +37,7 @@ impl Service {
         message: MessageBody,
         request: Option<[u8; 16]>,
     ) -> Result<Write, ServiceError> {
-        let draft = MessageDraft::new(message.author, message.body)?;
+        let draft = message_draft(topic, message)?;
         Ok(Write {
             id: self.next_message_id(topic)?,
             command: Command::Topic(TopicCommand::Post { draft, request }),
@@ -113,4 +113,21 @@ impl Service {
             preconditions,
         })
     }
+}
+
+/// Checks a new message. With an encoding or a channel, it is stored like a published one.
+fn message_draft(topic: &Topic, message: MessageBody) -> Result<MessageDraft, ServiceError> {
+    let payload = match (message.encoding.as_deref(), &message.channel) {
+        (None, None) => return Ok(MessageDraft::new(message.author, message.body)?),
+        (it @ (None | Some("base64")), _) => MessageDraft::payload(message.body, it.is_some()),
+        _ => return Err(ServiceError::invalid("encoding", "encoding must be base64")),
+    };
+    let payload = payload.ok_or_else(|| ServiceError::invalid("body", "body must be base64"))?;
+    let name = Channel::name_in(topic.name(), message.channel.as_deref());
+    let channel = Channel::new(&name)?;
+    if channel.topic() != *topic {
+        let detail = format!("channel belongs to the topic {}", channel.topic().name());
+        return Err(ServiceError::invalid("channel", detail));
+    }
+    Ok(MessageDraft::published(message.author, channel, &payload)?)
 }
