@@ -5,6 +5,7 @@ use std::path::PathBuf;
 use anyhow::{Context as _, bail};
 use clap::Args;
 use grapevine_client::MAX_BATCH;
+use grapevine_model::check_exact_json;
 use serde_json::{Value, json};
 
 use super::{
@@ -100,6 +101,7 @@ fn writes(bytes: &[u8]) -> anyhow::Result<Vec<Value>> {
     if writes.is_empty() {
         bail!("the file is empty");
     }
+    check_exact_json(bytes)?;
     Ok(writes)
 }
 

@@ -3,6 +3,7 @@
 use anyhow::{Context as _, bail};
 use clap::{Args, Subcommand};
 use grapevine_client::{Condition, Fields};
+use grapevine_model::check_exact_json;
 use serde_json::Value;
 
 use super::{
@@ -187,5 +188,7 @@ async fn object(text: String) -> anyhow::Result<Fields> {
     } else {
         text.into_bytes()
     };
-    serde_json::from_slice(&bytes).context("the fields must be a JSON object")
+    let fields = serde_json::from_slice(&bytes).context("the fields must be a JSON object")?;
+    check_exact_json(&bytes)?;
+    Ok(fields)
 }

@@ -10,7 +10,7 @@ use grapevine_api::{
     RebalancePlan, SetEntry, WriteConcern,
 };
 use grapevine_model::{
-    Collection, Direction, EntityId, Topic,
+    Collection, Direction, EntityId, Topic, map,
     set::{Member, SetKey, member_of_json},
 };
 use grapevine_service::{
@@ -164,6 +164,8 @@ impl Handle {
 
     /// Changes or creates a map by a JSON merge patch (RFC 7396). A null deletes its field.
     pub async fn patch_map(&self, key: &str, patch: Map<String, Value>) -> Result<()> {
+        // A forwarded patch is parsed again, so the check of its replica would come too late.
+        patch.values().try_for_each(|it| map::check_value(it, 0))?;
         let patch = MapCommand::Patch {
             patch,
             expires_ms: None,

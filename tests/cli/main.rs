@@ -13,3 +13,4 @@ mod following;
 mod man;
 mod serve;
 mod stress;
+mod values;

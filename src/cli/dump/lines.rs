@@ -4,6 +4,7 @@
 use std::io::{BufRead, Read as _};
 
 use anyhow::{Context as _, bail, ensure};
+use grapevine_model::check_exact_json;
 use serde_json::{Value, json};
 
 /// The version of the format. Dumps of other versions are refused.
@@ -112,6 +113,7 @@ pub(crate) fn read(
         number += 1;
         let value: Value = serde_json::from_slice(&bytes)
             .with_context(|| format!("line {number} is not valid JSON"))?;
+        check_exact_json(&bytes).with_context(|| format!("line {number}"))?;
         if let Some(end) = value.get("end") {
             ensure!(
                 counts.are(end),

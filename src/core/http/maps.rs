@@ -66,6 +66,7 @@ pub(super) async fn get(PathOf(key): PathOf<String>, request: ApiRequest) -> Api
 /// Store a map
 ///
 /// Replaces all fields. If other clients change other fields at the same time, those changes stay.
+/// Integers of 64 bits and doubles come back equal. A larger integer is refused.
 #[utoipa::path(
     put, path = "/v1/maps/{map}", tag = "maps", operation_id = "putMap",
     params(MapPath, TtlQuery, ConditionalHeaders, FencingHeaders, SessionTokenHeader),

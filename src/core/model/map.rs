@@ -15,6 +15,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Map as Object, Value, json};
 
 use super::{
+    exact_json::RESERVED_NAME,
     merged,
     number::{AddError, added, read_number},
 };
@@ -49,13 +50,20 @@ pub enum InvalidMap {
     /// The value is nested too deeply.
     #[error("a value must have at most {MAX_DEPTH} levels of arrays and objects")]
     Deep,
+    /// A field, or a member of an object in it, has a name that could not be read back.
+    #[error("{RESERVED_NAME} is a reserved name; choose another")]
+    ReservedName,
 }
 
-fn depth(json: &Value) -> usize {
+/// Checks a value that is inside of `depth` arrays and objects.
+pub fn check_value(json: &Value, depth: usize) -> Result<(), InvalidMap> {
+    let check_inner = |inner| check_value(inner, depth + 1);
     match json {
-        Value::Array(items) => 1 + items.iter().map(depth).max().unwrap_or(0),
-        Value::Object(fields) => 1 + fields.values().map(depth).max().unwrap_or(0),
-        _ => 0,
+        Value::Array(_) | Value::Object(_) if depth == MAX_DEPTH => Err(InvalidMap::Deep),
+        Value::Array(items) => items.iter().try_for_each(check_inner),
+        Value::Object(it) if it.contains_key(RESERVED_NAME) => Err(InvalidMap::ReservedName),
+        Value::Object(fields) => fields.values().try_for_each(check_inner),
+        _ => Ok(()),
     }
 }
 
@@ -79,8 +87,7 @@ impl FieldValue {
                 let bytes = STANDARD.decode(text).map_err(|_| InvalidMap::Base64)?;
                 Ok(Self::Bytes(bytes))
             }
-            json if depth(&json) > MAX_DEPTH => Err(InvalidMap::Deep),
-            json => Ok(Self::Json(json)),
+            json => check_value(&json, 0).map(|()| Self::Json(json)),
         }
     }
 
@@ -130,6 +137,9 @@ impl FieldValue {
 
 /// Checks the name of a field.
 pub fn check_field(name: &str) -> Result<(), InvalidMap> {
+    if name == RESERVED_NAME {
+        return Err(InvalidMap::ReservedName);
+    }
     let fits = name.len() <= MAX_FIELD_BYTES;
     fits.then_some(()).ok_or(InvalidMap::LongName)
 }

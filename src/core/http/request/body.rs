@@ -15,7 +15,7 @@ use serde::{Serialize, de::DeserializeOwned};
 
 use super::{
     cursor::{self, ListKind},
-    json::check_size,
+    json::{check_exact, check_size},
 };
 use crate::problem::{Problem, ProblemKind};
 
@@ -149,6 +149,7 @@ pub(crate) fn parse<T: DeserializeOwned>(
         }
     })?;
     deserializer.end().map_err(|error| not_json(&error))?;
+    check_exact(bytes)?;
     Ok(Some(value))
 }
 

@@ -6,6 +6,7 @@
 
 use std::{cell::Cell, fmt};
 
+use grapevine_model::check_exact_json;
 use serde::{
     Deserializer,
     de::{DeserializeSeed, Error, MapAccess, SeqAccess, Visitor},
@@ -42,6 +43,11 @@ pub(super) fn check_size(bytes: &[u8]) -> Result<(), Problem> {
     Ok(())
 }
 
+/// Refuses JSON that has changed when it was parsed.
+pub(super) fn check_exact(bytes: &[u8]) -> Result<(), Problem> {
+    check_exact_json(bytes).map_err(|error| Problem::invalid(&error.field, error.to_string()))
+}
+
 /// Parses `bytes`.
 pub(crate) fn read(bytes: &[u8]) -> Result<Value, Problem> {
     check_size(bytes)?;
@@ -49,10 +55,11 @@ pub(crate) fn read(bytes: &[u8]) -> Result<Value, Problem> {
     let mut deserializer = serde_json::Deserializer::from_slice(bytes);
     let value = JsonWithUniqueKeys(&twice).deserialize(&mut deserializer);
     let value = value.and_then(|value| deserializer.end().map(|()| value));
-    value.map_err(|error| match twice.take() {
+    let value = value.map_err(|error| match twice.take() {
         Some(field) => Problem::invalid(&field, format!("{field} occurs twice in one object")),
         None => Problem::malformed("body", format!("the body is not JSON: {error}")),
-    })
+    })?;
+    check_exact(bytes).map(|()| value)
 }
 
 /// Builds a value, and records a field that occurs twice.
