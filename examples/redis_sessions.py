@@ -17,6 +17,8 @@ from redis import Redis
 def application(node):
     app = Flask(__name__)
     app.config.update(SESSION_TYPE="redis", SESSION_REDIS=Redis.from_url(node))
+    # By default, each request writes the session again, which can undo a logout on another node.
+    app.config.update(SESSION_REFRESH_EACH_REQUEST=False)
     Session(app)
 
     @app.get("/visit")
