@@ -268,8 +268,8 @@ async fn counters_beyond_63_bits_and_maps_beyond_one_request_are_loaded_and_dump
     maps.patch("m", &part("b"), &Condition::None)
         .await
         .expect("a part fits");
-    let (node, null) = (NodeClient::new(from.url()), json!({"inner": null}));
-    let put = node.json(Method::PUT, "/v1/maps/m/fields/c%2F", Some(null.clone()));
+    let (node, object) = (NodeClient::new(from.url()), json!({"inner": null}));
+    let put = node.json(Method::PUT, "/v1/maps/m/fields/c%2F", Some(object.clone()));
     put.await.expect("the write is acknowledged");
     let [first, second] = ["first", "second"].map(|name| directory.path().join(name));
     dump(&from, &first);
@@ -278,5 +278,5 @@ async fn counters_beyond_63_bits_and_maps_beyond_one_request_are_loaded_and_dump
     let items = items(&second);
     assert_eq!(items[0]["counter"]["value"], "-18446744073709551615");
     assert_eq!(items[1]["counter"]["value"], u64::MAX);
-    assert!(items[2]["map"]["fields"] == json!({"a": many, "b": many, "c/": null}));
+    assert!(items[2]["map"]["fields"] == json!({"a": many, "b": many, "c/": object}));
 }

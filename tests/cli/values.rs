@@ -22,7 +22,7 @@ use crate::support::{
     client::http_client,
     events::Events,
     nodes::{Site, close, secrets, start, url},
-    program::{error_message, run_on, run_with_input, stdout_of, text, text_of},
+    program::{error_message, run_on, run_with_input, text, text_of},
     redis::RedisClient,
     responses::{expect, expect_problem, send},
     shards::apply,
@@ -176,7 +176,9 @@ impl Sample {
 
         let ([map, kv], url) = (self.keys("cli"), url(node));
         text_of(&url, &["map", "put", &map, &fields.to_string()]);
-        stdout_of(&run_with_input(&url, &["kv", "put", &kv], bytes));
+        let file = tempfile::NamedTempFile::new()?;
+        fs::write(&file, bytes)?;
+        text_of(&url, &["kv", "put", &kv, "--file", text(file.path())]);
         Ok(())
     }
 

@@ -324,3 +324,16 @@ async fn a_hint_that_a_lagging_replica_cannot_merge_is_sent_again() {
     .await;
     close(vec![gateway, lagging, other]).await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_hint_keeps_the_bytes_of_its_value() {
+    let (gateway, site) = lonely_gateway().await;
+    let (client, bytes) = (client(&gateway), &b"[123456789012345678901, 1.0]\xff\0"[..]);
+    let put = client.kv().put("k", "application/json", bytes).await;
+    put.expect("the write is accepted");
+    let replica = start(config(&site, "shard0", &[&gateway])).await;
+    delivered(&gateway).await;
+    let stored = replica.handle().get("k").await.expect("the key is read");
+    assert_eq!(stored.as_deref(), Some(bytes));
+    close(vec![gateway, replica]).await;
+}
