@@ -250,11 +250,17 @@ async fn members_that_gain_leases_do_not_found_a_second_group() {
     let cy = site.start("cy", &[&bob]).await;
     all_equal(&[&bob, &cy]).await;
     let refused = expect(send(set_voters(&bob, "bob")).await, 409).await;
+    assert!(refused.to_string().contains("from ann."), "{refused}");
+
+    // Without the feature, ann cannot report her group.
+    let ann = start(slim(site.config("ann", &[&bob]))).await;
+    all_equal(&[&ann, &bob, &cy]).await;
+    let refused = expect(send(set_voters(&bob, "bob")).await, 409).await;
     assert!(
         refused.to_string().contains("ann may have named voters"),
         "{refused}"
     );
-    close(vec![bob, cy]).await;
+    close(vec![ann, bob, cy]).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -267,7 +273,9 @@ async fn a_node_that_is_cut_off_from_members_without_leases_names_no_voters() {
     let ann = site.start("ann", &[]).await;
     let refused = expect(send(set_voters(&ann, "ann")).await, 409).await;
     assert!(
-        refused.to_string().contains("only 1 of 2 members"),
+        refused
+            .to_string()
+            .contains("no response or consent from bob."),
         "{refused}"
     );
     ann.shutdown().await;

@@ -2,5 +2,6 @@
 
 mod groups;
 mod network;
+mod removals;
 mod sessions;
 mod sites;

@@ -4,14 +4,15 @@
 //!    responses, so a command that it refuses has changed nothing.
 //! 2. The members accept the proposal ([`NodeState::accept`]). A member declines if it knows a
 //!    group or a proposal that this one does not replace. If it accepts, it stops voting in others.
-//! 3. If [`check_quorum`] holds for those that accepted, the group is founded. All nodes learn it
+//! 3. If [`Quorum::check`] holds for those that accepted, the group is founded. All nodes learn it
 //!    from each other ([`NodeState::learn`]), and its voters begin.
 //! 4. Before a group changes its voters, most of them store the pending change as a revision
 //!    ([`NodeState::prepare`]). So each later proposal hears of it, and has to stop both sets.
 //!
 //! Invariant: of the groups that one set of members founds, at most one has a majority of its
-//! voters voting. Any two proposals that succeed have a member in common, so the later one replaces
-//! the earlier one. It succeeds only if most voters of that one have stopped, or are removed.
+//! voters voting. A proposal succeeds only if most voters of each earlier group accept it, or else
+//! all members. In the first case, one of them has stored each change or replacement of its group.
+//! In the second case, no member is left to vote elsewhere. Removed members must have stopped.
 
 use std::{
     cmp::Reverse,
@@ -129,6 +130,8 @@ pub(super) struct Request {
 pub(super) struct Survey {
     /// The stores of all members.
     pub(super) members: BTreeSet<Uuid>,
+    /// The names of the members that could vote without this node knowing it, by their stores.
+    pub(super) possible_voters: BTreeMap<Uuid, String>,
     /// The states of those that responded.
     pub(super) states: BTreeMap<Uuid, NodeState>,
     /// The groups that give out leases now.
@@ -139,6 +142,74 @@ pub(super) struct Survey {
     pub(super) handovers: BTreeMap<VoterId, GroupId>,
     /// The greatest fence in the data that leaves room for more tokens.
     pub(super) fence: Token,
+}
+
+impl Survey {
+    pub(super) fn quorum(&self) -> Quorum {
+        let seats = self.states.values().filter_map(|state| state.seat);
+        let stopped = self.handovers.keys().copied();
+        Quorum {
+            members: self.members.clone(),
+            possible_voters: self.possible_voters.clone(),
+            witnesses: seats.map(|seat| seat.id).chain(stopped).collect(),
+        }
+    }
+}
+
+/// The part of a [`Survey`] that decides who must accept a proposal.
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+pub(super) struct Quorum {
+    members: BTreeSet<Uuid>,
+    possible_voters: BTreeMap<Uuid, String>,
+    /// The voters that remember each change which they have stored. A node whose lease file was
+    /// lost or copied is the same member, but no witness.
+    witnesses: BTreeSet<VoterId>,
+}
+
+impl Quorum {
+    /// Checks that the members with the stores `agreeing` are enough to found `proposal`.
+    pub(super) fn check(&self, proposal: &Groups, agreeing: &BTreeSet<Uuid>) -> Result<(), String> {
+        let group = proposal.current().ok_or("there are no voters")?;
+        check_voters(&group.voters, agreeing)?;
+        let missing = self
+            .possible_voters
+            .iter()
+            .filter(|(it, _)| !agreeing.contains(it));
+        let mut missing: Vec<&str> = missing.map(|(_, name)| name.as_str()).collect();
+        if !missing.is_empty() && !self.rules_out_other_voters(proposal, agreeing) {
+            missing.sort_unstable();
+            return Err(format!(
+                "there is no response or consent from {}. Voters may still work there, even if \
+                 this node does not know them. Connect each of these members, or if it has \
+                 stopped for good, remove it with `grapevine cluster forget`",
+                missing.join(", ")
+            ));
+        }
+        let (count, all) = (
+            self.members.intersection(agreeing).count(),
+            self.members.len(),
+        );
+        if count * 2 <= all {
+            return Err(format!(
+                "only {count} of {all} members respond and agree; more than half are needed, so \
+                 that no other part of the cluster names other voters"
+            ));
+        }
+        Ok(())
+    }
+
+    /// Returns true if the witnesses among `agreeing` show that `proposal` stops all voters. A
+    /// removed voter does not count, because it may have been the only one that knew of a change.
+    fn rules_out_other_voters(&self, proposal: &Groups, agreeing: &BTreeSet<Uuid>) -> bool {
+        let founded = || proposal.former().filter(|group| group.revision > 0);
+        let stops = |group: &VoterGroup| {
+            founded().any(|later| later.replaces.contains(&group.id))
+                || group.has_majority(|id, voter| {
+                    self.witnesses.contains(id) && agreeing.contains(&voter.store)
+                })
+        };
+        founded().next().is_some() && proposal.former().all(stops)
+    }
 }
 
 /// The work of a command.
@@ -191,7 +262,7 @@ pub(super) fn plan(request: &Request, survey: &Survey) -> Result<Plan, String> {
             }
         }
     };
-    check_quorum(&proposal, &survey.members, &responders)?;
+    survey.quorum().check(&proposal, &responders)?;
     Ok(Plan::Propose(proposal))
 }
 
@@ -247,36 +318,6 @@ fn proposal(request: &Request, survey: &Survey, known: &Groups) -> Result<Groups
     let mut proposal = known.clone();
     proposal.insert(&group);
     Ok(proposal)
-}
-
-/// Checks that the members with the stores `agreeing` are enough to found `proposal`.
-pub(super) fn check_quorum(
-    proposal: &Groups,
-    members: &BTreeSet<Uuid>,
-    agreeing: &BTreeSet<Uuid>,
-) -> Result<(), String> {
-    let group = proposal.current().ok_or("there are no voters")?;
-    check_voters(&group.voters, agreeing)?;
-    let (count, all) = (members.intersection(agreeing).count(), members.len());
-    if count * 2 <= all {
-        return Err(format!(
-            "only {count} of {all} members respond and agree; more than half are needed, so that \
-             no other part of the cluster names other voters"
-        ));
-    }
-    for former in proposal.former() {
-        let replaces =
-            |later: &VoterGroup| later.revision > 0 && later.replaces.contains(&former.id);
-        let is_gone = |store| agreeing.contains(&store) || !members.contains(&store);
-        if !proposal.former().any(replaces) && !former.has_majority(|_, it| is_gone(it.store)) {
-            let names = former.names();
-            return Err(format!(
-                "the voters {names} may still work where this node cannot see them; first remove \
-                 those that are lost with `grapevine cluster forget`"
-            ));
-        }
-    }
-    Ok(())
 }
 
 /// Returns `proposal` as a founded group.

@@ -311,6 +311,7 @@ impl Leasing {
             }
             Call::Fences => Response::Fences(data()?.fences().await?),
             Call::Proposals => Response::Proposals(data()?.proposals().await?),
+            Call::OtherMember(known) => Response::OtherMember(self.other_member(&known).await?),
             Call::Data(query) => Response::Data(data()?.respond(&query).await?),
             Call::Accept(proposal) => {
                 let accepted = participant.update(move |it| it.state.accept(store, &proposal));

@@ -12,11 +12,14 @@ use futures_util::future::{BoxFuture, join_all};
 use grapevine_cluster::Member;
 use grapevine_crdt::ReplicaId;
 use grapevine_model::FeatureName;
-use tokio::task::spawn_blocking;
+use tokio::{
+    task::spawn_blocking,
+    time::{Instant, sleep},
+};
 use uuid::Uuid;
 
 use super::{
-    Leasing,
+    LeaseError, Leasing,
     group::{Voter, VoterGroup},
     messages::{Call, Report, Response},
     peers::CallError,
@@ -26,6 +29,8 @@ use crate::peers::ASK_TIMEOUT;
 const METERED_ASK_TIMEOUT: Duration = Duration::from_secs(6);
 /// How long after its start a node may still lack connections to members that it can reach.
 const CONNECTED_WITHIN: Duration = Duration::from_secs(10);
+/// How often a member is asked whether a removal has reached it.
+const REMOVAL_POLL_PERIOD: Duration = Duration::from_millis(100);
 
 impl Leasing {
     /// Returns the unmetered members to which this node has a direct connection for sync.
@@ -71,6 +76,67 @@ impl Leasing {
         let ours = (!self.0.peers.is_metered()).then(|| self.0.ours.clone());
         let all = listed.chain(connected).chain(ours);
         all.map(|member| (member.store, member)).collect()
+    }
+
+    /// Returns the names of the members that could vote. Those that are not in `with_leases` count
+    /// unless they are connected, because they may have started again with the feature.
+    pub(super) async fn possible_voters(
+        &self,
+        all_members: &BTreeMap<Uuid, Voter>,
+        with_leases: &BTreeMap<Uuid, Voter>,
+    ) -> BTreeMap<Uuid, String> {
+        let connected = self.connected().await;
+        let possible = all_members.values().filter(|member| {
+            with_leases.contains_key(&member.store)
+                || connected.values().all(|peer| peer.store != member.store)
+        });
+        possible.map(|it| (it.store, it.name.clone())).collect()
+    }
+
+    /// Returns the name of an unmetered member whose store is not in `known`.
+    pub(super) async fn other_member(
+        &self,
+        known: &BTreeSet<Uuid>,
+    ) -> Result<Option<String>, String> {
+        let listed = self
+            .listed()
+            .await
+            .ok_or("the member list cannot be read")?;
+        let mut others = listed
+            .into_iter()
+            .filter(|it| !known.contains(&it.store_id));
+        Ok(others.find(|it| !it.metered).map(|member| member.name))
+    }
+
+    /// Checks that the `responders` list no further member. It could be a voter that has joined
+    /// during a network partition, and would count as removed here.
+    pub(super) async fn check_member_lists(
+        &self,
+        all_members: &BTreeMap<Uuid, Voter>,
+        responders: &[&Voter],
+    ) -> Result<(), LeaseError> {
+        let deadline = Instant::now() + self.ask_timeout();
+        let mut checks = Vec::new();
+        for responder in responders {
+            checks.push(async move {
+                loop {
+                    let call = Call::OtherMember(all_members.keys().copied().collect());
+                    let why = match self.call(responder, call, self.ask_timeout()).await {
+                        Ok(Response::OtherMember(None)) => return Ok(()),
+                        Ok(Response::OtherMember(Some(name))) => format!(
+                            "lists the member {name}, but this node does not; try again when \
+                             `grapevine cluster wait` succeeds"
+                        ),
+                        Ok(_) | Err(_) => "does not report its members".to_owned(),
+                    };
+                    if Instant::now() >= deadline {
+                        return Err(LeaseError::Refused(format!("{} {why}", responder.name)));
+                    }
+                    sleep(REMOVAL_POLL_PERIOD).await;
+                }
+            });
+        }
+        join_all(checks).await.into_iter().collect()
     }
 
     /// Returns true if the current group or a former one names the node with this store.

@@ -9,6 +9,7 @@ use std::{
 
 use openraft::raft::{AppendEntriesRequest, AppendEntriesResponse, VoteRequest, VoteResponse};
 use serde::{Deserialize, Serialize};
+use uuid::Uuid;
 
 use super::{
     board::HeldLease,
@@ -58,6 +59,8 @@ pub(super) enum Call {
     Data(Vec<u8>),
     /// Which proposals are recorded in your data?
     Proposals,
+    /// Do you list an unmetered member besides those with these stores?
+    OtherMember(BTreeSet<Uuid>),
 }
 
 /// The messages of `openraft`.
@@ -94,6 +97,8 @@ pub(super) enum Response {
     /// The node failed.
     Failed(String),
     Proposals(ProposalRecords),
+    /// The name of such a member.
+    OtherMember(Option<String>),
 }
 
 /// A node's description of itself.

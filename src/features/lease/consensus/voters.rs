@@ -11,7 +11,7 @@ use uuid::Uuid;
 
 use super::{
     LeaseError, Leasing,
-    bootstrap::{self, Plan, Request, Survey},
+    bootstrap::{self, Plan, Quorum, Request, Survey},
     data::Fences,
     group::{Groups, VOTER_COUNTS, Voter},
     members::stores_without_leases,
@@ -157,7 +157,8 @@ impl Leasing {
                 .filter(|it| reports.contains_key(&it.store));
             let responders: Vec<&Voter> = responders.collect();
             let fences = self.fences(&responders).await?;
-            let survey = survey(&members, &reports, fences.greatest);
+            let possible_voters = self.possible_voters(&all_members, &members).await;
+            let survey = survey(&members, possible_voters, &reports, fences.greatest);
             match bootstrap::plan(&request, &survey).map_err(LeaseError::Refused)? {
                 Plan::Reconfigure => {
                     let above = min_token.max(fences.greatest);
@@ -167,11 +168,12 @@ impl Leasing {
                     if proposal.former().next().is_none() && !has_metered_seed {
                         self.check_seeds(&all_members).await?;
                     }
+                    self.check_member_lists(&all_members, &responders).await?;
                     let has_others = all_members.keys().any(|it| without_leases.contains(it));
                     let proposers = self
                         .record_proposal(&proposal, (&all_members, has_others), &responders)
                         .await?;
-                    self.propose(&proposal, &survey.members, &proposers, &responders)
+                    self.propose(&proposal, &survey.quorum(), &proposers, &responders)
                         .await?;
                 }
             }
@@ -209,7 +211,7 @@ impl Leasing {
     async fn propose(
         &self,
         proposal: &Groups,
-        members: &BTreeSet<Uuid>,
+        quorum: &Quorum,
         proposers: &[Voter],
         responders: &[&Voter],
     ) -> Result<(), LeaseError> {
@@ -234,7 +236,9 @@ impl Leasing {
                 }
             }
         }
-        bootstrap::check_quorum(proposal, members, &agreeing).map_err(LeaseError::Interrupted)?;
+        quorum
+            .check(proposal, &agreeing)
+            .map_err(LeaseError::Interrupted)?;
         check_proposers(proposers, &agreeing).map_err(LeaseError::Interrupted)?;
         self.0.participant.learn(&bootstrap::found(proposal)).await;
         Ok(())
@@ -305,6 +309,7 @@ fn named(members: &BTreeMap<Uuid, Voter>, names: &[String]) -> Result<Vec<Voter>
 
 fn survey(
     members: &BTreeMap<Uuid, Voter>,
+    possible_voters: BTreeMap<Uuid, String>,
     reports: &BTreeMap<Uuid, Report>,
     fence: Token,
 ) -> Survey {
@@ -312,6 +317,7 @@ fn survey(
     let handovers = reports.values().flat_map(|report| &report.handovers);
     Survey {
         members: members.keys().copied().collect(),
+        possible_voters,
         states: states.collect(),
         serving: reports.values().filter_map(Report::serving).collect(),
         complete: reports.values().filter_map(Report::complete).collect(),

@@ -2,14 +2,19 @@
 //!
 //! Operators run commands at any time. A command hears from any set of members, reaches them in any
 //! order, and may never end. Nodes learn a founded group at any time, or never. Raft is not modelled:
-//! a prepared change of the voters takes effect at any time.
+//! a prepared change of the voters takes effect at any time. A node can be lost at any time, in
+//! each way of [`Loss`].
+
+use std::ops::Range;
 
 use stateright::{Checker as _, HasDiscoveries, Model, Property};
 
 use super::*;
 use crate::group::Voter;
 
-const NODES: usize = 3;
+const NODES: usize = 4;
+/// The number of members, unless a test needs all [`NODES`].
+const MEMBERS: usize = 3;
 const ONE_GROUP: &str = "at most one group works";
 /// Three voters become one, and the other two begin a new group.
 const SHRINK_AND_REPLACE: [CommandLine; 3] = [(&[0, 1, 2], false), (&[2], false), (&[0], true)];
@@ -17,12 +22,28 @@ const SHRINK_AND_REPLACE: [CommandLine; 3] = [(&[0, 1, 2], false), (&[2], false)
 /// The voters that a command names, and whether it has `--anew`.
 type CommandLine = (&'static [usize], bool);
 
+#[derive(Clone, Debug, Default)]
 struct Bootstrap {
+    /// The voters of a group that all nodes know at the start.
+    voters: &'static [usize],
     commands: Vec<CommandLine>,
+    /// What can happen to node 0.
+    loss: Option<Loss>,
     fault: Option<Fault>,
 }
 
-#[derive(Clone, Copy, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Loss {
+    /// The node stops for good, and is removed from four members.
+    Node,
+    /// The node stops for good, and an empty one replaces it on the member list.
+    Disk,
+    /// The node loses its lease file, and remains the same member. It does not accept a command
+    /// that has surveyed it before, because a command takes only seconds.
+    LeaseFile,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Fault {
     /// A node accepts a proposal whatever it has accepted before.
     ForgetsProposals,
@@ -30,13 +51,16 @@ enum Fault {
     SkipsPreparation,
     /// A node accepts a proposal that lacks a change of which the node knows.
     IgnoresRevisions,
+    /// Most members are enough, if most of the known voters respond or were removed.
+    CountsLostVoters,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 enum Progress {
     NotStarted,
-    /// The proposal, and the stores that have accepted it.
-    Proposing(Groups, BTreeSet<Uuid>),
+    /// The proposal, and the stores that have accepted it. The flag is true if node 0 has lost
+    /// its file since the survey.
+    Proposing(Groups, Quorum, BTreeSet<Uuid>, bool),
     /// The groups with a pending change of the voters, and the voters that have stored it.
     Preparing(Groups, BTreeSet<VoterId>),
     /// The group was founded, or its voters were changed.
@@ -46,6 +70,10 @@ enum Progress {
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 struct World {
     nodes: [NodeState; NODES],
+    /// The seats in which each node has stopped for another group.
+    handovers: [BTreeMap<VoterId, GroupId>; NODES],
+    members: Range<usize>,
+    loss_is_due: bool,
     commands: Vec<Progress>,
 }
 
@@ -56,14 +84,11 @@ enum Action {
     Accept(usize, usize),
     Found(usize),
     Learn(usize, usize),
+    Lose,
 }
 
 fn store(node: usize) -> Uuid {
     Uuid::from_u128(node as u128)
-}
-
-fn members() -> BTreeSet<Uuid> {
-    (0..NODES).map(store).collect()
 }
 
 fn request(number: usize, (voters, anew): CommandLine) -> Request {
@@ -83,13 +108,45 @@ fn request(number: usize, (voters, anew): CommandLine) -> Request {
 }
 
 impl World {
+    fn new(members: usize) -> Self {
+        Self {
+            nodes: Default::default(),
+            handovers: Default::default(),
+            members: 0..members,
+            loss_is_due: false,
+            commands: Vec::new(),
+        }
+    }
+
+    fn lose(&mut self, loss: Loss) {
+        (self.nodes[0], self.handovers[0], self.loss_is_due) = Default::default();
+        if loss != Loss::LeaseFile {
+            self.members = 1..NODES;
+        }
+        for progress in &mut self.commands {
+            if let Progress::Proposing(.., is_stale) = progress {
+                *is_stale = true;
+            }
+        }
+    }
+
     /// No group is reported as serving: the checks must hold while its voters elect a leader.
     fn survey(&self, responders: u8) -> Survey {
-        let nodes = (0..NODES).filter(|node| responders >> node & 1 == 1);
-        let states = nodes.map(|node| (store(node), self.nodes[node].clone()));
+        let nodes = self
+            .members
+            .clone()
+            .filter(|node| responders >> node & 1 == 1);
+        let states = nodes
+            .clone()
+            .map(|node| (store(node), self.nodes[node].clone()));
+        let members = self.members.clone().map(store);
         Survey {
-            members: members(),
+            possible_voters: members.clone().map(|it| (it, String::new())).collect(),
+            members: members.collect(),
             states: states.collect(),
+            handovers: nodes
+                .flat_map(|node| self.handovers[node].clone())
+                .collect(),
             ..Survey::default()
         }
     }
@@ -136,19 +193,68 @@ impl World {
         Some(groups)
     }
 
-    /// Runs a command while all nodes are connected. Returns true if its voters work afterwards.
     fn succeeds(&self, command: CommandLine) -> bool {
-        let (mut world, request) = (self.clone(), request(9, command));
-        let Ok(Plan::Propose(proposal)) = plan(&request, &world.survey(u8::MAX)) else {
+        self.clone().run(9, command)
+    }
+
+    /// Runs a command while all nodes are connected. Returns true if its voters work afterwards.
+    fn run(&mut self, number: usize, command: CommandLine) -> bool {
+        let request = request(number, command);
+        let Ok(Plan::Propose(proposal)) = plan(&request, &self.survey(u8::MAX)) else {
             return false;
         };
-        let all_accept = (0..NODES).all(|node| world.nodes[node].accept(store(node), &proposal));
-        for node in &mut world.nodes {
+        let all_accept = self
+            .members
+            .clone()
+            .all(|it| self.nodes[it].accept(store(it), &proposal));
+        for node in &mut self.nodes[self.members.clone()] {
             node.learn(&found(&proposal));
         }
-        let working = world.working();
+        let working = self.working();
         let voters = working.values().map(|group| stores(&group.voters));
         all_accept && voters.eq([stores(&request.voters)])
+    }
+}
+
+impl Bootstrap {
+    fn start(&self, world: &World, command: usize, responders: u8) -> Option<Progress> {
+        let request = request(command, self.commands[command]);
+        let mut survey = world.survey(responders);
+        if self.fault == Some(Fault::CountsLostVoters) {
+            let is_gone = |it| survey.states.contains_key(&it) || !survey.members.contains(&it);
+            let mut groups = survey.states.values().filter_map(|it| it.groups.current());
+            if groups.all(|group| group.has_majority(|_, it| is_gone(it.store))) {
+                survey
+                    .possible_voters
+                    .retain(|it, _| survey.states.contains_key(it));
+            }
+        }
+        Some(match plan(&request, &survey).ok()? {
+            Plan::Propose(proposal) => {
+                Progress::Proposing(proposal, survey.quorum(), BTreeSet::new(), false)
+            }
+            Plan::Reconfigure => {
+                Progress::Preparing(world.pending(&request.voters)?, BTreeSet::new())
+            }
+        })
+    }
+
+    fn assert_safe(self) {
+        let checker = self.checker().spawn_dfs().join();
+        println!(
+            "{:?}: {} states",
+            checker.model(),
+            checker.unique_state_count()
+        );
+        checker.assert_properties();
+    }
+
+    fn assert_two_groups_with(mut self, fault: Fault) {
+        self.fault = Some(fault);
+        let violated = HasDiscoveries::AllOf([ONE_GROUP].into());
+        let checker = self.checker().finish_when(violated).spawn_dfs().join();
+        let history = checker.assert_any_discovery(ONE_GROUP).into_actions();
+        println!("{:?}: {history:?}", checker.model());
     }
 }
 
@@ -157,24 +263,37 @@ impl Model for Bootstrap {
     type Action = Action;
 
     fn init_states(&self) -> Vec<World> {
-        vec![World {
-            nodes: Default::default(),
-            commands: vec![Progress::NotStarted; self.commands.len()],
-        }]
+        let mut world = World::new(MEMBERS + usize::from(self.loss == Some(Loss::Node)));
+        assert!(self.voters.is_empty() || world.run(8, (self.voters, false)));
+        world.commands = vec![Progress::NotStarted; self.commands.len()];
+        world.loss_is_due = self.loss.is_some();
+        vec![world]
     }
 
     fn actions(&self, world: &World, actions: &mut Vec<Action>) {
+        actions.extend(world.loss_is_due.then_some(Action::Lose));
         for (command, progress) in world.commands.iter().enumerate() {
             match progress {
                 Progress::NotStarted => {
-                    actions.extend((1..1 << NODES).map(|nodes| Action::Start(command, nodes)));
+                    let sets = (0..1 << world.members.end).step_by(1 << world.members.start);
+                    actions.extend(sets.map(|nodes| Action::Start(command, nodes)));
                 }
                 Progress::Proposing(..) | Progress::Preparing(..) => {
-                    actions.extend((0..NODES).map(|node| Action::Accept(command, node)));
+                    actions.extend(
+                        world
+                            .members
+                            .clone()
+                            .map(|node| Action::Accept(command, node)),
+                    );
                     actions.push(Action::Found(command));
                 }
                 Progress::Founded(_) => {
-                    actions.extend((0..NODES).map(|node| Action::Learn(command, node)));
+                    actions.extend(
+                        world
+                            .members
+                            .clone()
+                            .map(|node| Action::Learn(command, node)),
+                    );
                 }
             }
         }
@@ -185,30 +304,33 @@ impl Model for Bootstrap {
         let (Action::Start(command, _)
         | Action::Accept(command, _)
         | Action::Found(command)
-        | Action::Learn(command, _)) = action;
+        | Action::Learn(command, _)) = action
+        else {
+            world.lose(self.loss?);
+            return Some(world);
+        };
         let progress = &mut world.commands[command];
         match (action, &mut *progress) {
             (Action::Start(_, responders), _) => {
-                let request = request(command, self.commands[command]);
-                *progress = match plan(&request, &before.survey(responders)).ok()? {
-                    Plan::Propose(proposal) => Progress::Proposing(proposal, BTreeSet::new()),
-                    Plan::Reconfigure => {
-                        Progress::Preparing(before.pending(&request.voters)?, BTreeSet::new())
-                    }
-                };
+                *progress = self.start(before, command, responders)?;
             }
-            (Action::Accept(_, node), Progress::Proposing(proposal, agreeing)) => {
+            (Action::Accept(_, node), Progress::Proposing(proposal, _, agreeing, is_stale)) => {
+                (node > 0 || !*is_stale).then_some(())?;
                 let state = &mut world.nodes[node];
                 match self.fault {
                     Some(Fault::ForgetsProposals) => state.proposal = None,
                     Some(Fault::IgnoresRevisions) => state.groups = Groups::default(),
-                    Some(Fault::SkipsPreparation) | None => {}
+                    Some(Fault::SkipsPreparation | Fault::CountsLostVoters) | None => {}
                 }
                 state.accept(store(node), proposal).then_some(())?;
                 agreeing.insert(store(node));
+                let stopped = before.nodes[node]
+                    .active_seat()
+                    .filter(|_| state.proposal.is_some());
+                world.handovers[node].extend(stopped.map(|seat| (seat.id, seat.group)));
             }
-            (Action::Found(_), Progress::Proposing(proposal, agreeing)) => {
-                check_quorum(proposal, &members(), agreeing).ok()?;
+            (Action::Found(_), Progress::Proposing(proposal, quorum, agreeing, _)) => {
+                quorum.check(proposal, agreeing).ok()?;
                 *progress = Progress::Founded(found(proposal));
             }
             (Action::Accept(_, node), Progress::Preparing(groups, prepared)) => {
@@ -263,11 +385,59 @@ impl Model for Bootstrap {
 fn check(commands: &[CommandLine]) {
     let model = Bootstrap {
         commands: commands.to_vec(),
-        fault: None,
+        ..Bootstrap::default()
     };
-    let checker = model.checker().spawn_dfs().join();
-    println!("{commands:?}: {} states", checker.unique_state_count());
-    checker.assert_properties();
+    model.assert_safe();
+}
+
+/// Node 2 becomes the only voter, node 0 is lost, and node 1 begins anew.
+fn lost_witness(voters: &'static [usize], loss: Loss) -> Bootstrap {
+    Bootstrap {
+        voters,
+        commands: vec![(&[2], false), (&[1], true)],
+        loss: Some(loss),
+        fault: None,
+    }
+}
+
+/// Node 2 was one of three voters, or it never voted, or its group is the first one.
+const EARLIER_VOTERS: [&[usize]; 3] = [&[0, 1, 2], &[0], &[]];
+
+#[test]
+fn a_lost_disk_hides_no_voters() {
+    for voters in EARLIER_VOTERS {
+        lost_witness(voters, Loss::Disk).assert_safe();
+    }
+}
+
+#[test]
+fn the_model_finds_two_groups_if_a_lost_disk_counts_as_a_witness() {
+    for voters in EARLIER_VOTERS {
+        lost_witness(voters, Loss::Disk).assert_two_groups_with(Fault::CountsLostVoters);
+    }
+}
+
+#[test]
+#[ignore = "takes minutes: .ci/nemesis runs it"]
+fn a_removed_node_or_a_lost_lease_file_hides_no_voters() {
+    for loss in [Loss::LeaseFile, Loss::Node] {
+        for voters in EARLIER_VOTERS {
+            lost_witness(voters, loss).assert_safe();
+        }
+        for voters in &EARLIER_VOTERS[..2] {
+            lost_witness(voters, loss).assert_two_groups_with(Fault::CountsLostVoters);
+        }
+    }
+}
+
+#[test]
+fn most_former_voters_begin_anew_without_a_silent_member_unless_they_have_lost_their_votes() {
+    let mut world = World::new(MEMBERS);
+    assert!(world.run(0, (&[0, 1, 2], false)));
+    let anew = request(1, (&[1], true));
+    assert!(plan(&anew, &world.survey(0b011)).is_ok());
+    world.nodes[0].seat = None;
+    assert!(plan(&anew, &world.survey(0b011)).is_err());
 }
 
 #[test]
@@ -293,10 +463,9 @@ fn three_commands_never_leave_two_working_groups() {
 fn the_model_finds_two_groups_if_nodes_forget_what_they_accepted() {
     let model = Bootstrap {
         commands: vec![(&[0], false), (&[2], false)],
-        fault: Some(Fault::ForgetsProposals),
+        ..Bootstrap::default()
     };
-    let checker = model.checker().spawn_dfs().join();
-    checker.assert_any_discovery(ONE_GROUP);
+    model.assert_two_groups_with(Fault::ForgetsProposals);
 }
 
 #[test]
@@ -305,39 +474,25 @@ fn the_model_finds_two_groups_if_a_bootstrap_can_overlook_a_change_of_the_voters
     for fault in [Fault::SkipsPreparation, Fault::IgnoresRevisions] {
         let model = Bootstrap {
             commands: SHRINK_AND_REPLACE.to_vec(),
-            fault: Some(fault),
+            ..Bootstrap::default()
         };
-        let violated = HasDiscoveries::AllOf([ONE_GROUP].into());
-        let checker = model.checker().finish_when(violated).spawn_dfs().join();
-        checker.assert_any_discovery(ONE_GROUP);
+        model.assert_two_groups_with(fault);
     }
 }
 
 #[test]
 fn anew_is_refused_while_a_member_that_still_has_to_hand_over_its_leases_is_away() {
-    let mut nodes: [NodeState; NODES] = Default::default();
-    let mut survey = Survey::default();
-    for (number, command) in [(&[0][..], false), (&[1], true)].into_iter().enumerate() {
-        let world = World {
-            nodes: nodes.clone(),
-            commands: Vec::new(),
-        };
-        survey = world.survey(u8::MAX);
-        let Ok(Plan::Propose(proposal)) = plan(&request(number, command), &survey) else {
-            panic!("all members respond");
-        };
-        for (node, state) in nodes.iter_mut().enumerate() {
-            assert!(state.accept(store(node), &proposal));
-            state.learn(&found(&proposal));
-        }
-    }
-    survey.states = [1, 2].map(|it| (store(it), nodes[it].clone())).into();
+    let mut world = World::new(MEMBERS);
+    assert!(world.run(0, (&[0], false)) && world.run(1, (&[1], true)));
+    let mut survey = world.survey(0b110);
     let again = request(2, (&[1], true));
     let refused = plan(&again, &survey).expect_err("node 0 is away");
     assert!(refused.contains("handed over"), "{refused}");
 
     let mut has_taken_over = survey.clone();
-    has_taken_over.complete.extend(nodes[1].groups.current_id());
+    has_taken_over
+        .complete
+        .extend(world.nodes[1].groups.current_id());
     survey.members.remove(&store(0));
     assert!(plan(&again, &has_taken_over).is_ok() && plan(&again, &survey).is_ok());
 }
