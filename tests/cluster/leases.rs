@@ -3,5 +3,6 @@
 mod groups;
 mod network;
 mod removals;
+mod restore;
 mod sessions;
 mod sites;

@@ -15,6 +15,7 @@ use std::{
 
 use flate2::read::GzDecoder;
 use grapevine_contacts::SCHEMA;
+use grapevine_model::{Collection, EntityId};
 use grapevine_node::Node;
 use grapevine_secret::Secrets;
 use grapevine_store::bundle::{FileKeys, restore};
@@ -205,6 +206,12 @@ async fn the_directory_of_every_release_opens() {
         fixture.unpack("home");
         let home = fixture.start("home", &[]).await;
         fixture.check(&home, true).await;
+        let floor = EntityId::new(Collection::Fences, "\tfloor/0").expect("a valid key");
+        until("the token floor in the data, for backups", async || {
+            let stored = home.store().snapshot().entity(&floor);
+            stored.expect("the store works").ok_or("it is missing")
+        })
+        .await;
         home.shutdown().await;
     }
 }

@@ -11,24 +11,23 @@
 use std::{
     collections::BTreeSet,
     hash::{DefaultHasher, Hash as _, Hasher as _},
-    ops::ControlFlow,
     sync::{Arc, Weak},
     time::Duration,
 };
 
 use futures_util::future::{BoxFuture, join_all};
-use grapevine_crdt::{Dot, Fence, ReplicaId, VersionVector};
+use grapevine_crdt::{Dot, ReplicaId, VersionVector};
 use grapevine_lease_consensus::{Fences, Leasing, LocalData, ProposalRecords, Token, Voter};
-use grapevine_model::{Collection, Origin, PartitionId, SessionToken};
+use grapevine_model::{Origin, PartitionId, SessionToken};
 use grapevine_service::{Caller, Checkpoints, LeaseHook, Service, ServiceError, Session, behind};
-use grapevine_store::{Listing, Snapshot, Store, StoreError};
+use grapevine_store::{Store, StoreError};
 use grapevine_telemetry::metrics::Exposition;
 use grapevine_util::codec;
 use serde::{Deserialize, Serialize};
 use tokio::{task::spawn_blocking, time::timeout};
 
 use crate::{
-    proposals,
+    floors, proposals,
     sharded_handover::{gather_for_new_holder, writes_of_earlier_holders},
 };
 
@@ -60,10 +59,15 @@ pub(super) struct StoredData {
 #[async_trait::async_trait]
 impl LocalData for StoredData {
     async fn fences(&self) -> Result<Fences, String> {
-        let snapshot = self.store.snapshot();
-        let fences = spawn_blocking(move || fences(&snapshot)).await;
+        let store = self.store.clone();
+        let fences = spawn_blocking(move || floors::read(&store)).await;
         let fences = fences.map_err(|error| error.to_string())?;
         fences.map_err(|error| error.to_string())
+    }
+
+    async fn record_floor(&self, floor: Token) -> Result<(), String> {
+        let written = floors::write(&self.store, floor).await;
+        written.map_err(|error| error.to_string())
     }
 
     async fn proposals(&self) -> Result<ProposalRecords, String> {
@@ -102,22 +106,6 @@ impl LocalData for StoredData {
         };
         response.map_err(|error| error.to_string())
     }
-}
-
-fn fences(snapshot: &Snapshot) -> Result<Fences, StoreError> {
-    let listing = Listing {
-        collection: Collection::Fences,
-        prefix: "",
-        after: None,
-    };
-    let mut fences = Fences::default();
-    snapshot.list(&listing, &mut |_, entity| {
-        if let Some(Fence { token, lease }) = entity.fence() {
-            fences.insert(lease, Token::new(*token));
-        }
-        ControlFlow::Continue(())
-    })?;
-    Ok(fences)
 }
 
 /// Another version of the program may hash differently. It then only sends more vectors.

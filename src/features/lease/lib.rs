@@ -6,9 +6,11 @@
 //!   routes.
 //! * `handover` makes a new holder observe the writes of the last one, and `sharded_handover` does
 //!   the same in a cluster with a layout.
+//! * `floors` keeps what a restored cluster needs to go on above the earlier tokens.
 //!
 //! Fences are a part of the core, because every node must merge the data that holders have written.
 
+mod floors;
 mod handover;
 #[cfg(feature = "http")]
 pub mod http;

@@ -23,7 +23,7 @@ use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
 use super::group::{GroupId, Groups, VoterGroup, VoterId, Voters};
-use crate::token::Token;
+use crate::{data::Fences, token::Token};
 
 /// The right of a node to vote. It belongs to the log in its lease file, and ends with that log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
@@ -140,8 +140,9 @@ pub(super) struct Survey {
     pub(super) complete: BTreeSet<GroupId>,
     /// The former voters that have not handed over their leases yet.
     pub(super) handovers: BTreeMap<VoterId, GroupId>,
-    /// The greatest fence in the data that leaves room for more tokens.
-    pub(super) fence: Token,
+    pub(super) fences: Fences,
+    /// The time of the survey, in milliseconds since 1970. It only matters after a restore.
+    pub(super) now_ms: u64,
 }
 
 impl Survey {
@@ -289,14 +290,32 @@ fn check_survivors(survey: &Survey, known: &Groups) -> Result<(), String> {
     }
 }
 
+/// Returns the token above which a group begins that replaces all in `known`.
+fn floor(request: &Request, survey: &Survey, known: &Groups) -> Result<Token, String> {
+    let fence = Some(survey.fences.greatest).filter(|it| *it > Token::default());
+    // Tokens were given out that no fence shows.
+    let floor = known
+        .floor()
+        .max(fence)
+        .map_or(Some(Token::default()), Token::after_group);
+    let floor = floor
+        .ok_or("this cluster has used up its fencing tokens")?
+        .max(request.min_token);
+    if known.current().is_some() {
+        return Ok(floor);
+    }
+    match survey.fences.after_restore(survey.now_ms) {
+        Ok(restored) => Ok(floor.max(restored)),
+        Err(_) if request.min_token > Token::default() => Ok(floor),
+        Err(why) => Err(format!(
+            "fencing tokens may have been given out after the backup, and {why}; correct the \
+             clock, or add --min-token with the greatest token that was given out"
+        )),
+    }
+}
+
 /// Makes a group that replaces all in `known`.
 fn proposal(request: &Request, survey: &Survey, known: &Groups) -> Result<Groups, String> {
-    let groups = || known.current().into_iter().chain(known.former());
-    let greatest = groups().map(|group| group.above).max();
-    let greatest = greatest.max(Some(survey.fence).filter(|it| *it > Token::default()));
-    // Tokens were given out that no fence shows.
-    let above = greatest.map_or(Some(Token::default()), Token::after_group);
-    let above = above.ok_or("this cluster has used up its fencing tokens")?;
     let seats = survey.states.values().filter_map(NodeState::active_seat);
     let group = VoterGroup {
         id: GroupId {
@@ -308,7 +327,7 @@ fn proposal(request: &Request, survey: &Survey, known: &Groups) -> Result<Groups
         revision: 0,
         voters: request.voters.clone(),
         pending: Vec::new(),
-        above: above.max(request.min_token),
+        above: floor(request, survey, known)?,
         replaces: known.ids(),
         survivors: seats
             .map(|seat| (seat.id, seat.group))

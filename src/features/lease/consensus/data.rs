@@ -5,10 +5,12 @@ use std::collections::BTreeSet;
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
-use crate::token::{FENCE_LIMIT, Token};
+use crate::token::{FENCE_LIMIT, MAX_TOKENS_PER_MS, TOKENS_PER_RESTORE, Token};
 
 /// Maximum number of leases without room that are named.
 const MAX_NAMED: usize = 100;
+/// How far a correct clock may be behind a write of another member.
+const MAX_CLOCK_BEHIND_MS: u64 = 5_000;
 
 /// The proposals of groups that members have recorded, each with the store of that member.
 pub type ProposalRecords = Vec<(Uuid, Vec<u8>)>;
@@ -18,6 +20,9 @@ pub type ProposalRecords = Vec<(Uuid, Vec<u8>)>;
 pub trait LocalData: Send + Sync + 'static {
     /// Returns the fences in the data, or why they cannot be read.
     async fn fences(&self) -> Result<Fences, String>;
+
+    /// Stores a token floor in data that every member replicates, unless it is there already.
+    async fn record_floor(&self, floor: Token) -> Result<(), String>;
 
     /// Returns the last proposal of each member.
     async fn proposals(&self) -> Result<ProposalRecords, String>;
@@ -32,20 +37,41 @@ pub trait LocalData: Send + Sync + 'static {
     async fn respond(&self, query: &[u8]) -> Result<Vec<u8>, String>;
 }
 
-/// A summary of fences.
+/// A summary of fences and token floors: what the data shows of earlier tokens.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub struct Fences {
-    /// The greatest fence that leaves room for more tokens.
+    /// The greatest floor, or fence that leaves room for more tokens.
     pub(super) greatest: Token,
     /// The leases whose fences leave no room.
     pub(super) without_room: BTreeSet<String>,
+    /// No token at the time `t` is above `intercept + t * MAX_TOKENS_PER_MS`. `None` if the data
+    /// shows no tokens.
+    intercept: Option<i128>,
+    /// The time of the newest write in the data, in milliseconds since 1970.
+    newest_write_ms: u64,
 }
 
 impl Fences {
-    /// Adds the fence of a lease.
-    pub fn insert(&mut self, lease: &str, token: Token) {
+    /// Begins the summary of data whose newest write has this time (milliseconds since 1970).
+    #[must_use]
+    pub fn new(newest_write_ms: u64) -> Self {
+        Self {
+            newest_write_ms,
+            ..Self::default()
+        }
+    }
+
+    /// Adds a token above which voters went on at the time `unix_ms`.
+    pub fn insert_floor(&mut self, token: Token, unix_ms: u64) {
+        let intercept = i128::from(token.get()) - i128::from(unix_ms) * MAX_TOKENS_PER_MS;
+        self.intercept = self.intercept.max(Some(intercept));
+        self.greatest = self.greatest.max(token);
+    }
+
+    /// Adds the fence of a lease, which was written at the time `unix_ms`.
+    pub fn insert(&mut self, lease: &str, token: Token, unix_ms: u64) {
         if token.get() < FENCE_LIMIT {
-            self.greatest = self.greatest.max(token);
+            self.insert_floor(token, unix_ms);
         } else if self.without_room.len() < MAX_NAMED {
             self.without_room.insert(lease.to_owned());
         }
@@ -53,8 +79,26 @@ impl Fences {
 
     pub(super) fn merge(&mut self, other: &Self) {
         self.greatest = self.greatest.max(other.greatest);
+        self.intercept = self.intercept.max(other.intercept);
+        self.newest_write_ms = self.newest_write_ms.max(other.newest_write_ms);
         for lease in &other.without_room {
-            self.insert(lease, Token::new(FENCE_LIMIT));
+            self.insert(lease, Token::new(FENCE_LIMIT), 0);
         }
+    }
+
+    /// Returns a token above all that can have been given out since the backup of this data. It
+    /// rises with `now_ms`, so it also covers an earlier restore of the same backup. The error says
+    /// why the clock cannot tell.
+    pub(super) fn after_restore(&self, now_ms: u64) -> Result<Token, &'static str> {
+        let Some(intercept) = self.intercept else {
+            return Ok(Token::default());
+        };
+        if self.newest_write_ms.saturating_sub(now_ms) > MAX_CLOCK_BEHIND_MS {
+            return Err("the clock of this node is behind the newest write in the data");
+        }
+        let bound = intercept + i128::from(now_ms) * MAX_TOKENS_PER_MS;
+        let bound = u64::try_from(bound + i128::from(TOKENS_PER_RESTORE)).ok();
+        let token = bound.map(Token::new).and_then(Token::after_group);
+        token.ok_or("the margin for the age of the data leaves no room below 2^53")
     }
 }

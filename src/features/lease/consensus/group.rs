@@ -129,6 +129,11 @@ impl Groups {
         self.0.keys().copied().collect()
     }
 
+    /// Returns the token floor: the greatest token above which one of the groups goes on.
+    pub(super) fn floor(&self) -> Option<Token> {
+        self.0.values().map(|group| group.above).max()
+    }
+
     /// Returns all groups but the current one.
     pub(super) fn former(&self) -> impl Iterator<Item = &VoterGroup> {
         self.0.values().rev().skip(1)

@@ -53,7 +53,7 @@ pub struct LeaseOptions {
     pub members: MemberList,
     /// Opens and accepts the connections.
     pub driver: Driver,
-    /// The wall clock. It decides nothing; people read its times.
+    /// The wall clock. It only decides the first token after a restore.
     pub clock: Arc<dyn WallClock>,
 }
 
@@ -69,6 +69,7 @@ pub(super) struct Inner {
     pub(super) peers: Peers,
     pub(super) participant: Arc<Participant>,
     pub(super) data: OnceLock<Box<dyn LocalData>>,
+    pub(super) clock: Arc<dyn WallClock>,
     totals: Arc<Totals>,
     /// The way to the leader that worked last.
     pub(super) route: Mutex<Option<Route>>,
@@ -101,6 +102,7 @@ impl Leasing {
                 participant: Participant::start(options.file, context.clone()).await?,
                 peers: context.peers,
                 data: OnceLock::new(),
+                clock: context.clock,
                 totals: context.totals,
                 route: Mutex::default(),
                 searching: tokio::sync::Mutex::default(),
@@ -312,6 +314,7 @@ impl Leasing {
             Call::Fences => Response::Fences(data()?.fences().await?),
             Call::Proposals => Response::Proposals(data()?.proposals().await?),
             Call::OtherMember(known) => Response::OtherMember(self.other_member(&known).await?),
+            Call::RecordFloor => Response::Accepted(self.record_floor().await.is_ok()),
             Call::Data(query) => Response::Data(data()?.respond(&query).await?),
             Call::Accept(proposal) => {
                 let accepted = participant.update(move |it| it.state.accept(store, &proposal));

@@ -22,7 +22,34 @@ const MAX_RETRY_PAUSE: Duration = Duration::from_secs(60);
 impl Leasing {
     /// Runs for ever.
     pub(super) async fn maintain(self) {
-        tokio::join!(self.announce(), self.hand_over(), self.watch_voter());
+        tokio::join!(
+            self.announce(),
+            self.hand_over(),
+            self.watch_voter(),
+            self.watch_floor()
+        );
+    }
+
+    /// Stores the token floor in the data, because backups lack the lease file.
+    pub(super) async fn record_floor(&self) -> Result<(), String> {
+        let Some(floor) = self.0.participant.groups().floor() else {
+            return Ok(());
+        };
+        let data = self.0.data.get().ok_or("the node is starting")?;
+        data.record_floor(floor).await
+    }
+
+    /// Records each floor, also that of an interrupted command or of a lease file of 0.2.0.
+    async fn watch_floor(&self) {
+        let mut changes = self.0.participant.changes();
+        loop {
+            let mut pause = CHECK_PERIOD;
+            while self.record_floor().await.is_err() {
+                sleep(pause).await;
+                pause = MAX_RETRY_PAUSE.min(pause * 2);
+            }
+            let _never_closed = changes.changed().await;
+        }
     }
 
     /// Tells each connected member the groups, once after each change. So all nodes come to know

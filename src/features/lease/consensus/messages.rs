@@ -61,6 +61,8 @@ pub(super) enum Call {
     Proposals,
     /// Do you list an unmetered member besides those with these stores?
     OtherMember(BTreeSet<Uuid>),
+    /// Store the token floor of your groups in your data.
+    RecordFloor,
 }
 
 /// The messages of `openraft`.

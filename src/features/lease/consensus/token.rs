@@ -45,3 +45,10 @@ pub(crate) const FENCE_LIMIT: u64 = TOKEN_LIMIT - (TOKENS_PER_GROUP << 8);
 
 /// How many tokens a new group leaves out: enough for 34 years with 1,000 holders a second.
 const TOKENS_PER_GROUP: u64 = 1 << 40;
+
+/// More tokens than a group can give out in a millisecond. The tokens from [`FENCE_LIMIT`] on last
+/// for 80 years at this rate.
+pub(crate) const MAX_TOKENS_PER_MS: i128 = 100;
+
+/// How many further tokens a restore leaves out, for groups that began anew after the backup.
+pub(crate) const TOKENS_PER_RESTORE: u64 = 15 * TOKENS_PER_GROUP;

@@ -158,7 +158,8 @@ impl Leasing {
             let responders: Vec<&Voter> = responders.collect();
             let fences = self.fences(&responders).await?;
             let possible_voters = self.possible_voters(&all_members, &members).await;
-            let survey = survey(&members, possible_voters, &reports, fences.greatest);
+            let now_ms = self.0.clock.unix_ms();
+            let survey = survey(&members, possible_voters, &reports, fences.clone(), now_ms);
             match bootstrap::plan(&request, &survey).map_err(LeaseError::Refused)? {
                 Plan::Reconfigure => {
                     let above = min_token.max(fences.greatest);
@@ -186,8 +187,21 @@ impl Leasing {
             self.wait_for_leader()
                 .await
                 .map_err(|error| interrupted(&error))?;
+            self.share_floor(&responders).await?;
             Ok(fences.without_room.into_iter().collect())
         })
+    }
+
+    /// Records the token floor here and on `members`, so that their next backups have it. A member
+    /// that fails to do so gets it by sync.
+    async fn share_floor(&self, members: &[&Voter]) -> Result<(), LeaseError> {
+        let recorded = self.record_floor().await;
+        let mut calls = Vec::new();
+        for member in members {
+            calls.push(self.call(member, Call::RecordFloor, DISK_TIMEOUT));
+        }
+        join_all(calls).await;
+        recorded.map_err(LeaseError::Interrupted)
     }
 
     /// Asks members for the fences in their data.
@@ -311,7 +325,8 @@ fn survey(
     members: &BTreeMap<Uuid, Voter>,
     possible_voters: BTreeMap<Uuid, String>,
     reports: &BTreeMap<Uuid, Report>,
-    fence: Token,
+    fences: Fences,
+    now_ms: u64,
 ) -> Survey {
     let states = reports.iter().map(|(store, it)| (*store, it.state.clone()));
     let handovers = reports.values().flat_map(|report| &report.handovers);
@@ -322,6 +337,7 @@ fn survey(
         serving: reports.values().filter_map(Report::serving).collect(),
         complete: reports.values().filter_map(Report::complete).collect(),
         handovers: handovers.map(|(id, group)| (*id, *group)).collect(),
-        fence,
+        fences,
+        now_ms,
     }
 }

@@ -1,0 +1,76 @@
+//! Stores the token floors, and reads them with the fences. Each floor is an entity beside the
+//! fences, so every node and every backup has it, with the time at which it was set.
+//!
+//! Only `voters set` makes a new floor. Earlier ones stay, because an old floor with its margin can
+//! be above a new one.
+
+use std::{convert::Infallible, error::Error, ops::ControlFlow};
+
+use grapevine_cluster::MemberList;
+use grapevine_crdt::{Fence, FieldKey, Value};
+use grapevine_lease_consensus::{Fences, Token};
+use grapevine_model::{Collection, EntityId, PartitionId, register_cell};
+use grapevine_store::{Edit, Listing, Store, WriteError};
+
+/// No lease has a name with this prefix, because it has a control character.
+const PREFIX: &str = "\tfloor/";
+
+/// Returns what the data shows of earlier tokens. Blocks.
+pub(crate) fn read(store: &Store) -> Result<Fences, Box<dyn Error + Send + Sync>> {
+    let snapshot = store.snapshot();
+    let listing = Listing {
+        collection: Collection::Fences,
+        prefix: "",
+        after: None,
+    };
+    let mut fences = Fences::new(snapshot.state().clock().unix_ms());
+    snapshot.list(&listing, &mut |id, entity| {
+        let times = entity
+            .fields()
+            .map(|(_, it)| it.winner().rank.time().unix_ms());
+        let unix_ms = times.max().unwrap_or_default();
+        if let Some(Fence { token, lease }) = entity.fence() {
+            fences.insert(lease, Token::new(*token), unix_ms);
+        } else if let Some(Ok(floor)) = id.key().strip_prefix(PREFIX).map(str::parse) {
+            fences.insert_floor(Token::new(floor), unix_ms);
+        }
+        ControlFlow::Continue(())
+    })?;
+    // A backup has no floor if it is of 0.2.0, or older than the first voters. So data that is
+    // older than the stores of all members counts as restored, with tokens since its first write.
+    let members = MemberList::new(store.clone()).members()?;
+    let writers = &snapshot
+        .state()
+        .partition(PartitionId::member_list())
+        .vector;
+    if let Some(first_ms) = writers
+        .iter()
+        .map(|(it, _)| created_ms(it.as_bytes()))
+        .min()
+        && members
+            .iter()
+            .all(|(_, it)| first_ms < created_ms(it.store_id.as_bytes()))
+    {
+        fences.insert_floor(Token::default(), first_ms);
+    }
+    Ok(fences)
+}
+
+/// Returns the time in a UUID of version 7 (RFC 9562, section 5.7).
+fn created_ms(uuid: &[u8; 16]) -> u64 {
+    u64::try_from(u128::from_be_bytes(*uuid) >> 80).expect("48 bits are left")
+}
+
+/// Stores a floor. One that is stored already keeps its time.
+pub(crate) async fn write(store: &Store, floor: Token) -> Result<(), WriteError<Infallible>> {
+    let id = EntityId::new(Collection::Fences, format!("{PREFIX}{floor}"));
+    let id = id.expect("the key is short");
+    if let Ok(Some(_)) = store.snapshot().entity(&id) {
+        return Ok(());
+    }
+    let put = |edit: Edit<'_>| {
+        let (field, value) = (FieldKey::Register(String::new()), Value::Bytes(Vec::new()));
+        Ok((vec![register_cell(field, value, edit.dot, edit.time)], ()))
+    };
+    store.write(id, put).await
+}
