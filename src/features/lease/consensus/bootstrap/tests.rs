@@ -366,8 +366,8 @@ impl Model for Bootstrap {
     fn properties(&self) -> Vec<Property<Self>> {
         vec![
             Property::always(ONE_GROUP, |_, world: &World| world.working().len() <= 1),
-            Property::always("--anew ends every mess", |_, world: &World| {
-                world.succeeds((&[1], true))
+            Property::always("--anew ends every mess", |model: &Self, world: &World| {
+                model.fault.is_some() || world.succeeds((&[1], true))
             }),
             Property::always("an interrupted command can be repeated", |model, world| {
                 let (Self { commands, .. }, World { commands: all, .. }) = (model, world);
@@ -405,27 +405,24 @@ const EARLIER_VOTERS: [&[usize]; 3] = [&[0, 1, 2], &[0], &[]];
 
 #[test]
 fn a_lost_disk_hides_no_voters() {
-    for voters in EARLIER_VOTERS {
-        lost_witness(voters, Loss::Disk).assert_safe();
-    }
+    lost_witness(&[0], Loss::Disk).assert_safe();
 }
 
 #[test]
 fn the_model_finds_two_groups_if_a_lost_disk_counts_as_a_witness() {
-    for voters in EARLIER_VOTERS {
-        lost_witness(voters, Loss::Disk).assert_two_groups_with(Fault::CountsLostVoters);
-    }
+    lost_witness(&[0], Loss::Disk).assert_two_groups_with(Fault::CountsLostVoters);
 }
 
 #[test]
 #[ignore = "takes minutes: .ci/nemesis runs it"]
-fn a_removed_node_or_a_lost_lease_file_hides_no_voters() {
-    for loss in [Loss::LeaseFile, Loss::Node] {
+fn no_loss_of_a_node_hides_voters_unless_it_counts_as_a_witness() {
+    for loss in [Loss::Disk, Loss::LeaseFile, Loss::Node] {
         for voters in EARLIER_VOTERS {
             lost_witness(voters, loss).assert_safe();
-        }
-        for voters in &EARLIER_VOTERS[..2] {
-            lost_witness(voters, loss).assert_two_groups_with(Fault::CountsLostVoters);
+            // It takes two removals to hide a first group that three of four members accepted.
+            if loss != Loss::Node || !voters.is_empty() {
+                lost_witness(voters, loss).assert_two_groups_with(Fault::CountsLostVoters);
+            }
         }
     }
 }
