@@ -419,7 +419,10 @@ async fn a_node_that_has_never_reached_its_seeds_founds_nothing() {
         .local_addr()
         .expect("the socket is bound")
         .to_string();
-    let node = NodeProcess::start(Start::new("ann", directory.path(), &[seed]));
+    // It has run without seeds, so it counts as having met a cluster.
+    let mut start = NodeProcess::start(Start::new("ann", directory.path(), &[])).kill_nine();
+    start.seeds = vec![seed];
+    let node = NodeProcess::start(start);
     for flags in [&[][..], &["--anew"]] {
         let arguments = [&["cluster", "voters", "set", "ann"], flags].concat();
         let refused = error_message(&run_on(&node.url(), &arguments));

@@ -242,6 +242,7 @@ impl Leases {
     /// Returns the voters that keep the leases.
     pub async fn voters(&self, caller: &Caller) -> Result<Voters, ServiceError> {
         caller.check_sees_cluster()?;
+        self.service.require_cluster()?;
         let status = self.leasing.status().await;
         let voters = status.voters.into_iter().map(|voter| Voter {
             name: voter.name,
@@ -269,6 +270,7 @@ impl Leases {
         body: &VotersBody,
     ) -> Result<Voters, ServiceError> {
         caller.require(Role::Admin)?;
+        self.service.require_cluster()?;
         let audited = caller.begin(Role::Admin, "voters put");
         let min_token = Token::new(body.min_token);
         let set = self
@@ -316,6 +318,10 @@ impl Leases {
     }
 
     fn lease_error(&self, error: LeaseError) -> ServiceError {
+        // Its cluster may have voters.
+        if let Err(unmet) = self.service.require_cluster() {
+            return unmet;
+        }
         let detail = error.to_string();
         match error {
             LeaseError::NotHeld(active) => ServiceError::LeaseNotHeld {

@@ -29,7 +29,12 @@ pub async fn start(
         peer: local.peer.clone(),
         members: MemberList::new(store.clone()),
         driver: driver.clone(),
-        seeds: config.seeds.clone(),
+        // The operator has said that the seeds have no cluster.
+        seeds: if config.new_cluster {
+            Vec::new()
+        } else {
+            config.seeds.clone()
+        },
         clock: clock.clone(),
     };
     let started = Leasing::start(options).await;

@@ -53,12 +53,15 @@ async fn assert_claims_nothing(operator: &Operator, node: &NodeProcess) {
         (Method::POST, "/v1/tokens/first"),
         (Method::POST, "/v1/cluster/leave"),
         (Method::GET, "/v1/backup"),
+        (Method::GET, "/v1/leases"),
         (Method::GET, "/v1/cluster/convergence?live=true&wait=1s"),
     ] {
         let refusal = client.bytes(method, path, None).await.expect_err(path).0;
         assert!(refusal.contains(UNMET), "{refusal}");
     }
-    assert_refused(&operator.run_on(node, "", "cluster wait --for 1"), UNMET);
+    for line in ["cluster wait --for 1", "cluster voters set ship --anew"] {
+        assert_refused(&operator.run_on(node, "", line), UNMET);
+    }
     assert!(operator.text(node, "", "cluster status").contains(UNMET));
 }
 
