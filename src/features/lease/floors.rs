@@ -9,7 +9,7 @@ use std::{convert::Infallible, error::Error, ops::ControlFlow};
 use grapevine_cluster::MemberList;
 use grapevine_crdt::{Fence, FieldKey, Value};
 use grapevine_lease_consensus::{Fences, Token};
-use grapevine_model::{Collection, EntityId, PartitionId, register_cell};
+use grapevine_model::{ClusterMark, Collection, EntityId, PartitionId, register_cell};
 use grapevine_store::{Edit, Listing, Store, WriteError};
 
 /// No lease has a name with this prefix, because it has a control character.
@@ -45,6 +45,7 @@ pub(crate) fn read(store: &Store) -> Result<Fences, Box<dyn Error + Send + Sync>
         .vector;
     if let Some(first_ms) = writers
         .iter()
+        .filter(|(it, _)| *it != ClusterMark::REPLICA)
         .map(|(it, _)| created_ms(it.as_bytes()))
         .min()
         && members

@@ -25,9 +25,11 @@ use grapevine_telemetry::metrics::Exposition;
 use grapevine_util::codec;
 use serde::{Deserialize, Serialize};
 use tokio::{task::spawn_blocking, time::timeout};
+use uuid::Uuid;
 
 use crate::{
-    floors, proposals,
+    floors,
+    member_records::MemberRecords,
     sharded_handover::{gather_for_new_holder, writes_of_earlier_holders},
 };
 
@@ -71,12 +73,26 @@ impl LocalData for StoredData {
     }
 
     async fn proposals(&self) -> Result<ProposalRecords, String> {
-        proposals::read(&self.store).map_err(|error| error.to_string())
+        MemberRecords::PROPOSALS.read(&self.store)
     }
 
     async fn record_proposal(&self, record: Vec<u8>) -> Result<(), String> {
-        let written = proposals::write(&self.store, record).await;
-        written.map_err(|error| error.to_string())
+        let ours = vec![self.store.identity().store_id];
+        MemberRecords::PROPOSALS
+            .write(&self.store, ours, record)
+            .await
+    }
+
+    async fn known_members(&self) -> Result<BTreeSet<Uuid>, String> {
+        let records = MemberRecords::KNOWN.read(&self.store)?;
+        Ok(records.into_iter().map(|(store, _)| store).collect())
+    }
+
+    async fn record_known_members(&self, stores: BTreeSet<Uuid>) -> Result<(), String> {
+        let stores = Vec::from_iter(stores);
+        MemberRecords::KNOWN
+            .write(&self.store, stores, Vec::new())
+            .await
     }
 
     async fn converge(&self) -> bool {

@@ -14,7 +14,7 @@ mod floors;
 mod handover;
 #[cfg(feature = "http")]
 pub mod http;
-mod proposals;
+mod member_records;
 mod requests;
 mod sharded_handover;
 mod start;

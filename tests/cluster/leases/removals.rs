@@ -113,3 +113,25 @@ async fn a_voter_that_this_node_does_not_list_yet_does_not_count_as_removed() {
     let refused = node.set_voters(&["n0"], true).await;
     refused.assert_conflict("n1 lists the member n2");
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_node_that_joins_during_a_network_partition_does_not_become_the_only_voter() {
+    let sites = Sites::apart(3).await;
+    let [voter, absent, newcomer] = &sites.nodes[..] else {
+        panic!("there are three nodes");
+    };
+    absent.peer.knows(&["n0"]);
+    all_equal(&[&voter.peer, &absent.peer]).await;
+    become_only_voter(voter, "n0").await;
+    sites.cut(&[1], &[0, 2]);
+    newcomer.peer.knows(&["n0"]);
+    all_equal(&[&voter.peer, &newcomer.peer]).await;
+    let refused = voter.set_voters(&["n2"], false).await;
+    refused.assert_conflict("n1 does not respond, and may not know the new members n2");
+    lose(&sites, 1, &[0, 2]).await;
+    until("the change of the voters", async || {
+        let set = voter.set_voters(&["n2"], false).await;
+        (set.status == 200).then_some(()).ok_or(set)
+    })
+    .await;
+}

@@ -24,6 +24,12 @@ pub trait LocalData: Send + Sync + 'static {
     /// Stores a token floor in data that every member replicates, unless it is there already.
     async fn record_floor(&self, floor: Token) -> Result<(), String>;
 
+    /// Returns the stores that were on the list of every member at an earlier command.
+    async fn known_members(&self) -> Result<BTreeSet<Uuid>, String>;
+
+    /// Adds to these stores, in data that every member replicates.
+    async fn record_known_members(&self, stores: BTreeSet<Uuid>) -> Result<(), String>;
+
     /// Returns the last proposal of each member.
     async fn proposals(&self) -> Result<ProposalRecords, String>;
 

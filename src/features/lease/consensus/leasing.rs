@@ -313,7 +313,7 @@ impl Leasing {
             }
             Call::Fences => Response::Fences(data()?.fences().await?),
             Call::Proposals => Response::Proposals(data()?.proposals().await?),
-            Call::OtherMember(known) => Response::OtherMember(self.other_member(&known).await?),
+            Call::Members => Response::Members(self.listed_names().await?),
             Call::RecordFloor => Response::Accepted(self.record_floor().await.is_ok()),
             Call::Data(query) => Response::Data(data()?.respond(&query).await?),
             Call::Accept(proposal) => {

@@ -20,7 +20,8 @@ use uuid::Uuid;
 
 use super::{
     LeaseError, Leasing,
-    group::{Voter, VoterGroup},
+    bootstrap::Survey,
+    group::{Voter, VoterGroup, Voters},
     messages::{Call, Report, Response},
     peers::CallError,
 };
@@ -52,12 +53,12 @@ impl Leasing {
         })
     }
 
-    /// Reads the entries of the member list.
+    /// Reads the entries of the member list. `None` while one of them has not arrived in full.
     pub(super) async fn listed(&self) -> Option<Vec<Member>> {
         let members = self.0.members.clone();
-        let listed = spawn_blocking(move || members.members()).await;
-        let listed = listed.ok()?.ok()?;
-        Some(listed.into_iter().map(|(_, member)| member).collect())
+        let listed = spawn_blocking(move || members.read()).await;
+        let listed = listed.ok()?.ok().filter(|it| it.unreadable.is_empty())?;
+        Some(listed.members.into_values().collect())
     }
 
     /// Returns the members of the cluster by their stores, this node included. Nobody dials a
@@ -93,19 +94,61 @@ impl Leasing {
         possible.map(|it| (it.store, it.name.clone())).collect()
     }
 
-    /// Returns the name of an unmetered member whose store is not in `known`.
-    pub(super) async fn other_member(
-        &self,
-        known: &BTreeSet<Uuid>,
-    ) -> Result<Option<String>, String> {
+    /// Returns the names of the unmetered members on the list of this node, by their stores.
+    pub(super) async fn listed_names(&self) -> Result<BTreeMap<Uuid, String>, String> {
         let listed = self
             .listed()
             .await
             .ok_or("the member list cannot be read")?;
-        let mut others = listed
-            .into_iter()
-            .filter(|it| !known.contains(&it.store_id));
-        Ok(others.find(|it| !it.metered).map(|member| member.name))
+        let unmetered = listed.into_iter().filter(|member| !member.metered);
+        Ok(unmetered.map(|it| (it.store_id, it.name)).collect())
+    }
+
+    /// Returns the [`Self::listed_names`] of a member.
+    async fn list_of(&self, member: &Voter) -> Option<BTreeMap<Uuid, String>> {
+        match self.call(member, Call::Members, self.ask_timeout()).await {
+            Ok(Response::Members(names)) => Some(names),
+            Ok(_) | Err(_) => None,
+        }
+    }
+
+    /// Refuses voters of which a silent member may not know a majority. If all nodes that know them
+    /// were lost, that member would begin anew without waiting for them.
+    ///
+    /// If no member is silent, it records which members all of them know, for later commands.
+    pub(super) async fn check_known_voters(
+        &self,
+        voters: &Voters,
+        survey: &Survey,
+        all_members: &BTreeMap<Uuid, Voter>,
+        responders: &[&Voter],
+    ) -> Result<(), String> {
+        let data = self.0.data.get().ok_or("the node is starting")?;
+        let mut members = survey.possible_voters.iter();
+        let Some((_, silent)) = members.find(|(it, _)| !survey.states.contains_key(it)) else {
+            let mut known = survey.members.clone();
+            for responder in responders {
+                let list = self.list_of(responder).await.unwrap_or_default();
+                // A member that this node does not list yet was not asked.
+                let is_complete = list.keys().all(|store| all_members.contains_key(store));
+                known.retain(|store| is_complete && list.contains_key(store));
+            }
+            return data.record_known_members(known).await;
+        };
+        let known = data.known_members().await?;
+        // Version 0.2.0 kept no such record.
+        let is_known = |store| known.contains(&store) || (known.is_empty() && self.is_voter(store));
+        let unknown = voters.values().filter(|voter| !is_known(voter.store));
+        let unknown: Vec<&str> = unknown.map(|voter| voter.name.as_str()).collect();
+        if unknown.len() * 2 <= voters.len() {
+            return Ok(());
+        }
+        Err(format!(
+            "{silent} does not respond, and may not know the new members {}, which would be most \
+             of the voters. Connect it, or if it has stopped for good, remove it with \
+             `grapevine cluster forget`",
+            unknown.join(", ")
+        ))
     }
 
     /// Checks that the `responders` list no further member. It could be a voter that has joined
@@ -120,14 +163,15 @@ impl Leasing {
         for responder in responders {
             checks.push(async move {
                 loop {
-                    let call = Call::OtherMember(all_members.keys().copied().collect());
-                    let why = match self.call(responder, call, self.ask_timeout()).await {
-                        Ok(Response::OtherMember(None)) => return Ok(()),
-                        Ok(Response::OtherMember(Some(name))) => format!(
+                    let is_other = |(store, _): &(Uuid, String)| !all_members.contains_key(store);
+                    let list = self.list_of(responder).await;
+                    let why = match list.map(|list| list.into_iter().find(is_other)) {
+                        Some(None) => return Ok(()),
+                        Some(Some((_, name))) => format!(
                             "lists the member {name}, but this node does not; try again when \
                              `grapevine cluster wait` succeeds"
                         ),
-                        Ok(_) | Err(_) => "does not report its members".to_owned(),
+                        None => "does not report its members".to_owned(),
                     };
                     if Instant::now() >= deadline {
                         return Err(LeaseError::Refused(format!("{} {why}", responder.name)));

@@ -59,8 +59,8 @@ pub(super) enum Call {
     Data(Vec<u8>),
     /// Which proposals are recorded in your data?
     Proposals,
-    /// Do you list an unmetered member besides those with these stores?
-    OtherMember(BTreeSet<Uuid>),
+    /// Which unmetered members does the node list?
+    Members,
     /// Store the token floor of your groups in your data.
     RecordFloor,
 }
@@ -99,8 +99,8 @@ pub(super) enum Response {
     /// The node failed.
     Failed(String),
     Proposals(ProposalRecords),
-    /// The name of such a member.
-    OtherMember(Option<String>),
+    /// The names of these members, by their stores.
+    Members(BTreeMap<Uuid, String>),
 }
 
 /// A node's description of itself.

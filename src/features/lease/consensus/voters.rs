@@ -160,7 +160,11 @@ impl Leasing {
             let possible_voters = self.possible_voters(&all_members, &members).await;
             let now_ms = self.0.clock.unix_ms();
             let survey = survey(&members, possible_voters, &reports, fences.clone(), now_ms);
-            match bootstrap::plan(&request, &survey).map_err(LeaseError::Refused)? {
+            let plan = bootstrap::plan(&request, &survey).map_err(LeaseError::Refused)?;
+            let known =
+                self.check_known_voters(&request.voters, &survey, &all_members, &responders);
+            known.await.map_err(LeaseError::Refused)?;
+            match plan {
                 Plan::Reconfigure => {
                     let above = min_token.max(fences.greatest);
                     self.reconfigure(request, above).await?;
