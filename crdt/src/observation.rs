@@ -36,6 +36,12 @@ impl Observation {
         !self.has_read() && self.dots.is_empty()
     }
 
+    /// Returns the time of the latest value or increment that the client had read.
+    #[must_use]
+    pub const fn time(&self) -> Timestamp {
+        self.time
+    }
+
     /// Returns true if the client had read the entity, and not only written to it.
     pub(crate) fn has_read(&self) -> bool {
         !self.context.is_empty()

@@ -44,6 +44,11 @@ fn a_rejoin_does_not_clear_the_winner_of_a_register() {
     assert_eq!(run(27).err(), None);
 }
 
+#[test]
+fn an_offline_addition_to_a_set_is_later_than_all_that_its_client_had_read() {
+    assert_eq!(run(45).err(), None);
+}
+
 /// Like [`run`], with a fault.
 pub(crate) fn run_with(seed: u64, fault: Option<Fault>) -> Result<u64, String> {
     let mut world = World::new(seed, None, fault);

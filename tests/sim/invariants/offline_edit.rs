@@ -124,8 +124,7 @@ fn check_once(world: &World, decided: &DecidedEdit) -> Result<(), String> {
     let Some(dots) = world.history.decided.get(&decided.incoming.edit.id) else {
         return Ok(());
     };
-    // An evicted node that comes back treats everything that others hide as collected, also the
-    // traces of edits.
+    // A clearing also removes the traces of edits that it covers.
     let is_cleared = |dot: Dot| {
         let clearings = decided.entity.cells();
         let mut clearings = clearings.filter(|(key, _)| matches!(key, FieldKey::Clearing(_)));

@@ -64,6 +64,12 @@ impl OfflineOperation for Operation {
             let (rank, value) = match self {
                 Self::Add(bytes) => {
                     let generation = GenerationId::new(dot, context.time);
+                    // The additions that the client had read may be replaced here.
+                    let frontier = offline.frontier.max(Rank::at(observation.time()));
+                    let offline = OfflineWrite {
+                        frontier,
+                        ..*offline
+                    };
                     (offline.rank(&field), generation.value(bytes.clone()))
                 }
                 Self::Remove if !context.entity.is_visible() => {
