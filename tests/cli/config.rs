@@ -504,7 +504,11 @@ fn good_value(setting: &Setting, secret: &str) -> String {
         "http" | "peer" | "redis" | "advertise_http" | "advertise_peer" => "[::1]:0",
         "seeds" => "db.example:7901",
         "cluster_secret_file" => secret,
-        "compact_at_start" | "insecure" | "redis_allow_flush" | "redis_allow_set_nx_ttl" => "true",
+        "compact_at_start"
+        | "insecure"
+        | "new_cluster"
+        | "redis_allow_flush"
+        | "redis_allow_set_nx_ttl" => "true",
         "merge_cards" => "false",
         "audit_log" => "writes",
         "link" => "metered",

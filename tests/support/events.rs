@@ -15,7 +15,8 @@ pub(crate) struct Event {
 /// The events of a response, and the current position.
 pub(crate) struct Events {
     response: Response,
-    text: String,
+    /// A chunk can end within a character.
+    bytes: Vec<u8>,
     /// The id that a client would send to reconnect.
     pub(crate) last_id: Option<String>,
     /// The number of comments received, such as heartbeats.
@@ -35,7 +36,7 @@ impl Events {
         assert_eq!(content_type, "text/event-stream");
         Self {
             response,
-            text: String::new(),
+            bytes: Vec::new(),
             last_id: None,
             beats: 0,
         }
@@ -79,16 +80,14 @@ impl Events {
     )]
     async fn block(&mut self) -> Option<Option<Event>> {
         let block = loop {
-            if let Some((block, rest)) = self.text.split_once("\n\n") {
-                let (block, rest) = (block.to_owned(), rest.to_owned());
-                self.text = rest;
-                break block;
+            if let Some(end) = self.bytes.windows(2).position(|it| it == b"\n\n") {
+                let block = self.bytes.drain(..end + 2).take(end).collect();
+                break String::from_utf8(block).expect("events are text");
             }
             let chunk = tokio::time::timeout(DEADLINE, self.response.chunk());
             let chunk = chunk.await.expect("the stream sends a block in time");
             let chunk = chunk.ok().flatten()?;
-            self.text
-                .push_str(core::str::from_utf8(&chunk).expect("events are text"));
+            self.bytes.extend_from_slice(&chunk);
         };
         let (mut name, mut data) = ("message".to_owned(), None);
         for line in block.lines() {
