@@ -33,6 +33,8 @@ pub(super) struct CatchUp {
     pub(super) checkpoints: Arc<Checkpoints>,
     pub(super) driver: Driver,
     pub(super) known: watch::Receiver<Arc<KnownMembers>>,
+    /// True if the node has seeds, and had met its cluster before this start.
+    pub(super) expects_seeds: bool,
     /// With this token, the node has not caught up until it has a token.
     pub(super) first_token: Option<FirstToken>,
 }
@@ -90,8 +92,7 @@ impl CatchUp {
         let linked = |replica| reachable().any(|report| report.status.replica == replica);
         let silent = known.gossip.iter().filter(|peer| peer.alive);
         let silent = silent.filter(|peer| !linked(peer.replica)).count();
-        let waits_for_seeds = !self.store.snapshot().state().inventory().partial.is_empty();
-        let expected = waits_for_seeds || others.count() > 0 || !known.read;
+        let expected = self.expects_seeds || others.count() > 0 || !known.read;
         if silent > 0 || (expected && up().next().is_none()) {
             return Some("not connected yet to a peer that should be there".to_owned());
         }

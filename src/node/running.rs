@@ -158,11 +158,13 @@ impl NodeCore {
         store: Store,
         clock: Arc<dyn WallClock>,
     ) -> Result<Self, NodeError> {
-        if config.seeds.is_empty() || config.new_cluster {
+        let is_founder = config.seeds.is_empty() || config.new_cluster;
+        if is_founder {
             found_cluster(&store).await?;
         } else {
             expect_cluster(&store).await?;
         }
+        let expects_seeds = !is_founder && store.snapshot().state().has_met_cluster();
         let first_token = FirstToken::open(config, &store, &clock).await?;
         let hints = open_hints(config).await?;
         let peer_addr = addresses.peer_addr;
@@ -175,6 +177,7 @@ impl NodeCore {
             store: store.clone(),
             driver: driver.clone(),
             known: peering.known.clone(),
+            expects_seeds,
             first_token,
         };
         let metrics = NodeMetrics {

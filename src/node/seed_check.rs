@@ -74,8 +74,7 @@ impl SeedCheck {
     }
 
     fn is_needed(&self) -> bool {
-        let snapshot = self.store.snapshot();
-        snapshot.state().layout().is_none() && !snapshot.state().inventory().partial.is_empty()
+        !self.store.snapshot().state().has_met_cluster()
     }
 
     async fn run(self, status: watch::Sender<String>) {
@@ -102,8 +101,7 @@ impl SeedCheck {
             others.extend(nodes?);
         }
         let shared = self.seeds.iter().find(|seed| self.may_name_others(seed));
-        let has_met = self.store.snapshot().state().has_met_cluster();
-        if let Some(seed) = shared.filter(|_| others.is_empty() && !has_met) {
+        if let Some(seed) = shared.filter(|_| others.is_empty()) {
             return Err(format!("its seed {seed} leads only to this node so far"));
         }
         let founded = found_with_seeds(&self.store, &others).await;

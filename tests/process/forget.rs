@@ -52,7 +52,8 @@ async fn assert_merged(node: &NodeProcess) {
     let client = NodeClient::new(node.url());
     let get = async |path| client.get(path).await.expect(path);
     let keys = client.whole_list("/v1/kv").await.expect("a list");
-    assert_eq!(Vec::from_iter(keys.iter().map(|it| &it["key"])), ["stays"]);
+    let keys: Vec<_> = keys.iter().map(|it| &it["key"]).collect();
+    assert_eq!(keys, ["stays"]);
     assert_eq!(get("/v1/maps/m").await, json!({"b": 2}));
     let ada = get("/v1/contacts/ada").await;
     let fields = json!([ada["name"], ada["title"], ada["note"], ada["revived"]]);

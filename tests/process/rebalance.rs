@@ -244,3 +244,22 @@ async fn a_node_that_has_run_alone_hands_its_writes_to_the_owners_when_they_retu
     succeed(&new, &["cluster", "wait", "--members", "3"]).await;
     assert_eq!(count_keys(&new).await, 2 * KEYS);
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_node_that_learns_of_the_layout_from_a_bundle_can_still_export_its_writes() {
+    let directory = tempfile::tempdir().expect("a temporary directory");
+    let home = sharded(directory.path(), &["home"], "1").await.remove(0);
+    let (ship, file) = (
+        Start::new("ship", directory.path(), &[]),
+        directory.path().join("bundle"),
+    );
+    text_of(&home.url(), &["bundle", "export", "-o", text(&file)]);
+    let (home, ship) = (home.terminate().alone(), NodeProcess::start(ship));
+    text_of(&ship.url(), &["kv", "put", "log", "calm"]);
+    text_of(&ship.url(), &["bundle", "import", text(&file)]);
+    text_of(&ship.url(), &["bundle", "export", "-o", text(&file)]);
+    drop(ship);
+    let home = NodeProcess::start(home);
+    text_of(&home.url(), &["bundle", "import", text(&file)]);
+    assert_eq!(count_keys(&home).await, KEYS + 1);
+}

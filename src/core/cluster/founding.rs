@@ -11,9 +11,7 @@ use std::{
 };
 
 use grapevine_crdt::{FieldKey, ReplicaId, Value};
-use grapevine_model::{
-    ClusterMark, Collection, EntityId, PartitionId, PartitionSet, Transition, register_cell,
-};
+use grapevine_model::{ClusterMark, Collection, EntityId, PartitionId, register_cell};
 use grapevine_store::{Edit, Store, StoreError, WriteError};
 use grapevine_util::codec;
 
@@ -28,33 +26,22 @@ pub async fn expect_cluster(store: &Store) -> Result<(), StoreError> {
     if state.partition(member_list).vector.is_empty() {
         store
             .apply_all(vec![ClusterMark::New.to_op(member_list)])
-            .await?;
+            .await
     } else if state.cluster_mark() == ClusterMark::Missing {
-        mark_founded(store).await?;
+        // The data is from version 0.2.0.
+        mark_founded(store).await
+    } else {
+        Ok(())
     }
-    // The seeds may lead to a sharded cluster, also if this node has first run without them.
-    let is_new = state.cluster_mark() == ClusterMark::New || is_alone(store)?;
-    if is_new && state.layout().is_none() {
-        store
-            .transition(PartitionSet::USER, Transition::MarkPartial)
-            .await?;
-    }
-    Ok(())
 }
 
 /// Founds a cluster with the data of this node. Changes nothing if it has one.
 pub async fn found_cluster(store: &Store) -> Result<(), StoreError> {
-    let state = store.snapshot().state().clone();
-    if state.layout().is_none() {
-        store
-            .transition(state.inventory().partial, Transition::MarkWhole)
-            .await?;
-    }
     // With this mark, it may still have to get the access tokens of an existing cluster.
-    if state.cluster_mark() != ClusterMark::Founded {
-        mark_founded(store).await?;
+    if store.snapshot().state().cluster_mark() == ClusterMark::Founded {
+        return Ok(());
     }
-    Ok(())
+    mark_founded(store).await
 }
 
 /// Records that the store has the members and the access tokens of its cluster.
@@ -131,15 +118,6 @@ async fn record_seeds(store: &Store, seeds: &BTreeSet<ReplicaId>) -> Result<(), 
     };
     let written = store.write(records_id(), put).await;
     written.map_err(|WriteError::Store(error)| error)
-}
-
-/// Returns true if the member list has no trace of another store.
-fn is_alone(store: &Store) -> Result<bool, StoreError> {
-    let (list, ours) = (
-        MemberList::new(store.clone()).read()?,
-        store.identity().store_id,
-    );
-    Ok(list.evictions.is_empty() && list.members.values().all(|it| it.store_id == ours))
 }
 
 fn records_id() -> EntityId {

@@ -8,8 +8,8 @@
 //!    Purge
 //! ```
 //!
-//! Without a layout, every partition is present. Those of the system always are. On a new node with
-//! seeds, the partitions of user data begin as [`Presence::Partial`].
+//! Without a layout, every partition is present. Those of the system always are. If the first layout of
+//! a node does not name it, its partitions of user data become [`Presence::Partial`].
 
 use grapevine_crdt::VersionVector;
 use serde::{Deserialize, Serialize};
@@ -28,8 +28,8 @@ pub enum Presence {
     Deleting,
     /// The node has no rows of the partition.
     Absent,
-    /// The partition is present, but may have only the writes of a new node. With a layout, the
-    /// node is no replica of it (invariant 31).
+    /// The partition is present, but may have only the writes of a new node. The node is no
+    /// replica of it (invariant 31).
     Partial,
 }
 
@@ -79,12 +79,6 @@ impl Inventory {
                 self.partial.insert(partition);
             }
         }
-    }
-
-    /// Returns the partitions that the node has in full.
-    #[must_use]
-    pub fn whole(&self) -> PartitionSet {
-        self.present.difference(self.partial)
     }
 
     /// Returns the partitions without any row.

@@ -3,7 +3,7 @@
 use std::{os::unix::fs::MetadataExt as _, path::PathBuf, sync::Arc, time::Duration};
 
 use grapevine_crdt::{FieldCell, ReplicaId, Timestamp};
-use grapevine_model::{Claim, CommitRecord, EntityId, Op, PartitionSet, Schema, Transition};
+use grapevine_model::{CommitRecord, EntityId, Op, Schema};
 use grapevine_telemetry::{
     metrics::{Exposition, to_f64},
     traces::WriteSpans,
@@ -333,17 +333,6 @@ impl Store {
         self.send(Box::new(PeerOperation::new(op, announced, reply)))
             .await?;
         Ok(outcome)
-    }
-
-    /// Applies the same transition to each of `partitions`, and waits until that is durable.
-    pub async fn transition(
-        &self,
-        partitions: PartitionSet,
-        transition: Transition,
-    ) -> Result<(), StoreError> {
-        let op = |partition| Op::from_claim(partition, Claim::Transition(transition.clone()));
-        let ops = partitions.iter().map(op).collect();
-        self.apply_all(ops).await
     }
 
     /// Applies operations that have no timestamps, and waits until all are durable.

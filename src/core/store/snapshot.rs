@@ -54,8 +54,16 @@ impl Snapshot {
 
     /// Returns [`StoreError::NotReplica`] unless the snapshot has all of `partitions` in full.
     pub fn require(&self, partitions: PartitionSet) -> Result<(), StoreError> {
-        let missing = partitions.difference(self.state.served()).iter().next();
+        let missing = partitions.difference(self.state.whole()).iter().next();
         missing.map_or(Ok(()), |partition| Err(StoreError::NotReplica(partition)))
+    }
+
+    /// Like [`Self::require`], for sync. That also reads a partial partition.
+    pub fn require_present(&self, partition: PartitionId) -> Result<(), StoreError> {
+        let is_present = self.state.present().contains(partition);
+        is_present
+            .then_some(())
+            .ok_or(StoreError::NotReplica(partition))
     }
 
     /// Returns the number of the last group in the snapshot. In one open store, a later snapshot

@@ -68,14 +68,10 @@ impl State {
         self.inventory.present
     }
 
-    /// Returns the partitions from which this node may serve requests. Without a layout, it serves
-    /// what it has. With one, it must be a replica.
+    /// Returns the partitions that this node has in full, and from which it may serve requests.
     #[must_use]
-    pub fn served(&self) -> PartitionSet {
-        match self.layout() {
-            Some(_) => self.inventory.whole(),
-            None => self.inventory.present,
-        }
+    pub fn whole(&self) -> PartitionSet {
+        self.inventory.present.difference(self.inventory.partial)
     }
 
     /// Returns the cluster mark of the member list.

@@ -54,6 +54,7 @@ async fn assert_claims_nothing(operator: &Operator, node: &NodeProcess) {
         (Method::POST, "/v1/cluster/leave"),
         (Method::GET, "/v1/backup"),
         (Method::GET, "/v1/leases"),
+        (Method::GET, "/v1/cluster/layout"),
         (Method::GET, "/v1/cluster/convergence?live=true&wait=1s"),
     ] {
         let refusal = client.bytes(method, path, None).await.expect_err(path).0;

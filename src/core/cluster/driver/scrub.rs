@@ -55,7 +55,7 @@ async fn scrub_partition(shared: &Arc<Shared>, partition: PartitionId) -> Result
         let store = shared.store.clone();
         let read = spawn_blocking(move || {
             let snapshot = store.snapshot();
-            snapshot.require(partition.into())?;
+            snapshot.require_present(partition)?;
             scrub(&*snapshot, partition, after.as_ref(), MAX_SCRUBBED_A_STEP)
         });
         let ScrubPage { damaged, next } = match read.await.unwrap_or(Err(StoreError::Closed)) {

@@ -96,10 +96,7 @@ fn read_page(
     damaged: &mut Vec<EntityId>,
 ) -> anyhow::Result<Frame> {
     let snapshot = shared.store.snapshot();
-    // Peers also pull a partial partition, which clients cannot read.
-    if !snapshot.state().present().contains(request.partition()) {
-        return Err(StoreError::NotReplica(request.partition()).into());
-    }
+    snapshot.require_present(request.partition())?;
     let message = read(&snapshot, request, damaged)?;
     Ok(Frame::encode(&message)?)
 }

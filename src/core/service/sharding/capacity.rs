@@ -57,7 +57,7 @@ impl Call for CapacityCall {
     async fn run(self, service: &Service) -> Result<Capacity, ServiceError> {
         let members = service.cluster.members().await.into_iter();
         let relayed = members.filter(|it| it.alive && matches!(it.route, Route::Relayed(_)));
-        let present = service.store.snapshot().state().inventory().whole();
+        let present = service.store.snapshot().state().whole();
         Ok(Capacity {
             present: present.intersection(PartitionSet::USER),
             layout: service.stored_layout().map(|stored| stored.id),

@@ -26,6 +26,7 @@ impl Service {
     ) -> BoxFuture<'a, Result<ClusterLayout, ServiceError>> {
         Box::pin(async move {
             caller.check_sees_cluster()?;
+            self.require_cluster()?;
             let entries = self.member_entries().await?;
             let mut layout = match self.router.map() {
                 Some(map) => self.sharded_layout(&map, entries).await,

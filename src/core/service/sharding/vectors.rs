@@ -80,7 +80,7 @@ impl Call for VectorsCall {
 
 impl VectorsCall {
     fn compare(&self, state: &State) -> VectorsResponse {
-        let absent = self.partitions.difference(state.served());
+        let absent = self.partitions.difference(state.whole());
         let requested = self.partitions.iter().zip(&self.fingerprints);
         let changed = requested.filter_map(|(id, theirs)| {
             let ours = state.partition(id);

@@ -103,9 +103,14 @@ impl Export {
         header: BundleHeader,
         since: Cut,
     ) -> Result<Self, BundleError> {
-        let partitions = source.snapshot().state().served();
+        let state = source.snapshot().state().clone();
+        // A bundle passes on the writes of partial partitions. A backup would pass for a copy.
+        let partitions = match source {
+            ExportSource::Live(_) => state.present(),
+            ExportSource::Snapshot(_) => state.whole(),
+        };
         let header = BundleHeader {
-            is_full: since == Cut::default(),
+            is_full: since == Cut::default() && partitions == state.whole(),
             partitions,
             ..header
         };
@@ -138,7 +143,7 @@ impl Export {
         };
         let snapshot = self.source.snapshot();
         // The header lists the partition, so it would count as empty after a release.
-        snapshot.require(id.into())?;
+        snapshot.require_present(id)?;
         let head = PartitionHead::new(snapshot.state(), id, self.since.vector(id));
         if let Some(head) = head {
             self.open = Some(OpenPartition {

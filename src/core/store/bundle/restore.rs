@@ -19,7 +19,7 @@ use std::{
     sync::Arc,
 };
 
-use grapevine_model::{PartitionSet, Schema, Transition};
+use grapevine_model::{Claim, Op, PartitionSet, Schema, Transition};
 use grapevine_util::clock::WallClock;
 use tokio::runtime::Handle;
 
@@ -150,16 +150,24 @@ fn create_store(
     // A new store has no evictions and imports everything.
     let import_result = importer.import(input, &mut |_| Ok(Admission::Merge));
     let result = import_result.map_err(RestoreError::from);
-    let result = result.and_then(|_| Ok(release_others(&store, header.partitions)?));
+    let result = result.and_then(|_| Ok(set_presence(&store, header)?));
     let result = result.and_then(|()| finish(&store));
     Handle::current().block_on(store.close());
     result
 }
 
-/// A new store has all partitions. Those that the backup lacks must not count as empty.
-fn release_others(store: &Store, listed: PartitionSet) -> Result<(), StoreError> {
-    let others = PartitionSet::USER.difference(listed);
-    Handle::current().block_on(store.transition(others, Transition::Release(None)))
+/// Makes the store a replica of exactly the partitions that the backup has in full. Those that it
+/// lacks must not count as empty.
+fn set_presence(store: &Store, header: &BundleHeader) -> Result<(), StoreError> {
+    let ops = PartitionSet::USER.iter().filter_map(|partition| {
+        let transition = if header.partitions.contains(partition) {
+            header.is_full.then_some(Transition::MarkWhole)?
+        } else {
+            Transition::Release(None)
+        };
+        Some(Op::from_claim(partition, Claim::Transition(transition)))
+    });
+    Handle::current().block_on(store.apply_all(ops.collect()))
 }
 
 /// Moves the files to their place, the write-ahead log last: without it, `data.redb` does not open.
@@ -177,7 +185,7 @@ fn install_files(partial: &Path, directory: &Path) -> io::Result<()> {
 mod tests {
     use std::convert::Infallible;
 
-    use grapevine_crdt::LwwMap;
+    use grapevine_crdt::{LwwMap, Timestamp};
     use grapevine_model::{Collection, EntityId, Outcome, PartitionId};
     use grapevine_util::clock::SystemClock;
     use tokio::task::spawn_blocking;

@@ -8,7 +8,7 @@
 use std::time::{Duration, Instant};
 
 use grapevine_crdt::{ReplicaId, Timestamp};
-use grapevine_model::{Claim, Op, Transition};
+use grapevine_model::{Claim, Op, PartitionSet, Transition};
 use tokio::sync::oneshot;
 use uuid::Uuid;
 
@@ -186,6 +186,23 @@ fn overclaims(op: &Op, write_batch: &WriteBatch<'_, Snapshot>, incarnation: &Inc
     }
 }
 
+/// Makes the partitions partial if the first layout of a store does not name it. It was no member
+/// when the data was spread, so it may have only its own writes (invariant 31). This happens in the
+/// commit that stores the layout, so the node never passes for a replica.
+fn adopt_first_layout(
+    write_batch: &mut WriteBatch<'_, Snapshot>,
+    store: Uuid,
+) -> Result<(), StoreError> {
+    let layout = write_batch.state().layout();
+    if layout.is_some_and(|stored| stored.layout.member(store).is_none()) {
+        for partition in PartitionSet::USER.iter() {
+            let op = Op::from_claim(partition, Claim::Transition(Transition::MarkPartial));
+            write_batch.apply(op, Timestamp::ZERO)?;
+        }
+    }
+    Ok(())
+}
+
 impl QueuedWrite for PeerOperation {
     fn decide(
         &mut self,
@@ -211,7 +228,11 @@ impl QueuedWrite for PeerOperation {
                 return;
             }
         }
+        let had_layout = write_batch.state().layout().is_some();
         self.decided = write_batch.apply_as(op, self.announced, || incarnation.begin());
+        if !had_layout && let Err(error) = adopt_first_layout(write_batch, incarnation.store_id) {
+            self.decided = Err(error);
+        }
     }
 
     fn is_local(&self) -> bool {

@@ -88,8 +88,6 @@ impl Engine {
         }
         if self.shards.layout.is_some() {
             self.move_partitions(step);
-        } else if !self.shards.inventory.partial.is_empty() {
-            self.complete_partial(step);
         }
     }
 

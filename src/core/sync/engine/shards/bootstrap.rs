@@ -81,20 +81,15 @@ impl Engine {
         }
     }
 
-    /// Makes the partial partitions whole that lack nothing any more (invariant 31). In a cluster
-    /// without a layout these are all, because a new node is then like any node that lags.
-    pub(in crate::engine) fn complete_partial(&mut self, step: &mut Step<'_>) {
+    /// Makes the partial partitions whole that lack nothing any more (invariant 31).
+    pub(super) fn complete_partial(&mut self, step: &mut Step<'_>) {
         let partial = (self.shards.inventory.partial).difference(self.shards.committing);
         if partial.is_empty() || step.now.monotonic_ms < self.shards.retry_ms {
             return;
         }
-        let whole = match self.shards.layout {
-            Some(_) => self
-                .copied_from_replicas(step)
-                .union(self.accepted_losses()),
-            None if self.has_met_member(step.view) => partial,
-            None => return,
-        };
+        let whole = self
+            .copied_from_replicas(step)
+            .union(self.accepted_losses());
         for partition in partial.intersection(whole).iter() {
             self.commit_transition(step, partition, Transition::MarkWhole);
         }
