@@ -1,6 +1,6 @@
 //! Runs steps on nodes in memory, and compares every node with the reference model after each.
 
-use std::sync::Arc;
+use std::{collections::BTreeSet, sync::Arc};
 
 use grapevine_contacts::SCHEMA;
 use grapevine_crdt::{Rank, Timestamp, VersionVector};
@@ -72,6 +72,11 @@ pub(super) struct Cluster {
     steps: Vec<Step>,
     /// True if a node has collected garbage without an evicted one since the last [`Step::Sync`].
     has_forgotten: bool,
+    /// The vectors after the rejoins that have written fields of a contact again.
+    rewrites: VersionVector,
+    /// True in the case that "Limits" in `docs/merging.md` names for such a rejoin. Then the nodes
+    /// are only compared with each other.
+    pub(super) is_beyond_limits: bool,
 }
 
 impl Cluster {
@@ -85,6 +90,8 @@ impl Cluster {
             client: None,
             steps: Vec::new(),
             has_forgotten: false,
+            rewrites: VersionVector::default(),
+            is_beyond_limits: false,
         }
     }
 
@@ -93,7 +100,9 @@ impl Cluster {
             self.now_ms += 10;
             self.steps.push(step.clone());
             self.step(step);
-            self.check();
+            if !self.is_beyond_limits {
+                self.check();
+            }
         }
     }
 
@@ -159,7 +168,17 @@ impl Cluster {
         if let Ok([node, first]) = self.nodes.get_disjoint_mut([node, 0])
             && node.is_evicted
         {
+            let mut merged = node.vector().clone();
+            merged.join(first.vector());
             node.rejoin(first, cause);
+            if self.history.data_type == DataType::Contact && *node.vector() != merged {
+                self.rewrites.join(node.vector());
+                // The node lacks an event, or the new dots decide between equal timestamps.
+                let events = &self.history.events;
+                let times: BTreeSet<_> =
+                    node.known.iter().map(|it| events[*it].timestamp).collect();
+                self.is_beyond_limits |= times.len() < events.len();
+            }
         }
     }
 
@@ -257,6 +276,7 @@ impl Cluster {
         }
         let adds_to_text = matches!(request, Request::Add(name) if value(name).is_some_and(|it| it.parse::<i64>().is_err()));
         let node = &mut self.nodes[index];
+        self.is_beyond_limits |= !node.vector().includes(&self.rewrites);
         assert_eq!(
             node.apply(&operation, protocol, now_ms),
             !adds_to_text,

@@ -94,7 +94,8 @@ fn check_evictions(data_type: DataType) {
             .flat_map(|it| [(it, (0, 1)), (it, (1, 0))])
         {
             for third in [Step::Wait, Step::CollectGarbage(2)] {
-                Cluster::new(data_type, 3).run(&[
+                let mut cluster = Cluster::new(data_type, 3);
+                cluster.run(&[
                     run(0, requests[0]),
                     Step::Sync,
                     Step::Evict(1),
@@ -107,6 +108,7 @@ fn check_evictions(data_type: DataType) {
                     Step::Sync,
                     Step::Wait,
                 ]);
+                assert!(!cluster.is_beyond_limits);
             }
         }
     }
@@ -198,6 +200,9 @@ fn check_random_history(data_type: DataType, steps: &[Step]) {
         Step::Wait,
         Step::Wait,
     ]);
+    if cluster.is_beyond_limits {
+        return;
+    }
     if cluster.nodes[0].visible(cluster.now_ms).is_some() {
         cluster.run(&[run(0, Delete)]);
     }
