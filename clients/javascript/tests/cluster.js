@@ -50,6 +50,7 @@ export class Cluster {
     const node = new Node(name, ["--data", join(this.directory, name), ...secret, ...seeds, ...settings]);
     await node.start();
     this.nodes.push(node);
+    await until(async () => (await fetch(`${node.url}/readyz`)).ok, `${name} has met its cluster`);
     return node;
   }
 
