@@ -5,10 +5,10 @@
 use std::{collections::BTreeSet, net::SocketAddr, time::Duration};
 
 use futures_util::future::join_all;
-use grapevine_cluster::{driver::Driver, found_with_seeds};
+use grapevine_cluster::{MemberList, driver::Driver, found_with_seeds};
 use grapevine_config::NodeConfig;
 use grapevine_crdt::ReplicaId;
-use grapevine_store::Store;
+use grapevine_store::{Store, StoreError};
 use tokio::{
     net::lookup_host,
     sync::watch,
@@ -102,10 +102,22 @@ impl SeedCheck {
         }
         let shared = self.seeds.iter().find(|seed| self.may_name_others(seed));
         if let Some(seed) = shared.filter(|_| others.is_empty()) {
-            return Err(format!("its seed {seed} leads only to this node so far"));
+            // Some resolvers return only one address of a name. The other nodes then come here.
+            others = self.joined_nodes().map_err(|error| error.to_string())?;
+            if others.is_empty() {
+                return Err(format!("its seed {seed} leads only to this node so far"));
+            }
         }
         let founded = found_with_seeds(&self.store, &others).await;
         founded.map_err(|error| error.to_string())
+    }
+
+    /// Returns the other members that check their seeds, which metered ones do not.
+    fn joined_nodes(&self) -> Result<BTreeSet<ReplicaId>, StoreError> {
+        let this_store = self.store.identity().store_id;
+        let mut members = MemberList::new(self.store.clone()).read()?.members;
+        members.retain(|_, member| member.store_id != this_store && !member.metered);
+        Ok(members.into_keys().collect())
     }
 
     /// Returns the other nodes that a seed leads to. All its addresses of IPv4, or all those of

@@ -143,6 +143,21 @@ async fn a_node_founds_a_cluster_alone_if_it_is_its_own_seed_or_the_operator_say
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn new_nodes_found_a_cluster_if_their_shared_name_leads_to_only_one_of_them() {
+    let operator = Operator::new(&[]);
+    let mut start = operator.node("pod-0", &[], &[]);
+    let seeds = [start.peer.replace("127.0.0.1", "127.1")];
+    start.seeds = seeds.to_vec();
+    let first = NodeProcess::start(start);
+    until_unmet(&first, "leads only to this node").await;
+    let second = operator.start("pod-1", &[], &seeds);
+    for node in [&first, &second] {
+        until_ready(node).await;
+        assert_eq!(put(node, "2").await, 204);
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_node_meets_its_cluster_by_the_bundle_of_a_node_that_has_met_it() {
     let operator = Operator::new(SECRET);
     let seeds = [unused_address().to_string()];
