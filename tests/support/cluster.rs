@@ -34,12 +34,12 @@ pub(crate) fn three(nodes: &[NodeProcess]) -> [NodeClient; 3] {
     clients(nodes).try_into().expect("there are three")
 }
 
-/// Waits until every node sees all nodes alive.
+/// Waits until every node has met the cluster and sees all nodes alive.
 pub(crate) async fn all_see_all(nodes: &[NodeClient]) {
     for node in nodes {
         until("all members on every node", async || {
             let cluster = node.get("/v1/cluster").await?;
-            if alive(&cluster).count() == nodes.len() {
+            if cluster["node"]["unmet"].is_null() && alive(&cluster).count() == nodes.len() {
                 return Ok(());
             }
             Err(RequestError(cluster.to_string()))

@@ -189,21 +189,27 @@ pub(crate) fn root(node: &Node) -> Root {
     node.store().snapshot().state().root()
 }
 
-/// Waits until all nodes hold the same data.
+fn has_met_cluster(node: &Node) -> bool {
+    node.store().snapshot().state().has_met_cluster()
+}
+
+/// Waits until all nodes hold the same data, and all or none have met their cluster.
 pub(crate) async fn all_equal(nodes: &[&Node]) {
     eventually("equal roots", async || {
-        let first = root(nodes[0]);
-        nodes.iter().all(|node| root(node) == first).then_some(())
+        let state = |node| (root(node), has_met_cluster(node));
+        let first = state(nodes[0]);
+        nodes.iter().all(|node| state(node) == first).then_some(())
     })
     .await;
 }
 
-/// Waits until `node` sees exactly `names`, all alive.
+/// Waits until `node` sees exactly `names`, all alive. Unless it is alone, it has met its cluster.
 pub(crate) async fn sees_alive(node: &Node, names: &[&str]) -> Vec<MemberStatus> {
     eventually("members that are alive", async || {
         let members = node.cluster().members().await;
         let found: Vec<_> = members.iter().map(|member| member.name.as_str()).collect();
-        (found == names && members.iter().all(|member| member.alive)).then_some(members)
+        let all_alive = found == names && members.iter().all(|member| member.alive);
+        (all_alive && (names.len() == 1 || has_met_cluster(node))).then_some(members)
     })
     .await
 }
