@@ -2,7 +2,7 @@
 //! A value that only this node had is later than all that was collected, because a tombstone that
 //! another node still holds could win over an earlier one.
 
-use grapevine_crdt::{FieldKey, Value};
+use grapevine_crdt::{Dot, FieldKey, Value};
 use grapevine_model::{CellName, Claim, Collection, Rejoin};
 
 use super::{Invariant, Observation, fault_test::assert_finds};
@@ -41,6 +41,12 @@ fn check_contents(stored: &PartitionContents, rejoin: &Rejoin) -> Result<(), Str
         }
         let theirs = rejoin.stored.iter().find(|(stored, _)| stored == id);
         let theirs: &[CellName] = theirs.map_or(&[], |(_, names)| names);
+        // A clearing of all collected writes leaves none that could win, on any node.
+        let is_cleared = entity.clearings().any(|cleared| {
+            let mut collected = rejoin.frontier.vector.iter();
+            collected.all(|(replica, seq)| cleared.covers(Dot::new(replica, seq)))
+        });
+        let is_exposed = entity.is_visible() && !is_cleared;
         for (key, cell) in entity.cells() {
             let dot = cell.dot;
             if theirs.contains(&CellName::new(key, cell)) {
@@ -60,7 +66,7 @@ fn check_contents(stored: &PartitionContents, rejoin: &Rejoin) -> Result<(), Str
             let wins = entity
                 .field(key)
                 .is_some_and(|field| field.winner().dot == dot);
-            if can_lose && wins && entity.is_visible() && cell.rank <= rejoin.frontier.rank {
+            if can_lose && wins && is_exposed && cell.rank <= rejoin.frontier.rank {
                 return Err(format!(
                     "the peer does not know {dot:?} of {id}, and its time was not raised"
                 ));

@@ -93,3 +93,13 @@ fn each_partition_ends_on_its_owners_with_exactly_the_durable_writes() {
 fn a_release_that_waits_through_a_failed_commit_sees_the_write_before_it() {
     assert_eq!(run(3790).err(), None);
 }
+
+#[test]
+fn a_revived_contact_keeps_the_times_of_its_fields_and_the_nodes_agree() {
+    assert_eq!(run(828).err(), None);
+}
+
+#[test]
+fn an_evicted_node_returns_after_it_collected_checkpoints_alone() {
+    assert_eq!(run(945).err(), None);
+}

@@ -202,6 +202,9 @@ impl Engine {
         // A peer that is behind our GC frontier would bring back what was collected here.
         let lacks = Self::lacks_our_frontier(step.view, partition, &page.vector);
         if lacks && self.config.rules.checks_frontier_of_pulls {
+            if partition == PartitionId::checkpoints() {
+                self.on_refused_horizon(sender, id, &page);
+            }
             self.record_vector(step, sender, partition, vector);
             self.give_up(id);
             self.end_confirmation(step, sender, partition, false);

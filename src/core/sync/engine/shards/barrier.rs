@@ -5,9 +5,9 @@
 //! the id of the next one.
 
 use grapevine_crdt::ReplicaId;
-use grapevine_model::PartitionId;
+use grapevine_model::{DeltaPage, PartitionId};
 
-use crate::engine::{core::Engine, peer::PullReason, step::Step};
+use crate::engine::{core::Engine, peer::PullReason, state::evictions::Relation, step::Step};
 
 impl Engine {
     pub(super) fn has_passed(
@@ -41,6 +41,28 @@ impl Engine {
             self.begin_pull(step, replica, checkpoints, PullReason::Gap);
         }
         false
+    }
+
+    /// Handles a page of checkpoints from a peer that is behind our GC frontier, so it is refused.
+    ///
+    /// Usually the peer then rejoins from this node. But it does not while this node is evicted, and
+    /// our return waits for its horizon. So this node rejoins the checkpoints, until a pull shows
+    /// that it lacks none.
+    pub(in crate::engine) fn on_refused_horizon(
+        &mut self,
+        replica: ReplicaId,
+        pull_id: u64,
+        page: &DeltaPage,
+    ) {
+        let checkpoints = PartitionId::checkpoints();
+        if self.relation(replica) != Relation::WeRejoin {
+            return;
+        }
+        if !page.entities.is_empty() || page.next.is_some() {
+            self.forget_rejoined(checkpoints);
+        } else if let Some(peer) = self.peers.up(replica) {
+            peer.completed.insert(checkpoints, pull_id);
+        }
     }
 
     /// Lets the transfers go on that wait for a horizon.
