@@ -27,7 +27,7 @@ struct Bootstrap {
     /// The voters of a group that all nodes know at the start.
     voters: &'static [usize],
     commands: Vec<CommandLine>,
-    /// What can happen to node 0.
+    /// The loss that node 0 can have.
     loss: Option<Loss>,
     fault: Option<Fault>,
 }
