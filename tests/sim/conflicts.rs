@@ -3,7 +3,7 @@
 //! cells say.
 
 use grapevine_contacts::{Conflict, conflicts::conflicts};
-use grapevine_crdt::{Dot, Entity, FieldKey, Value};
+use grapevine_crdt::{Dot, Entity, FieldCell, FieldKey, Value};
 use grapevine_model::{Collection, EntityId};
 use grapevine_store::read_entity;
 
@@ -84,7 +84,13 @@ impl World {
                 | FieldKey::ForgottenRequests => false,
             });
             let seen = self.history.seen.get(&(partition, *by));
-            *by != dot && concerns && seen.is_some_and(|seen| seen.knew(dot))
+            // A rejoin writes removed values again, together with their removal.
+            let is_rewritten = |dot| self.history.rewritten.contains(&(partition, dot));
+            let names_it =
+                |it: &FieldCell| matches!(&it.cell.value, Value::Dots(dots) if dots.covers(dot));
+            let knew = seen.is_some_and(|seen| seen.knew(dot))
+                || (is_rewritten(dot) && is_rewritten(*by) && cells.iter().any(names_it));
+            *by != dot && concerns && knew
         })
     }
 }

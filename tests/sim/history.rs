@@ -30,6 +30,8 @@ pub(crate) struct History {
     pub(crate) decided: BTreeMap<Uuid, Vec<Dot>>,
     /// The dots given to offline edits, whether they became durable or not.
     pub(crate) offline_edit: BTreeSet<(PartitionId, Dot)>,
+    /// The writes that a rejoin has made, and no client.
+    pub(crate) rewritten: BTreeSet<(PartitionId, Dot)>,
     /// What the writer of each write had seen.
     pub(crate) seen: BTreeMap<(PartitionId, Dot), WriterContext>,
     /// For each node the greatest timestamp that it gave to a write, in all its incarnations.
@@ -74,6 +76,7 @@ impl History {
         context: &VersionVector,
     ) {
         let dot = cell.cell.dot;
+        self.rewritten.insert((partition, dot));
         // No client made this write: it has seen what its cells say.
         let seen = self.seen.entry((partition, dot)).or_default();
         seen.tell(cell.cell.seen.iter());

@@ -4,7 +4,7 @@
 //! entity is collected. Of a counter, only records of requests are collected, and its value stays.
 
 use grapevine_crdt::{Dot, Entity, FieldCell, PnCounter};
-use grapevine_model::{Claim, Collection, EntityId};
+use grapevine_model::{Claim, Collection, EntityId, PartitionId};
 use grapevine_store::read_entity;
 
 use super::{Invariant, Observation, fault_test::assert_finds};
@@ -89,6 +89,7 @@ fn check_entity(
         if !state.vector.covers(dot)
             && let Some(unseen) = unseen
             && !world.is_evicted(node, dot.replica)
+            && !is_only_on_evicted(world, node, partition, dot)
         {
             return Err(format!(
                 "{unseen:?} were collected, which the writer of {dot:?} had not seen"
@@ -96,6 +97,18 @@ fn check_entity(
         }
     }
     Ok(())
+}
+
+/// Returns true if all copies of a write are on stores that `collector` has evicted. Its writer can
+/// still be a member: it has released the partition after the owners had the write.
+fn is_only_on_evicted(world: &World, collector: usize, partition: PartitionId, dot: Dot) -> bool {
+    let evictions = world.evictions(collector);
+    let nodes = world.nodes.iter();
+    let mut copies = nodes
+        .filter(|node| node.state.partition(partition).vector.covers(dot))
+        .peekable();
+    copies.peek().is_some()
+        && copies.all(|node| evictions.iter().any(|(_, store, _)| *store == node.store))
 }
 
 fn cells(entity: &Entity) -> Vec<FieldCell> {

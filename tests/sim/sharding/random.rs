@@ -103,3 +103,13 @@ fn a_revived_contact_keeps_the_times_of_its_fields_and_the_nodes_agree() {
 fn an_evicted_node_returns_after_it_collected_checkpoints_alone() {
     assert_eq!(run(945).err(), None);
 }
+
+#[test]
+fn a_revived_contact_is_hidden_again_when_its_reviving_edit_is_deleted() {
+    assert_eq!(run(3119).err(), None);
+}
+
+#[test]
+fn a_write_that_only_an_evicted_owner_has_merges_after_a_collection() {
+    assert_eq!(run(3249).err(), None);
+}
