@@ -55,14 +55,16 @@ async fn write_until_full(node: &NodeClient) -> Vec<String> {
     let mut acknowledged = Vec::new();
     loop {
         let before = acknowledged.len();
-        acknowledged.extend(write_until_refused(node, before).await);
-        until("an empty memtable", async || {
+        // A node that has space again does not flush a small memtable.
+        let more = until("space, or an empty memtable", async || {
             let metrics = node.bytes(Method::GET, "/metrics", None).await?;
             let metrics = String::from_utf8_lossy(&metrics).into_owned();
-            let is_empty = metrics.contains("grapevine_store_memtable_rows 0");
-            is_empty.then_some(()).ok_or(RequestError(String::new()))
-        })
-        .await;
+            let is_flushed = metrics.contains("grapevine_store_memtable_rows 0");
+            let more = write_until_refused(node, before).await;
+            let is_done = is_flushed || !more.is_empty();
+            is_done.then_some(more).ok_or(RequestError(String::new()))
+        });
+        acknowledged.extend(more.await);
         if acknowledged.len() == before {
             return acknowledged;
         }

@@ -84,17 +84,23 @@ async fn dbsize_leaves_out_keys_that_have_expired() {
 #[tokio::test]
 async fn another_client_writes_between_the_commands_of_a_pipeline_on_a_large_map() {
     const COMMANDS: usize = 12;
+    const MAX_PIPELINES: usize = 100;
     let world = world().await;
     let (mut client, mut other) = (connect(&world).await, connect(&world).await);
     let large = serde_json::json!({ "large": "x".repeat(1 << 20) });
     send(world.request(0, "", "PUT", "/v1/maps/map").json(&large)).await;
     let pipeline = "HINCRBY map count 1\r\n".repeat(COMMANDS);
-    client.send(pipeline.as_bytes()).await;
-    let mut seen = 0;
-    while !(1..COMMANDS).contains(&seen) {
-        let reply = other.request("HINCRBY map count 0").await;
-        seen = reply[1..].trim().parse().expect("the reply is a number");
-        assert!(seen < COMMANDS, "the pipeline was one commit");
+    // On a busy machine, a pipeline can end before the other client has sent its command.
+    for sent in (1..=MAX_PIPELINES).map(|pipelines| pipelines * COMMANDS) {
+        client.send(pipeline.as_bytes()).await;
+        let mut count = 0;
+        while count < sent {
+            let reply = other.request("HINCRBY map count 0").await;
+            count = reply[1..].trim().parse().expect("the reply is a number");
+            if count % COMMANDS != 0 {
+                return world.close().await;
+            }
+        }
     }
-    world.close().await;
+    panic!("each pipeline was one commit");
 }
