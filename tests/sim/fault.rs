@@ -113,9 +113,10 @@ impl Fault {
     /// enter the seed that its test prints.
     const fn known_seed(self) -> u64 {
         match self {
-            Self::CountsRetries => 1,
-            Self::CollectsWithoutTheAbsent | Self::ForgetsTooEarly => 4,
-            Self::RejoinsWithoutIssuing => 24,
+            Self::CountsRetries | Self::TakesPositionsForNew => 2,
+            Self::CollectsWithoutTheAbsent => 4,
+            Self::ForgetsTooEarly => 14,
+            Self::RejoinsWithoutIssuing => 39,
             _ => 0,
         }
     }
