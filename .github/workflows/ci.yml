@@ -50,6 +50,7 @@ jobs:
           - balancer
           - carddav
           - deb
+          - deny
           - features
           - fuzz
           - laptop
@@ -72,6 +73,7 @@ jobs:
     env:
       DEBIAN_FRONTEND: noninteractive
       DEB_INSTALL: 1
+      REQUIRE_ADVISORIES: 1
     steps:
       - uses: actions/checkout@v5
         with:
@@ -86,6 +88,8 @@ jobs:
           rustup component add clippy
           apt-get update -qq
           apt-get install -qq --no-install-recommends iproute2 python3-venv ${{ matrix.packages }}
+      - if: matrix.script == 'deny'
+        run: cargo install cargo-deny --locked
       - name: Install the fuzzer
         if: matrix.script == 'fuzz'
         run: |
