@@ -46,6 +46,25 @@ impl Entity {
         self.fence.as_ref()
     }
 
+    /// Returns the fence, if it binds the entity to a lease.
+    #[must_use]
+    pub fn binding(&self) -> Option<&Fence> {
+        self.fence().filter(|fence| !fence.lease.is_empty())
+    }
+
+    /// Returns true if the entity is bound to this lease and token, in any epoch.
+    #[must_use]
+    pub fn is_bound_to(&self, holder: &Fence) -> bool {
+        self.fence()
+            .is_some_and(|it| it.token == holder.token && it.lease == holder.lease)
+    }
+
+    /// Returns the epoch of the fence; 0 without one.
+    #[must_use]
+    pub fn epoch(&self) -> u64 {
+        self.fence().map_or(0, |fence| fence.epoch)
+    }
+
     /// Prepares the entity for cells that were written under `fence`. A greater fence than that of
     /// the entity removes all its cells. Returns false if the fence is lesser: then the cells must
     /// not be merged.
@@ -53,7 +72,7 @@ impl Entity {
     /// ```
     /// use grapevine_crdt::{Dot, Entity, Fence, LwwMap, ReplicaId, Seq, Timestamp};
     ///
-    /// let fence = |token| Some(Fence { token, lease: "report".to_owned() });
+    /// let fence = |token| Some(Fence::new("report", token));
     /// let mut entity = Entity::default();
     /// let dot = Dot::new(ReplicaId::from_bytes([7; 16]), Seq::new(1));
     /// let cells = LwwMap::new(&entity).set("state", b"done", dot, Timestamp::MAX);

@@ -233,10 +233,13 @@ fn entity() {
 #[test]
 fn entity_with_a_fence() {
     let mut entity = Entity::default();
-    let fence = Fence {
-        token: 300,
-        lease: "report".to_owned(),
-    };
-    entity.meet(Some(&fence));
+    entity.meet(Some(&Fence::new("report", 300)));
     check(&entity, "01 fb2c01 067265706f7274 00");
+}
+
+#[test]
+fn fences_of_later_epochs() {
+    check(&Fence::unbound(2), "00 023209");
+    check(&Fence::new("a", 7).in_epoch(2), "07 03320961");
+    check(&Fence::new("2\ta", 7), "07 053009320961");
 }

@@ -48,6 +48,15 @@ enum Action {
         #[arg(required = true, value_name = "NAME")]
         names: Vec<String>,
     },
+    /// Forget a counter with its external counts, after a client has made it useless
+    ///
+    /// Unlike `delete`, it also drops the counts that this node has not received yet. It needs the
+    /// role admin.
+    #[command(after_help = "Example:\n  grapevine counter purge visits")]
+    Purge {
+        /// Name of the counter
+        name: String,
+    },
     /// List counters
     #[command(after_help = "Example:\n  grapevine counter list visits/")]
     List {
@@ -87,6 +96,11 @@ impl CounterCommand {
                     client.counters().delete(&name).await?;
                     output.deleted("name", &name)?;
                 }
+                return output.flush();
+            }
+            Action::Purge { name } => {
+                client.counters().purge(&name).await?;
+                output.deleted("name", &name)?;
                 return output.flush();
             }
             Action::List { prefix, limit } => {

@@ -92,6 +92,10 @@ impl Dev {
                 ..layers.node()?
             };
             config.redis = config.redis.filter(|_| cfg!(feature = "redis"));
+            if config.failover_urls.is_empty() {
+                // Peers can join only from this machine.
+                config.failover_urls.push("*".to_owned());
+            }
             configs.push(config);
         }
         Logging::new(&log, "warn").start();

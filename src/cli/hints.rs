@@ -31,17 +31,18 @@ impl Hints {
             let result = json!({ "id": id, "dropped": true });
             return output.emit(&result, |_| format!("dropped {}", printable(&id)));
         }
-        let header = ["ID", "AT", "WRITE", "KEY", "REFUSAL"];
+        let header = ["ID", "AT", "WRITE", "KEY", "TOKEN", "REFUSAL"];
         print(output, node.cluster().hints(), &self.limit, header, row).await
     }
 }
 
-fn row(hint: &Hint) -> [String; 5] {
+fn row(hint: &Hint) -> [String; 6] {
     [
         hint.id.clone(),
         hint.at.clone(),
         format!("{} {}", hint.collection, hint.op),
         printable(&hint.key),
+        printable(hint.token.as_deref().unwrap_or("-")),
         printable(hint.refusal.as_deref().unwrap_or("-")),
     ]
 }

@@ -1,8 +1,8 @@
-//! `grapevine lease`: shows who holds which lease, and releases leases.
+//! `grapevine lease`: shows who holds which lease, releases leases, and unbinds keys.
 
 use anyhow::bail;
-use clap::{Args, Subcommand};
-use grapevine_client::Lease;
+use clap::{ArgGroup, Args, Subcommand};
+use grapevine_client::{Lease, UnbindBody, UnbindReport};
 use serde_json::json;
 
 use super::{
@@ -13,7 +13,7 @@ use super::{
     },
 };
 
-/// Show leases and release them; `grapevine lock` acquires them
+/// Show and release leases, and unbind their keys; `grapevine lock` acquires them
 #[derive(Debug, Args)]
 pub(super) struct LeaseCommand {
     #[command(flatten)]
@@ -47,6 +47,29 @@ enum Action {
     Release {
         /// Name of the lease
         name: String,
+    },
+    /// Unbind key-values and maps from their leases, so that every client can write them again
+    ///
+    /// They keep their values. Writes to them that are still on an absent node are lost.
+    #[command(
+        group(ArgGroup::new("keys").required(true)),
+        after_help = "Examples:\n  grapevine lease unbind report/state\n  \
+            grapevine lease unbind --prefix report/ --dry-run\n  \
+            grapevine lease unbind --reset nightly-report"
+    )]
+    Unbind {
+        /// Key of the key-value or map
+        #[arg(group = "keys")]
+        key: Option<String>,
+        /// All keys that begin with this text
+        #[arg(long, value_name = "TEXT", group = "keys")]
+        prefix: Option<String>,
+        /// All keys of this lease; its next fencing token can be lower than earlier ones
+        #[arg(long, value_name = "LEASE", group = "keys")]
+        reset: Option<String>,
+        /// List the keys, but change nothing
+        #[arg(long)]
+        dry_run: bool,
     },
 }
 
@@ -94,7 +117,44 @@ impl LeaseCommand {
                     )
                 })?;
             }
+            Action::Unbind {
+                key,
+                prefix,
+                reset,
+                dry_run,
+            } => {
+                let body = UnbindBody {
+                    key,
+                    prefix,
+                    reset,
+                    dry_run,
+                };
+                let report = client.leases().unbind(&body).await?;
+                if let Some(warning) = &report.warning {
+                    eprintln!("warning: {}", printable(warning));
+                }
+                output.emit(&report, |report| describe_unbound(report, dry_run))?;
+            }
         }
         output.flush()
     }
+}
+
+fn describe_unbound(report: &UnbindReport, is_dry_run: bool) -> String {
+    let mut table = table(["COLLECTION", "KEY", "LEASE", "TOKEN"]);
+    for key in &report.keys {
+        let row = [
+            &key.collection,
+            &key.key,
+            &key.lease,
+            &key.token.to_string(),
+        ];
+        table.add_row(row.map(|text| printable(text)));
+    }
+    let result = if is_dry_run {
+        "keys that would be unbound"
+    } else {
+        "unbound keys"
+    };
+    format!("{}\n{result}: {}", rendered(&table), report.count)
 }

@@ -6,13 +6,13 @@ use std::{
     sync::Arc,
 };
 
-use anyhow::Context as _;
+use anyhow::{Context as _, bail};
 use clap::{Args, Subcommand, ValueEnum};
 use grapevine_client::{Client, ClientError, NewToken, TokenDraft, TokenInfo};
 use grapevine_model as model;
 use grapevine_model::{Bearer, Collection, Grant, GrantDraft, GrantId, Limit};
 use grapevine_node::{BUILT_FEATURES, schema};
-use grapevine_service::access::{GrantError, Grants, random_token};
+use grapevine_service::access::{GrantError, Grants, random_first_token};
 use grapevine_store::{Store, StoreError, StoreOptions};
 use grapevine_util::clock::{SystemClock, WallClock as _};
 use serde_json::{Value, json};
@@ -25,6 +25,7 @@ use super::{
         list_limit::{self, ListLimit},
         new_file::NewFile,
         output::{Output, printable},
+        prompt::prompt,
     },
 };
 
@@ -69,7 +70,7 @@ enum Action {
         limit: ListLimit,
     },
     /// Revoke tokens
-    #[command(after_help = "Example:\n  grapevine token revoke 0123456789abcdef")]
+    #[command(after_help = "Example:\n  grapevine token revoke 0123456789abcdef0123456789abcdef")]
     Revoke {
         /// Ids of the tokens, from `token list`
         #[arg(required = true, value_name = "ID")]
@@ -80,10 +81,13 @@ enum Action {
     /// Use it after a machine with the cluster secret was stolen, when every node has only the new
     /// secret. `token list` then shows the old tokens as suspended.
     #[command(after_help = "Example:\n  \
-            grapevine token revoke-all --keep 0123456789abcdef --out new.token")]
+            grapevine token revoke-all --keep 0123456789abcdef0123456789abcdef --out new.token")]
     RevokeAll(RevokeAll),
     /// Make suspended tokens valid again, after `revoke-all`
-    #[command(after_help = "Example:\n  grapevine token confirm 0123456789abcdef")]
+    ///
+    /// It first shows the rights of each token. A thief can have changed the rights of a token from
+    /// version 0.2.0, so it asks you whether they are right.
+    #[command(after_help = "Example:\n  grapevine token confirm 0123456789abcdef0123456789abcdef")]
     Confirm {
         /// Ids of the tokens, from your own records
         #[arg(required = true, value_name = "ID")]
@@ -104,7 +108,7 @@ struct RevokeAll {
 }
 
 fn token_id(text: &str) -> Result<GrantId, &'static str> {
-    GrantId::parse(text).ok_or("the id of a token has 16 digits of 0-9 and a-f")
+    GrantId::parse(text).ok_or("the id of a token has 32 or 16 digits of 0-9 and a-f")
 }
 
 #[derive(Debug, Args)]
@@ -193,7 +197,7 @@ impl Token {
                 create_online(&self.nodes, &out, &mut output, create).await?;
             }
             Action::Generate(out) => {
-                let token = random_token()?;
+                let token = random_first_token()?;
                 let generated = (json!({ "id": token.id().to_string() }), token.to_text());
                 output_token(&mut output, out.open()?, Ok(generated))?;
             }
@@ -223,14 +227,17 @@ impl Token {
                 data: None,
                 out,
             }) => {
-                let keep = keep.iter().map(ToString::to_string).collect();
+                let keep: Vec<_> = keep.iter().map(ToString::to_string).collect();
+                for id in &keep {
+                    show_rights(&self.nodes.client()?, id).await?;
+                }
                 let create = async |client: Client| client.tokens().revoke_all(keep).await;
                 create_online(&self.nodes, &out, &mut output, create).await?;
             }
             Action::Confirm { ids } => {
                 let client = self.nodes.client()?;
                 for id in ids {
-                    let token = client.tokens().confirm(&id).await?;
+                    let token = confirm(&client, &id).await?;
                     output.emit(&token, |token| row(token)[..3].join("  "))?;
                 }
             }
@@ -247,6 +254,32 @@ impl Token {
         output.flush()?;
         Ok(ExitCode::SUCCESS)
     }
+}
+
+/// Prints the rights of a token to standard error, and returns the token.
+async fn show_rights(client: &Client, id: &str) -> anyhow::Result<TokenInfo> {
+    let token = client.tokens().get(id).await?;
+    let [id, name, role, only, ..] = row(&token);
+    let data = if token.collection.is_some() {
+        &only
+    } else {
+        "all data"
+    };
+    let expiry = token.expires_at.as_deref().unwrap_or("never");
+    eprintln!("token {id} \"{name}\": role {role}, for {data}, expires {expiry}");
+    Ok(token)
+}
+
+/// Confirms a token with exactly the rights that the operator has seen.
+async fn confirm(client: &Client, id: &str) -> anyhow::Result<TokenInfo> {
+    let token = show_rights(client, id).await?;
+    let question = "A thief can have changed this token. Did you create it with these rights?";
+    if matches!(GrantId::parse(id), Some(GrantId::Legacy(_))) && !prompt(question).await? {
+        bail!(
+            "the token was not confirmed; it is from version 0.2.0, so check its rights and enter yes on standard input"
+        );
+    }
+    Ok(client.tokens().confirm(id, &token.into()).await?)
 }
 
 /// Returns a token as a row of the list.

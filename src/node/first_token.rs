@@ -13,7 +13,7 @@ use std::{
 use grapevine_config::NodeConfig;
 use grapevine_model::Bearer;
 use grapevine_secret::warn_if_shared;
-use grapevine_service::access::{GrantError, Grants};
+use grapevine_service::access::{GrantError, Grants, first_grant};
 use grapevine_store::Store;
 use grapevine_util::clock::WallClock;
 
@@ -52,6 +52,9 @@ impl FirstToken {
             grants: Grants::new(store.clone()),
             clock: Arc::clone(clock),
         };
+        if !matches!(token.grants.has_tokens(), Ok(true)) {
+            first_grant(&token.bearer, 0).map_err(|error| failed(error.to_string()))?;
+        }
         if config.seeds.is_empty() && store.snapshot().state().has_met_cluster() {
             let added = token.add().await;
             added.map_err(|error| failed(error.to_string()))?;

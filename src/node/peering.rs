@@ -5,7 +5,7 @@ use std::{collections::BTreeSet, net::SocketAddr, sync::Arc, time::Duration};
 use grapevine_cluster::{
     Gossip, GossipConfig, Member, MemberList,
     driver::{Driver, DriverConfig, LocalPeer},
-    transport::{TcpConnector, TcpTransport},
+    transport::{LinkConfig, TcpConnector, TcpTransport},
 };
 use grapevine_config::{LinkKind, NodeConfig};
 use grapevine_crdt::ReplicaId;
@@ -150,6 +150,10 @@ fn driver_config(config: &NodeConfig, local: LocalPeer, keyring: Keyring) -> Dri
     };
     DriverConfig {
         engine,
+        link: LinkConfig {
+            compression: config.peer_compression,
+            ..LinkConfig::default()
+        },
         keyring,
         scrub_pause: (config.scrub_pause_ms > 0)
             .then(|| Duration::from_millis(config.scrub_pause_ms)),

@@ -10,5 +10,7 @@ mod limits;
 mod pages;
 mod public;
 mod rights;
+mod side_channels;
 mod tokens;
+mod undo;
 pub(crate) mod world;

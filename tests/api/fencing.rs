@@ -13,7 +13,6 @@ use crate::{
         nodes::url,
         redis::RedisClient,
         responses::{body, etag, expect, expect_problem, send},
-        server::TestServer,
     },
 };
 
@@ -23,6 +22,24 @@ fn under(lease: &str, token: u64, request: RequestBuilder) -> RequestBuilder {
     request
         .header("grapevine-lease", lease)
         .header("grapevine-fencing-token", token)
+}
+
+/// Gives `lease` to a new holder with this fencing token.
+async fn hold(world: &World, lease: &str, token: u64) {
+    let voters = json!({"voters": ["alone"], "min_token": token - 1});
+    expect(
+        send(
+            world
+                .request(0, "", "PUT", "/v1/cluster/voters")
+                .json(&voters),
+        )
+        .await,
+        200,
+    )
+    .await;
+    let acquire = world.request(0, "", "POST", &format!("/v1/leases/{lease}/acquire"));
+    let acquired = send(acquire.json(&json!({"holder": "worker", "ttl": 600}))).await;
+    assert_eq!(expect(acquired, 200).await["token"], token);
 }
 
 /// Checks that Redis clients cannot change the string `state` and the hash `job`.
@@ -58,6 +75,8 @@ async fn no_redis_command_writes(world: &World) {
 async fn only_the_holder_of_a_lease_writes_to_its_keys() {
     let world = World::set(|config| config.redis = Some(FREE)).await;
     let call = |method: &str, path: &str| world.request(0, "", method, path);
+    hold(&world, "report", 7).await;
+    hold(&world, "other", 8).await;
     for (path, value) in [("/v1/kv/state", "7"), ("/v1/kv/short?ttl=100", "7")] {
         let put = under("report", 7, call("PUT", path)).body(value);
         expect(send(put).await, 204).await;
@@ -121,6 +140,8 @@ async fn only_the_holder_of_a_lease_writes_to_its_keys() {
     assert_eq!(body(send(call("GET", "/v1/maps/job")).await).await, fields);
 
     // The holder and its successor can do all of it.
+    send(call("POST", "/v1/leases/report/release").json(&json!({"token": 7}))).await;
+    hold(&world, "report", 9).await;
     for token in [7, 9] {
         let added = under("report", token, call("POST", "/v1/kv/state")).json(&by);
         let added = send(added).await;
@@ -152,8 +173,9 @@ async fn only_the_holder_of_a_lease_writes_to_its_keys() {
 
 #[tokio::test]
 async fn a_lease_needs_a_name_and_a_token_and_guards_only_key_values_and_maps() {
-    let server = TestServer::start().await;
-    let put = || server.request("PUT", "/v1/kv/a").body("1");
+    let world = World::set(|_| {}).await;
+    hold(&world, "caf%C3%A9", 7).await;
+    let put = || world.request(0, "", "PUT", "/v1/kv/a").body("1");
     let named = put().header("grapevine-lease", "caf%C3%A9");
     expect_problem(send(named).await, 400, Some("Grapevine-Fencing-Token")).await;
     let with_token = put().header("grapevine-fencing-token", "7");
@@ -165,7 +187,7 @@ async fn a_lease_needs_a_name_and_a_token_and_guards_only_key_values_and_maps() 
         expect_problem(send(put).await, 400, Some("Grapevine-Fencing-Token")).await;
     }
     expect_problem(send(under("", 7, put())).await, 400, Some("lease")).await;
-    let count = server.request("POST", "/v1/counters/a/increment");
+    let count = world.request(0, "", "POST", "/v1/counters/a/increment");
     expect_problem(send(under("a", 7, count)).await, 422, Some("lease")).await;
     assert_eq!(
         send(under("caf%C3%A9", 7, put())).await.status().as_u16(),
@@ -178,6 +200,7 @@ async fn a_lease_needs_a_name_and_a_token_and_guards_only_key_values_and_maps() 
             .is_some_and(|detail| detail.contains("café")),
         "{refused}"
     );
+    world.close().await;
 }
 
 async fn put(client: &Client, value: &'static str) -> Result<(), ClientError> {

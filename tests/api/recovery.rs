@@ -312,7 +312,7 @@ async fn expired_and_fenced_keys_are_skipped_and_listed() {
     for (server, key) in [(&source, "bound-then"), (&target, "bound-now")] {
         let id = EntityId::new(Collection::Kv, key).expect("a valid key");
         let lease = "report".to_owned();
-        write_directly(server, id, Some(Fence { token: 1, lease })).await;
+        write_directly(server, id, Some(Fence::new(lease, 1))).await;
     }
     target.clock.advance(Duration::from_secs(200));
     let report = recover(&target, &backup(&source).await, "overwrite=true").await;

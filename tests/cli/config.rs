@@ -509,13 +509,13 @@ fn good_value(setting: &Setting, secret: &str) -> String {
         | "new_cluster"
         | "redis_allow_flush"
         | "redis_allow_set_nx_ttl" => "true",
-        "merge_cards" => "false",
+        "merge_cards" | "peer_compression" => "false",
         "audit_log" => "writes",
         "link" => "metered",
         "write_concern" => "majority",
         "default_region" => "FR",
         "locale" => "sv",
-        "cors_origins" => "https://example.org",
+        "cors_origins" | "failover_urls" => "https://example.org",
         "trusted_proxies" => "10.0.0.0/8",
         "log_format" => "json",
         "log_level" => "info,grapevine=debug",

@@ -1,5 +1,6 @@
 //! Leases on a network with delay and silent partitions.
 
+mod fences;
 mod groups;
 mod network;
 mod removals;

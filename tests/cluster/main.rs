@@ -12,7 +12,6 @@ mod embedded;
 mod exchange;
 mod expiry;
 mod features;
-mod fencing;
 mod gossip;
 mod hostile_peer;
 mod incarnations;

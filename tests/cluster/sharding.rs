@@ -10,3 +10,4 @@ mod refusals;
 mod requests;
 mod sessions;
 mod streams;
+mod tokens;

@@ -10,9 +10,10 @@ use grapevine_node::Node;
 use tokio::task::JoinSet;
 
 use crate::support::{
-    client::NodeClient,
-    nodes::{Site, all_equal, close, get, put, secrets, sees_alive, start, url},
+    client::{NodeClient, http_client},
+    nodes::{Site, all_equal, close, get, invented_session, put, secrets, sees_alive, start, url},
     proxy::{Shape, ShapedProxy},
+    responses::send,
     wait::eventually,
 };
 
@@ -192,4 +193,54 @@ async fn two_ships_see_each_other_collect_garbage_and_can_leave() {
     assert!(get(ann.store(), "last").is_some());
     sees_alive(&ann, &["ann", "home"]).await;
     close(vec![ann, bob, home]).await;
+}
+
+/// Returns the bytes that `node` has sent to its peers.
+async fn sent_bytes(node: &Node) -> u64 {
+    let members = node.cluster().members().await;
+    members.iter().map(|member| member.transfer.bytes_out).sum()
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_invented_session_soon_costs_a_metered_link_nothing() {
+    let site = Site::new();
+    let shore = start(config(&site, "shore", &[])).await;
+    let config = NodeConfig {
+        token_wait_ms: 1_000,
+        ..config(&site, "ship", &[])
+    };
+    let (ship, _link) = ship_with(config, &shore, CABLE).await;
+    all_equal(&[&ship, &shore]).await;
+    eventually("a request that costs no byte", async || {
+        let (before, read) = (
+            sent_bytes(&ship).await,
+            http_client().get(url(&ship) + "/v1/kv/a"),
+        );
+        let read = read.header("grapevine-token", invented_session(shore.store(), "a"));
+        assert_eq!(send(read).await.status(), 503);
+        (sent_bytes(&ship).await == before).then_some(())
+    })
+    .await;
+    close(vec![ship, shore]).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_node_without_compression_sends_every_byte_and_its_peer_needs_no_setting() {
+    let site = Site::new();
+    let shore = start(config(&site, "shore", &[])).await;
+    let config = NodeConfig {
+        peer_compression: false,
+        ..config(&site, "ship", &[])
+    };
+    let (ship, _link) = ship_with(config, &shore, CABLE).await;
+    for (node, key) in [(&ship, "a"), (&shore, "b")] {
+        put(node.store(), key, &vec![7; 300_000]).await;
+    }
+    all_equal(&[&ship, &shore]).await;
+    eventually("all bytes", async || {
+        (sent_bytes(&ship).await > 300_000).then_some(())
+    })
+    .await;
+    assert!(sent_bytes(&shore).await < 100_000);
+    close(vec![ship, shore]).await;
 }

@@ -53,6 +53,7 @@ fn messages() -> Vec<Message> {
     };
     let layout = LayoutId { time: clock, dot };
     let fence = Some(Fence {
+        epoch: 0,
         token: 12,
         lease: "l".to_owned(),
     });

@@ -4,6 +4,7 @@ mod certificate;
 mod first_token;
 mod sealed_files;
 mod stolen_laptop;
+mod unbind;
 mod unmet;
 
 use std::{

@@ -109,10 +109,7 @@ pub(crate) fn draw_fenced(rng: &mut dyn Rng) -> (EntityId, u64, ValueChange) {
 
 /// Returns the fence of a fencing token.
 pub(crate) fn fence(token: u64) -> Option<Fence> {
-    (token > 0).then(|| Fence {
-        token,
-        lease: "lead".to_owned(),
-    })
+    (token > 0).then(|| Fence::new("lead", token))
 }
 
 impl ValueChange {

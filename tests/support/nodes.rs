@@ -10,7 +10,8 @@ use std::{
 use grapevine_cluster::MemberStatus;
 use grapevine_config::NodeConfig;
 use grapevine_crdt::{CausalContext, Cell, FieldCell, FieldKey, Rank, Value};
-use grapevine_model::{Collection, EntityId, Root};
+use grapevine_crdt::{Dot, Seq};
+use grapevine_model::{Collection, EntityId, Root, SessionToken};
 use grapevine_node::Node;
 use grapevine_secret::{Secret, Secrets};
 use grapevine_store::Store;
@@ -212,4 +213,16 @@ pub(crate) async fn sees_alive(node: &Node, names: &[&str]) -> Vec<MemberStatus>
         (all_alive && (names.len() == 1 || has_met_cluster(node))).then_some(members)
     })
     .await
+}
+
+/// Returns a session token with a write to `key` that the node of `store` will never make.
+pub(crate) fn invented_session(store: &Store, key: &str) -> String {
+    let id = EntityId::new(Collection::Kv, key).expect("the key is valid");
+    let dot = Dot::new(
+        store.replica().expect("it has written"),
+        Seq::new((1 << 31) - 1),
+    );
+    let mut token = SessionToken::default();
+    token.insert(id.partition(), dot);
+    token.to_text()
 }

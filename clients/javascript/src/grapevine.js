@@ -25,6 +25,10 @@ const ROUNDS = 3;
 const FRESH_MS = 1_000;
 /** Maximum number of nodes that the client knows. */
 const MAX_NODES = 64;
+/** How often a client that finds its nodes itself asks for them again, while it makes requests. */
+const DISCOVERY_PERIOD_MS = 60_000;
+/** After this time, a member may have been removed, and gets no access token any more. */
+const MEMBERS_VALID_FOR_MS = 2 * DISCOVERY_PERIOD_MS;
 /** What Node says when it could not connect, so that nothing was sent. */
 const NOT_CONNECTED = [
   "ECONNREFUSED",
@@ -37,10 +41,16 @@ const NOT_CONNECTED = [
 
 /** A client for a cluster. */
 export class Grapevine {
-  /** @type {string[]} */
+  /** @type {string[]} The nodes that the user has named. */
   #nodes;
+  /**
+   * The nodes that the cluster has named, for one access token. A new token does not go to them,
+   * because it may replace one that was stolen together with a node.
+   * @type {{ token: string, urls: string[], members: string[], at: number }}
+   */
+  #discovered;
   /** The node that responded last gets the next request. */
-  #preferred = 0;
+  #preferred = "";
   /** @type {Map<string, number>} When each node last responded. */
   #respondedAt = new Map();
   /** Names the writes of this client, so that every node shows them to it. */
@@ -49,7 +59,8 @@ export class Grapevine {
    * @type {Record<string, string>} The headers that name the lease under which this client writes.
    */
   #lease = {};
-  #discovers;
+  /** When the client asks for the other nodes again. Never, if the user has named the nodes. */
+  #discoverAt;
   #timeoutMs;
   #rounds;
   #writeConcern;
@@ -57,16 +68,17 @@ export class Grapevine {
   /** @param {ClientOptions} [options] */
   constructor(options = {}) {
     const nodes = [options.nodes ?? []].flat();
-    this.#discovers = nodes.length === 0;
-    if (this.#discovers && !import.meta.url.startsWith("http"))
+    this.#discoverAt = nodes.length === 0 ? 0 : Infinity;
+    if (nodes.length === 0 && !import.meta.url.startsWith("http"))
       throw new TypeError("nodes is missing: give the address of a node");
-    if (this.#discovers) nodes.push(import.meta.url);
+    if (nodes.length === 0) nodes.push(import.meta.url);
     this.#nodes = [...new Set(nodes.map((node) => new URL(node).origin))].slice(0, MAX_NODES);
     this.#timeoutMs = options.timeoutMs ?? TIMEOUT_MS;
     this.#rounds = options.rounds ?? ROUNDS;
     this.#writeConcern = options.writeConcern;
     /** The access token. It can be changed at any time. */
     this.token = options.token ?? "";
+    this.#discovered = { token: this.token, urls: options.failoverUrls ?? [], members: [], at: 0 };
     /** See `ClientOptions`. It can be changed at any time. */
     this.onSessionLost = options.onSessionLost;
     /** See `ClientOptions`. It can be changed at any time. */
@@ -113,7 +125,7 @@ export class Grapevine {
    */
   #copy(writeConcern) {
     const options = {
-      nodes: this.nodes,
+      nodes: this.#nodes,
       token: this.token,
       timeoutMs: this.#timeoutMs,
       rounds: this.#rounds,
@@ -122,6 +134,9 @@ export class Grapevine {
       onUnauthorized: this.onUnauthorized,
     };
     const client = new Grapevine(options);
+    client.#discovered = this.#discovered;
+    client.#discoverAt = this.#discoverAt;
+    client.#preferred = this.#preferred;
     client.#session = this.#session;
     client.#lease = this.#lease;
     return client;
@@ -137,7 +152,17 @@ export class Grapevine {
 
   /** The addresses of the nodes, beginning with the one that responded last. */
   get nodes() {
-    return [...this.#nodes.slice(this.#preferred), ...this.#nodes.slice(0, this.#preferred)];
+    const { token, members, at } = this.#discovered;
+    const areCurrent = token === this.token && Date.now() - at < MEMBERS_VALID_FOR_MS;
+    const known = new Set([...this.#nodes, ...this.failoverUrls, ...(areCurrent ? members : [])]);
+    const all = [...known].slice(0, MAX_NODES);
+    const first = Math.max(all.indexOf(this.#preferred), 0);
+    return [...all.slice(first), ...all.slice(0, first)];
+  }
+
+  /** The nodes from `discover` that a later client with the same access token may use. */
+  get failoverUrls() {
+    return this.#discovered.token === this.token ? this.#discovered.urls : [];
   }
 
   /**
@@ -149,14 +174,25 @@ export class Grapevine {
     if (!this.#nodes.includes(origin) && this.#nodes.length < MAX_NODES) this.#nodes.push(origin);
   }
 
-  /** Asks the cluster for its members, and adds them to the nodes. */
+  /**
+   * Asks the cluster for its other nodes, and returns its status. They replace the nodes of earlier
+   * calls. A member can announce any address. So with an access token, the client uses only the
+   * nodes that the operator allows, in the setting `failover_urls`.
+   */
   async discover() {
-    const { members } = await this.cluster.status();
-    const { protocol } = new URL(this.nodes[0]);
-    // Without encryption, a token goes only to nodes that somebody has named, and to this machine.
-    const isSafe = (/** @type {string} */ host) =>
-      protocol === "https:" || !this.token || /^(127\.|\[::1\])/.test(host);
-    for (const { http } of members) if (isSafe(http)) this.addNode(`${protocol}//${http}`);
+    const { token } = this;
+    const status = await this.cluster.status();
+    const { protocol } = new URL(this.#nodes[0]);
+    const allowed = status.failover_urls;
+    const announced = status.members.map(({ http }) => `${protocol}//${http}`);
+    const members = announced.filter((url) => URL.canParse(url)).map((url) => new URL(url).origin);
+    this.#discovered = {
+      token,
+      urls: [...allowed.filter((url) => url !== "*"), ...(token ? [] : members)],
+      members: allowed.includes("*") ? members.filter(isPrivate) : [],
+      at: Date.now(),
+    };
+    return status;
   }
 
   /**
@@ -240,9 +276,9 @@ export class Grapevine {
           if (!repeatable && !isFresh)
             await this.#sendTo(node, "GET", "/ping", {}, (response) => response.text());
           const result = await this.#sendTo(node, method, path, call, read);
-          this.#preferred = this.#nodes.indexOf(node);
-          if (this.#discovers) {
-            this.#discovers = false;
+          this.#preferred = node;
+          if (Date.now() >= this.#discoverAt) {
+            this.#discoverAt = Date.now() + DISCOVERY_PERIOD_MS;
             this.discover().catch(() => {});
           }
           return result;
@@ -288,6 +324,9 @@ export class Grapevine {
     }
     const headers = new Headers({ ...(method !== "GET" && this.#lease), ...call.headers });
     const { token } = this;
+    // The token may have changed since the request began.
+    if (!this.nodes.includes(node))
+      throw new GrapevineError(`${node} is not in use any more`, { kind: "unreachable", node });
     if (token) headers.set("Authorization", `Bearer ${token}`);
     if (this.#session) headers.set("Grapevine-Token", this.#session);
     if (this.#writeConcern !== undefined && method !== "GET")
@@ -346,6 +385,11 @@ export class Grapevine {
       clearTimeout(timer);
     }
   }
+}
+
+/** True if nobody on the network can read a request to an origin. @param {string} origin */
+function isPrivate(origin) {
+  return /^https:|^http:\/\/(127[.\d]+|\[::1\])(:|$)/.test(origin);
 }
 
 /**

@@ -7,6 +7,7 @@
  * @property {string | string[]} [nodes] The addresses of the nodes, such as
  *   `https://ship.example:7801`. Without them, the client uses the node that served this file, and
  *   asks it for the others.
+ * @property {string[]} [failoverUrls] The `failoverUrls` of an earlier client with the same token.
  * @property {string} [token] The access token.
  * @property {number} [timeoutMs] How long a node may be silent: before its response, and between
  *   two parts of it. An upload also gets the time that it needs at 64 kbit/s.
@@ -173,6 +174,7 @@
  * @property {{ name: string, cluster: string, replica: string | null, http: string, peer: string,
  *   root: string, unmet: string | null, clock_fault: string | null, uptime_ms: number,
  *   version: string }} node
+ * @property {string[]} failover_urls
  * @property {Member[]} members
  * @property {ShardingStatus | null} sharding
  * @property {{ name: string, address: string, reason: string, offset_ms: number | null,

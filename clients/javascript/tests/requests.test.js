@@ -187,3 +187,19 @@ test("a write that too few replicas confirm is an error, is sent once, and stays
   await assert.rejects(grapevine.withWriteConcern(3).kv.delete("number"), { kind: "too-few-replicas" });
   await grapevine.withWriteConcern(1).kv.delete("number");
 });
+
+test("members get a token only while they are known to be current, and never a new token", async (t) => {
+  const pair = await Cluster.start(1);
+  t.after(() => pair.close());
+  const [other, { url }] = [pair.nodes[0].url, await pair.add("home", "--failover-url", "*")];
+  const grapevine = new Grapevine({ nodes: url });
+  await grapevine.discover();
+  grapevine.token = (await grapevine.tokens.createFirst()).token;
+  assert.deepEqual(grapevine.nodes, [url]);
+  await grapevine.discover();
+  const copy = grapevine.withWriteConcern(2);
+  assert.deepEqual([copy.nodes, copy.failoverUrls], [[url, other], []]);
+  const later = Date.now() + 120_000;
+  t.mock.method(Date, "now", () => later);
+  assert.deepEqual([grapevine.nodes, copy.nodes], [[url], [url]]);
+});

@@ -7,7 +7,8 @@ use utoipa::ToSchema;
 
 use super::ShardingStatus;
 
-/// The cluster as one node sees it.
+/// The cluster as one node sees it. For a limited access token, all sizes in bytes are 0, `root` is
+/// empty and `remaining_ms` is null, because they depend on the values of others.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct ClusterStatus {
     /// The node that answers.
@@ -29,6 +30,11 @@ pub struct ClusterStatus {
     pub alarms: Alarms,
     /// The writes that this node stores until a replica can be reached.
     pub hints: crate::HintsSummary,
+    /// The other nodes to which a client may send its access token: the setting `failover_urls`.
+    /// `*` stands for the addresses of `members`.
+    #[serde(default)]
+    #[schema(required)]
+    pub failover_urls: Vec<String>,
 }
 
 /// The node that answers.

@@ -23,6 +23,9 @@ pub struct Hint {
     pub key: String,
     /// The operation: `put`, `delete`, `create` or `patch`.
     pub op: String,
+    /// The id of the access token that made the write; null if it needed none.
+    #[schema(required)]
+    pub token: Option<String>,
     /// The partition of the key.
     pub partition: u8,
     /// The time of the write (RFC 3339).

@@ -125,3 +125,44 @@ pub struct VotersBody {
     #[schema(minimum = 0, maximum = 8_725_724_278_030_335_u64)]
     pub min_token: u64,
 }
+
+/// The key-values and maps to unbind from their leases. Give one of `key`, `prefix` and `reset`.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+pub struct UnbindBody {
+    /// One key.
+    pub key: Option<String>,
+    /// All keys that begin with this text.
+    pub prefix: Option<String>,
+    /// All keys of this lease. The nodes also forget its greatest fencing token, so the next holder
+    /// can get a lower one.
+    pub reset: Option<String>,
+    /// Report the keys, but change nothing.
+    #[serde(default)]
+    pub dry_run: bool,
+}
+
+/// The keys that were unbound from their leases, or would be in a dry run.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct UnbindReport {
+    /// Their number, with deleted keys.
+    pub count: u64,
+    /// The first 1,000 of them.
+    pub keys: Vec<BoundKey>,
+    /// What a reset means for other systems that check fencing tokens; null without a reset.
+    #[schema(required)]
+    pub warning: Option<String>,
+}
+
+/// A key that is bound to a lease.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct BoundKey {
+    /// `kv` or `maps`.
+    pub collection: String,
+    /// The key.
+    pub key: String,
+    /// The name of the lease.
+    pub lease: String,
+    /// The fencing token of the last write.
+    pub token: u64,
+}

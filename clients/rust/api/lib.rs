@@ -58,8 +58,8 @@ pub use layout::{
     ShardingStatus,
 };
 pub use leases::{
-    AcquireBody, DEFAULT_LEASE_TTL_S, Lease, LeaseState, OtherVoters, TokenBody, Voter, Voters,
-    VotersBody,
+    AcquireBody, BoundKey, DEFAULT_LEASE_TTL_S, Lease, LeaseState, OtherVoters, TokenBody,
+    UnbindBody, UnbindReport, Voter, Voters, VotersBody,
 };
 pub use live::{Change, ChangesPage};
 pub use maps::{FieldNumber, LostField, MapEntry};
@@ -71,7 +71,7 @@ pub use recovery::{
 };
 pub use sets::{MAX_MEMBERS_PER_WRITE, MembersBody, SetChange, SetEntry};
 pub use summary::{ContactsSummary, GroupSize};
-pub use tokens::{NewToken, RevokeAllBody, Ticket, TokenDraft, TokenInfo};
+pub use tokens::{NewToken, RevokeAllBody, Ticket, TokenDraft, TokenInfo, TokenRights};
 pub use topics::{Message, MessageBody, MessageOrder, RetentionBody, TopicSettings};
 pub use trash::{RestoreBody, RestoreResult, TrashEntry, TrashPage};
 

@@ -57,6 +57,34 @@ pub struct TokenInfo {
     pub suspended: bool,
 }
 
+/// The rights that a token must have to be confirmed. The fields are those of the token.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+pub struct TokenRights {
+    /// The role.
+    pub role: String,
+    /// The only collection that the token allows.
+    pub collection: Option<String>,
+    /// The prefix of the keys that it allows.
+    pub prefix: Option<String>,
+    /// The only key that it allows.
+    pub key: Option<String>,
+    /// When it expires, exactly as the token shows it.
+    pub expires_at: Option<String>,
+}
+
+impl From<TokenInfo> for TokenRights {
+    fn from(token: TokenInfo) -> Self {
+        Self {
+            role: token.role,
+            collection: token.collection,
+            prefix: token.prefix,
+            key: token.key,
+            expires_at: token.expires_at,
+        }
+    }
+}
+
 /// The exceptions when all access tokens are revoked.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]

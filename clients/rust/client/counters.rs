@@ -76,6 +76,13 @@ impl Counters<'_> {
         self.0.send(call).await.map(drop)
     }
 
+    /// Makes all nodes forget a counter with its external counts, also the counts that are still on
+    /// their way. It needs the role `admin`.
+    pub async fn purge(&self, name: &str) -> Result<(), ClientError> {
+        let call = Call::new(Method::POST, path(name, "/purge"));
+        self.0.send(call).await.map(drop)
+    }
+
     /// Lists the counters whose names start with `prefix`, sorted by name.
     #[must_use]
     pub fn list(&self, prefix: &str) -> List<Counter> {

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use grapevine_api::{AcquireBody, TokenBody};
+use grapevine_api::{AcquireBody, TokenBody, UnbindBody, UnbindReport};
 use hyper::Method;
 use tokio::{
     sync::watch,
@@ -30,6 +30,8 @@ const WAIT_MARGIN: Duration = Duration::from_secs(15);
 const RETRY_PAUSE: Duration = Duration::from_millis(500);
 /// The timeout for the new voters.
 const VOTERS_TIMEOUT: Duration = Duration::from_secs(90);
+/// The timeout for a search of all keys.
+const UNBIND_TIMEOUT: Duration = Duration::from_secs(60 * 60);
 
 /// The operations on leases.
 #[derive(Clone, Copy, Debug)]
@@ -95,6 +97,14 @@ impl Leases<'_> {
     pub async fn release(&self, name: &str, token: u64) -> Result<(), ClientError> {
         let call = Call::new(Method::POST, path(name, "/release")).json(&TokenBody { token })?;
         self.0.send(call.repeatable()).await.map(drop)
+    }
+
+    /// Unbinds keys from their leases, so that every client can write them again. They keep their
+    /// values. It needs the role `admin`.
+    pub async fn unbind(&self, body: &UnbindBody) -> Result<UnbindReport, ClientError> {
+        let mut call = Call::new(Method::POST, "/v1/unbind".to_owned()).json(body)?;
+        call.timeout = Some(UNBIND_TIMEOUT);
+        self.0.send(call).await?.json()
     }
 
     /// Returns a lease, or `None` if nobody holds it.

@@ -72,12 +72,12 @@ pub use dump::RawData;
 pub use error::ClientError;
 pub use feed::Feed;
 pub use grapevine_api::{
-    BundleImported, CardReport, CardStatus, ClusterLayout, ClusterStatus, ContactName,
+    BoundKey, BundleImported, CardReport, CardStatus, ClusterLayout, ClusterStatus, ContactName,
     DuplicateReason, Duplicates, ExportFormat, Hint, Hinted, HintsSummary, ImportCounts,
     ImportReport, LayoutBlock, Member, MemberMoves, MemberPartitions, NewToken, NodeStatus,
     RebalanceBody, RebalancePlan, RecoveryCounts, RecoveryKey, RecoveryOptions, RecoveryOutcome,
     RecoveryReport, RejectedProperty, RestoreResult, Route, ShardingStatus, TokenDraft, TokenInfo,
-    TrashEntry, WriteConcern,
+    TokenRights, TrashEntry, UnbindBody, UnbindReport, WriteConcern,
 };
 pub use import::ContactsFile;
 pub use kv::{KeyEntry, KeyValues, Number, Value};

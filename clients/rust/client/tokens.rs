@@ -1,6 +1,6 @@
 //! The operations on access tokens, for admins.
 
-use grapevine_api::{NewToken, RevokeAllBody, TokenDraft, TokenInfo};
+use grapevine_api::{NewToken, RevokeAllBody, TokenDraft, TokenInfo, TokenRights};
 use hyper::Method;
 
 use super::{
@@ -44,10 +44,16 @@ impl Tokens<'_> {
         self.0.send(call).await?.json()
     }
 
-    /// Makes a token valid again after [`Self::revoke_all`].
-    pub async fn confirm(&self, id: &str) -> Result<TokenInfo, ClientError> {
+    /// Returns a token without its secret, also a suspended one.
+    pub async fn get(&self, id: &str) -> Result<TokenInfo, ClientError> {
+        let path = format!("/v1/tokens/{}", escaped(id));
+        self.0.send(Call::get(path)).await?.json()
+    }
+
+    /// Makes a token valid again after [`Self::revoke_all`], if it has exactly these rights.
+    pub async fn confirm(&self, id: &str, rights: &TokenRights) -> Result<TokenInfo, ClientError> {
         let path = format!("/v1/tokens/{}/confirm", escaped(id));
-        let call = Call::new(Method::POST, path).repeatable();
+        let call = Call::new(Method::POST, path).json(rights)?.repeatable();
         self.0.send(call).await?.json()
     }
 

@@ -11,14 +11,18 @@ use crate::{
 
 type Fenced = (Option<Fence>, Vec<FieldCell>);
 
-/// The fences of the writes: none, two holders of one lease, and the holder of another.
+/// The fences of the writes: none, two holders of one lease, the holder of another, and two fences
+/// of a later epoch.
 fn fence(number: u8) -> Option<Fence> {
-    let (token, lease) =
-        [(0, ""), (1, "report"), (2, "report"), (2, "scan")][usize::from(number % 4)];
-    (token > 0).then(|| Fence {
-        token,
-        lease: lease.to_owned(),
-    })
+    let mut all = [
+        Fence::new("report", 1),
+        Fence::new("report", 2),
+        Fence::new("scan", 2),
+        Fence::unbound(1),
+        Fence::new("report", 1).in_epoch(1),
+    ]
+    .into_iter();
+    all.nth(usize::from(number % 6).checked_sub(1)?)
 }
 
 fn merged<'a>(writes: impl IntoIterator<Item = &'a Fenced>) -> Entity {

@@ -1,10 +1,7 @@
 //! `grapevine cluster rebalance`, `layout` and `leave`: the commands that move partitions or show
 //! them.
 
-use std::{
-    io::{self, IsTerminal as _},
-    time::Duration,
-};
+use std::time::Duration;
 
 use anyhow::bail;
 use clap::Args;
@@ -14,14 +11,12 @@ use grapevine_api::{
 use grapevine_client::{Client, ClientError, ProblemKind};
 use grapevine_model::MAX_REPLICATION_FACTOR;
 use indicatif::DecimalBytes;
-use tokio::{
-    task::spawn_blocking,
-    time::{Instant, sleep},
-};
+use tokio::time::{Instant, sleep};
 
 use crate::terminal::{
     output::{Output, counted, or_dash, printable, rendered, table, yes_no},
     progress,
+    prompt::prompt,
 };
 
 /// The time between two requests for the progress.
@@ -137,11 +132,7 @@ async fn confirm_loss(lost: &[u8]) -> anyhow::Result<()> {
         return Ok(());
     }
     eprintln!("{}", loss_text(lost));
-    if io::stdin().is_terminal() {
-        eprint!("Give up their data? Type yes: ");
-    }
-    let reply = spawn_blocking(|| io::stdin().lines().next().transpose()).await??;
-    if reply.as_deref().map(str::trim) != Some("yes") {
+    if !prompt("Give up their data?").await? {
         bail!("nothing has changed; to give up these partitions, enter yes on standard input");
     }
     Ok(())

@@ -7,4 +7,5 @@ pub(crate) mod new_file;
 pub(crate) mod output;
 pub(crate) mod partial;
 pub(crate) mod progress;
+pub(crate) mod prompt;
 pub(crate) mod stop;

@@ -5,8 +5,8 @@ use std::{collections::BTreeSet, ops::ControlFlow};
 
 use grapevine_crdt::FieldCell;
 use grapevine_model::{
-    Bearer, Collection, FIRST_TOKEN_NAME, Grant, GrantDraft, GrantId, InvalidGrant, Role,
-    SECRET_BYTES, TokenEpoch, closed_id, closing, is_closed,
+    Bearer, Collection, FIRST_TOKEN_NAME, Grant, GrantDraft, GrantId, InvalidGrant, TokenEpoch,
+    closed_id, closing, is_closed,
 };
 use grapevine_secret::Keyring;
 use grapevine_store::{BatchWriter, Edit, Listing, Snapshot, Store, StoreError, WriteError};
@@ -49,9 +49,18 @@ pub enum GrantError {
     /// A token that should stay valid does not exist.
     #[error("there is no token with the id {0}, or it was revoked")]
     Unknown(GrantId),
-    /// The secret of a token that should stay valid does not belong to its id.
-    #[error("the token {0} has another secret than the one it was created with; revoke it")]
+    /// The secret or the rights of a token do not belong to its id.
+    #[error("the token {0} has another secret or other rights than it was created with; revoke it")]
     Replaced(GrantId),
+    /// The id of a token that should stay valid proves nothing about its rights.
+    #[error(
+        "the token {0} is from version 0.2.0, so a member may have changed its rights; confirm it \
+         together with its rights, as `grapevine token confirm` does"
+    )]
+    UncheckedRights(GrantId),
+    /// The token was created for other rights than those of the first token.
+    #[error("this token cannot be the first token; make one with `grapevine token generate`")]
+    NotMadeAsFirst,
     /// The token of the request was revoked after the request was admitted.
     #[error("{0}")]
     AccessEnded(#[from] AccessEnded),
@@ -131,7 +140,7 @@ impl Grants {
         if self.list()?.len() >= MAX_GRANTS {
             return Err(GrantError::TooMany);
         }
-        let bearer = random_token()?;
+        let bearer = draft.bearer(random()?);
         let grant = Grant::new(&bearer, draft, now_ms)?;
         Ok((self.add(grant, false).await?, bearer))
     }
@@ -139,14 +148,13 @@ impl Grants {
     /// Creates the first token: an admin token without limits. Fails if a token was ever created,
     /// as far as this store knows.
     pub async fn create_first(&self, now_ms: u64) -> Result<(Grant, Bearer), GrantError> {
-        let bearer = random_token()?;
+        let bearer = random_first_token()?;
         Ok((self.add_first(bearer.clone(), now_ms).await?, bearer))
     }
 
     /// Like [`Self::create_first`], with a given token.
     pub async fn add_first(&self, bearer: Bearer, now_ms: u64) -> Result<Grant, GrantError> {
-        self.add(admin(&bearer, FIRST_TOKEN_NAME, now_ms)?, true)
-            .await
+        self.add(first_grant(&bearer, now_ms)?, true).await
     }
 
     /// Begins a new epoch, in which only the grants `keep` and a new admin token are valid. Returns
@@ -156,24 +164,27 @@ impl Grants {
         keep: BTreeSet<GrantId>,
         now_ms: u64,
     ) -> Result<(Grant, Bearer), GrantError> {
-        let (bearer, name) = (random_token()?, u128::from_be_bytes(random()?));
-        let grant = admin(&bearer, REPLACEMENT_NAME, now_ms)?;
+        let draft = GrantDraft::admin(REPLACEMENT_NAME);
+        let (bearer, name) = (draft.bearer(random()?), u128::from_be_bytes(random()?));
+        let grant = Grant::new(&bearer, draft, now_ms)?;
         let grant = self.write(move |writer, is_guarded| {
             writer.write(&TokenEpoch::entity_id(), |edit| {
                 let cells = TokenEpoch::begin(edit.entity, name, edit.dot, edit.time);
                 Ok::<_, GrantError>((cells, ()))
             })?;
             for id in keep {
-                confirm(writer, id)?;
+                confirm(writer, id, None)?;
             }
             put(writer, grant, false, is_guarded)
         });
         Ok((grant.await?, bearer))
     }
 
-    /// Makes a suspended grant valid in the current epoch, and returns it.
-    pub async fn confirm(&self, id: GrantId) -> Result<Grant, GrantError> {
-        self.write(move |writer, _| confirm(writer, id)).await
+    /// Makes a suspended grant valid in the current epoch, and returns it. `checked` is the grant
+    /// whose rights the admin has checked. An id of version 0.2.0 needs it.
+    pub async fn confirm(&self, id: GrantId, checked: Option<Grant>) -> Result<Grant, GrantError> {
+        self.write(move |writer, _| confirm(writer, id, checked.as_ref()))
+            .await
     }
 
     async fn add(&self, grant: Grant, must_be_first: bool) -> Result<Grant, GrantError> {
@@ -229,6 +240,11 @@ impl Grants {
         stored(&self.store.snapshot(), id)
     }
 
+    /// Returns true if the grant `id` exists, and is not suspended. It may have expired.
+    pub fn is_active(&self, id: GrantId) -> Result<bool, StoreError> {
+        Ok(find(&self.store.snapshot(), id)?.is_some())
+    }
+
     /// Returns the current epoch.
     pub fn epoch(&self) -> Result<TokenEpoch, StoreError> {
         epoch(&self.store.snapshot())
@@ -275,14 +291,11 @@ fn epoch_in(writer: &BatchWriter<'_, '_>) -> Result<TokenEpoch, StoreError> {
     Ok(TokenEpoch::read(&writer.entity(&TokenEpoch::entity_id())?))
 }
 
-fn admin(bearer: &Bearer, name: &str, now_ms: u64) -> Result<Grant, InvalidGrant> {
-    let draft = GrantDraft {
-        name: name.to_owned(),
-        role: Role::Admin,
-        limit: None,
-        expires_ms: None,
-    };
-    Grant::new(bearer, draft, now_ms)
+/// Returns the grant that makes `bearer` the first token, if it was made for that.
+pub fn first_grant(bearer: &Bearer, now_ms: u64) -> Result<Grant, GrantError> {
+    let grant = Grant::new(bearer, GrantDraft::admin(FIRST_TOKEN_NAME), now_ms)?;
+    let is_valid = grant.has_own_id() || matches!(grant.id(), GrantId::Legacy(_));
+    is_valid.then_some(grant).ok_or(GrantError::NotMadeAsFirst)
 }
 
 /// Stores a new grant, which is valid in the current epoch.
@@ -306,12 +319,19 @@ fn put(
     })?)
 }
 
-fn confirm(writer: &mut BatchWriter<'_, '_>, id: GrantId) -> Result<Grant, GrantError> {
+fn confirm(
+    writer: &mut BatchWriter<'_, '_>,
+    id: GrantId,
+    checked: Option<&Grant>,
+) -> Result<Grant, GrantError> {
     let epoch = epoch_in(writer)?;
     Ok(writer.write(&id.entity_id(), |edit| {
         let grant = Grant::read(id, edit.entity).ok_or(GrantError::Unknown(id))?;
         if !grant.has_own_id() {
             return Err(GrantError::Replaced(id));
+        }
+        if matches!(id, GrantId::Legacy(_)) && checked != Some(&grant) {
+            return Err(GrantError::UncheckedRights(id));
         }
         let cell = grant.confirm(epoch, edit.dot, edit.time);
         Ok::<_, GrantError>((cell.into_iter().collect(), grant))
@@ -335,9 +355,9 @@ fn close(
     Ok((Vec::new(), ()))
 }
 
-/// Creates a token from random numbers of the operating system. It has no grant yet.
-pub fn random_token() -> Result<Bearer, GrantError> {
-    Ok(Bearer::from_secret(random::<SECRET_BYTES>()?))
+/// Creates a first token from random numbers of the operating system. It has no grant yet.
+pub fn random_first_token() -> Result<Bearer, GrantError> {
+    Ok(GrantDraft::admin(FIRST_TOKEN_NAME).bearer(random()?))
 }
 
 fn random<const N: usize>() -> Result<[u8; N], GrantError> {
@@ -366,20 +386,17 @@ mod tests {
         let thief = grants.for_request(Some(&stolen));
         let unknown = grants.revoke_all([GrantId::default()].into(), 0).await;
         assert!(matches!(unknown, Err(GrantError::Unknown(_))));
-        thief.confirm(stolen.id()).await.expect("nothing changed");
+        thief
+            .confirm(stolen.id(), None)
+            .await
+            .expect("nothing changed");
         let (new, _) = grants
             .revoke_all([].into(), 0)
             .await
             .expect("it is written");
-        let draft = GrantDraft {
-            name: String::new(),
-            role: Role::Admin,
-            limit: None,
-            expires_ms: None,
-        };
         for refused in [
-            thief.create(draft, 0).await.map(drop),
-            thief.confirm(stolen.id()).await.map(drop),
+            thief.create(GrantDraft::admin(""), 0).await.map(drop),
+            thief.confirm(stolen.id(), None).await.map(drop),
             thief.revoke(new.id()).await.map(drop),
             thief.revoke_all([].into(), 0).await.map(drop),
         ] {

@@ -15,5 +15,5 @@ mod grants;
 mod guard;
 mod tickets;
 
-pub use grants::{AccessEnded, GrantError, Grants, random_token};
+pub use grants::{AccessEnded, GrantError, Grants, first_grant, random_first_token};
 pub use guard::{Guard, Principal, Refusal};

@@ -73,7 +73,7 @@ mod tests {
 
     #[test]
     fn every_node_of_the_cluster_accepts_a_ticket_and_no_other_node_does() {
-        let id = GrantId::from_u64(7);
+        let id = GrantId::Legacy(7);
         let ticket = tickets(1).sign(id, 900);
         assert_eq!(tickets(1).read(&ticket), Some((id, 900)));
         assert_eq!(tickets(2).read(&ticket), None);

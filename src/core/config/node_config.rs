@@ -222,6 +222,12 @@ settings! {
     /// Origins of web pages that may use this node from a browser; repeat the flag, or separate
     /// them with commas
     cors_origins as "cors-origin": Vec<String>, "ORIGIN", origin();
+    /// Nodes to which the web page and the JavaScript client may send their access token if this
+    /// node fails; `*` stands for the addresses that the current members announce
+    failover_urls as "failover-url": Vec<String>, "ORIGIN", origin();
+    /// Compress the data that this node sends to its peers; the size of compressed data depends on
+    /// its content
+    peer_compression: bool = true, "BOOL", switch();
     /// Proxies whose `X-Forwarded-For` is trusted, for the audit log and the limit on failed
     /// attempts; repeat the flag, or separate them with commas
     trusted_proxies as "trusted-proxy": Vec<IpNet>, "NETWORK", network();

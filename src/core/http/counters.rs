@@ -209,6 +209,22 @@ pub(super) async fn delete(PathOf(name): PathOf<String>, request: ApiRequest) ->
         .await
 }
 
+/// Purge a counter
+///
+/// For admins, after a client has made a counter useless. All nodes forget its counts, its external
+/// counts and its idempotency keys, also those that this node has not received yet.
+#[utoipa::path(
+    post, path = "/v1/counters/{name}/purge", tag = "counters", operation_id = "purgeCounter",
+    params(CounterPath, SessionTokenHeader),
+    responses((status = 204, description = "The counter is like one that was never used"))
+)]
+pub(super) async fn purge(PathOf(name): PathOf<String>, request: ApiRequest) -> ApiResult {
+    let (id, preconditions) = (counter_id(name)?, request.preconditions()?);
+    request
+        .write(id, CounterCommand::Purge, preconditions)
+        .await
+}
+
 /// Returns the id of the counter `name`.
 pub(super) fn counter_id(name: String) -> Result<EntityId, ServiceError> {
     let id = EntityId::new(Collection::Counters, name);

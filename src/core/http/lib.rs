@@ -33,6 +33,7 @@ mod tallies;
 mod tokens;
 mod topic_settings;
 mod topics;
+mod unbind;
 
 pub use operation::Operation;
 #[doc(hidden)]

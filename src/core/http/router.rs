@@ -34,7 +34,7 @@ use crate::{
     server::meter::HttpMetrics,
     sets,
     state::HttpState,
-    tallies, tokens, topic_settings, topics,
+    tallies, tokens, topic_settings, topics, unbind,
 };
 
 /// The whole API, without authorization: [`serve`](crate::serve) adds that.
@@ -75,7 +75,7 @@ fn core_routes() -> FeatureRoutes {
         kv::{get, put, add, delete, list},
         maps::{list, get, put, patch, delete, conflicts, get_field, put_field, delete_field, add},
         sets::{list, get, delete, members, member, add, remove},
-        counters::{list, get, delete, increment, decrement, reset},
+        counters::{list, get, delete, increment, decrement, reset, purge},
         tallies::{list, get, put},
         topics::{list, post, get, delete},
         topic_settings::{list, get, put},
@@ -85,6 +85,7 @@ fn core_routes() -> FeatureRoutes {
         offline::{post},
         bundle::{get, post, post_export, token, backup},
         recovery::{post},
+        unbind::{post},
         members::{get, forget, convergence, leave},
         layout::{get, rebalance},
         hints::{list, delete},
@@ -110,6 +111,7 @@ fn path_rules(method: &Method, path: &str) -> Option<PathRules> {
             rules.extra_time = MAX_IMPORT_TIME;
             rules.is_spooled = true;
         }
+        "/v1/unbind" => rules.extra_time = MAX_IMPORT_TIME,
         "/v1/cluster/convergence" => rules.extra_time = MAX_CONVERGENCE_WAIT,
         "/v1/cluster/leave" => rules.extra_time = MAX_LEAVE_WAIT,
         _ if path.starts_with("/v1/counters/") && method == Method::GET => {

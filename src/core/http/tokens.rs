@@ -2,7 +2,9 @@
 //! token.
 
 use axum::http::StatusCode;
-use grapevine_api::{NewToken, Nothing, Page, RevokeAllBody, Ticket, TokenDraft, TokenInfo};
+use grapevine_api::{
+    NewToken, Nothing, Page, RevokeAllBody, Ticket, TokenDraft, TokenInfo, TokenRights,
+};
 use grapevine_model::{Collection, GrantId};
 use utoipa::IntoParams;
 
@@ -171,8 +173,8 @@ pub(super) async fn revoke(PathOf(id): PathOf<String>, request: ApiRequest) -> A
         (status = 404, description = "A token in `keep` does not exist; nothing was revoked"),
         (
             status = 409,
-            description = "The secret of a token in `keep` was replaced. Or the cluster has neither \
-                tokens nor a cluster secret"
+            description = "A token in `keep` was changed, or is from version 0.2.0. Or the \
+                cluster has neither tokens nor a cluster secret"
         )
     )
 )]
@@ -188,23 +190,30 @@ pub(super) async fn revoke_all(mut request: ApiRequest) -> ApiResult {
 }
 
 /// Make a suspended access token valid again
+///
+/// The id of a token follows from its secret and its rights, so nobody can have changed them. That is
+/// not true for the ids of version 0.2.0, with 16 digits. For these, send the rights that you expect.
 #[utoipa::path(
     post, path = "/v1/tokens/{id}/confirm", tag = "access", operation_id = "confirmToken",
     params(TokenPath),
+    request_body(content = Option<TokenRights>, example = json!({"role": "read"})),
     responses(
         (status = 200, description = "The token, without its secret", body = TokenInfo),
         (status = 404, description = ""),
-        (status = 409, description = "The secret of the token was replaced")
+        (status = 409, description = "The secret or the rights are not the expected ones")
     )
 )]
-pub(super) async fn confirm(PathOf(id): PathOf<String>, request: ApiRequest) -> ApiResult {
-    let id = token_id(&id)?;
-    let token = request.state.confirm_token(&request.caller, id).await?;
+pub(super) async fn confirm(PathOf(id): PathOf<String>, mut request: ApiRequest) -> ApiResult {
+    let (id, rights) = (token_id(&id)?, request.json_or_default().await?);
+    let token = request
+        .state
+        .confirm_token(&request.caller, id, rights)
+        .await?;
     json(StatusCode::OK, &token)
 }
 
 fn token_id(id: &str) -> Result<GrantId, Problem> {
-    let detail = "the id of a token must be 16 digits of 0-9 and a-f";
+    let detail = "the id of a token must be 32 or 16 digits of 0-9 and a-f";
     GrantId::parse(id).ok_or_else(|| Problem::malformed("id", detail))
 }
 
@@ -230,6 +239,6 @@ fn created(token: &NewToken) -> ApiResult {
 #[allow(dead_code, reason = "it describes a part of a path")]
 struct TokenPath {
     /// The `id` of the token.
-    #[param(example = "0123456789abcdef", pattern = "^[0-9a-f]{16}$")]
+    #[param(example = "0123456789abcdef", pattern = "^([0-9a-f]{16}){1,2}$")]
     id: String,
 }

@@ -36,13 +36,6 @@ impl Bearer {
         Self { id, secret }
     }
 
-    /// Creates a token whose id follows from its secret, so that no other token can have that id.
-    #[must_use]
-    pub fn from_secret(secret: [u8; SECRET_BYTES]) -> Self {
-        let hash = Self::new(GrantId::default(), secret).hash();
-        Self::new(GrantId::from_hash(&hash), secret)
-    }
-
     /// Reads a token from its text. Returns `None` if the text is not a token.
     #[must_use]
     pub fn parse(text: &str) -> Option<Self> {
@@ -100,7 +93,7 @@ mod tests {
 
     #[test]
     fn the_text_format_of_a_token_does_not_change() {
-        let bearer = Bearer::new(GrantId::from_u64(0x0123_4567_89ab_cdef), [7; 32]);
+        let bearer = Bearer::new(GrantId::Legacy(0x0123_4567_89ab_cdef), [7; 32]);
         let text = "gvt1.0123456789abcdef.BwcHBwcHBwcHBwcHBwcHBwcHBwcHBwcHBwcHBwcHBwc";
         assert_eq!(bearer.to_text(), text);
         let read = Bearer::parse(text).expect("the text was made from a token");
@@ -109,7 +102,7 @@ mod tests {
 
     #[test]
     fn malformed_tokens_are_refused() {
-        let good = Bearer::new(GrantId::from_u64(1), [7; 32]).to_text();
+        let good = Bearer::new(GrantId::Legacy(1), [7; 32]).to_text();
         let long = format!("{good}A");
         // The last character has spare bits. Only one spelling of them is accepted.
         let spelled = format!("{}d", &good[..good.len() - 1]);
@@ -131,7 +124,7 @@ mod tests {
 
     #[test]
     fn the_debug_form_of_a_token_hides_the_secret() {
-        let bearer = Bearer::new(GrantId::from_u64(1), [7; 32]);
+        let bearer = Bearer::new(GrantId::Legacy(1), [7; 32]);
         let output = format!("{bearer:?}");
         assert!(output.contains("0000000000000001"), "{output}");
         assert!(!output.contains("Bwc") && !output.contains('7'), "{output}");

@@ -1,4 +1,108 @@
-//! The range of fencing tokens.
+//! The records in the collection `fences`: the last holder of each lease, and what admins have
+//! unbound.
+
+use grapevine_crdt::{Dot, Entity, Fence, FieldCell, FieldKey, Timestamp, Value};
+
+use crate::{Collection, EntityId, register::Register, register_cell};
 
 /// All fencing tokens are below this number, so that they are exact in JSON.
 pub const TOKEN_LIMIT: u64 = 1 << 53;
+
+/// Version 0.2.0 did not ask the voters, and left this register empty.
+const IS_VERIFIED: Register = Register {
+    name: "",
+    format: 1,
+};
+
+/// The record of a lease. Its fence is that of the last holder that has written.
+#[derive(Clone, Debug, Default)]
+pub struct HolderRecord(pub Entity);
+
+impl HolderRecord {
+    /// Returns the fencing token of that holder; 0 if there is none.
+    #[must_use]
+    pub fn token(&self) -> u64 {
+        self.0.fence().map_or(0, |fence| fence.token)
+    }
+
+    /// Returns true if the voters have confirmed that they gave out the token.
+    #[must_use]
+    pub fn is_verified(&self) -> bool {
+        IS_VERIFIED.read(&self.0) == Some(true)
+    }
+
+    /// Returns true if a node takes writes of `holder` without asking the voters.
+    #[must_use]
+    pub fn accepts(&self, holder: &Fence) -> bool {
+        self.0.is_bound_to(holder) && self.is_verified()
+    }
+
+    /// Returns the only cell of a record, for the write `dot` at `time`.
+    #[must_use]
+    pub fn cell(is_verified: bool, dot: Dot, time: Timestamp) -> FieldCell {
+        IS_VERIFIED.put(&is_verified, dot, time)
+    }
+}
+
+/// The prefixes that admins have unbound and the leases that they have reset, each with its epoch.
+/// A fence of an earlier epoch binds nothing there, also if it arrives later from an absent node.
+#[derive(Clone, Debug, Default)]
+pub struct UnbindRules(pub Entity);
+
+/// The names of the registers. The first two go on with a prefix of keys, or the name of a lease.
+const PREFIX: &str = "prefix/";
+const LEASE: &str = "lease/";
+const LAST: &str = "last";
+
+impl UnbindRules {
+    /// Returns the entity of the rules. No lease has this name, because it has a control character.
+    #[must_use]
+    pub fn entity_id() -> EntityId {
+        EntityId::new(Collection::Fences, "\tunbound").expect("the key is short")
+    }
+
+    /// Returns the first epoch in which `lease` can bind `key`.
+    #[must_use]
+    pub fn min_epoch(&self, key: &str, lease: &str) -> u64 {
+        self.max_epoch(|name| {
+            name.strip_prefix(LEASE) == Some(lease)
+                || name
+                    .strip_prefix(PREFIX)
+                    .is_some_and(|it| key.starts_with(it))
+        })
+    }
+
+    /// Returns an epoch after all that are in use.
+    #[must_use]
+    pub fn next_epoch(&self) -> u64 {
+        self.max_epoch(|_| true).saturating_add(1)
+    }
+
+    /// Returns the cells of the write `dot` at `time` that begins `epoch`, with a rule for `prefix`
+    /// and one for `lease`.
+    #[must_use]
+    pub fn cells(
+        epoch: u64,
+        (prefix, lease): (Option<&str>, Option<&str>),
+        dot: Dot,
+        time: Timestamp,
+    ) -> Vec<FieldCell> {
+        let names = [
+            Some(LAST.to_owned()),
+            prefix.map(|prefix| format!("{PREFIX}{prefix}")),
+            lease.map(|lease| format!("{LEASE}{lease}")),
+        ];
+        let value = Value::Bytes(epoch.to_be_bytes().into());
+        let cell = |name| register_cell(FieldKey::Register(name), value.clone(), dot, time);
+        names.into_iter().flatten().map(cell).collect()
+    }
+
+    fn max_epoch(&self, applies: impl Fn(&str) -> bool) -> u64 {
+        let cells = self.0.cells();
+        cells
+            .filter(|(key, _)| matches!(key, FieldKey::Register(name) if applies(name)))
+            .filter_map(|(_, cell)| cell.bytes()?.try_into().ok())
+            .map(u64::from_be_bytes)
+            .fold(0, u64::max)
+    }
+}

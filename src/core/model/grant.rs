@@ -17,7 +17,7 @@ use grapevine_util::codec;
 use serde::{Deserialize, Serialize};
 
 use super::{
-    Bearer, Collection, EntityId, GrantId, MAX_KEY_BYTES, Partitioning, TokenEpoch,
+    Bearer, Collection, EntityId, GrantId, MAX_KEY_BYTES, Partitioning, SECRET_BYTES, TokenEpoch,
     register::Register,
 };
 
@@ -195,7 +195,7 @@ pub enum InvalidGrant {
 }
 
 /// The settings of a new grant.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct GrantDraft {
     /// The name, of up to `MAX_GRANT_NAME_CHARS` characters.
     pub name: String,
@@ -205,6 +205,33 @@ pub struct GrantDraft {
     pub limit: Option<Limit>,
     /// The time at which the grant expires, in milliseconds since 1970-01-01T00:00:00Z.
     pub expires_ms: Option<u64>,
+}
+
+impl GrantDraft {
+    /// The settings of an admin token that does not expire.
+    #[must_use]
+    pub fn admin(name: &str) -> Self {
+        Self {
+            name: name.to_owned(),
+            role: Role::Admin,
+            limit: None,
+            expires_ms: None,
+        }
+    }
+
+    /// Returns the token with these settings and this secret.
+    #[must_use]
+    pub fn bearer(&self, secret: [u8; SECRET_BYTES]) -> Bearer {
+        let hash = Bearer::new(GrantId::default(), secret).hash();
+        Bearer::new(self.id(&hash), secret)
+    }
+
+    fn id(&self, secret_hash: &[u8; 32]) -> GrantId {
+        // `Grant::new` refuses a draft that is too large for the codec.
+        let hash = blake3::keyed_hash(secret_hash, &codec::encode(self).unwrap_or_default());
+        let first = hash.as_bytes().first_chunk().expect("a hash has 32 bytes");
+        GrantId::Full(u128::from_be_bytes(*first))
+    }
 }
 
 /// The rights of the holder of a token.
@@ -297,11 +324,20 @@ impl Grant {
         cells
     }
 
-    /// Returns true if the id follows from the secret. Otherwise a member may have stored its own
-    /// secret under the id of another token.
+    /// Returns true if the id follows from the grant: see [`GrantId`]. Otherwise a member has stored
+    /// another secret or other rights under the id of a token.
     #[must_use]
     pub fn has_own_id(&self) -> bool {
-        self.id == GrantId::from_hash(&self.hash)
+        let draft = GrantDraft {
+            name: self.name.clone(),
+            role: self.role,
+            limit: self.limit.clone(),
+            expires_ms: self.expires_ms,
+        };
+        match self.id {
+            GrantId::Legacy(number) => self.hash.starts_with(&number.to_be_bytes()),
+            GrantId::Full(_) => self.id == draft.id(&self.hash),
+        }
     }
 
     /// Returns true if the grant gives no rights in `epoch`.
@@ -418,7 +454,7 @@ mod tests {
     }
 
     fn bearer(id: u64, secret: u8) -> Bearer {
-        Bearer::new(GrantId::from_u64(id), [secret; 32])
+        Bearer::new(GrantId::Legacy(id), [secret; 32])
     }
 
     fn grant(role: Role, limit: Option<Limit>) -> Result<Grant, InvalidGrant> {
@@ -466,6 +502,32 @@ mod tests {
         assert_eq!(is_suspended(&forged, epoch), Some(true));
         let revoked = merged(&confirmed, &Grant::revoke(&stored, dot(3), time(3)));
         assert_eq!(is_suspended(&revoked, epoch), None);
+    }
+
+    #[test]
+    fn the_id_of_a_token_fits_no_other_secret_or_rights() {
+        let draft = GrantDraft {
+            name: "page".to_owned(),
+            role: Role::Add,
+            limit: Some(Limit::key(Collection::Counters, "visits")),
+            expires_ms: Some(9),
+        };
+        let bearer = draft.bearer([7; 32]);
+        assert_eq!(GrantId::parse(&bearer.id().to_string()), Some(bearer.id()));
+        let original = Grant::new(&bearer, draft, 5).expect("the draft is valid");
+        assert!(original.has_own_id());
+        let changes: [fn(&mut Grant); 5] = [
+            |it| it.name.clear(),
+            |it| it.role = Role::Write,
+            |it| it.limit = Some(Limit::prefix(Collection::Counters, "visits".to_owned())),
+            |it| it.expires_ms = None,
+            |it| it.hash[31] ^= 1,
+        ];
+        for change in changes {
+            let mut forged = original.clone();
+            change(&mut forged);
+            assert!(!forged.has_own_id(), "{forged:?}");
+        }
     }
 
     #[test]

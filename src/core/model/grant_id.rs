@@ -4,52 +4,59 @@ use core::fmt;
 
 use super::{Collection, EntityId};
 
-/// The public name of a grant: 64 bits of the hash of its token's secret,
-/// written as 16 hexadecimal digits.
-#[derive(Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
-pub struct GrantId(u64);
+/// The public name of a grant, written in hexadecimal digits.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub enum GrantId {
+    /// An id of version 0.2.0: 64 bits of the hash of the token's secret.
+    Legacy(u64),
+    /// 128 bits of a hash of the secret, the name, the role, the limit and the expiry. So nobody can
+    /// make a token with the same id and other rights.
+    Full(u128),
+}
+
+impl Default for GrantId {
+    fn default() -> Self {
+        Self::Full(0)
+    }
+}
 
 impl GrantId {
-    /// Creates the id from its number.
-    #[must_use]
-    pub const fn from_u64(number: u64) -> Self {
-        Self(number)
-    }
-
-    /// Returns the id for a secret with this hash.
-    pub(crate) fn from_hash(hash: &[u8; 32]) -> Self {
-        Self(u64::from_be_bytes(
-            *hash.first_chunk().expect("a hash has 32 bytes"),
-        ))
-    }
-
     /// Reads an id, in lower case. Returns `None` if the text is not an id.
     #[must_use]
     pub fn parse(text: &str) -> Option<Self> {
         let digit = |byte: u8| byte.is_ascii_digit() || (b'a'..=b'f').contains(&byte);
-        if text.len() != 16 || !text.bytes().all(digit) {
-            return None;
+        match text.len() {
+            _ if !text.bytes().all(digit) => None,
+            16 => u64::from_str_radix(text, 16).ok().map(Self::Legacy),
+            32 => u128::from_str_radix(text, 16).ok().map(Self::Full),
+            _ => None,
         }
-        u64::from_str_radix(text, 16).ok().map(Self)
     }
 
     /// Returns two bytes of the id. A counter distinguishes its writers by them.
     #[must_use]
-    pub const fn digest(self) -> [u8; 2] {
-        let [first, second, ..] = self.0.to_be_bytes();
+    pub fn digest(self) -> [u8; 2] {
+        let number = match self {
+            Self::Legacy(number) => u128::from(number) << u64::BITS,
+            Self::Full(number) => number,
+        };
+        let [first, second, ..] = number.to_be_bytes();
         [first, second]
     }
 
     /// Returns the entity that stores the grant.
     #[must_use]
     pub fn entity_id(self) -> EntityId {
-        EntityId::new(Collection::Tokens, self.to_string()).expect("a key of 16 bytes is valid")
+        EntityId::new(Collection::Tokens, self.to_string()).expect("the key is short")
     }
 }
 
 impl fmt::Display for GrantId {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{:016x}", self.0)
+        match self {
+            Self::Legacy(number) => write!(f, "{number:016x}"),
+            Self::Full(number) => write!(f, "{number:032x}"),
+        }
     }
 }
 

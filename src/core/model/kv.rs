@@ -140,6 +140,24 @@ pub fn delete(entity: &Entity, dot: Dot, time: Timestamp) -> Vec<FieldCell> {
     set_register(entity, None, dot, time)
 }
 
+/// Returns the cells of the write `dot` at `time` that write what `entity` shows at `now_ms` into
+/// an empty entity.
+pub fn whole(
+    entity: &Entity,
+    now_ms: u64,
+    dot: Dot,
+    time: Timestamp,
+) -> Result<Vec<FieldCell>, InvalidValue> {
+    let value = KeyValue::read(entity, now_ms);
+    let value = value.map(|it| encode(it.content_type, &it.bytes, it.expires_ms));
+    Ok(set_register(
+        &Entity::default(),
+        value.transpose()?,
+        dot,
+        time,
+    ))
+}
+
 fn set_register(
     entity: &Entity,
     value: Option<EncodedValue>,

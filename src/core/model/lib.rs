@@ -55,7 +55,7 @@ pub use counter::{CountKey, Direction};
 pub use exact_json::{InexactJson, check_exact_json};
 pub use expiry_index::ExpiryRow;
 pub use feature_set::{FeatureName, FeatureSet};
-pub use fencing::TOKEN_LIMIT;
+pub use fencing::{HolderRecord, TOKEN_LIMIT, UnbindRules};
 pub use garbage_kind::GarbageKind;
 pub use grant::{
     FIRST_TOKEN_NAME, Grant, GrantDraft, InvalidGrant, Limit, Role, closed_id, closing, is_closed,

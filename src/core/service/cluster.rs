@@ -52,21 +52,27 @@ impl Service {
             partition: divergence.partition.get(),
             lasted_ms: divergence.lasted_ms,
         });
-        Ok(ClusterStatus {
+        let mut status = ClusterStatus {
             node: self.node_status(),
             sharding: self.sharding_status(),
             refused: self.cluster.refused().into_iter().map(refused).collect(),
             namesakes: namesakes.collect(),
             collection: garbage_collection(&health.collection, &members),
             divergences: divergences.collect(),
-            members: members.into_iter().map(member).collect(),
+            members: members.into_iter().map(|it| member(it, caller)).collect(),
             alarms: Alarms {
                 damaged: health.alarms.damaged,
                 divergences: health.alarms.divergences,
                 clashes: health.alarms.clashes,
             },
             hints: self.hints.summary(self.now_ms()),
-        })
+            failover_urls: self.settings.failover_urls.clone(),
+        };
+        if caller.limit().is_some() {
+            status.node.root.clear();
+            (status.collection.remembered_bytes, status.hints.bytes) = (0, 0);
+        }
+        Ok(status)
     }
 
     /// Waits until all members hold the same data as this node, at most for `wait`. With
@@ -81,7 +87,7 @@ impl Service {
         let until = Instant::now() + wait;
         self.unless_closing(async {
             loop {
-                let convergence = self.compare(until).await?;
+                let convergence = self.compare(caller, until).await?;
                 if only_live || convergence.uncompared.is_empty() {
                     return Ok(convergence);
                 }
@@ -100,7 +106,7 @@ impl Service {
         .await?
     }
 
-    async fn compare(&self, until: Instant) -> Result<Convergence, ServiceError> {
+    async fn compare(&self, caller: &Caller, until: Instant) -> Result<Convergence, ServiceError> {
         // A member that comes or goes during the comparison may have had no part in it.
         let mut absent = self.absent_members().await;
         let converged = self.cluster.converged(until - Instant::now()).await;
@@ -112,10 +118,14 @@ impl Service {
         }
         absent.extend(self.absent_members().await);
         let disagreeing = converged.err().unwrap_or_default();
-        let mut uncompared: Vec<Member> = absent.into_values().map(member).collect();
+        let mut uncompared: Vec<Member> =
+            absent.into_values().map(|it| member(it, caller)).collect();
         uncompared.sort_by(|one, other| one.name.cmp(&other.name));
         Ok(Convergence {
-            disagreeing: disagreeing.into_iter().map(member).collect(),
+            disagreeing: disagreeing
+                .into_iter()
+                .map(|it| member(it, caller))
+                .collect(),
             uncompared,
         })
     }
@@ -210,6 +220,7 @@ impl Service {
     /// Adds the metrics of the store, sync, gossip and the members.
     pub async fn measure(&self, caller: &Caller, out: &mut Exposition) -> Result<(), ServiceError> {
         caller.check_sees_cluster()?;
+        caller.require_everything()?;
         self.cluster.measure(out).await;
         self.measure_sharding(out);
         self.confirmations.measure(out);
@@ -270,7 +281,13 @@ impl Service {
     }
 }
 
-fn member(member: MemberStatus) -> Member {
+fn member(mut member: MemberStatus, caller: &Caller) -> Member {
+    // Links are compressed. So a client could write guesses at the values of others, and see from
+    // these figures which guess was right.
+    if caller.limit().is_some() {
+        let transfer = &mut member.transfer;
+        (transfer.bytes_in, transfer.bytes_out, transfer.remaining) = (0, 0, None);
+    }
     let (route, via) = match member.route {
         cluster::Route::Local => (Route::Local, Vec::new()),
         cluster::Route::Direct => (Route::Direct, Vec::new()),

@@ -67,6 +67,12 @@ impl FairSemaphore {
 }
 
 impl FairPermit {
+    /// Returns the number of other permits that the same client has.
+    pub(super) fn siblings(&self) -> u32 {
+        let own = self.0.permits.lock().expect(NOT_POISONED)[&self.1];
+        u32::try_from(own - 1).unwrap_or(u32::MAX)
+    }
+
     /// Waits for a moment if many permits are taken: see [`pause_for`].
     pub(super) async fn pause(&self) {
         let pause = pause_for(self.0.permits.lock().expect(NOT_POISONED).values().sum());

@@ -65,7 +65,7 @@ pub use concern::WriteTracker;
 pub use data_view::DataView;
 pub use error::{IDEMPOTENCY_KEY, ServiceError};
 pub use features::{Feature, FeatureCollection, Features};
-pub use fencing::{check_lease, check_lease_text};
+pub use fencing::checks::{check_lease, check_lease_text, read_holder};
 pub use grapevine_access as access;
 pub use grapevine_positions::{
     ChangesRead, Checkpoints, CutView, PositionError, Positions, RequiredWrites, TombstoneRetention,

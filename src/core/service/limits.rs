@@ -1,7 +1,7 @@
 //! Limits the requests that take long, so that only some of each kind run at once.
 
 use std::{
-    sync::{Arc, Mutex},
+    sync::{Arc, Mutex, MutexGuard},
     time::{Duration, Instant},
 };
 
@@ -19,6 +19,10 @@ const MAX_WAITING_FOR_COUNTERS: usize = 2_048;
 const MAX_WAITING_REQUESTS: usize = 512;
 /// The time between two questions to the peers while requests wait.
 pub(crate) const SYNC_REQUEST_PERIOD: Duration = Duration::from_millis(50);
+/// On a metered node, that time doubles up to this limit while the writes do not come.
+const MAX_METERED_SYNC_PERIOD: Duration = Duration::from_secs(120);
+/// After this time without a question, it is short again.
+const BACKOFF_RESET_AFTER: Duration = Duration::from_secs(300);
 
 /// The permits for requests that take long.
 pub(crate) struct Limits {
@@ -47,14 +51,24 @@ impl Default for Limits {
 #[derive(Debug)]
 pub(super) struct SessionWaiters {
     permits: FairSemaphore,
-    last_request: Mutex<Option<Instant>>,
+    sync_backoff: Mutex<Option<Backoff>>,
+    /// Public tokens have their own, so that a visitor cannot slow down other clients.
+    public_sync_backoff: Mutex<Option<Backoff>>,
+}
+
+/// The last question to the peers, and the least time until the next.
+#[derive(Clone, Copy, Debug)]
+struct Backoff {
+    last: Instant,
+    pause: Duration,
 }
 
 impl Default for SessionWaiters {
     fn default() -> Self {
         Self {
             permits: FairSemaphore::new(MAX_WAITING_REQUESTS),
-            last_request: Mutex::default(),
+            sync_backoff: Mutex::default(),
+            public_sync_backoff: Mutex::default(),
         }
     }
 }
@@ -65,15 +79,42 @@ impl SessionWaiters {
         self.permits.try_acquire(caller)
     }
 
-    /// Asks the peers for new writes, once for all waiting requests.
-    pub(super) fn request_sync(&self, cluster: &dyn ClusterView) {
-        let mut last_request = self
-            .last_request
-            .lock()
-            .expect("no holder of the lock panics");
-        if last_request.is_none_or(|last_request| last_request.elapsed() >= SYNC_REQUEST_PERIOD) {
-            *last_request = Some(Instant::now());
-            cluster.probe_peers();
+    /// Asks the peers for new writes, once for all waiting requests. A client can wait for writes that
+    /// do not exist, so a node that pays for each byte asks less and less often.
+    pub(super) fn request_sync(&self, cluster: &dyn ClusterView, caller: Option<&Caller>) {
+        let mut backoff = self.backoff(caller);
+        let is_metered = || cluster.driver().is_some_and(|it| it.local().metered);
+        let pause = match *backoff {
+            Some(Backoff { last, pause }) if last.elapsed() < pause => return,
+            Some(Backoff { last, pause })
+                if is_metered() && last.elapsed() < BACKOFF_RESET_AFTER =>
+            {
+                MAX_METERED_SYNC_PERIOD.min(2 * pause)
+            }
+            Some(_) | None => SYNC_REQUEST_PERIOD,
+        };
+        let last = Instant::now();
+        *backoff = Some(Backoff { last, pause });
+        cluster.probe_peers();
+    }
+
+    /// Notes that the writes for which a client has waited did exist. A visitor could cause that with
+    /// its own counts, so public tokens are left out.
+    pub(super) fn reset_backoff(&self, caller: &Caller) {
+        if !caller.is_public()
+            && let Some(backoff) = &mut *self.backoff(None)
+        {
+            backoff.pause = SYNC_REQUEST_PERIOD;
         }
+    }
+
+    fn backoff(&self, caller: Option<&Caller>) -> MutexGuard<'_, Option<Backoff>> {
+        let is_public = caller.is_some_and(Caller::is_public);
+        let backoff = if is_public {
+            &self.public_sync_backoff
+        } else {
+            &self.sync_backoff
+        };
+        backoff.lock().expect("no holder of the lock panics")
     }
 }

@@ -88,9 +88,10 @@ impl Service {
     ) -> Result<Option<RequiredWrites>, ServiceError> {
         caller.require(Role::Read)?;
         if self.is_sharded() {
-            return Box::pin(Coordinator::new(self).required_writes(caller, session, partitions))
-                .await
-                .map(Some);
+            let coordinator = Coordinator::new(self);
+            let needs = Box::pin(coordinator.required_writes(caller, session, partitions)).await?;
+            Box::pin(coordinator.verify_writes(caller, &needs)).await?;
+            return Ok(Some(needs));
         }
         self.wait_for_session(caller, session).await.map(|()| None)
     }

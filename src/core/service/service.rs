@@ -11,7 +11,7 @@ use std::{
 
 use grapevine_cluster::{ClusterView, NodeStatus};
 use grapevine_config::{AuditLog, NodeConfig};
-use grapevine_crdt::HybridClock;
+use grapevine_crdt::{Fence, HybridClock};
 use grapevine_model::{PartitionId, Retention, WriteConcern};
 use grapevine_secret::Keyring;
 use grapevine_store::Store;
@@ -34,12 +34,16 @@ use crate::{
 /// What the service needs of the feature `lease`.
 #[async_trait::async_trait]
 pub trait LeaseHook: Send + Sync {
-    /// Waits until this node has what earlier holders of `lease` wrote to `partitions`.
+    /// Asks the voters whether the lease of `holder` has its token now.
+    async fn is_holder(&self, holder: &Fence) -> Result<bool, ServiceError>;
+
+    /// Waits until this node has what earlier holders wrote to `partitions`: all that its neighbours
+    /// have, and what the last release of `lease` has recorded.
     async fn wait_for_earlier_holders(
         &self,
         service: &Service,
         caller: &Caller,
-        lease: String,
+        lease: Option<String>,
         partitions: BTreeSet<PartitionId>,
     ) -> Result<(), ServiceError>;
 
@@ -62,6 +66,8 @@ pub struct ServiceOptions {
     pub peers: Option<Keyring>,
     /// Whether requests need no token until the first one is created.
     pub is_open: bool,
+    /// The other nodes to which clients may send their access tokens.
+    pub failover_urls: Vec<String>,
     /// The changes that the audit log records.
     pub audit: AuditLog,
     /// The region of this node, as a code of ISO 3166-1. Features read values by its rules.
@@ -99,6 +105,7 @@ impl From<&NodeConfig> for ServiceOptions {
             lease_hook: None,
             peers: None,
             is_open: (config.is_local() || config.insecure) && config.first_token_file.is_none(),
+            failover_urls: config.failover_urls.clone(),
             audit: config.audit_log,
             region: config.default_region.as_deref().map(Arc::from),
             retention: config.topic_retention(),
@@ -117,6 +124,7 @@ pub(crate) struct Settings {
     pub(crate) region: Option<Arc<str>>,
     pub(crate) retention: Retention,
     pub(crate) token_wait: Duration,
+    pub(crate) failover_urls: Vec<String>,
 }
 
 /// Everything that a client can ask of this node.
@@ -180,6 +188,7 @@ impl Service {
                 region: options.region,
                 retention: options.retention,
                 token_wait: options.token_wait,
+                failover_urls: options.failover_urls,
             },
             limits: Limits::default(),
             lease_hook: options.lease_hook,

@@ -74,13 +74,16 @@ impl Service {
             commits.borrow_and_update();
             let missing = lacking(&self.store.snapshot());
             if missing == 0 {
+                self.limits.sessions.reset_backoff(caller);
                 return Ok(());
             }
             let now = Instant::now();
             if now >= deadline {
                 return Err(behind(missing_writes(missing)));
             }
-            self.limits.sessions.request_sync(&*self.cluster);
+            self.limits
+                .sessions
+                .request_sync(&*self.cluster, Some(caller));
             tokio::select! {
                 Ok(()) = commits.changed() => permit.pause().await,
                 () = self.closing.cancelled() => return Err(ServiceError::closing()),

@@ -1,6 +1,6 @@
 //! Access tokens, managed by admins.
 
-use grapevine_api::{NewToken, RevokeAllBody, Ticket, TokenDraft, TokenInfo};
+use grapevine_api::{NewToken, RevokeAllBody, Ticket, TokenDraft, TokenInfo, TokenRights};
 use grapevine_crdt::Timestamp;
 use grapevine_model::{Bearer, Collection, Grant, GrantDraft, GrantId, Limit, Role, rfc3339};
 
@@ -51,26 +51,52 @@ impl Service {
         caller.require(Role::Admin)?;
         let _writing = self.begin_writing()?;
         let keep: Option<_> = body.keep.iter().map(|id| GrantId::parse(id)).collect();
-        let detail = "keep must be a list of token ids, such as [\"0123456789abcdef\"]";
+        let detail = "keep must be a list of token ids, as the list of tokens shows them";
         let keep = keep.ok_or_else(|| ServiceError::invalid("keep", detail))?;
         let grants = self.grants_for(caller);
         let revoking = grants.revoke_all(keep, self.clock.unix_ms());
         audit_creation(caller, "tokens revoke-all", revoking).await
     }
 
-    /// Makes a suspended access token valid again.
+    /// Makes a suspended access token valid again. With `rights`, it must have exactly these.
     pub async fn confirm_token(
         &self,
         caller: &Caller,
         id: GrantId,
+        rights: Option<TokenRights>,
     ) -> Result<TokenInfo, ServiceError> {
         caller.require(Role::Admin)?;
         let _writing = self.begin_writing()?;
         let audited = caller.begin(Role::Admin, "tokens confirm");
         let audited = audited.with_entity(&id.entity_id());
-        let confirmed = self.grants_for(caller).confirm(id).await;
-        audited.end_with(confirmed.is_ok());
+        let confirmed = async {
+            let grant = self.access.grants.find(id)?.ok_or_else(no_token)?;
+            if rights
+                .as_ref()
+                .is_some_and(|it| *it != info(&grant, true).into())
+            {
+                let detail =
+                    "the token has other rights than these; if a thief has changed them, revoke it";
+                return Err(ServiceError::conflict(None, detail));
+            }
+            Ok(self
+                .grants_for(caller)
+                .confirm(id, rights.map(|_| grant))
+                .await?)
+        };
+        let confirmed = confirmed.await;
+        audited.end(&confirmed);
         Ok(info(&confirmed?, false))
+    }
+
+    /// Refuses a stored write of a client whose token was revoked or suspended since.
+    pub(crate) fn require_active_token(&self, caller: &Caller) -> Result<(), ServiceError> {
+        match caller.grant().map(|grant| grant.id()) {
+            Some(id) if !self.access.grants.is_active(id)? => Err(ServiceError::Forbidden(
+                format!("the token {id} was revoked or is suspended"),
+            )),
+            Some(_) | None => Ok(()),
+        }
     }
 
     fn grants_for(&self, caller: &Caller) -> Grants {
@@ -244,6 +270,8 @@ impl From<GrantError> for ServiceError {
             GrantError::NotFirst
             | GrantError::TooMany
             | GrantError::Replaced(_)
+            | GrantError::UncheckedRights(_)
+            | GrantError::NotMadeAsFirst
             | GrantError::PeersUnguarded => Self::conflict(None, error.to_string()),
             GrantError::Unknown(_) => Self::NotFound(error.to_string()),
             GrantError::AccessEnded(ended) => ended.into(),

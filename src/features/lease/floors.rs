@@ -7,9 +7,11 @@
 use std::{convert::Infallible, error::Error, ops::ControlFlow};
 
 use grapevine_cluster::MemberList;
-use grapevine_crdt::{Fence, FieldKey, Value};
+use grapevine_crdt::{FieldKey, Value};
 use grapevine_lease_consensus::{Fences, Token};
-use grapevine_model::{ClusterMark, Collection, EntityId, PartitionId, register_cell};
+use grapevine_model::{
+    ClusterMark, Collection, EntityId, HolderRecord, PartitionId, register_cell,
+};
 use grapevine_store::{Edit, Listing, Store, WriteError};
 
 /// No lease has a name with this prefix, because it has a control character.
@@ -29,8 +31,12 @@ pub(crate) fn read(store: &Store) -> Result<Fences, Box<dyn Error + Send + Sync>
             .fields()
             .map(|(_, it)| it.winner().rank.time().unix_ms());
         let unix_ms = times.max().unwrap_or_default();
-        if let Some(Fence { token, lease }) = entity.fence() {
-            fences.insert(lease, Token::new(*token), unix_ms);
+        let record = HolderRecord(entity);
+        let token = Token::new(record.token());
+        if record.is_verified() {
+            fences.insert_floor(token, unix_ms);
+        } else if record.0.binding().is_some() {
+            fences.insert(id.key(), token, unix_ms);
         } else if let Some(Ok(floor)) = id.key().strip_prefix(PREFIX).map(str::parse) {
             fences.insert_floor(Token::new(floor), unix_ms);
         }

@@ -16,9 +16,11 @@ use std::{
 };
 
 use futures_util::future::{BoxFuture, join_all};
-use grapevine_crdt::{Dot, ReplicaId, VersionVector};
-use grapevine_lease_consensus::{Fences, Leasing, LocalData, ProposalRecords, Token, Voter};
-use grapevine_model::{Origin, PartitionId, SessionToken};
+use grapevine_crdt::{Dot, Fence, ReplicaId, VersionVector};
+use grapevine_lease_consensus::{
+    Fences, LeaseError, Leasing, LocalData, ProposalRecords, Token, Voter,
+};
+use grapevine_model::{Origin, PartitionId, PartitionSet, SessionToken};
 use grapevine_service::{Caller, Checkpoints, LeaseHook, Service, ServiceError, Session, behind};
 use grapevine_store::{Store, StoreError};
 use grapevine_telemetry::metrics::Exposition;
@@ -33,9 +35,9 @@ use crate::{
     sharded_handover::{gather_for_new_holder, writes_of_earlier_holders},
 };
 
-/// How long `acquire` waits for writes that are on their way. After that, the reads and writes of
-/// the holder wait for them.
-const ACQUIRE_WAIT: Duration = Duration::from_secs(1);
+/// How long `acquire` and `release` wait for writes that are on their way. After that, the reads and
+/// writes of the next holder wait for them.
+const ARRIVAL_WAIT: Duration = Duration::from_secs(1);
 
 /// How long a proposal of voters waits for the members without leases.
 const CONVERGENCE_WAIT: Duration = Duration::from_secs(5);
@@ -171,11 +173,26 @@ struct ServiceHook(Leasing);
 
 #[async_trait::async_trait]
 impl LeaseHook for ServiceHook {
+    async fn is_holder(&self, holder: &Fence) -> Result<bool, ServiceError> {
+        let error = match self.0.get(holder.lease.clone()).await {
+            Ok(active) => return Ok(active.is_some_and(|it| it.lease.token.get() == holder.token)),
+            Err(error) => error,
+        };
+        let detail =
+            format!("this node cannot verify the fencing token, and wrote nothing: {error}");
+        let missing = if let LeaseError::NoMajority { missing, .. } = error {
+            missing
+        } else {
+            Vec::new()
+        };
+        Err(ServiceError::NoMajority { detail, missing })
+    }
+
     async fn wait_for_earlier_holders(
         &self,
         service: &Service,
         caller: &Caller,
-        lease: String,
+        lease: Option<String>,
         partitions: BTreeSet<PartitionId>,
     ) -> Result<(), ServiceError> {
         let leasing = &self.0;
@@ -223,7 +240,7 @@ impl Handover<'_> {
             .service
             .wait_until(caller, |snapshot| self.service.lacking(&token, snapshot));
         // After a timeout, the token still names the missing writes.
-        let _timed_out = timeout(ACQUIRE_WAIT, waiting).await;
+        let _timed_out = timeout(ARRIVAL_WAIT, waiting).await;
         let session = session.unwrap_or_default();
         token.join(&session);
         if let Some(text) = self.covering(token).await.to_short_text() {
@@ -251,14 +268,72 @@ impl Handover<'_> {
 
     /// Returns the session token that a release records: `session`, and all that this node holds.
     /// So it also covers a client that keeps no session, and writes through this node.
-    pub(super) async fn session_of_release(&self, session: &SessionToken) -> String {
+    ///
+    /// A client can invent a session, and all later holders would wait for it. So if its writes do
+    /// not arrive, the release records what the neighbours have, and what the last release recorded.
+    pub(super) async fn session_of_release(
+        &self,
+        caller: &Caller,
+        lease: &str,
+        session: &SessionToken,
+    ) -> Result<String, ServiceError> {
+        if !self.has_arrived(caller, session).await {
+            let released = self.leasing.last_release(lease.to_owned()).await;
+            self.refuse_distant_writes(session.clone(), released.as_deref())
+                .await?;
+            let verified = self.session_of_new_holder(caller, Session::default(), released.clone());
+            return Ok(Box::pin(verified)
+                .await
+                .ok()
+                .or(released)
+                .unwrap_or_default());
+        }
         let covering = self.covering(session.clone()).await;
         // If this node is lost, the next holder ignores its moment. It must still wait for the
         // writes that other members have taken.
         let mut both = covering.clone();
         both.join(session);
         let text = both.to_short_text().or_else(|| covering.to_short_text());
-        text.unwrap_or_else(|| session.to_text())
+        Ok(text.unwrap_or_else(|| session.to_text()))
+    }
+
+    /// Refuses a session with missing writes of live members that this node cannot ask. They may
+    /// exist, so the client must release through a node that has them.
+    async fn refuse_distant_writes(
+        &self,
+        mut session: SessionToken,
+        released: Option<&str>,
+    ) -> Result<(), ServiceError> {
+        let (store, connected) = (self.service.store(), self.leasing.connected().await);
+        let mut distant = self.service.cluster().members().await;
+        distant.retain(|it| {
+            it.alive && !connected.contains_key(&it.replica) && Some(it.replica) != store.replica()
+        });
+        session.retain(|origin| distant.iter().any(|it| origin == it.replica.into()));
+        let snapshot = store.snapshot();
+        session.forget(|partition| &snapshot.state().partition(partition).vector);
+        let is_missing = self.service.lacking(&session, &snapshot) > 0;
+        let released = released.and_then(|text| SessionToken::from_text(text).ok());
+        let released = released.unwrap_or_default();
+        session.join(&released);
+        if is_missing && session != released {
+            let detail = "writes of this session have not reached this node yet; release the lease through the node that took them";
+            return Err(behind(detail.to_owned()));
+        }
+        Ok(())
+    }
+
+    /// Waits, for a limited time, until this node or some replicas have the writes of `session`.
+    async fn has_arrived(&self, caller: &Caller, session: &SessionToken) -> bool {
+        let session = Session(Some(session.clone()));
+        let needs = self
+            .service
+            .begin_reading(caller, &session, PartitionSet::USER);
+        let Ok(Ok(needs)) = timeout(ARRIVAL_WAIT, needs).await else {
+            return false;
+        };
+        let positions = self.service.checkpoints().positions();
+        needs.is_none_or(|needs| needs.lacking_in(&positions.view().state) == 0)
     }
 
     /// Adds all that this node holds to `token`.
@@ -278,10 +353,10 @@ impl Handover<'_> {
     async fn wait_for_earlier_holders(
         &self,
         caller: &Caller,
-        lease: String,
+        lease: Option<String>,
         partitions: BTreeSet<PartitionId>,
     ) -> Result<(), ServiceError> {
-        let released = Box::pin(self.leasing.last_release(lease));
+        let released = Box::pin(async { self.leasing.last_release(lease?).await });
         if self.service.is_sharded() {
             let partitions = partitions.into_iter().collect();
             let earlier = Box::pin(writes_of_earlier_holders(

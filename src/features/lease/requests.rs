@@ -7,10 +7,10 @@ use std::{sync::Arc, time::Duration};
 use grapevine_api::{AcquireBody, Lease, LeaseState, OtherVoters, Voter, Voters, VotersBody};
 use grapevine_crdt::Timestamp;
 use grapevine_lease_consensus::{AcquireRequest, HeldLease, LeaseError, Leasing, Token};
-use grapevine_model::{Collection, EntityId, Role, rfc3339};
+use grapevine_model::{Role, rfc3339};
 use grapevine_service::{
     Caller, ListenerPermit, Page, PageRequest, Service, ServiceError, Session, check_lease,
-    check_lease_text,
+    check_lease_text, read_holder,
 };
 use tokio::time::sleep;
 
@@ -95,15 +95,17 @@ impl Leases {
             return Err(ServiceError::invalid("wait", detail));
         }
         let audited = caller.begin(Role::Write, "leases acquire");
+        let last = read_holder(&*self.service.store().snapshot(), &name)?;
         let acquisition = AcquireRequest {
-            fence: self.known_fence(&name)?,
+            // A token that a client has invented must not move the counter that all leases share.
+            fence: Token::new(if last.is_verified() { last.token() } else { 0 }),
             name,
             holder: body.holder,
             ttl_ms: body.ttl * 1_000,
             // Another access token makes it another request.
             request: request ^ u128::from(u16::from_be_bytes(caller.writer())),
         };
-        let acquiring = self.acquire_with_session(caller, session, acquisition, wait);
+        let acquiring = self.acquire_with_session(caller, session, acquisition, wait, last.token());
         let acquired = self.service.unless_closing(acquiring).await.flatten();
         audited.end(&acquired);
         acquired
@@ -115,6 +117,7 @@ impl Leases {
         session: Session,
         acquisition: AcquireRequest,
         wait: Duration,
+        fence: u64,
     ) -> Result<(Lease, String), ServiceError> {
         let leasing = &self.leasing;
         let acquired = leasing.acquire(acquisition, wait).await;
@@ -135,22 +138,16 @@ impl Leases {
             session = handover.session_of_new_holder(caller, session, released.clone()) => session,
             lost = renewing => return Err(lost),
         };
-        let session = caller.check_valid().map_err(Into::into).and(session);
+        let mut session = caller.check_valid().map_err(Into::into).and(session);
+        if token.get() < fence {
+            session = Err(self.lease_error(LeaseError::NoRoom(name.clone())));
+        }
         if session.is_err() {
             let _ends_anyway = leasing
                 .release(name, token, released.unwrap_or_default())
                 .await;
         }
         Ok((self.lease_to_api(active), session?))
-    }
-
-    /// Returns the greatest token under which somebody has written, as far as this node knows.
-    fn known_fence(&self, lease: &str) -> Result<Token, ServiceError> {
-        let id = EntityId::new(Collection::Fences, lease);
-        let id = id.map_err(|error| ServiceError::key("lease", error))?;
-        let entity = self.service.store().snapshot().entity(&id)?;
-        let fence = entity.as_ref().and_then(|entity| entity.fence());
-        Ok(Token::new(fence.map_or(0, |fence| fence.token)))
     }
 
     /// Gives a lease its full time again.
@@ -176,11 +173,13 @@ impl Leases {
     ) -> Result<String, ServiceError> {
         check_lease(caller, Role::Write, &name)?;
         let audited = caller.begin(Role::Write, "leases release");
-        let leasing = &self.leasing;
-        let own = session.0.unwrap_or_default();
-        let recorded = self.handover().session_of_release(&own).await;
-        let released = leasing.release(name, token, recorded).await;
-        let released = released.map_err(|error| self.lease_error(error));
+        let (own, handover) = (session.0.unwrap_or_default(), self.handover());
+        let released = async {
+            let recorded = handover.session_of_release(caller, &name, &own).await?;
+            let released = self.leasing.release(name, token, recorded).await;
+            released.map_err(|error| self.lease_error(error))
+        };
+        let released = Box::pin(released).await;
         audited.end(&released);
         released.map(|()| own.to_text())
     }

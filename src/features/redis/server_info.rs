@@ -86,6 +86,8 @@ impl Client {
                 "Keyspace" => self.keyspace().await,
                 // Everybody may know the token of a public web page.
                 "Clients" | "Memory" | "Stats" if self.is_public() => continue,
+                // It depends on the values of others.
+                "Memory" if self.caller().is_ok_and(|it| it.limit().is_some()) => continue,
                 _ => self.section(section),
             };
             let lines = lines.into_iter().map(|line| line + "\r\n");

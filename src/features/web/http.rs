@@ -112,7 +112,7 @@ fn respond(name: &str, headers: &HeaderMap, requested: Option<&str>) -> ApiResul
         data if name == CLIENT => String::from_utf8_lossy(&data)
             .replace("from \"./", &format!("from \"{FOLDER}{version}/client/"))
             .into(),
-        data if media_type(name) == SCRIPT => String::from_utf8_lossy(&data)
+        data if media_type(name) == SCRIPT => without_short_docs(&String::from_utf8_lossy(&data))
             .replace(CLIENT_IN_REPOSITORY, "client/")
             .into(),
         Cow::Borrowed(data) => Bytes::from_static(data),
@@ -139,6 +139,16 @@ fn respond(name: &str, headers: &HeaderMap, requested: Option<&str>) -> ApiResul
         headers.insert(header::CACHE_CONTROL, HeaderValue::from_static("no-store"));
     }
     Ok(response)
+}
+
+/// Empties the lines that have only a documentation comment. Browsers load less, and report errors
+/// with the line numbers of the source.
+fn without_short_docs(script: &str) -> String {
+    let is_doc = |line: &str| line.starts_with("/** ") && line.find("*/") == Some(line.len() - 2);
+    let lines = script.split_inclusive('\n');
+    lines
+        .map(|line| if is_doc(line.trim()) { "\n" } else { line })
+        .collect()
 }
 
 /// Returns the links for the modules that every visit needs.

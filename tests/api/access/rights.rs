@@ -15,7 +15,7 @@ const OPEN: [&str; 5] = [
     "getReadiness",
 ];
 /// The operations that need the role `admin`.
-const ADMIN: [&str; 18] = [
+const ADMIN: [&str; 20] = [
     "confirmToken",
     "revokeAllTokens",
     "listHints",
@@ -34,6 +34,8 @@ const ADMIN: [&str; 18] = [
     "revokeToken",
     "setLogLevel",
     "putVoters",
+    "purgeCounter",
+    "unbind",
 ];
 /// The operations that change nothing, although they are a POST.
 const READ_BY_POST: [&str; 2] = ["exportBundleSince", "createTicket"];
@@ -53,14 +55,13 @@ const HIDDEN_FROM_PAGES: [&str; 10] = [
     "streamLease",
 ];
 /// The operations that every token may use, however it is limited. They show only what it allows.
-const FILTERED: [&str; 11] = [
+const FILTERED: [&str; 10] = [
     "batch",
     "createTicket",
     "getChanges",
     "getCluster",
     "getConvergence",
     "getLayout",
-    "getMetrics",
     "getOwnToken",
     "getVoters",
     "merge",
@@ -123,7 +124,8 @@ impl<'a> Operation<'a> {
             "conflicts" | "trash" => "contacts",
             segment => segment,
         };
-        self.role().is_none() || target == collection || FILTERED.contains(&self.name())
+        let is_own = target == collection && self.role() != Some("admin");
+        self.role().is_none() || is_own || FILTERED.contains(&self.name())
     }
 
     /// The request, with the example of its body.

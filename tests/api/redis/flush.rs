@@ -22,7 +22,7 @@ pub(super) async fn put_fenced(world: &World, key: &str) {
         .write_batch(move |batch| {
             let (token, lease) = (1, "lease".to_owned());
             let value = kv::encode("a/b", b"1", None).expect("a valid value");
-            batch.write_under(Some(&Fence { token, lease }), &id, |edit| {
+            batch.write_under(Some(&Fence::new(lease, token)), &id, |edit| {
                 Ok::<_, Infallible>((kv::put(edit.entity, value, edit.dot, edit.time), ()))
             })
         });

@@ -4,11 +4,12 @@ use std::time::Duration;
 
 use futures_util::future::join_all;
 use grapevine_cluster::{MemberStatus, Route, TransferStatus};
+use grapevine_lease::Token;
 use grapevine_model::{FeatureSet, Origin, SessionToken};
 use serde_json::{Value, json};
 
 use super::sites::{NAMES, Response, Site, Sites};
-use crate::support::wait::until;
+use crate::support::{nodes::invented_session, wait::until};
 
 const MAP: &str = "/v1/maps/state";
 
@@ -129,8 +130,20 @@ async fn a_holder_waits_for_what_a_release_recorded_although_no_neighbour_has_it
     next.peer.knows(&NAMES[..1]);
     count_as_alive(next, ship);
     let first = voter.acquire("job", 60, 0).await.assert_success();
-    let written = patch(ship, &first, json!({"first": 1})).await;
-    release(voter, &first, Some(&written.session)).await;
+    let written = Response::fetch(ship.request("PUT", MAP).json(&json!({"first": 1}))).await;
+    // Only a node that has the write, or can ask for it, records it.
+    count_as_alive(voter, ship);
+    let early = voter.lease("job/release", &json!({ "token": first.token() }));
+    let early = Response::fetch(early.header("grapevine-token", &written.session)).await;
+    assert_eq!(early.body["type"], "urn:problem-type:grapevine:behind");
+    let token = Token::new(first.token());
+    let recorded = voter
+        .leasing
+        .release("job".to_owned(), token, written.session);
+    recorded.await.expect("the voter works");
+    // A holder that never got the write hands it on.
+    let between = voter.acquire("job", 60, 0).await.assert_success();
+    release(voter, &between, Some(&between.session)).await;
     let second = until("the lease", async || {
         let second = next.acquire("job", 60, 0).await;
         if second.status == 200 {
@@ -176,6 +189,9 @@ async fn a_lost_member_with_the_last_writes_blocks_no_lease() {
     // It has failed a moment ago, so it still counts as alive.
     count_as_alive(next, lost);
     let first = voter.acquire("job", 60, 0).await.assert_success();
+    Response::fetch(lost.under(first.token(), "PUT", "/v1/kv/begun"))
+        .await
+        .assert_success();
     sites.cut(&[1], &[0, 2]);
     let written = patch(lost, &first, json!({"first": 1})).await;
     release(voter, &first, Some(&written.session)).await;
@@ -247,4 +263,21 @@ async fn the_client_of_a_leader_reads_what_the_last_leader_wrote() {
         .await
         .expect("the node responds");
     assert!(read.is_some_and(|read| read.value.bytes == value));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_release_with_an_invented_session_delays_no_later_holder() {
+    let sites = Sites::start(2, 1).await;
+    let (node, member) = (&sites.nodes[0], &sites.nodes[1]);
+    count_as_alive(node, member);
+    let first = node.acquire("job", 60, 0).await.assert_success();
+    patch(member, &first, json!({"first": 1})).await;
+    release(
+        node,
+        &first,
+        Some(&invented_session(&member.peer.store, "state")),
+    )
+    .await;
+    let second = node.acquire("job", 60, 0).await.assert_success();
+    assert_eq!(read(node, &second.session).await, json!({"first": 1}));
 }

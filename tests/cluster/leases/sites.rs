@@ -7,8 +7,10 @@ use grapevine_cluster::{
     MemberList,
     transport::{Connection, Connector, MemoryConnector, MemoryNetwork},
 };
+use grapevine_crdt::{Fence, FieldKey};
 use grapevine_http::{HttpLimits, HttpState};
 use grapevine_lease::{LeaseOptions, Leases, Leasing, http::routes, service_hook};
+use grapevine_model::{Collection, EntityId, kv, register_cell};
 use grapevine_service::{Service, ServiceOptions};
 use grapevine_telemetry::metrics::Exposition;
 use grapevine_util::clock::SystemClock;
@@ -165,6 +167,29 @@ impl Site {
         self.request(method, path)
             .header("grapevine-lease", "job")
             .header("grapevine-fencing-token", token)
+    }
+
+    /// Sets `key` to 7 as version 0.2.0 did, which believed every fencing token.
+    pub(super) async fn put_unverified(&self, key: &str, fence: Fence) {
+        let record = EntityId::new(Collection::Fences, &fence.lease).expect("a name");
+        let id = EntityId::new(Collection::Kv, key).expect("a key");
+        let written = self.peer.store.write_batch(move |batch| {
+            batch.write_under(Some(&fence), &record, |edit| {
+                let (field, empty) = (
+                    FieldKey::Register(String::new()),
+                    grapevine_crdt::Value::Bytes(Vec::new()),
+                );
+                Ok((vec![register_cell(field, empty, edit.dot, edit.time)], ()))
+            })?;
+            batch.write_under(Some(&fence), &id, |edit| {
+                let value = kv::encode("text/plain", b"7", None);
+                value.map(|value| (kv::put(edit.entity, value, edit.dot, edit.time), ()))
+            })
+        });
+        written
+            .await
+            .expect("the store works")
+            .expect("the value is valid");
     }
 
     pub(super) async fn put_voters(&self, body: Value) -> Response {
@@ -325,6 +350,11 @@ impl Sites {
             let is_connected = async || (node.peer.up().await == names.len() - 1).then_some(());
             eventually("connections between all nodes", is_connected).await;
         }
+        self.settle().await;
+    }
+
+    /// Waits until all nodes have the same data.
+    pub(super) async fn settle(&self) {
         all_equal(&self.nodes.iter().map(|node| &node.peer).collect::<Vec<_>>()).await;
     }
 

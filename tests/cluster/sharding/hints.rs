@@ -34,7 +34,7 @@ fn client(node: &Node) -> Client {
 }
 
 /// Waits until `gateway` knows that `count` replicas are up.
-async fn sees_replicas(gateway: &Node, count: usize) {
+pub(super) async fn sees_replicas(gateway: &Node, count: usize) {
     let shards = gateway.cluster().driver().expect("a node has one").shards();
     eventually("the live replicas", async || {
         let map = shards.borrow().clone()?;

@@ -1,13 +1,19 @@
 //! Runs the steps of "Lock out a stolen machine" in `docs/security.md`.
 
-use std::fs;
+use std::{convert::Infallible, fs, sync::Arc};
 
+use grapevine_model::{Bearer, Grant, GrantDraft, GrantId};
+use grapevine_node::{BUILT_FEATURES, schema};
+use grapevine_store::{Edit, Store, StoreOptions};
+use grapevine_util::clock::SystemClock;
 use serde_json::json;
 
 use super::{Operator, assert_refused, until_logged};
 use crate::support::{
+    client::http_client,
     process::{NodeProcess, Start},
     program::{run, shell, stdout_of},
+    responses::send,
     wait::{DEADLINE, until},
 };
 
@@ -20,11 +26,28 @@ fn run_commands(operator: &Operator, node: &NodeProcess) {
     let block = section.and_then(|section| section.split("```").nth(1));
     let script = block.and_then(|block| block.strip_prefix("sh\n"));
     let script = script.expect("the section has commands");
-    let script = script.replace("0123456789abcdef", &operator.token_id("till.token"));
+    let script = script.replace(
+        "0123456789abcdef0123456789abcdef",
+        &operator.token_id("till.token"),
+    );
     let mut command = shell(&format!("set -e\n{script}"));
     command.env("GRAPEVINE_NODE", node.url());
     command.env("GRAPEVINE_TOKEN_FILE", "admin.token");
     stdout_of(&run(command.current_dir(operator.directory())));
+}
+
+/// Makes `token` an admin token in the directory of a stopped node, as a changed program can.
+async fn forge_admin(operator: &Operator, node: &str, token: &str) {
+    let bearer = Bearer::parse(token.trim()).expect("a token");
+    let grant = Grant::new(&bearer, GrantDraft::admin(""), 0).expect("a grant");
+    let options = StoreOptions::new(operator.path(node), schema(BUILT_FEATURES));
+    let store = Store::open(options, Arc::new(SystemClock)).expect("the node has stopped");
+    let put = move |edit: Edit<'_>| Ok::<_, Infallible>((vec![grant.put(edit.dot, edit.time)], ()));
+    store
+        .write(bearer.id().entity_id(), put)
+        .await
+        .expect("the store works");
+    store.close().await;
 }
 
 /// Changes the secret in three steps, and waits for each as the runbook says.
@@ -67,11 +90,21 @@ async fn the_runbook_locks_out_the_thief_and_tokens_that_arrive_later() {
         "admin.token",
         "token new --role write --out till.token",
     );
+    operator.text(
+        &home,
+        "admin.token",
+        "token new --role add --out page.token",
+    );
     operator.text(&home, "admin.token", "cluster wait --members 4");
 
     // The thief makes a token offline, and every node logs its arrival.
     let laptop = laptop.terminate();
     stdout_of(&operator.run("token new --role admin --data laptop --out thief.token"));
+    // The thief also reads the token of a public web page.
+    let serve = "serve --name thief --data thief --http 127.0.0.1:0 --peer 127.0.0.1:0 \
+                 --cluster-secret-file old --first-token-file page.token";
+    assert_refused(&operator.run(serve), "cannot be the first token");
+    forge_admin(&operator, "laptop", &operator.read("page.token")).await;
     let laptop = NodeProcess::start(Start {
         seeds: vec![home.seed()],
         ..laptop.alone()
@@ -93,6 +126,12 @@ async fn the_runbook_locks_out_the_thief_and_tokens_that_arrive_later() {
     let watch = watch.send().await.expect("the stream begins");
     assert_eq!(watch.status(), 200);
     run_commands(&operator, &home);
+    let page = operator.token_id("page.token");
+    for command in ["confirm", "revoke-all --keep"] {
+        let refused = operator.run_on(&home, "new-admin.token", &format!("token {command} {page}"));
+        assert_refused(&refused, "other rights");
+        assert_refused(&refused, "role admin, for all data, expires never");
+    }
     operator.text(&home, "till.token", "kv put afterwards private");
     let rest = tokio::time::timeout(DEADLINE, watch.text()).await;
     assert!(
@@ -120,7 +159,7 @@ async fn the_runbook_locks_out_the_thief_and_tokens_that_arrive_later() {
         for token in ["new-admin.token", "till.token"] {
             operator.until_accepted(node, token, true).await;
         }
-        for token in ["admin.token", "thief.token", "late.token"] {
+        for token in ["admin.token", "thief.token", "late.token", "page.token"] {
             assert!(!operator.is_accepted(node, token).await, "{token}");
         }
     }
@@ -152,15 +191,47 @@ async fn a_token_whose_secret_a_member_has_replaced_cannot_be_confirmed() {
     let id = operator.token_id("till.token");
     let forged = operator.path("forged.token");
     fs::write(&forged, format!("gvt1.{id}.{}", "A".repeat(43))).expect("it can be written");
-    let mut laptop = operator.node("laptop", &["secret"], &[]);
-    laptop
-        .more
-        .extend(["--first-token-file".into(), forged.into()]);
-    let laptop = NodeProcess::start(laptop);
-    let home = operator.start("home", &["secret"], &[laptop.seed()]);
+    forge_admin(&operator, "home", &operator.read("forged.token")).await;
+    let home = operator.start("home", &["secret"], &[]);
     operator.until_accepted(&home, "forged.token", true).await;
     operator.text(&home, "admin.token", "token revoke-all --out new.token");
     let confirmed = operator.run_on(&home, "new.token", &format!("token confirm {id}"));
     assert_refused(&confirmed, "another secret");
     assert!(!operator.is_accepted(&home, "forged.token").await);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_token_of_the_first_release_is_confirmed_only_with_its_rights() {
+    let operator = Operator::new(&["secret"]);
+    stdout_of(&operator.run("token bootstrap --data home --out admin.token"));
+    let hash = blake3::keyed_hash(b"grapevine 2026 bearer token hash", &[7; 32]);
+    let id = GrantId::parse(&hash.to_hex()[..16]).expect("an id");
+    let token = Bearer::new(id, [7; 32]).to_text();
+    fs::write(operator.path("page.token"), &token).expect("it can be written");
+    forge_admin(&operator, "home", &token).await;
+    let home = operator.start("home", &["secret"], &[]);
+    let keep = operator.run_on(
+        &home,
+        "admin.token",
+        &format!("token revoke-all --keep {id}"),
+    );
+    assert_refused(&keep, "version 0.2.0");
+    operator.text(&home, "admin.token", "token revoke-all --out new.token");
+    for body in ["", r#"{"role": "add"}"#] {
+        let confirm = http_client().post(format!("{}/v1/tokens/{id}/confirm", home.url()));
+        let confirm = confirm.bearer_auth(operator.read("new.token").trim());
+        assert_eq!(send(confirm.body(body)).await.status(), 409, "{body}");
+    }
+    for reply in ["no", "yes"] {
+        let mut confirm = shell(&format!(
+            "echo {reply} | grapevine token confirm {id} --token-file new.token"
+        ));
+        run(confirm
+            .env("GRAPEVINE_NODE", home.url())
+            .current_dir(operator.directory()));
+        assert_eq!(
+            operator.is_accepted(&home, "page.token").await,
+            reply == "yes"
+        );
+    }
 }

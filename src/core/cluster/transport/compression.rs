@@ -20,31 +20,48 @@ const WINDOW_LOG: u32 = 17;
 /// The logarithm of the number of entries in the search table. It keeps a stream under 1 MiB.
 const TABLE_LOG: u32 = 15;
 
+/// The header of a stream of raw blocks: the magic number, no options, and [`WINDOW_LOG`] (RFC 8878,
+/// section 3.1.1.1).
+const RAW_HEADER: [u8; 6] = [0x28, 0xb5, 0x2f, 0xfd, 0, 7 << 3];
+
 /// The sending side of a stream.
 pub(super) struct Compressor {
-    encoder: Encoder<'static>,
+    /// Without an encoder, each chunk is a raw block. The receiver needs no setting for that.
+    encoder: Option<Encoder<'static>>,
     output: Vec<u8>,
 }
 
 impl Compressor {
-    pub(super) fn new() -> io::Result<Self> {
-        let mut encoder = Encoder::new(LEVEL)?;
-        encoder.set_parameter(CParameter::WindowLog(WINDOW_LOG))?;
-        encoder.set_parameter(CParameter::HashLog(TABLE_LOG))?;
+    pub(super) fn new(is_enabled: bool) -> io::Result<Self> {
+        let mut encoder = is_enabled.then(|| Encoder::new(LEVEL)).transpose()?;
+        if let Some(encoder) = &mut encoder {
+            encoder.set_parameter(CParameter::WindowLog(WINDOW_LOG))?;
+            encoder.set_parameter(CParameter::HashLog(TABLE_LOG))?;
+        }
         let output = Vec::new();
         Ok(Self { encoder, output })
     }
 
     /// Returns bytes from which the other side gets all of `plain`.
     pub(super) fn compress(&mut self, plain: &[u8]) -> io::Result<&[u8]> {
+        let is_first = self.output.is_empty();
         self.output.clear();
+        let Some(encoder) = &mut self.encoder else {
+            if is_first {
+                self.output.extend(RAW_HEADER);
+            }
+            // The three low bits are 0: a raw block, and not the last (section 3.1.1.2).
+            self.output.extend(&(plain.len() << 3).to_le_bytes()[..3]);
+            self.output.extend(plain);
+            return Ok(&self.output);
+        };
         self.output.reserve(plain.len() + 1024);
         let mut input = InBuffer::around(plain);
         let mut output = OutBuffer::around(&mut self.output);
         while input.pos() < plain.len() {
-            self.encoder.run(&mut input, &mut output)?;
+            encoder.run(&mut input, &mut output)?;
         }
-        if self.encoder.flush(&mut output)? > 0 {
+        if encoder.flush(&mut output)? > 0 {
             return Err(io::Error::other("a compressed chunk is too long"));
         }
         Ok(&self.output)
@@ -84,14 +101,14 @@ impl Decompressor {
 mod tests {
     use super::*;
 
-    fn streams() -> (Compressor, Decompressor) {
-        let streams = Compressor::new().and_then(|one| Ok((one, Decompressor::new()?)));
+    fn streams(is_enabled: bool) -> (Compressor, Decompressor) {
+        let streams = Compressor::new(is_enabled).and_then(|one| Ok((one, Decompressor::new()?)));
         streams.expect("the parameters are valid")
     }
 
     #[test]
     fn a_repeated_chunk_costs_a_few_bytes() {
-        let (mut compressor, mut decompressor) = streams();
+        let (mut compressor, mut decompressor) = streams(true);
         let plain: Vec<u8> = (0..MAX_CHUNK_BYTES).map(|_| rand::random()).collect();
         let sizes = [(); 2].map(|()| {
             let payload = compressor.compress(&plain).expect("the chunk fits");
@@ -102,8 +119,19 @@ mod tests {
     }
 
     #[test]
+    fn without_compression_the_size_does_not_depend_on_the_content() {
+        let (mut compressor, mut decompressor) = streams(false);
+        for index in 0..200 {
+            let plain = vec![7; [1, MAX_CHUNK_BYTES, 5_000][index % 3]];
+            let payload = compressor.compress(&plain).expect("the chunk fits");
+            assert!(decompressor.decompress(payload).expect("it is valid") == plain);
+            assert_eq!(payload.len() - plain.len(), if index == 0 { 9 } else { 3 });
+        }
+    }
+
+    #[test]
     fn a_chunk_that_decompresses_to_too_many_bytes_is_refused() {
-        let (mut compressor, mut decompressor) = streams();
+        let (mut compressor, mut decompressor) = streams(true);
         let bomb = compressor.compress(&vec![0; MAX_CHUNK_BYTES + 1]);
         let refused = decompressor.decompress(bomb.expect("the chunk fits"));
         assert!(matches!(refused, Err(FrameError::Chunk(_))));

@@ -15,6 +15,8 @@ pub struct LinkConfig {
     /// A peer that sends keep-alives but reads nothing, or does not go on with a large frame, is
     /// disconnected after this time.
     pub stalled_after: Duration,
+    /// False if the size of what the link sends must not depend on its content.
+    pub compression: bool,
     /// Maximum number of pushes in the queue.
     pub max_push_frames: usize,
     /// Maximum number of bytes of pushes in the queue.
@@ -35,6 +37,7 @@ impl Default for LinkConfig {
             keep_alive_period: Duration::from_secs(3),
             silent_after: Duration::from_secs(12),
             stalled_after: Duration::from_secs(5 * 60),
+            compression: true,
             max_push_frames: 4_096,
             max_push_bytes: 8 * 1024 * 1024,
             max_reply_frames: 4_096,

@@ -38,6 +38,7 @@ impl Link {
             closed: CancellationToken::new(),
             traffic,
             stalled_after: config.stalled_after,
+            compression: config.compression,
             activity: Mutex::default(),
         });
         tokio::spawn(writer::run(connection.writing, Arc::clone(&state)));

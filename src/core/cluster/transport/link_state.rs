@@ -17,6 +17,7 @@ pub(super) struct LinkState {
     pub(super) closed: CancellationToken,
     pub(super) traffic: Arc<Traffic>,
     pub(super) stalled_after: Duration,
+    pub(super) compression: bool,
     pub(super) activity: Mutex<Activity>,
 }
 

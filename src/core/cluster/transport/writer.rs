@@ -62,7 +62,7 @@ async fn write_chunks(writing: &mut WriteHalf, link: &LinkState) -> Result<(), F
         if let Kind::Data(_) = kind {
             let compressor = match &mut compressor {
                 Some(compressor) => compressor,
-                None => compressor.insert(Compressor::new()?),
+                None => compressor.insert(Compressor::new(link.compression)?),
             };
             chunk::encode(kind, compressor.compress(&plain)?, &mut chunk);
             part_bytes = link.outbox.record_sent(chunk.len()) / PARTS_OF_WINDOW;

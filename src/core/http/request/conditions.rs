@@ -60,7 +60,7 @@ pub(crate) fn lease(headers: &HeaderMap) -> Result<Option<Fence>, ServiceError> 
         return Err(malformed("Grapevine-Fencing-Token", detail));
     };
     let lease = name.into_owned();
-    Ok(Some(Fence { token, lease }))
+    Ok(Some(Fence::new(lease, token)))
 }
 
 fn read_tags(name: &HeaderName, text: &str) -> Result<Tags, ServiceError> {

@@ -32,6 +32,7 @@ impl CallKind {
     pub(crate) const VECTORS: Self = Self(4);
     pub(crate) const CONFIRM: Self = Self(5);
     pub(crate) const MESSAGES: Self = Self(9);
+    pub(crate) const SESSION: Self = Self(10);
     pub(crate) const CAPACITY: Self = Self(20);
 }
 
@@ -89,10 +90,18 @@ impl Service {
         &self,
         for_partitions: fn(PartitionSet) -> C,
     ) -> Result<Vec<C::Response>, ServiceError> {
-        let mut left = PartitionSet::USER;
         if !self.is_sharded() {
-            return Ok(vec![for_partitions(left).run(self).await?]);
+            return Ok(vec![for_partitions(PartitionSet::USER).run(self).await?]);
         }
+        self.call_replicas(PartitionSet::USER, for_partitions).await
+    }
+
+    /// Like [`Self::call_for_all_partitions`], for the partitions `left` of a cluster with a layout.
+    pub(crate) async fn call_replicas<C: Call>(
+        &self,
+        mut left: PartitionSet,
+        for_partitions: impl Fn(PartitionSet) -> C,
+    ) -> Result<Vec<C::Response>, ServiceError> {
         let (mut attempts, mut responses) = (Attempts::new(&self.router), Vec::new());
         while !left.is_empty() {
             let (routes, unreachable) = attempts.plan(left).await;

@@ -11,7 +11,9 @@ use crate::{
     Coordinator, Service,
     concern::ConfirmCall,
     hints::deliver_hints,
-    sharding::{CapacityCall, ChangesCall, MessagesCall, RowsCall, VectorsCall, WriteCall},
+    sharding::{
+        CapacityCall, ChangesCall, MessagesCall, RowsCall, SessionCall, VectorsCall, WriteCall,
+    },
 };
 
 /// The time between two checks for connections that nobody uses.
@@ -86,6 +88,7 @@ impl CallHandler for Server {
             CallKind::VECTORS => service.respond::<VectorsCall>(request).await,
             CallKind::CONFIRM => service.respond::<ConfirmCall>(request).await,
             CallKind::MESSAGES => service.respond::<MessagesCall>(request).await,
+            CallKind::SESSION => service.respond::<SessionCall>(request).await,
             CallKind::CAPACITY => service.respond::<CapacityCall>(request).await,
             kind => {
                 for feature in &self.features {

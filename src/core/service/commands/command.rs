@@ -10,7 +10,9 @@ use super::{
     CounterCommand, FeatureCommand, HintedChange, KvCommand, MapCommand, OfflineCommand,
     RecoverCommand, SetCommand, TopicCommand,
 };
-use crate::{Caller, Preconditions, ServiceError, WriteReceipt, audit::AuditEntry, fencing};
+use crate::{
+    Caller, Preconditions, ServiceError, WriteReceipt, audit::AuditEntry, fencing::checks,
+};
 
 /// A change that a client asks for.
 #[derive(Clone, Debug, Serialize)]
@@ -29,6 +31,8 @@ pub enum Command {
     Offline(Box<OfflineCommand>),
     /// Writes an entity of a backup again.
     Recover(Box<RecoverCommand>),
+    /// Unbinds a key-value or a map from its lease, in this epoch or a later one.
+    Unbind(u64),
     /// Makes all of these writes, or none. With a layout, they must be in one partition.
     Transaction(Vec<Write>),
     /// A command of a feature.
@@ -163,7 +167,7 @@ impl Write {
         let only = caller.limit().map(|limit| limit.collection);
         caller.require(self.command.role(only))?;
         if let Some(fence) = &self.preconditions.lease {
-            fencing::authorize(caller, &self.id, fence)?;
+            checks::authorize(caller, &self.id, fence)?;
         }
         match &self.command {
             Command::Topic(_) => match read_topic_key(self.id.key()) {
@@ -177,13 +181,24 @@ impl Write {
             | Command::Set(_)
             | Command::Counter(_)
             | Command::Offline(_)
+            | Command::Unbind(_)
             | Command::Recover(_) => caller.check(&self.id),
         }
     }
 
+    /// Returns true for the only single write that needs an admin.
+    pub(super) const fn is_purge(&self) -> bool {
+        matches!(self.command, Command::Counter(CounterCommand::Purge))
+    }
+
     /// Begins the entries of the audit log: one for each entity that this changes.
     pub(super) fn audited(&self, caller: &Caller) -> Vec<AuditEntry> {
-        let begin = |id: &EntityId, name| caller.begin(Role::Write, name).with_entity(id);
+        let role = if self.is_purge() {
+            Role::Admin
+        } else {
+            Role::Write
+        };
+        let begin = |id: &EntityId, name| caller.begin(role, name).with_entity(id);
         let name = match &self.command {
             Command::Kv(command) => command.name(),
             Command::Counter(command) => command.name(),
@@ -192,6 +207,7 @@ impl Write {
             Command::Set(command) => command.name(),
             Command::Offline(_) => "merge",
             Command::Recover(_) => "recover",
+            Command::Unbind(_) => "unbind",
             Command::Transaction(writes) => {
                 return writes.iter().flat_map(|it| it.audited(caller)).collect();
             }
@@ -223,7 +239,9 @@ impl Command {
     fn role(&self, only: Option<Collection>) -> Role {
         match self {
             Self::Feature(command) => command.role(only),
-            Self::Recover(_) => Role::Admin,
+            Self::Recover(_) | Self::Unbind(_) | Self::Counter(CounterCommand::Purge) => {
+                Role::Admin
+            }
             Self::Counter(command) if command.only_adds() => Role::Add,
             // Each write of a transaction is checked too.
             Self::Topic(TopicCommand::Post { .. }) | Self::Transaction(_) => Role::Add,

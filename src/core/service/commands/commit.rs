@@ -6,7 +6,7 @@
 
 use std::collections::{BTreeSet, VecDeque};
 
-use grapevine_model::{EditOutcome, FeatureName, PartitionId, PartitionSet, Role};
+use grapevine_model::{EditOutcome, PartitionId, PartitionSet, Role};
 
 use super::{
     CommitContext, CommitResult, Outcome, Replies, Reply, RequestContext, Write,
@@ -65,7 +65,7 @@ impl Service {
         if needs.is_some() {
             hints = self.prepare_hints(caller, &writes);
         } else {
-            self.wait_for_earlier_holders(caller, &writes).await?;
+            self.prepare_fenced(caller, &writes).await?;
             for write in writes.iter_mut().flatten() {
                 self.renew_message_id(write)?;
             }
@@ -99,17 +99,14 @@ impl Service {
         let partitions = writes.iter().map(|write| write.id.partition()).collect();
         let needs = self.prepare_writes(caller, session, &partitions).await?;
         let writes = writes.into_iter().map(|it| authorize(Ok(it), caller));
-        let mut replies = Vec::new();
-        self.commit_all(
-            caller,
-            needs.as_ref(),
-            writes.collect(),
-            all_written,
-            |reply| {
-                replies.push(reply);
-                Ok(())
-            },
-        )
+        let (writes, mut replies): (WriteList, _) = (writes.collect(), Vec::new());
+        if needs.is_none() {
+            self.prepare_fenced(caller, &writes).await?;
+        }
+        self.commit_all(caller, needs.as_ref(), writes, all_written, |reply| {
+            replies.push(reply);
+            Ok(())
+        })
         .await?;
         Ok(replies)
     }
@@ -225,42 +222,6 @@ impl Service {
         waiting.await.map(|()| None)
     }
 
-    /// Waits for the writes of earlier holders, before a later one first writes to an entity. That
-    /// write replaces the entity by what this node has.
-    pub(crate) async fn wait_for_earlier_holders(
-        &self,
-        caller: &Caller,
-        writes: &[Result<Write, ServiceError>],
-    ) -> Result<(), ServiceError> {
-        let (mut lease, mut partitions) = (None, BTreeSet::new());
-        for write in writes.iter().flatten() {
-            // All writes of a request name the same lease.
-            if let Some(fence) = &write.preconditions.lease {
-                self.require_leases()?;
-                let stored = self.store.snapshot().entity(&write.id)?;
-                if stored.is_none_or(|entity| entity.fence() < Some(fence)) {
-                    lease = Some(fence.lease.clone());
-                    partitions.insert(write.id.partition());
-                }
-            }
-        }
-        let (Some(hook), Some(lease)) = (&self.lease_hook, lease) else {
-            return Ok(());
-        };
-        hook.wait_for_earlier_holders(self, caller, lease, partitions)
-            .await
-    }
-
-    /// A node without leases cannot ask for the writes of earlier holders, so it refuses all writes
-    /// under a lease.
-    fn require_leases(&self) -> Result<(), ServiceError> {
-        let features = self.cluster.driver().map(|driver| driver.local().features);
-        if features.is_some_and(|features| !features.contains(FeatureName::Lease)) {
-            return Err(ServiceError::missing_feature(FeatureName::Lease.as_str()));
-        }
-        Ok(())
-    }
-
     /// Like [`Self::prepare_writes`], for a request without a session.
     fn without_session(&self) -> Option<RequiredWrites> {
         self.is_sharded().then(RequiredWrites::default)
@@ -366,7 +327,7 @@ fn take_replies(
 
 /// Begins the entries of the audit log for each write.
 fn begin_audit(caller: &Caller, writes: &[Result<Write, ServiceError>]) -> Vec<Vec<AuditEntry>> {
-    if !caller.is_audited(Role::Write) {
+    if !caller.is_audited(Role::Write) && !writes.iter().flatten().any(Write::is_purge) {
         return Vec::new();
     }
     let begin = |write: &Result<Write, _>| {

@@ -1,7 +1,7 @@
 //! Changes of counters.
 
 use grapevine_api::Counter;
-use grapevine_crdt::{CounterError, Entity, KeyedCount, PnCounter, RequestKey, Timestamp};
+use grapevine_crdt::{CounterError, Entity, KeyedCount, LwwMap, PnCounter, RequestKey, Timestamp};
 use grapevine_model::{CountKey, Direction, EntityId, counter};
 use serde::{Deserialize, Serialize};
 
@@ -29,6 +29,9 @@ pub enum CounterCommand {
     Reset,
     /// Resets the counter and hides it until somebody counts again.
     Delete,
+    /// Replaces the counter by one that was never used. Unlike a deletion, it also frees the names
+    /// of external writers, and drops counts that this node has not seen.
+    Purge,
     /// Raises the external count of a writer.
     RaiseTally {
         /// The name of the writer.
@@ -44,6 +47,7 @@ impl CounterCommand {
             Self::Count { .. } => "counters count",
             Self::Reset => "counters reset",
             Self::Delete => "counters delete",
+            Self::Purge => "counters purge",
             Self::RaiseTally { .. } => "counters raise",
         }
     }
@@ -67,6 +71,13 @@ impl CounterCommand {
         preconditions: &Preconditions,
         writer: &mut Writer<'_, '_>,
     ) -> Result<Reply, ServiceError> {
+        if matches!(self, Self::Purge) {
+            writer.replace(id, writer.context.now_ms, &mut |edit| {
+                preconditions.check_write(|| tag(id, edit.entity))?;
+                Ok(LwwMap::new(&Entity::default()).remove(edit.dot))
+            })?;
+            return Ok(Reply::Deleted);
+        }
         let token = writer.context.writer;
         writer.write(id, |edit| {
             let (entity, dot) = (edit.entity, edit.dot);
@@ -107,7 +118,7 @@ impl CounterCommand {
                     preconditions.check_write(|| tag(id, entity))?;
                     counter::reset(entity, dot)
                 }
-                Self::Delete => {
+                Self::Delete | Self::Purge => {
                     preconditions.check_write(|| tag(id, entity))?;
                     let cells = counter::delete(entity, dot);
                     if cells.is_empty() {

@@ -134,7 +134,8 @@ impl MapCommand {
                     preconditions.check_write(of_map)?;
                     // An earlier holder of the lease may have written a map that has not arrived
                     // here yet.
-                    let is_new_holder = preconditions.lease.as_ref() > edit.entity.fence();
+                    let holder = preconditions.lease.as_ref();
+                    let is_new_holder = holder.is_some_and(|it| !edit.entity.is_bound_to(it));
                     not_found = (is_new && !is_new_holder).then(no_map);
                     Ok((write.delete(), Reply::Deleted))
                 }

@@ -25,6 +25,7 @@ mod recovery;
 mod reply;
 mod run;
 pub mod sets;
+mod shared_names;
 mod topics;
 mod writer;
 

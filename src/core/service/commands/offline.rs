@@ -156,7 +156,7 @@ impl OfflineCommand {
         });
         complete(&mut cells)?;
         let mut after = edit.entity.clone();
-        after.merge_under(None, cells.iter().cloned());
+        after.merge_under(edit.entity.fence(), cells.iter().cloned());
         let written = (!cells.is_empty()).then_some(edit.dot);
         let seen = own.iter().copied().chain(written).collect();
         let version = self.edit.version_after(&after, &seen, edit.vector);

@@ -33,7 +33,7 @@ pub trait FeatureReply: Any + Debug + Send + Sync + erased_serde::Serialize {
 // `calls::encoding` adds the replies of features to the derived code.
 #[serde(remote = "Self")]
 pub enum Reply {
-    /// The entity does not exist any more.
+    /// The entity, or its binding to a lease, does not exist any more.
     Deleted,
     /// The value is stored.
     Stored {

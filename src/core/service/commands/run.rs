@@ -5,12 +5,12 @@ use grapevine_store::{BatchWriter, StoreError};
 use serde::{Deserialize, Serialize};
 
 use super::{
-    Command, Reply, RequestContext, Write, Writer, check_reply_size,
-    offline::EditDots,
-    sets::refuse_large_sets,
-    writer::{MAX_READ_BYTES, check_holder},
+    Command, Reply, RequestContext, Write, Writer, check_reply_size, offline::EditDots,
+    sets::refuse_large_sets, writer::MAX_READ_BYTES,
 };
-use crate::{Features, Preconditions, Reader, ServiceError, WriteReceipt};
+use crate::{
+    Features, Preconditions, Reader, ServiceError, WriteReceipt, fencing::checks::check_holder,
+};
 
 /// The approximate size limit for all replies of a batch. Once it is reached, the remaining writes
 /// are refused before they run, because even a small write may return a large entity.
@@ -89,7 +89,7 @@ impl Write {
     ) -> Outcome {
         let fence = self.preconditions.lease.clone();
         if let Some(fence) = &fence {
-            check_holder(fence, batch)?;
+            check_holder(fence, batch.rows())?;
         }
         let missed = || request.others.as_ref().map(|others| others.missed());
         let missed_before = missed();
@@ -143,6 +143,7 @@ fn run(
             Some(rules) => rules.recover(&command, id, writer),
             None => command.run(id, writer),
         },
+        Command::Unbind(epoch) => writer.unbind(id, epoch).map(|()| Reply::Deleted),
         Command::Transaction(parts) => run_transaction(parts, features, writer),
     }
 }

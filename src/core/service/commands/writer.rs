@@ -2,17 +2,21 @@
 
 use std::{collections::BTreeMap, fmt::Debug, sync::Arc};
 
-use grapevine_crdt::{Entity, Fence, FieldCell, FieldKey, Value};
-use grapevine_model::{Collection, EntityId, Grant, map::MapEdit, register_cell, set::SetKey};
+use grapevine_crdt::{Entity, Fence, FieldCell};
+use grapevine_model::{Collection, EntityId, Grant, kv, map::MapEdit, set::SetKey};
 use grapevine_store::{BatchWriter, Edit, Rows, read_entity};
 
-use crate::{ServiceError, WriteReceipt, fencing};
+use super::shared_names;
+use crate::{ServiceError, WriteReceipt, fencing::checks};
 
 /// The approximate size limit for all entities that one request reads to change them. All other
 /// writes wait meanwhile, because there is only one writer.
 pub(super) const MAX_READ_BYTES: usize = 256 * 1_024 * 1_024;
 /// The approximate size of a cell without its value.
 const MIN_CELL_BYTES: usize = 64;
+
+/// Returns the cells of one write.
+type EditCells<'a> = dyn FnMut(&Edit<'_>) -> Result<Vec<FieldCell>, ServiceError> + 'a;
 
 /// The data that all writes of one request share.
 #[derive(Clone, Debug, Default)]
@@ -76,25 +80,6 @@ pub struct Writer<'a, 'w> {
     pub(super) not_found: Option<ServiceError>,
 }
 
-/// Refuses a write under a lease that has a later holder, and remembers the holder for all keys.
-pub(super) fn check_holder(
-    fence: &Fence,
-    batch: &mut BatchWriter<'_, '_>,
-) -> Result<(), ServiceError> {
-    let id = EntityId::new(Collection::Fences, fence.lease.clone());
-    let id = id.map_err(|error| ServiceError::key("lease", error))?;
-    let remember = |edit: Edit<'_>| {
-        fencing::check(Some(fence), edit.entity)?;
-        let is_known = edit.entity.fence() == Some(fence);
-        let nothing = Value::Bytes(Vec::new());
-        let field = FieldKey::Register(String::new());
-        let cell = register_cell(field, nothing, edit.dot, edit.time);
-        let cells = (!is_known).then_some(cell).into_iter().collect();
-        Ok::<_, ServiceError>((cells, ()))
-    };
-    Ok(batch.write_under(Some(fence), &id, remember)?)
-}
-
 impl<'a, 'w> Writer<'a, 'w> {
     pub(super) const fn new(
         batch: BatchWriter<'a, 'w>,
@@ -120,23 +105,100 @@ impl<'a, 'w> Writer<'a, 'w> {
         id: &EntityId,
         edit: impl FnOnce(&Edit<'_>) -> Result<(Vec<FieldCell>, T), ServiceError>,
     ) -> Result<T, ServiceError> {
-        self.check_reads()?;
-        let (read_bytes, now_ms) = (&mut self.read_bytes, self.context.now_ms);
-        let (fence, others) = (self.fence.as_ref(), self.context.others.as_deref());
-        let (value, written) = self.batch.write_under(fence, id, |context| {
-            let rows = others.map_or(context.rows, OtherPartitions::rows);
-            let context = Edit { rows, ..context };
-            *read_bytes += bytes_of(context.entity);
-            fencing::check(fence, context.entity)?;
-            let (mut cells, value) = edit(&context)?;
-            if fence > context.entity.fence() && id.collection() == Collection::Maps {
-                cells = map_edit(&context, now_ms).whole(&cells);
-            }
-            let written = WriteReceipt::new(id, &context, &cells);
-            Ok::<_, ServiceError>((cells, (value, written)))
+        let (mut edit, mut value) = (Some(edit), None);
+        self.write_cells(id, &mut |context| {
+            let (cells, result) = edit.take().expect("the edit runs once")(context)?;
+            value = Some(result);
+            Ok(cells)
         })?;
-        self.written.push(written);
-        Ok(value)
+        Ok(value.expect("the edit has run"))
+    }
+
+    /// Like [`Self::write`], and compiled once for all commands.
+    fn write_cells(&mut self, id: &EntityId, edit: &mut EditCells<'_>) -> Result<(), ServiceError> {
+        let (request, fence) = (self.context, self.holder_fence(id)?);
+        let mut missed_epoch = None;
+        self.write_under(fence.as_ref(), id, &mut |context| {
+            // A binding can arrive from an absent node after an admin has unbound its key.
+            if let Some(binding) = context.entity.binding() {
+                let epoch = checks::min_epoch(context.rows, id, binding)?;
+                if binding.epoch < epoch {
+                    missed_epoch = Some(epoch);
+                    return Ok(Vec::new());
+                }
+            }
+            checks::check(fence.as_ref(), context.entity)?;
+            let others = request.others.as_deref();
+            let rows = others.map_or(context.rows, OtherPartitions::rows);
+            let cells = edit(&Edit { rows, ..*context })?;
+            if request.only.is_some() {
+                shared_names::check(id, context, &cells, request.now_ms)?;
+            }
+            if fence.as_ref() > context.entity.fence() && id.collection() == Collection::Maps {
+                return Ok(map_edit(context, request.now_ms).whole(&cells));
+            }
+            Ok(cells)
+        })?;
+        let Some(epoch) = missed_epoch else {
+            return Ok(());
+        };
+        let receipts = self.written.len() - 1;
+        self.unbind(id, epoch)?;
+        // Only the write of the client has a receipt.
+        self.written.truncate(receipts);
+        self.write_cells(id, edit)
+    }
+
+    /// Returns the fence of the client's lease, in the current epoch of `id`.
+    fn holder_fence(&self, id: &EntityId) -> Result<Option<Fence>, ServiceError> {
+        let Some(holder) = &self.fence else {
+            return Ok(None);
+        };
+        let min_epoch = checks::min_epoch(self.batch.rows(), id, holder)?;
+        Ok(Some(
+            holder.in_epoch(self.batch.entity(id)?.epoch().max(min_epoch)),
+        ))
+    }
+
+    /// Writes a key-value or a map again without a lease, in `min_epoch` or later.
+    pub(super) fn unbind(&mut self, id: &EntityId, min_epoch: u64) -> Result<(), ServiceError> {
+        let now_ms = self.context.now_ms;
+        self.replace(id, min_epoch, &mut |edit| {
+            Ok(if id.collection() == Collection::Maps {
+                map_edit(edit, now_ms).whole(&[])
+            } else {
+                kv::whole(edit.entity, now_ms, edit.dot, edit.time)?
+            })
+        })
+    }
+
+    /// Replaces an entity on all nodes by the cells that `edit` returns. They are written in a new
+    /// epoch, so they also replace the writes that this node has not received.
+    pub(super) fn replace(
+        &mut self,
+        id: &EntityId,
+        min_epoch: u64,
+        edit: &mut EditCells<'_>,
+    ) -> Result<(), ServiceError> {
+        let epoch = self.batch.entity(id)?.epoch().saturating_add(1);
+        self.write_under(Some(&Fence::unbound(epoch.max(min_epoch))), id, edit)
+    }
+
+    fn write_under(
+        &mut self,
+        fence: Option<&Fence>,
+        id: &EntityId,
+        edit: &mut EditCells<'_>,
+    ) -> Result<(), ServiceError> {
+        self.check_reads()?;
+        let receipt = self.batch.write_under(fence, id, |context| {
+            self.read_bytes += bytes_of(context.entity);
+            let cells = edit(&context)?;
+            let receipt = WriteReceipt::new(id, &context, &cells);
+            Ok::<_, ServiceError>((cells, receipt))
+        })?;
+        self.written.push(receipt);
+        Ok(())
     }
 
     /// Reads an entity, with the changes of the writes so far.

@@ -40,7 +40,7 @@ impl Call for ConfirmCall {
             drop(snapshot);
             tokio::select! {
                 changed = commits.changed() => changed.map_err(|_| ServiceError::closing())?,
-                _ = probes.tick() => service.limits.sessions.request_sync(&*service.cluster),
+                _ = probes.tick() => service.limits.sessions.request_sync(&*service.cluster, None),
             }
         }
     }

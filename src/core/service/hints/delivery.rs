@@ -126,6 +126,10 @@ async fn deliver(
             continue;
         };
         let caller = service.forwarded_caller(&write.origin);
+        if let Err(error) = service.require_active_token(&caller) {
+            results.push((id, Err(error).into()));
+            continue;
+        }
         match write_of_hint(service, id, write, &window) {
             Ok(write) => {
                 let client = by_client.entry(caller.grant().map(|grant| grant.id()));

@@ -1,6 +1,6 @@
 //! The part of the changes that a client asks for.
 
-use grapevine_model::{Collection, EntityId};
+use grapevine_model::{Collection, EntityId, Limit};
 use serde::{Deserialize, Serialize};
 
 use crate::{Caller, Features, ServiceError};
@@ -35,7 +35,7 @@ impl Filter {
         }
     }
 
-    /// Returns the entities that must be read for `caller`. It may not see all of them.
+    /// Returns the entities that must be read for `caller`.
     #[must_use]
     pub fn selection(&self, caller: &Caller, has_messages: bool) -> Selection {
         let limit = caller.limit();
@@ -45,17 +45,21 @@ impl Filter {
             collection: self.collection.or(limit.map(|limit| limit.collection)),
             prefix: narrower.unwrap_or(&self.prefix).to_owned(),
             has_messages,
+            limit: limit.cloned(),
         }
     }
 }
 
-/// The entities that a reading of changes looks at. The rights of the client are checked later.
+/// The entities that a reading of changes looks at.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct Selection {
     /// `None` for all collections of users.
     pub(crate) collection: Option<Collection>,
     pub(crate) prefix: String,
     pub(crate) has_messages: bool,
+    /// The limit of the access token. Otherwise the end of a page would show the size of values that
+    /// the client may not read.
+    pub(crate) limit: Option<Limit>,
 }
 
 impl Selection {
@@ -67,5 +71,6 @@ impl Selection {
                 .collection
                 .is_none_or(|selected| selected == collection)
             && id.key().starts_with(&self.prefix)
+            && self.limit.as_ref().is_none_or(|limit| limit.allows(id))
     }
 }

@@ -157,6 +157,7 @@ impl Service {
             collection: Some(Collection::Topics),
             prefix: topic.prefix(),
             has_messages: true,
+            limit: None,
         };
         self.prepare_changes(&caller, since.as_ref(), (partitions, &selection))
             .await?;

@@ -50,9 +50,12 @@ pub(crate) fn plan(
             return None;
         }
     };
+    // An unbound key has a fence without a lease, and the backup does not bind it again.
+    let is_bound =
+        current.binding().is_some() || (backup.binding().is_some() && current.fence().is_none());
     Some(match comparison {
         Comparison::Expired => RecoveryOutcome::Expired,
-        _ if backup.fence().is_some() || current.fence().is_some() => RecoveryOutcome::Fenced,
+        _ if is_bound => RecoveryOutcome::Fenced,
         Comparison::Equal => RecoveryOutcome::Unchanged,
         Comparison::Incomplete | Comparison::Different if overwrite => RecoveryOutcome::Overwritten,
         Comparison::Missing | Comparison::Incomplete => RecoveryOutcome::Recovered,

@@ -93,7 +93,8 @@ impl Recovery<'_> {
         file: File,
     ) -> Result<(RecoveryReport, String), ServiceError> {
         let (service, caller) = (self.service, self.caller);
-        self.wait_until_caught_up().await?;
+        // Data that is still on its way would look missing, and a counter would count it twice.
+        service.wait_until_caught_up().await?;
         service.read(caller, &session).await?;
         let (sender, mut chunks) = mpsc::channel(1);
         let filter = self.filter.clone();
@@ -124,20 +125,6 @@ impl Recovery<'_> {
             }
         }
         Ok((report, service.token_after(session, written)))
-    }
-
-    /// Data that is still on its way would look missing, and a counter would count it twice.
-    async fn wait_until_caught_up(&self) -> Result<(), ServiceError> {
-        let deadline = Instant::now() + MAX_CATCH_UP_WAIT;
-        while let Some(reason) = self.service.cluster.catching_up() {
-            if Instant::now() >= deadline {
-                let detail = format!("this node is catching up: {reason}; try again later");
-                return Err(ServiceError::Unavailable(detail));
-            }
-            let pause = sleep(CATCH_UP_CHECK_PERIOD);
-            self.service.unless_closing(pause).await?;
-        }
-        Ok(())
     }
 
     /// Makes the planned writes, and adds all outcomes to `report`.
@@ -180,6 +167,20 @@ impl Recovery<'_> {
 }
 
 impl Service {
+    /// Waits, for a limited time, until a node that has just started has the data of the others.
+    pub(crate) async fn wait_until_caught_up(&self) -> Result<(), ServiceError> {
+        let deadline = Instant::now() + MAX_CATCH_UP_WAIT;
+        while let Some(reason) = self.cluster.catching_up() {
+            if Instant::now() >= deadline {
+                let detail = format!("this node is catching up: {reason}; try again later");
+                return Err(ServiceError::Unavailable(detail));
+            }
+            let pause = sleep(CATCH_UP_CHECK_PERIOD);
+            self.unless_closing(pause).await?;
+        }
+        Ok(())
+    }
+
     /// Updates the copies that the entities of a feature keep of other entities: see
     /// [`FeatureCollection::outdated_copies`](crate::FeatureCollection::outdated_copies).
     pub async fn update_copies(

@@ -58,7 +58,7 @@ pub(crate) fn list_members<R: Rows + ?Sized>(
 /// Returns the first `limit` members of a set after the key `after`. With `state`, expired members
 /// are left out.
 pub fn first_members(
-    rows: &impl Rows,
+    rows: &(impl Rows + ?Sized),
     (set, state): (&SetKey, Option<&SetState>),
     after: Option<&str>,
     limit: usize,

@@ -167,6 +167,7 @@ impl Follower {
             collection,
             prefix: String::new(),
             has_messages: true,
+            limit: None,
         };
         let range = ChangeRange {
             base: Some(&base),

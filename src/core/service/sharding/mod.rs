@@ -36,4 +36,5 @@ pub(crate) use messages::MessagesCall;
 pub(crate) use positions::require_base;
 pub(crate) use replica::{Origin, WriteCall};
 pub(crate) use rows::{ClusterRows, RowsCall};
+pub(crate) use sessions::SessionCall;
 pub(crate) use vectors::VectorsCall;

@@ -22,6 +22,8 @@ use crate::{Caller, ChangesRead, CutView, PositionError, Positions, Selection, S
 
 /// The time between two refreshes while a request waits for the known cut.
 const REFRESH_PERIOD: Duration = Duration::from_millis(50);
+/// That time grows with each further request of the same client, which may wait for nothing.
+const PAUSE_PER_WAITER: Duration = Duration::from_millis(5);
 /// Maximum time to find a replica. While a partition moves, the shard map is out of date for a
 /// moment.
 const REROUTE_WAIT: Duration = Duration::from_secs(1);
@@ -41,27 +43,30 @@ impl Coordinator<'_> {
         }
         let deadline = Instant::now() + self.service.settings.token_wait;
         let permit = self.service.limits.sessions.try_acquire(caller);
+        let permit = permit.ok_or_else(lacking)?;
         let mut commits = self.service.store.changes();
         loop {
             self.refresh(partitions).await;
-            let next_refresh = Instant::now() + REFRESH_PERIOD;
+            let next_refresh = deadline
+                .min(Instant::now() + REFRESH_PERIOD + PAUSE_PER_WAITER * permit.siblings());
             // A commit may bring a checkpoint.
-            while Instant::now() < next_refresh {
+            loop {
                 let missing = lacking();
                 if missing == 0 {
                     return Ok(());
                 }
-                let Some(permit) = permit.as_ref().filter(|_| Instant::now() < deadline) else {
+                if Instant::now() >= deadline {
                     return Err(missing);
-                };
+                }
                 self.service
                     .limits
                     .sessions
-                    .request_sync(&*self.service.cluster);
+                    .request_sync(&*self.service.cluster, Some(caller));
                 tokio::select! {
+                    biased;
+                    () = sleep_until(next_refresh) => break,
                     Ok(()) = commits.changed() => permit.pause().await,
                     () = self.service.closing.cancelled() => return Err(missing),
-                    () = sleep_until(next_refresh) => {}
                 }
             }
         }

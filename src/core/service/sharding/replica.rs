@@ -8,6 +8,7 @@
 use std::{
     collections::{BTreeMap, BTreeSet},
     mem,
+    net::IpAddr,
     sync::{Arc, Mutex, MutexGuard, PoisonError},
 };
 
@@ -17,9 +18,9 @@ use grapevine_model::{EntityId, Grant, GrantId, PartitionSet};
 use grapevine_store::{BatchWriter, Rows, Snapshot};
 use serde::{Deserialize, Serialize};
 
-use super::{ClusterRows, sessions::wait_for_required};
+use super::ClusterRows;
 use crate::{
-    Call, CallKind, Caller, Command, CommitContext, DataView, EditSource, Features,
+    Call, CallKind, Caller, ClientAddress, Command, CommitContext, DataView, EditSource, Features,
     OtherPartitions, Outcome, Reader, Reply, RequiredWrites, Service, ServiceError, Write,
     access::Principal, calls::Routes, cbor, commands::Full, run_all,
 };
@@ -37,6 +38,15 @@ pub(crate) struct Origin {
     grant: Option<(String, Grant)>,
     now_ms: u64,
     region: Option<String>,
+    /// The address of the client, which has the limits of a token if there is none. Hints of
+    /// version 0.2.0 lack it.
+    address: Option<IpAddr>,
+}
+
+impl Origin {
+    pub(crate) fn token_id(&self) -> Option<String> {
+        self.grant.as_ref().map(|(id, _)| id.clone())
+    }
 }
 
 /// Runs writes in one commit, or commands that only read on one snapshot.
@@ -122,7 +132,8 @@ impl Call for WriteCall {
         let caller = service.forwarded_caller(&self.origin);
         let partitions: PartitionSet = self.writes.iter().map(|it| it.id.partition()).collect();
         let needs = self.needs.within(partitions);
-        wait_for_required(service, partitions, &needs).await?;
+        service.store.snapshot().require(partitions)?;
+        service.wait_until(&caller, |it| needs.lacking(it)).await?;
         if self.is_read {
             return self.read(service, caller, partitions);
         }
@@ -198,6 +209,7 @@ impl Service {
             grant: grant.map(|grant| (grant.id().to_string(), Grant::clone(grant))),
             now_ms: self.clock.unix_ms(),
             region: self.settings.region.as_deref().map(str::to_owned),
+            address: grant.is_none().then(|| caller.source.client.ip()),
         }
     }
 
@@ -205,6 +217,9 @@ impl Service {
     pub(crate) fn forwarded_caller(&self, origin: &Origin) -> Caller {
         let mut caller = self.admit_owner();
         caller.audit = AuditLog::Off;
+        if let Some(address) = origin.address {
+            caller.source.client = ClientAddress::new((address, 0).into(), None);
+        }
         if let Some((id, grant)) = origin.grant.clone() {
             let id = GrantId::parse(&id).unwrap_or_default();
             caller.principal = Principal::By(Arc::new(grant.with_id(id)));
@@ -221,7 +236,7 @@ impl Service {
         let lacking = |snapshot: &Snapshot| writes.iter().map(|it| it.lacking(snapshot)).sum();
         let _not_here = self.wait_until(caller, lacking).await;
         let writes: Vec<_> = writes.into_iter().map(Ok).collect();
-        self.wait_for_earlier_holders(caller, &writes).await?;
+        self.prepare_fenced(caller, &writes).await?;
         let mut writes: Vec<Write> = writes.into_iter().flatten().collect();
         let mut own_by_entity = BTreeMap::new();
         for write in &mut writes {
@@ -231,6 +246,9 @@ impl Service {
                 if let EditSource::Client(_) = command.source {
                     let own = own_by_entity.entry(write.id.clone());
                     command.own = Arc::clone(own.or_insert_with(|| Arc::clone(&command.own)));
+                } else {
+                    // The node with the hint may not have heard of the revocation yet.
+                    self.require_active_token(caller)?;
                 }
                 // The horizon of the coordinator may be older.
                 let forgotten = Rank::at(self.checkpoints.horizon()?.time);

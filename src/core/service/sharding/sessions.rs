@@ -1,18 +1,75 @@
 //! The writes that a replica must have before it runs a call: a coordinator finds those of a
 //! session, and the replica waits for them.
 
+use grapevine_crdt::Dot;
 use grapevine_model::{Moment, PartitionSet, SessionToken};
 use grapevine_positions::RequiredWrites;
 use grapevine_store::Snapshot;
+use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
-use super::Coordinator;
+use super::{Coordinator, Origin};
 use crate::{
-    Caller, CutView, Service, ServiceError, Session, WriteReceipt,
+    Call, CallKind, Caller, CutView, Service, ServiceError, Session, WriteReceipt,
     session::{MAX_CHARS_LACKING, behind, missing_writes},
 };
 
+/// Waits until a replica has the writes of a session, within the limits of its client.
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) struct SessionCall {
+    origin: Origin,
+    needs: RequiredWrites,
+}
+
+impl Call for SessionCall {
+    const KIND: CallKind = CallKind::SESSION;
+    /// The store of the replica, and the partitions in which it has the writes.
+    type Response = (Uuid, PartitionSet);
+
+    async fn run(self, service: &Service) -> Result<Self::Response, ServiceError> {
+        let (caller, partitions) = (
+            service.forwarded_caller(&self.origin),
+            self.needs.partitions(),
+        );
+        service.store.snapshot().require(partitions)?;
+        service
+            .wait_until(&caller, |it| self.needs.lacking(it))
+            .await?;
+        Ok((service.store.identity().store_id, partitions))
+    }
+}
+
 impl Coordinator<'_> {
+    /// Waits until replicas have the writes in `needs` that this node has not heard of. A client can
+    /// invent such writes, and a read that waited for them would hold permits that all clients share.
+    /// Partitions without a replica are left out.
+    pub(crate) async fn verify_writes(
+        &self,
+        caller: &Caller,
+        needs: &RequiredWrites,
+    ) -> Result<(), ServiceError> {
+        if needs.0.is_empty() {
+            return Ok(());
+        }
+        let known = self.checkpoints.positions().view().state;
+        let unknown = needs.0.iter().filter(|(id, vector)| {
+            !known.partition(**id).vector.includes(vector)
+                && !self.router.candidates(**id).is_empty()
+        });
+        let unknown = unknown.map(|(id, _)| *id).collect();
+        let call = |partitions| SessionCall {
+            origin: self.service.origin(caller),
+            needs: needs.within(partitions),
+        };
+        for (store, partitions) in self.service.call_replicas(unknown, call).await? {
+            for (partition, vector) in needs.within(partitions).0 {
+                let dots = vector.iter().map(|(replica, seq)| Dot::new(replica, seq));
+                self.router.known.note(store, partition, dots);
+            }
+        }
+        Ok(())
+    }
+
     /// Returns the writes of `session` to `partitions`. Also makes sure that the
     /// next token of the session is short enough.
     pub(crate) async fn required_writes(
@@ -110,7 +167,7 @@ pub(super) fn require_writes(
 }
 
 /// On a replica: refuses a call unless this node has all of `partitions`. Then waits for the
-/// writes that the call needs, for a limited time.
+/// writes that the call needs, for a limited time. The coordinator must know that they exist.
 pub(super) async fn wait_for_required(
     service: &Service,
     partitions: PartitionSet,

@@ -1,6 +1,6 @@
 //! The view that the leases have of a node's data. The layer above knows its meaning.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
@@ -49,7 +49,7 @@ pub struct Fences {
     /// The greatest floor, or fence that leaves room for more tokens.
     pub(super) greatest: Token,
     /// The leases whose fences leave no room.
-    pub(super) without_room: BTreeSet<String>,
+    pub(super) without_room: BTreeMap<String, Token>,
     /// No token at the time `t` is above `intercept + t * MAX_TOKENS_PER_MS`. `None` if the data
     /// shows no tokens.
     intercept: Option<i128>,
@@ -79,7 +79,7 @@ impl Fences {
         if token.get() < FENCE_LIMIT {
             self.insert_floor(token, unix_ms);
         } else if self.without_room.len() < MAX_NAMED {
-            self.without_room.insert(lease.to_owned());
+            self.without_room.insert(lease.to_owned(), token);
         }
     }
 
@@ -87,8 +87,8 @@ impl Fences {
         self.greatest = self.greatest.max(other.greatest);
         self.intercept = self.intercept.max(other.intercept);
         self.newest_write_ms = self.newest_write_ms.max(other.newest_write_ms);
-        for lease in &other.without_room {
-            self.insert(lease, Token::new(FENCE_LIMIT), 0);
+        for (lease, token) in &other.without_room {
+            self.insert(lease, *token, 0);
         }
     }
 

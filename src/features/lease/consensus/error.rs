@@ -35,8 +35,8 @@ pub enum LeaseError {
     Paused(String),
     /// No token is left above the fence of the lease.
     #[error(
-        "the lease {0:?} has a fence that leaves no room for a greater token below 2^53; use \
-         another lease and other keys"
+        "the lease {0:?} has a fence above the tokens of the voters, which leaves no room for a \
+         new holder; an admin can reset it with `grapevine lease unbind --reset`"
     )]
     NoRoom(String),
     /// The voters cannot be set like this. Nothing was changed.

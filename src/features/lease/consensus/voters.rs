@@ -192,7 +192,9 @@ impl Leasing {
                 .await
                 .map_err(|error| interrupted(&error))?;
             self.share_floor(&responders).await?;
-            Ok(fences.without_room.into_iter().collect())
+            let mut blocked = fences.without_room;
+            blocked.retain(|_, fence| Some(*fence) > groups.floor());
+            Ok(blocked.into_keys().collect())
         })
     }
 

@@ -81,7 +81,7 @@ async fn list_items(
     };
     let reader = service.read(caller, &Session::default()).await?;
     let page = reader.list(collection, request, move |_, id, entity| {
-        if entity.fence().is_some() || !OrMap::new(entity).has_data() {
+        if entity.binding().is_some() || !OrMap::new(entity).has_data() {
             return Ok(None);
         }
         Ok(match collection {

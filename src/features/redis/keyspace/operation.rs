@@ -152,7 +152,14 @@ fn expire_if(
     }
     let is_persist = expires_ms.is_none() && only_if == ExpiryCondition::Expires;
     let is_counter = matches!(visible, VisibleValue::Counter(_));
-    if is_persist && !is_counter && entities.value.fence().or(entities.map.fence()).is_none() {
+    if is_persist
+        && !is_counter
+        && entities
+            .value
+            .binding()
+            .or(entities.map.binding())
+            .is_none()
+    {
         // A part of the key may expire, or another node may set a lifetime now.
         expire(id, None, entities, writer)?;
     }
@@ -303,7 +310,7 @@ impl KeyEntities {
     ) -> Result<()> {
         // A deletion of the key also counts against a value that has not arrived yet.
         let deletes_unknown = retained.is_none()
-            && self.value.fence().is_none()
+            && self.value.binding().is_none()
             && writer
                 .context
                 .only

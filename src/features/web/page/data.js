@@ -21,11 +21,18 @@ export const LIST_WAIT_MS = 1_500;
 export const EDIT_WAIT_MS = 3_000;
 const sorter = new Intl.Collator(language);
 
-/** Other members of the cluster take over if the node of this page fails, also when the page opens without it. */
-const members = /** @type {string[]} */ (JSON.parse(localStorage.getItem("members") ?? "[]"));
+/** The public part of an access token; empty without one. @param {string | null} token */
+const tokenId = (token) => token?.split(".")[1] ?? "";
+
+/**
+ * Other nodes take over if the node of this page fails, also when the page opens without it.
+ * @type {{ tokenId?: string, urls?: string[] }}
+ */
+const failover = JSON.parse(localStorage.getItem("failover") ?? "{}");
 
 export const grapevine = new Grapevine({
-  nodes: [location.origin, ...members],
+  nodes: location.origin,
+  failoverUrls: failover.tokenId === tokenId(localStorage.getItem("token")) ? failover.urls : [],
   token: localStorage.getItem("token") ?? "",
   rounds: 1,
   timeoutMs: 5_000,
@@ -46,7 +53,7 @@ function emitChange() {
   changes.dispatchEvent(new Event("change"));
 }
 
-/** Opens the copy, and finds the other members. @param {Promise<unknown>} downloadAfter */
+/** Opens the copy. @param {Promise<unknown>} downloadAfter */
 export async function open(downloadAfter) {
   copy = await LocalCopy.open(grapevine, { downloadAfter }).catch(() => undefined);
   let wasOnline = copy?.state.isOnline;
@@ -59,10 +66,13 @@ export async function open(downloadAfter) {
   // A tab that the browser had frozen may have missed `storage`.
   for (const event of ["storage", "pageshow", "focus"]) addEventListener(event, followAccess);
   await followAccess();
-  if (signedOut) return;
-  const remember = () =>
-    localStorage.setItem("members", JSON.stringify(grapevine.nodes.filter((node) => node !== location.origin)));
-  grapevine.discover().then(remember, () => {});
+}
+
+/** Finds the other nodes, stores them for the next visit, and returns the state of the cluster. */
+async function discover() {
+  const status = await grapevine.discover();
+  localStorage.setItem("failover", JSON.stringify({ tokenId: tokenId(grapevine.token), urls: grapevine.failoverUrls }));
+  return status;
 }
 
 /** What the access token allows. It never changes. @type {Partial<import("../../../../clients/javascript/src/client.js").AccessToken>} */
@@ -139,7 +149,7 @@ async function endAccess(reason) {
 
 /** Signs in. Without a token, it succeeds if the cluster needs none. @param {string} token */
 export async function signIn(token) {
-  const given = new Grapevine({ nodes: grapevine.nodes, token, rounds: 1 });
+  const given = new Grapevine({ nodes: location.origin, token, rounds: 1 });
   await given.cluster.status();
   if (token) {
     localStorage.setItem("rights", JSON.stringify(await given.tokens.own()));
@@ -173,7 +183,7 @@ export function readStatus() {
     if (!isLost && isOffline()) copy?.sync().catch(() => {});
   };
   if (!statusRequest) {
-    statusRequest = grapevine.cluster.status();
+    statusRequest = discover();
     statusRequest.then(
       () => finish(false),
       (error) => finish(isUnreachable(error)),

@@ -87,6 +87,7 @@ impl Replica {
             collection: None,
             prefix: String::new(),
             has_messages: false,
+            limit: None,
         };
         let range = ChangeRange {
             base,

@@ -74,7 +74,8 @@ function Row({ member, isHere, remove }) {
   const ways = { direct: t.cluster.direct, relayed: t.cluster.via(via.join(", ")), bundle: t.cluster.bundle };
   const way = route !== "local" && route !== "unreachable" && ways[route];
   const left = !agrees && !!remaining_ms && t.cluster.left(formatDuration(remaining_ms));
-  const { data: disk } = useData(async () => (alive && (isHere || IS_LOCAL) ? diskOf(http) : undefined), [http, alive], {
+  const url = isHere ? grapevine.nodes[0] : `${location.protocol}//${http}`;
+  const { data: disk } = useData(async () => (alive && (isHere || IS_LOCAL) ? diskOf(url) : undefined), [url, alive], {
     isLive: false,
   });
   const heard = last_heard_ms === null ? "–" : formatAgo(new Date(Date.now() - last_heard_ms).toISOString());
@@ -108,9 +109,11 @@ function Row({ member, isHere, remove }) {
   </tr>`;
 }
 
-/** Asks a node how much space its files take. @param {string} http */
-async function diskOf(http) {
-  const node = new Grapevine({ nodes: `${location.protocol}//${http}`, token: grapevine.token, rounds: 1, timeoutMs: 2_000 });
+/** Asks a node how much space its files take. @param {string} url */
+async function diskOf(url) {
+  // A member can announce any address.
+  if (grapevine.token && !grapevine.nodes.includes(url)) return undefined;
+  const node = new Grapevine({ nodes: url, token: grapevine.token, rounds: 1, timeoutMs: 2_000 });
   const metrics = await (await node.request("GET", "/metrics")).text();
   const files = [...metrics.matchAll(/^grapevine_store_file_bytes\{.*\} (\S+)$/gm)];
   return files.reduce((sum, [, bytes]) => sum + Number(bytes), 0);

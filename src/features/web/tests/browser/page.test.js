@@ -365,7 +365,7 @@ test("a page goes on when its node is killed under a live topic", async () => {
   const { page, context, errors } = await visit(browser, `${urls[2]}/#/topics/id/news`);
   await page.getByText("Live", { exact: true }).waitFor();
   await until(
-    () => page.evaluate(() => JSON.parse(localStorage.getItem("members") ?? "[]").length === 2),
+    () => page.evaluate(() => JSON.parse(localStorage.getItem("failover") ?? "{}").urls?.length === 3),
     "the page knows the others",
   );
   await untilCached(page);

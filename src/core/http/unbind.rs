@@ -1,0 +1,31 @@
+//! `POST /v1/unbind`: frees keys from their leases.
+
+use axum::http::StatusCode;
+use grapevine_api::{UnbindBody, UnbindReport};
+
+use super::{
+    openapi::describe::SessionTokenHeader,
+    request::{
+        api_request::{ApiRequest, ApiResult},
+        body::{json, with_token},
+    },
+};
+
+/// Unbind keys from their leases
+///
+/// The key-values and maps keep their values, and every client can write them again. This wins over
+/// all earlier writes to them, also those that are still on an absent node.
+#[utoipa::path(
+    post, path = "/v1/unbind", tag = "cluster", operation_id = "unbind",
+    params(SessionTokenHeader),
+    request_body(content = UnbindBody, example = json!({"prefix": "report/", "dry_run": true})),
+    responses((status = 200, description = "The keys that were bound", body = UnbindReport))
+)]
+pub(super) async fn post(mut request: ApiRequest) -> ApiResult {
+    let body: UnbindBody = request.json().await?;
+    let (report, token) = request
+        .state
+        .unbind(&request.caller, request.session, body)
+        .await?;
+    Ok(with_token(json(StatusCode::OK, &report)?, &token))
+}

@@ -1,0 +1,223 @@
+//! Unbinds keys from their leases, for an admin.
+//!
+//! The request begins a new epoch, and writes each bound key again in it. It also stores
+//! [`UnbindRules`], for the keys whose fences have not arrived yet.
+
+use grapevine_api::{BoundKey, UnbindBody, UnbindReport};
+use grapevine_crdt::Fence;
+use grapevine_model::{Collection, EntityId, HolderRecord, PartitionId, Role, UnbindRules};
+use grapevine_store::BatchWriter;
+
+use super::checks::{check_lease, holder_id, read_holder};
+use crate::{
+    Caller, Command, MAX_PAGE_LIMIT, PageRequest, Service, ServiceError, Session, Write, Writes,
+    cbor,
+};
+
+/// The collections whose keys can be bound.
+const COLLECTIONS: [Collection; 2] = [Collection::Kv, Collection::Maps];
+/// The maximum number of keys that a report names.
+const MAX_REPORTED_KEYS: usize = 1_000;
+
+/// A request in progress.
+struct UnbindJob<'a> {
+    service: &'a Service,
+    caller: &'a Caller,
+    session: &'a Session,
+    /// `None` in a dry run.
+    epoch: Option<u64>,
+    report: UnbindReport,
+    written: Writes,
+}
+
+impl Service {
+    /// Unbinds keys. Returns the report and the new session token. After an error, some keys may be
+    /// unbound, and the request can be repeated.
+    pub async fn unbind(
+        &self,
+        caller: &Caller,
+        session: Session,
+        body: UnbindBody,
+    ) -> Result<(UnbindReport, String), ServiceError> {
+        caller.require(Role::Admin)?;
+        let (operation, subject) = match (&body.key, &body.prefix, &body.reset) {
+            (Some(key), None, None) => ("leases unbind", entity_id(Collection::Fences, key)?),
+            (None, Some(prefix), None) => {
+                let pattern = entity_id(Collection::Fences, &format!("{prefix}*"))?;
+                ("leases unbind prefix", pattern)
+            }
+            (None, None, Some(lease)) => {
+                check_lease(caller, Role::Admin, lease)?;
+                ("leases reset", holder_id(lease)?)
+            }
+            _ => {
+                return Err(ServiceError::invalid(
+                    "body",
+                    "give one of key, prefix and reset",
+                ));
+            }
+        };
+        let audited =
+            (!body.dry_run).then(|| caller.begin(Role::Admin, operation).with_entity(&subject));
+        let mut job = UnbindJob {
+            service: self,
+            caller,
+            session: &session,
+            epoch: None,
+            report: UnbindReport::default(),
+            written: Writes::default(),
+        };
+        let result = Box::pin(job.run(body)).await;
+        if let Some(audited) = audited {
+            audited.end(&result);
+        }
+        let UnbindJob {
+            report, written, ..
+        } = job;
+        result.map(|()| (report, self.token_after(session, written)))
+    }
+}
+
+impl UnbindJob<'_> {
+    async fn run(&mut self, body: UnbindBody) -> Result<(), ServiceError> {
+        let service = self.service;
+        // The values of this node replace those of all others.
+        service.require_cluster()?;
+        service.wait_until_caught_up().await?;
+        if let Some(lease) = &body.reset {
+            let token = read_holder(&*service.store.snapshot(), lease)?.token();
+            self.report.warning = Some(format!(
+                "after a reset, the fencing tokens of {lease:?} can be lower than {token}; other \
+                 systems that have seen this token must forget it too"
+            ));
+        }
+        if !body.dry_run {
+            let (_writing, body, now_ms) =
+                (service.begin_writing()?, body.clone(), service.now_ms());
+            service.confirm_later(self.caller, PartitionId::checkpoints().into())?;
+            let begin = move |batch: &mut BatchWriter<'_, '_>| {
+                batch.atomically(|it| begin_epoch(&body, now_ms, it))
+            };
+            self.epoch = Some(service.store.write_batch(begin).await??);
+        }
+        if let Some(key) = &body.key {
+            return self.unbind_key(key).await;
+        }
+        for collection in COLLECTIONS {
+            self.unbind_matching(collection, &body).await?;
+        }
+        Ok(())
+    }
+
+    /// Unbinds the key-value or the map that has a fence. If neither has one here, an absent node
+    /// may have bound either.
+    async fn unbind_key(&mut self, key: &str) -> Result<(), ServiceError> {
+        let mut entities = Vec::new();
+        for collection in COLLECTIONS {
+            let id = entity_id(collection, key)?;
+            let reader = self
+                .service
+                .read_entity(self.caller, self.session, &id)
+                .await?;
+            entities.push((reader.entity(&id)?, id));
+        }
+        if entities.iter().any(|(it, _)| it.binding().is_some()) {
+            entities.retain(|(it, _)| it.binding().is_some());
+        }
+        let keys = entities
+            .into_iter()
+            .map(|(it, id)| (id, it.binding().cloned()));
+        self.write(keys.collect()).await
+    }
+
+    /// Unbinds the bound keys with the prefix or the lease of `body`.
+    async fn unbind_matching(
+        &mut self,
+        collection: Collection,
+        body: &UnbindBody,
+    ) -> Result<(), ServiceError> {
+        let mut request = PageRequest {
+            prefix: body.prefix.clone().unwrap_or_default(),
+            after: None,
+            limit: MAX_PAGE_LIMIT,
+        };
+        loop {
+            let (reader, lease) = (
+                self.service.read(self.caller, self.session).await?,
+                body.reset.clone(),
+            );
+            let page = reader.list(collection, request.clone(), move |_, id, entity| {
+                let matches = |it: &&Fence| lease.as_ref().is_none_or(|lease| it.lease == *lease);
+                let Some(fence) = entity.binding().filter(matches) else {
+                    return Ok(None);
+                };
+                let mut item = Vec::new();
+                cbor::encode(&(id, Some(fence)), &mut item)?;
+                Ok(Some(item))
+            });
+            let page = page.await?;
+            let keys = page.items.iter().map(|item| cbor::decode(item));
+            self.write(keys.collect::<Result<_, _>>()?).await?;
+            if page.next.is_none() {
+                return Ok(());
+            }
+            request.after = page.next;
+        }
+    }
+
+    /// Reports the keys that have a binding, and writes all of them in the new epoch.
+    async fn write(&mut self, keys: Vec<(EntityId, Option<Fence>)>) -> Result<(), ServiceError> {
+        let mut writes = Vec::new();
+        for (id, binding) in keys {
+            if let Some(Fence { lease, token, .. }) = binding {
+                let (collection, key) = (id.collection().to_string(), id.key().to_owned());
+                self.report.keys.push(BoundKey {
+                    collection,
+                    key,
+                    lease,
+                    token,
+                });
+                self.report.count += 1;
+            }
+            writes.extend(
+                self.epoch
+                    .map(|epoch| Write::new(id, Command::Unbind(epoch))),
+            );
+        }
+        self.report.keys.truncate(MAX_REPORTED_KEYS);
+        let replies =
+            self.service
+                .write_in_commits(self.caller, self.session, writes, &mut self.written);
+        replies.await?.into_iter().try_for_each(|it| it.map(drop))
+    }
+}
+
+fn entity_id(collection: Collection, key: &str) -> Result<EntityId, ServiceError> {
+    EntityId::new(collection, key).map_err(|error| ServiceError::invalid("key", error.to_string()))
+}
+
+/// Stores the rule of a request, and returns its epoch. A reset also forgets the last holder.
+fn begin_epoch(
+    body: &UnbindBody,
+    now_ms: u64,
+    batch: &mut BatchWriter<'_, '_>,
+) -> Result<u64, ServiceError> {
+    let id = UnbindRules::entity_id();
+    // With the time, it is also later than the earlier epochs of absent nodes.
+    let mut epoch = UnbindRules(batch.entity(&id)?).next_epoch().max(now_ms);
+    if let Some(lease) = &body.reset {
+        epoch = epoch.max(
+            read_holder(batch.rows(), lease)?
+                .0
+                .epoch()
+                .saturating_add(1),
+        );
+        batch.write_under(Some(&Fence::unbound(epoch)), &holder_id(lease)?, |edit| {
+            Ok::<_, ServiceError>((vec![HolderRecord::cell(false, edit.dot, edit.time)], ()))
+        })?;
+    }
+    let rule = (body.prefix.as_deref(), body.reset.as_deref());
+    Ok(batch.write(&id, |edit| {
+        Ok::<_, ServiceError>((UnbindRules::cells(epoch, rule, edit.dot, edit.time), epoch))
+    })?)
+}

@@ -1,0 +1,197 @@
+//! The limits and the end of an access token follow its requests to the replicas.
+
+use futures_util::{StreamExt as _, stream::FuturesUnordered};
+use grapevine_config::NodeConfig;
+use grapevine_crdt::{Dot, Seq};
+use grapevine_model::{Collection, EntityId, SessionToken};
+use grapevine_node::Node;
+use reqwest::RequestBuilder;
+use serde_json::{Value, json};
+
+use super::hints::sees_replicas;
+use crate::support::{
+    client::http_client,
+    nodes::{Site, close, invented_session, secrets, start, url},
+    responses::{expect, send},
+    shards::Shards,
+    wait::until,
+};
+
+/// Starts a node again, whose requests wait for their sessions until the test ends.
+async fn restart(site: &Site, name: &str, seeds: &[&Node]) -> Node {
+    start(NodeConfig {
+        cluster_secrets: secrets(),
+        token_wait_ms: 60_000,
+        ..site.config(name, seeds)
+    })
+    .await
+}
+
+/// A client with an access token.
+struct Holder {
+    http: reqwest::Client,
+    token: Value,
+}
+
+impl Holder {
+    async fn create(request: RequestBuilder) -> Self {
+        let token = expect(send(request).await, 201).await;
+        Self {
+            http: http_client(),
+            token,
+        }
+    }
+
+    /// Creates the first token, and one with `role`. Both nodes have them afterwards.
+    async fn admin_and(role: &str, node: &Node) -> (Self, Self) {
+        let admin = Self::create(http_client().post(url(node) + "/v1/tokens/first")).await;
+        let other = Self::create(
+            admin
+                .request(node, "POST", "/v1/tokens")
+                .json(&json!({"role": role})),
+        )
+        .await;
+        expect(
+            send(admin.request(node, "GET", "/v1/cluster/convergence?wait=30s")).await,
+            200,
+        )
+        .await;
+        (admin, other)
+    }
+
+    fn request(&self, node: &Node, method: &str, path: &str) -> RequestBuilder {
+        let request = self
+            .http
+            .request(method.parse().expect("a method"), url(node) + path);
+        request.bearer_auth(self.token["token"].as_str().expect("a token"))
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_hints_of_a_revoked_token_are_listed_and_not_delivered() {
+    let Shards {
+        site,
+        gateway,
+        replicas,
+        ..
+    } = Shards::start(1, 1).await;
+    let (admin, thief) = Holder::admin_and("write", &gateway).await;
+    close(replicas).await;
+    sees_replicas(&gateway, 0).await;
+    for (holder, path) in [(&thief, "/v1/kv/stolen"), (&admin, "/v1/kv/honest")] {
+        let put = holder.request(&gateway, "PUT", path).body("1");
+        expect(
+            send(put.header("grapevine-write-concern", "any")).await,
+            202,
+        )
+        .await;
+    }
+    // The node with the hints is away during the lock-out.
+    gateway.shutdown().await;
+    let replica = restart(&site, "shard0", &[]).await;
+    let revoke = admin.request(&replica, "POST", "/v1/tokens/revoke-all");
+    expect(
+        send(revoke.json(&json!({"keep": [admin.token["id"]]}))).await,
+        201,
+    )
+    .await;
+    let gateway = restart(&site, "gateway", &[&replica]).await;
+    let hint = until("one refused hint", async || {
+        let page = send(admin.request(&gateway, "GET", "/v1/cluster/hints")).await;
+        let hints = expect(page, 200).await["items"].take();
+        let is_done = hints[0]["refusal"].is_string() && hints[1].is_null();
+        is_done.then(|| hints[0].clone()).ok_or(hints)
+    })
+    .await;
+    assert_eq!(hint["token"], thief.token["id"]);
+    for (path, status) in [("/v1/kv/stolen", 404), ("/v1/kv/honest", 200)] {
+        assert_eq!(
+            send(admin.request(&replica, "GET", path)).await.status(),
+            status
+        );
+    }
+    close(vec![gateway, replica]).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn invented_sessions_of_one_token_delay_no_other_client() {
+    let Shards {
+        site,
+        gateway,
+        replicas,
+        ..
+    } = Shards::start(1, 1).await;
+    let (admin, public) = Holder::admin_and("add", &gateway).await;
+    close(replicas).await;
+    sees_replicas(&gateway, 0).await;
+    let replica = restart(&site, "shard0", &[&gateway]).await;
+    sees_replicas(&gateway, 1).await;
+    let invented = invented_session(replica.store(), "visits");
+    let kinds = [
+        ("GET", "/v1/counters/visits"),
+        ("GET", "/v1/counters"),
+        ("POST", "/v1/counters/visits/increment"),
+    ];
+    // A token has at most 256 of the 512 permits, so the last request ends at once.
+    let attack = kinds.into_iter().cycle().take(257).map(|(method, path)| {
+        send(
+            public
+                .request(&gateway, method, path)
+                .header("grapevine-token", &invented),
+        )
+    });
+    let mut attack: FuturesUnordered<_> = attack.collect();
+    let refused = expect(attack.next().await.expect("a response"), 503).await;
+    assert!(
+        refused.to_string().contains("too many requests wait"),
+        "{refused}"
+    );
+
+    // An honest client waits for a write that is about to arrive.
+    let mut session = SessionToken::default();
+    let id = EntityId::new(Collection::Counters, "visits").expect("a key");
+    session.insert(
+        id.partition(),
+        Dot::new(replica.store().replica().expect("an id"), Seq::new(20)),
+    );
+    let list = admin.request(&gateway, "GET", "/v1/counters");
+    let (list, ()) = tokio::join!(
+        send(list.header("grapevine-token", session.to_text())),
+        async {
+            for _ in 0..20 {
+                expect(
+                    send(admin.request(&replica, kinds[2].0, kinds[2].1)).await,
+                    200,
+                )
+                .await;
+            }
+        }
+    );
+    assert_eq!(expect(list, 200).await["items"][0]["value"], 20);
+    drop(attack);
+    close(vec![replica, gateway]).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_pages_of_a_limited_token_do_not_depend_on_the_size_of_other_values() {
+    let Shards {
+        site: _site,
+        gateway,
+        replicas,
+        ..
+    } = Shards::start(1, 1).await;
+    let (admin, _) = Holder::admin_and("read", &gateway).await;
+    let draft = json!({"role": "read", "collection": "kv", "key": "{k}"});
+    let till = Holder::create(admin.request(&gateway, "POST", "/v1/tokens").json(&draft)).await;
+    for number in 0..4 {
+        let put = admin.request(&replicas[0], "PUT", &format!("/v1/kv/{{k}}{number}"));
+        expect(send(put.body(vec![7; 3 << 20])).await, 204).await;
+    }
+    let page = expect(
+        send(till.request(&gateway, "GET", "/v1/changes")).await,
+        200,
+    )
+    .await;
+    assert_eq!((&page["items"], &page["next"]), (&json!([]), &Value::Null));
+    close(replicas.into_iter().chain([gateway]).collect()).await;
+}
