@@ -12,8 +12,10 @@ skipped() {
 # Installs Debian packages, but only as root and with CI=true: other machines must not change.
 install_packages() {
     [ "${CI:-}" = true ] && [ "$(id -u)" = 0 ] || return 1
-    timeout 60 apt-get update -qq || true
-    DEBIAN_FRONTEND=noninteractive timeout 300 \
+    # Scripts run at the same time, and apt does not wait for its lock.
+    local lock=(flock /var/lib/apt)
+    "${lock[@]}" timeout 60 apt-get update -qq || true
+    DEBIAN_FRONTEND=noninteractive "${lock[@]}" timeout 300 \
         apt-get install -qq --no-install-recommends "$@" >/dev/null
 }
 
