@@ -434,7 +434,11 @@ fn voters_text(voters: &Voters) -> String {
     }
     for lease in &voters.leases_without_room {
         let lease = printable(lease);
-        lines.push(format!("the fence of the lease {lease} leaves no room for a greater token; nobody can acquire it until you run `grapevine lease unbind --reset`"));
+        lines.push(format!(
+            "the fence of the lease {lease} leaves no room for a greater token; \
+                            nobody can acquire it until you run `grapevine lease unbind \
+                            --reset`"
+        ));
     }
     lines.join("\n")
 }

@@ -276,7 +276,8 @@ async fn confirm(client: &Client, id: &str) -> anyhow::Result<TokenInfo> {
     let question = "A thief can have changed this token. Did you create it with these rights?";
     if matches!(GrantId::parse(id), Some(GrantId::Legacy(_))) && !prompt(question).await? {
         bail!(
-            "the token was not confirmed; it is from version 0.2.0, so check its rights and enter yes on standard input"
+            "the token was not confirmed; it is from version 0.2.0, so check its rights and \
+             enter yes on standard input"
         );
     }
     Ok(client.tokens().confirm(id, &token.into()).await?)

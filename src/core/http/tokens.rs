@@ -191,8 +191,9 @@ pub(super) async fn revoke_all(mut request: ApiRequest) -> ApiResult {
 
 /// Make a suspended access token valid again
 ///
-/// The id of a token follows from its secret and its rights, so nobody can have changed them. That is
-/// not true for the ids of version 0.2.0, with 16 digits. For these, send the rights that you expect.
+/// The id of a token follows from its secret and its rights, so nobody can have changed them. That
+/// is not true for the ids of version 0.2.0, with 16 digits. For these, send the rights that you
+/// expect.
 #[utoipa::path(
     post, path = "/v1/tokens/{id}/confirm", tag = "access", operation_id = "confirmToken",
     params(TokenPath),

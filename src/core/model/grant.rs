@@ -324,8 +324,8 @@ impl Grant {
         cells
     }
 
-    /// Returns true if the id follows from the grant: see [`GrantId`]. Otherwise a member has stored
-    /// another secret or other rights under the id of a token.
+    /// Returns true if the id follows from the grant: see [`GrantId`]. Otherwise a member has
+    /// stored another secret or other rights under the id of a token.
     #[must_use]
     pub fn has_own_id(&self) -> bool {
         let draft = GrantDraft {

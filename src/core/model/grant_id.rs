@@ -9,8 +9,8 @@ use super::{Collection, EntityId};
 pub enum GrantId {
     /// An id of version 0.2.0: 64 bits of the hash of the token's secret.
     Legacy(u64),
-    /// 128 bits of a hash of the secret, the name, the role, the limit and the expiry. So nobody can
-    /// make a token with the same id and other rights.
+    /// 128 bits of a hash of the secret, the name, the role, the limit and the expiry. So nobody
+    /// can make a token with the same id and other rights.
     Full(u128),
 }
 

@@ -79,8 +79,8 @@ impl SessionWaiters {
         self.permits.try_acquire(caller)
     }
 
-    /// Asks the peers for new writes, once for all waiting requests. A client can wait for writes that
-    /// do not exist, so a node that pays for each byte asks less and less often.
+    /// Asks the peers for new writes, once for all waiting requests. A client can wait for writes
+    /// that do not exist, so a node that pays for each byte asks less and less often.
     pub(super) fn request_sync(&self, cluster: &dyn ClusterView, caller: Option<&Caller>) {
         let mut backoff = self.backoff(caller);
         let is_metered = || cluster.driver().is_some_and(|it| it.local().metered);
@@ -98,8 +98,8 @@ impl SessionWaiters {
         cluster.probe_peers();
     }
 
-    /// Notes that the writes for which a client has waited did exist. A visitor could cause that with
-    /// its own counts, so public tokens are left out.
+    /// Notes that the writes for which a client has waited did exist. A visitor could cause that
+    /// with its own counts, so public tokens are left out.
     pub(super) fn reset_backoff(&self, caller: &Caller) {
         if !caller.is_public()
             && let Some(backoff) = &mut *self.backoff(None)

@@ -37,8 +37,8 @@ pub trait LeaseHook: Send + Sync {
     /// Asks the voters whether the lease of `holder` has its token now.
     async fn is_holder(&self, holder: &Fence) -> Result<bool, ServiceError>;
 
-    /// Waits until this node has what earlier holders wrote to `partitions`: all that its neighbours
-    /// have, and what the last release of `lease` has recorded.
+    /// Waits until this node has what earlier holders wrote to `partitions`: all that its
+    /// neighbours have, and what the last release of `lease` has recorded.
     async fn wait_for_earlier_holders(
         &self,
         service: &Service,

@@ -35,8 +35,8 @@ use crate::{
     sharded_handover::{gather_for_new_holder, writes_of_earlier_holders},
 };
 
-/// How long `acquire` and `release` wait for writes that are on their way. After that, the reads and
-/// writes of the next holder wait for them.
+/// How long `acquire` and `release` wait for writes that are on their way. After that, the reads
+/// and writes of the next holder wait for them.
 const ARRIVAL_WAIT: Duration = Duration::from_secs(1);
 
 /// How long a proposal of voters waits for the members without leases.
@@ -270,7 +270,8 @@ impl Handover<'_> {
     /// So it also covers a client that keeps no session, and writes through this node.
     ///
     /// A client can invent a session, and all later holders would wait for it. So if its writes do
-    /// not arrive, the release records what the neighbours have, and what the last release recorded.
+    /// not arrive, the release records what the neighbours have, and what the last release
+    /// recorded.
     pub(super) async fn session_of_release(
         &self,
         caller: &Caller,
@@ -317,7 +318,8 @@ impl Handover<'_> {
         let released = released.unwrap_or_default();
         session.join(&released);
         if is_missing && session != released {
-            let detail = "writes of this session have not reached this node yet; release the lease through the node that took them";
+            let detail = "writes of this session have not reached this node yet; release the \
+                          lease through the node that took them";
             return Err(behind(detail.to_owned()));
         }
         Ok(())

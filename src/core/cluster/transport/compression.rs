@@ -20,8 +20,8 @@ const WINDOW_LOG: u32 = 17;
 /// The logarithm of the number of entries in the search table. It keeps a stream under 1 MiB.
 const TABLE_LOG: u32 = 15;
 
-/// The header of a stream of raw blocks: the magic number, no options, and [`WINDOW_LOG`] (RFC 8878,
-/// section 3.1.1.1).
+/// The header of a stream of raw blocks: the magic number, no options, and [`WINDOW_LOG`] (RFC
+/// 8878, section 3.1.1.1).
 const RAW_HEADER: [u8; 6] = [0x28, 0xb5, 0x2f, 0xfd, 0, 7 << 3];
 
 /// The sending side of a stream.

@@ -96,7 +96,8 @@ impl Service {
         self.call_replicas(PartitionSet::USER, for_partitions).await
     }
 
-    /// Like [`Self::call_for_all_partitions`], for the partitions `left` of a cluster with a layout.
+    /// Like [`Self::call_for_all_partitions`], for the partitions `left` of a cluster with a
+    /// layout.
     pub(crate) async fn call_replicas<C: Call>(
         &self,
         mut left: PartitionSet,

@@ -36,7 +36,8 @@ pub(super) fn check(
                 .deadline(now_ms)
                 .is_some()
         {
-            let detail = "a collection that this token does not allow has a key with this name; choose another name";
+            let detail = "a collection that this token does not allow has a key with this name; \
+                          choose another name";
             return Err(ServiceError::conflict(Some("key"), detail));
         }
     }

@@ -28,11 +28,14 @@ pub(crate) fn check(fence: Option<&Fence>, entity: &Entity) -> Result<(), Servic
         Some(fence) if fence.lease == *lease && fence.token >= *token => return Ok(()),
         Some(fence) if fence.lease == *lease => {
             format!(
-                "the lease {lease:?} has a later holder, with the fencing token {token}; stop your work"
+                "the lease {lease:?} has a later holder, with the fencing token {token}; stop \
+                 your work"
             )
         }
         Some(_) | None => format!(
-            "the key is bound to the lease {lease:?}; only its holder can write, with the name and the fencing token of the lease. An admin can free it with `grapevine lease unbind`"
+            "the key is bound to the lease {lease:?}; only its holder can write, with the name \
+             and the fencing token of the lease. An admin can free it with `grapevine lease \
+             unbind`"
         ),
     };
     Err(ServiceError::LeaseNotHeld {

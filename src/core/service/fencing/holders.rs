@@ -11,8 +11,8 @@ use super::checks::{holder_id, read_holder};
 use crate::{Caller, Command, Service, ServiceError, Write};
 
 impl Service {
-    /// Prepares the writes that give an entity a new fence. Such a write replaces the entity by what
-    /// this node has, so the node first waits for the writes of earlier holders.
+    /// Prepares the writes that give an entity a new fence. Such a write replaces the entity by
+    /// what this node has, so the node first waits for the writes of earlier holders.
     pub(crate) async fn prepare_fenced(
         &self,
         caller: &Caller,
@@ -46,8 +46,8 @@ impl Service {
             .await
     }
 
-    /// Returns true if the voters have given out the token, and no later holder has written. It asks
-    /// them once, and stores the result for all nodes.
+    /// Returns true if the voters have given out the token, and no later holder has written. It
+    /// asks them once, and stores the result for all nodes.
     async fn verify(&self, holder: &Fence) -> Result<bool, ServiceError> {
         let missing = || ServiceError::missing_feature(FeatureName::Lease.as_str());
         let hook = self.lease_hook.as_ref().ok_or_else(missing)?;

@@ -57,8 +57,8 @@ pub struct Selection {
     pub(crate) collection: Option<Collection>,
     pub(crate) prefix: String,
     pub(crate) has_messages: bool,
-    /// The limit of the access token. Otherwise the end of a page would show the size of values that
-    /// the client may not read.
+    /// The limit of the access token. Otherwise the end of a page would show the size of values
+    /// that the client may not read.
     pub(crate) limit: Option<Limit>,
 }
 

@@ -40,9 +40,9 @@ impl Call for SessionCall {
 }
 
 impl Coordinator<'_> {
-    /// Waits until replicas have the writes in `needs` that this node has not heard of. A client can
-    /// invent such writes, and a read that waited for them would hold permits that all clients share.
-    /// Partitions without a replica are left out.
+    /// Waits until replicas have the writes in `needs` that this node has not heard of. A client
+    /// can invent such writes, and a read that waited for them would hold permits that all clients
+    /// share. Partitions without a replica are left out.
     pub(crate) async fn verify_writes(
         &self,
         caller: &Caller,
