@@ -129,7 +129,8 @@ impl Call for ChangesCall {
     type Response = ChangesResponse;
 
     async fn run(self, service: &Service) -> Result<ChangesResponse, ServiceError> {
-        wait_for_required(service, self.partitions, &self.needs).await?;
+        let owner = service.admit_owner();
+        wait_for_required(service, &owner, self.partitions, &self.needs).await?;
         let snapshot = service.store.snapshot();
         let positions = Arc::clone(service.checkpoints.positions());
         let store = service.store.identity().store_id;

@@ -68,7 +68,8 @@ impl Call for MessagesCall {
         let (topic, partition) = self.topic()?;
         let partitions = PartitionSet::from(partition);
         let needs = RequiredWrites::from_vectors(partitions, |_| &self.upto);
-        wait_for_required(service, partitions, &needs).await?;
+        let owner = service.admit_owner();
+        wait_for_required(service, &owner, partitions, &needs).await?;
         let snapshot = service.store.snapshot();
         require_writes(&snapshot, partitions, &needs)?;
         let positions = service.checkpoints.positions().clone();

@@ -18,7 +18,7 @@ use grapevine_model::{EntityId, Grant, GrantId, PartitionSet};
 use grapevine_store::{BatchWriter, Rows, Snapshot};
 use serde::{Deserialize, Serialize};
 
-use super::ClusterRows;
+use super::{ClusterRows, sessions::wait_for_required};
 use crate::{
     Call, CallKind, Caller, ClientAddress, Command, CommitContext, DataView, EditSource, Features,
     OtherPartitions, Outcome, Reader, Reply, RequiredWrites, Service, ServiceError, Write,
@@ -132,8 +132,7 @@ impl Call for WriteCall {
         let caller = service.forwarded_caller(&self.origin);
         let partitions: PartitionSet = self.writes.iter().map(|it| it.id.partition()).collect();
         let needs = self.needs.within(partitions);
-        service.store.snapshot().require(partitions)?;
-        service.wait_until(&caller, |it| needs.lacking(it)).await?;
+        wait_for_required(service, &caller, partitions, &needs).await?;
         if self.is_read {
             return self.read(service, caller, partitions);
         }

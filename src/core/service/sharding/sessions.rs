@@ -27,14 +27,9 @@ impl Call for SessionCall {
     type Response = (Uuid, PartitionSet);
 
     async fn run(self, service: &Service) -> Result<Self::Response, ServiceError> {
-        let (caller, partitions) = (
-            service.forwarded_caller(&self.origin),
-            self.needs.partitions(),
-        );
-        service.store.snapshot().require(partitions)?;
-        service
-            .wait_until(&caller, |it| self.needs.lacking(it))
-            .await?;
+        let caller = service.forwarded_caller(&self.origin);
+        let partitions = self.needs.partitions();
+        wait_for_required(service, &caller, partitions, &self.needs).await?;
         Ok((service.store.identity().store_id, partitions))
     }
 }
@@ -167,16 +162,14 @@ pub(super) fn require_writes(
 }
 
 /// On a replica: refuses a call unless this node has all of `partitions`. Then waits for the
-/// writes that the call needs, for a limited time. The coordinator must know that they exist.
+/// writes that the call needs, within the limits of `caller`. That must be the client, unless the
+/// coordinator knows that the writes exist.
 pub(super) async fn wait_for_required(
     service: &Service,
+    caller: &Caller,
     partitions: PartitionSet,
     needs: &RequiredWrites,
 ) -> Result<(), ServiceError> {
     service.store.snapshot().require(partitions)?;
-    if needs.0.is_empty() {
-        return Ok(());
-    }
-    let lacking = |snapshot: &Snapshot| needs.lacking(snapshot);
-    service.wait_until(&service.admit_owner(), lacking).await
+    service.wait_until(caller, |it| needs.lacking(it)).await
 }

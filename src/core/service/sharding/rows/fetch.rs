@@ -52,7 +52,8 @@ impl Call for RowsCall {
     type Response = RowPages;
 
     async fn run(self, service: &Service) -> Result<RowPages, ServiceError> {
-        wait_for_required(service, self.partitions, &self.needs).await?;
+        let owner = service.admit_owner();
+        wait_for_required(service, &owner, self.partitions, &self.needs).await?;
         let schema = service.store.schema();
         let is_get = |query: &RowQuery| matches!(query, RowQuery::Get(..));
         if self.queries.len() <= MAX_INLINE_ROWS && self.queries.iter().all(is_get) {
