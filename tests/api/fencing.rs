@@ -140,7 +140,8 @@ async fn only_the_holder_of_a_lease_writes_to_its_keys() {
     assert_eq!(body(send(call("GET", "/v1/maps/job")).await).await, fields);
 
     // The holder and its successor can do all of it.
-    send(call("POST", "/v1/leases/report/release").json(&json!({"token": 7}))).await;
+    let release = call("POST", "/v1/leases/report/release").json(&json!({"token": 7}));
+    expect(send(release).await, 204).await;
     hold(&world, "report", 9).await;
     for token in [7, 9] {
         let added = under("report", token, call("POST", "/v1/kv/state")).json(&by);
