@@ -149,7 +149,7 @@ pub struct UnbindReport {
     pub count: u64,
     /// The first 1,000 of them.
     pub keys: Vec<BoundKey>,
-    /// What a reset means for other systems that check fencing tokens; null without a reset.
+    /// A warning that the fencing tokens of the lease can go down; null without a reset.
     #[schema(required)]
     pub warning: Option<String>,
 }

@@ -13,8 +13,11 @@ use super::{
 
 /// Unbind keys from their leases
 ///
-/// The key-values and maps keep their values, and every client can write them again. This wins over
-/// all earlier writes to them, also those that are still on an absent node.
+/// The key-values and maps keep their values, and every client can write them again. Writes to them
+/// that are only on an absent node are lost.
+///
+/// An absent node may have bound further keys of the prefix or the lease. They are not bound when
+/// they arrive, but their values replace those that were written without a lease.
 #[utoipa::path(
     post, path = "/v1/unbind", tag = "cluster", operation_id = "unbind",
     params(SessionTokenHeader),

@@ -235,7 +235,7 @@ impl Contacts {
         // The contacts in the file are not known yet, so every partition must be up to date.
         let all: BTreeSet<PartitionId> = PartitionId::user_partitions().collect();
         let needs = self.prepare_writes(&permit.caller, &session, &all).await?;
-        // An import reads too.
+        // An import also reads with this session, so the replicas must verify its writes first.
         self.read(&permit.caller, &session).await?;
         let opened = spawn_blocking(move || format.open(&file)).await;
         let reader = opened.map_err(ServiceError::internal)??;

@@ -139,6 +139,7 @@ impl Leases {
             lost = renewing => return Err(lost),
         };
         let mut session = caller.check_valid().map_err(Into::into).and(session);
+        // An invented fence from version 0.2.0 would refuse every write of this holder.
         if token.get() < fence {
             session = Err(self.lease_error(LeaseError::NoRoom(name.clone())));
         }

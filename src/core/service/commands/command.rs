@@ -186,7 +186,7 @@ impl Write {
         }
     }
 
-    /// Returns true for the only single write that needs an admin.
+    /// Returns true for the purge of a counter, which the audit log records as an admin operation.
     pub(super) const fn is_purge(&self) -> bool {
         matches!(self.command, Command::Counter(CounterCommand::Purge))
     }

@@ -38,7 +38,7 @@ pub(crate) struct Origin {
     grant: Option<(String, Grant)>,
     now_ms: u64,
     region: Option<String>,
-    /// The address of the client, which has the limits of a token if there is none. Hints of
+    /// The address of a client without an access token. Its limits apply to this address. Hints of
     /// version 0.2.0 lack it.
     address: Option<IpAddr>,
 }
