@@ -8,21 +8,19 @@
 use std::{
     collections::{BTreeMap, BTreeSet},
     mem,
-    net::IpAddr,
     sync::{Arc, Mutex, MutexGuard, PoisonError},
 };
 
-use grapevine_config::AuditLog;
 use grapevine_crdt::Rank;
-use grapevine_model::{EntityId, Grant, GrantId, PartitionSet};
+use grapevine_model::{EntityId, PartitionSet};
 use grapevine_store::{BatchWriter, Rows, Snapshot};
 use serde::{Deserialize, Serialize};
 
-use super::{ClusterRows, sessions::wait_for_required};
+use super::{ClusterRows, Origin, sessions::wait_for_required};
 use crate::{
-    Call, CallKind, Caller, ClientAddress, Command, CommitContext, DataView, EditSource, Features,
+    Call, CallKind, Caller, Command, CommitContext, DataView, EditSource, Features,
     OtherPartitions, Outcome, Reader, Reply, RequiredWrites, Service, ServiceError, Write,
-    access::Principal, calls::Routes, cbor, commands::Full, run_all,
+    calls::Routes, cbor, commands::Full, run_all,
 };
 
 /// The maximum number of commits for one call.
@@ -30,24 +28,6 @@ const MAX_COMMITS: usize = 32;
 /// A response to reads ends after the reply with which it reaches this size, with the entities that
 /// were read.
 const MAX_READ_BYTES: usize = 1_024 * 1_024;
-
-/// The client of a forwarded request, and the settings of its coordinator.
-#[derive(Clone, Debug, Serialize, Deserialize)]
-pub(crate) struct Origin {
-    /// The access token with its id.
-    grant: Option<(String, Grant)>,
-    now_ms: u64,
-    region: Option<String>,
-    /// The address of a client without an access token. Its limits apply to this address. Hints of
-    /// version 0.2.0 lack it.
-    address: Option<IpAddr>,
-}
-
-impl Origin {
-    pub(crate) fn token_id(&self) -> Option<String> {
-        self.grant.as_ref().map(|(id, _)| id.clone())
-    }
-}
 
 /// Runs writes in one commit, or commands that only read on one snapshot.
 #[derive(Debug, Serialize, Deserialize)]
@@ -202,30 +182,6 @@ impl WriteCall {
 }
 
 impl Service {
-    pub(crate) fn origin(&self, caller: &Caller) -> Origin {
-        let grant = caller.grant();
-        Origin {
-            grant: grant.map(|grant| (grant.id().to_string(), Grant::clone(grant))),
-            now_ms: self.clock.unix_ms(),
-            region: self.settings.region.as_deref().map(str::to_owned),
-            address: grant.is_none().then(|| caller.source.client.ip()),
-        }
-    }
-
-    /// Returns the client of a forwarded request. Its coordinator writes the audit log.
-    pub(crate) fn forwarded_caller(&self, origin: &Origin) -> Caller {
-        let mut caller = self.admit_owner();
-        caller.audit = AuditLog::Off;
-        if let Some(address) = origin.address {
-            caller.source.client = ClientAddress::new((address, 0).into(), None);
-        }
-        if let Some((id, grant)) = origin.grant.clone() {
-            let id = GrantId::parse(&id).unwrap_or_default();
-            caller.principal = Principal::By(Arc::new(grant.with_id(id)));
-        }
-        caller
-    }
-
     /// Does what depends on the data of this replica, before the commit.
     async fn prepare_forwarded(
         &self,

@@ -1,0 +1,53 @@
+//! The client of a forwarded request. Its rights and limits also apply on the replica.
+
+use std::{net::IpAddr, sync::Arc};
+
+use grapevine_config::AuditLog;
+use grapevine_model::{Grant, GrantId};
+use serde::{Deserialize, Serialize};
+
+use crate::{Caller, ClientAddress, Service, access::Principal};
+
+/// The client of a forwarded request, and the settings of its coordinator.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(crate) struct Origin {
+    /// The access token with its id.
+    grant: Option<(String, Grant)>,
+    pub(super) now_ms: u64,
+    pub(super) region: Option<String>,
+    /// The address of a client without an access token. Its limits apply to this address. Hints of
+    /// version 0.2.0 lack it.
+    address: Option<IpAddr>,
+}
+
+impl Origin {
+    pub(crate) fn token_id(&self) -> Option<String> {
+        self.grant.as_ref().map(|(id, _)| id.clone())
+    }
+}
+
+impl Service {
+    pub(crate) fn origin(&self, caller: &Caller) -> Origin {
+        let grant = caller.grant();
+        Origin {
+            grant: grant.map(|grant| (grant.id().to_string(), Grant::clone(grant))),
+            now_ms: self.clock.unix_ms(),
+            region: self.settings.region.as_deref().map(str::to_owned),
+            address: grant.is_none().then(|| caller.source.client.ip()),
+        }
+    }
+
+    /// Returns the client of a forwarded request. Its coordinator writes the audit log.
+    pub(crate) fn forwarded_caller(&self, origin: &Origin) -> Caller {
+        let mut caller = self.admit_owner();
+        caller.audit = AuditLog::Off;
+        if let Some(address) = origin.address {
+            caller.source.client = ClientAddress::new((address, 0).into(), None);
+        }
+        if let Some((id, grant)) = origin.grant.clone() {
+            let id = GrantId::parse(&id).unwrap_or_default();
+            caller.principal = Principal::By(Arc::new(grant.with_id(id)));
+        }
+        caller
+    }
+}
