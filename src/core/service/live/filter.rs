@@ -45,7 +45,7 @@ impl Filter {
             collection: self.collection.or(limit.map(|limit| limit.collection)),
             prefix: narrower.unwrap_or(&self.prefix).to_owned(),
             has_messages,
-            limit: limit.cloned(),
+            limit: limit.cloned().map(Box::new),
         }
     }
 }
@@ -59,7 +59,7 @@ pub struct Selection {
     pub(crate) has_messages: bool,
     /// The limit of the access token. Otherwise the end of a page would show the size of values
     /// that the client may not read.
-    pub(crate) limit: Option<Limit>,
+    pub(crate) limit: Option<Box<Limit>>,
 }
 
 impl Selection {
