@@ -83,8 +83,9 @@ async fn a_lost_node_can_be_removed_by_its_name_although_another_node_has_the_na
         ..gone
     });
     let bob = NodeClient::new(elsewhere.url());
-    all_see_all(&[ann.clone(), bob.clone()]).await;
     status_with(&ann, &["bob"], &["ann", "bob", "bob"]).await;
+    // The lost node counts as alive for a second. Then only two of the three members do.
+    all_see_all(&[ann.clone(), bob.clone()]).await;
     let forgotten = run(grapevine().args(["cluster", "forget", "bob", "--node", &ann_runs.url()]));
     assert!(forgotten.status.success(), "{forgotten:?}");
     let stdout = String::from_utf8_lossy(&forgotten.stdout).into_owned();
