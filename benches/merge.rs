@@ -30,10 +30,10 @@ fn counted(replicas: u128) -> Entity {
     let mut entity = Entity::default();
     for number in 1..=replicas {
         let dot = Dot::new(replica(number), Seq::new(1));
-        let cell = PnCounter::new(&entity)
-            .increment(7, dot)
+        let cells = PnCounter::new(&entity, 0)
+            .add(7, None, dot, Timestamp::ZERO)
             .expect("the count is small");
-        entity.merge_cell(cell);
+        entity.merge_under(None, cells);
     }
     entity
 }
@@ -78,7 +78,7 @@ fn counters(criterion: &mut Criterion) {
                 || (ours.clone(), theirs.clone()),
                 |(mut ours, theirs)| {
                     ours.merge(&theirs);
-                    PnCounter::new(&ours).value()
+                    PnCounter::new(&ours, 0).value()
                 },
                 BatchSize::SmallInput,
             );

@@ -17,7 +17,8 @@ use grapevine_config::NodeConfig;
 use grapevine_contacts::{
     CardFile, Contact, ContactDraft, WriteStamp, edits, read_contact, vcard::edit,
 };
-use grapevine_model::{Collection, Direction, EntityId, counter};
+use grapevine_crdt::PnCounter;
+use grapevine_model::{Collection, Direction, EntityId};
 use grapevine_node::Node;
 use grapevine_store::{Edit, Listing};
 use serde_json::json;
@@ -139,7 +140,9 @@ async fn count(node: &Node, direction: Direction, by: u64) -> Result<(), Failure
     let id = EntityId::new(Collection::Counters, "cargo")?;
     node.store()
         .write(id, move |edit| {
-            counter::count(edit.entity, direction, by, edit.dot).map(|cells| (cells, ()))
+            PnCounter::new(edit.entity, edit.time.unix_ms())
+                .add(direction.signed(by), None, edit.dot, edit.time)
+                .map(|cells| (cells, ()))
         })
         .await?;
     Ok(())
@@ -174,7 +177,7 @@ fn book(node: &Node) -> Result<BTreeMap<String, Contact>, Failure> {
 fn counter(node: &Node) -> Result<i128, Failure> {
     let id = EntityId::new(Collection::Counters, "cargo")?;
     let entity = node.store().snapshot().entity(&id)?.unwrap_or_default();
-    Ok(counter::value(&entity))
+    Ok(PnCounter::new(&entity, node.service().now_ms()).value())
 }
 
 /// Returns all data of a node as bytes.

@@ -63,6 +63,13 @@ impl fmt::Debug for ReplicaId {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct Origin([u8; 6]);
 
+impl Origin {
+    /// Stands for the external writers of a counter.
+    pub(crate) const EXTERNAL: Self = Self(*b"extern");
+    /// Stands for all writers of a counter of version 0.2.0.
+    pub(crate) const LEGACY: Self = Self(*b"legacy");
+}
+
 impl From<ReplicaId> for Origin {
     fn from(replica: ReplicaId) -> Self {
         Self(*replica.0.last_chunk().expect("a replica id has 16 bytes"))

@@ -30,7 +30,8 @@ pub enum MergeRule {
 
 /// The name of a field within its entity. The variant decides the merge rule, so that two replicas
 /// can never merge one field by different rules. The order of the variants is part of the stored
-/// encoding.
+/// encoding. Only counters of version 0.2.0 have the variants from `Increments` to
+/// `ForgottenRequests`.
 ///
 /// ```
 /// use grapevine_crdt::{FieldKey, ReplicaId};
@@ -67,17 +68,6 @@ pub enum FieldKey {
     /// The dots that were garbage-collected, as far as one replica knew when it wrote to the
     /// entity. Their cells must not come back.
     Clearing(ReplicaId),
-}
-
-/// The role of a field in a counter.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) enum CounterPart {
-    /// A slot that counts up, and the field with its baseline.
-    Up(FieldKey),
-    /// A slot that counts down, and the field with its baseline.
-    Down(FieldKey),
-    /// A baseline.
-    Baseline,
 }
 
 impl FieldKey {
@@ -159,25 +149,6 @@ impl FieldKey {
             | Self::ForgottenRequests
             | Self::Clearing(_) => 0,
         }
-    }
-
-    /// Returns the role of the field in a counter, if it has one.
-    pub(crate) fn counter_part(&self) -> Option<CounterPart> {
-        let part = match self {
-            Self::Increments(replica) => CounterPart::Up(Self::IncrementsBaseline(*replica)),
-            Self::Decrements(replica) => CounterPart::Down(Self::DecrementsBaseline(*replica)),
-            Self::Tally(writer) => CounterPart::Up(Self::TallyBaseline(writer.clone())),
-            Self::IncrementsBaseline(_) | Self::DecrementsBaseline(_) | Self::TallyBaseline(_) => {
-                CounterPart::Baseline
-            }
-            Self::Register(_)
-            | Self::Attribute(_)
-            | Self::Removal(_)
-            | Self::Request(..)
-            | Self::ForgottenRequests
-            | Self::Clearing(_) => return None,
-        };
-        Some(part)
     }
 }
 

@@ -28,6 +28,7 @@ mod fence;
 mod field;
 mod field_cell;
 mod hlc;
+mod legacy_counter;
 mod lww_map;
 mod malformed;
 mod observation;
@@ -35,7 +36,6 @@ mod offline_write;
 mod or_map;
 mod pn_counter;
 mod raw_bytes;
-mod request;
 mod request_key;
 mod shared_fields;
 mod version_vector;
@@ -57,7 +57,7 @@ pub use or_map::{
     Deadline, Entry, GenerationId, LazyOrMap, LiveField, OrMap, OrMapWrite, Part, SharedLifetimes,
 };
 pub use pn_counter::{
-    CounterError, MAX_COUNT, MAX_DELETED_TALLIES, MAX_REQUESTS, MAX_TALLIES, PnCounter, TallyCount,
+    Acceptance, CounterError, MAX_COUNT, MAX_DELETED_TALLIES, MAX_TALLIES, PnCounter, TallyCount,
 };
 pub use request_key::{Direction, KeyedCount, RequestKey};
 pub use shared_fields::LARGE_ENTITY_FIELDS;

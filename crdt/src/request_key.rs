@@ -1,4 +1,4 @@
-//! The name and the content of a request that must change a counter only once.
+//! The direction of a count, and the requests that a counter of version 0.2.0 has in its own row.
 
 use core::fmt;
 
@@ -12,8 +12,7 @@ const NAME_BYTES: usize = 14;
 /// A request as a counter remembers it: a digest of its idempotency key, and a short digest of the
 /// writer that sent it.
 ///
-/// The writer is stored so that one writer cannot use up the slots of all others. It is not part of
-/// the name: a retry under another access token is the same request.
+/// The writer is not part of the name.
 ///
 /// ```
 /// use grapevine_crdt::RequestKey;
@@ -21,7 +20,6 @@ const NAME_BYTES: usize = 14;
 /// let request = RequestKey::new([7; 14], [1; 2]);
 /// assert!(request.is_retry_of(&RequestKey::new([7; 14], [2; 2])));
 /// assert!(!request.is_retry_of(&RequestKey::new([8; 14], [1; 2])));
-/// assert_eq!(request.writer(), [1; 2]);
 /// ```
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct RequestKey(#[serde(with = "raw_bytes")] [u8; 16]);
@@ -41,12 +39,6 @@ impl RequestKey {
     pub fn is_retry_of(&self, other: &Self) -> bool {
         self.0[..NAME_BYTES] == other.0[..NAME_BYTES]
     }
-
-    /// The digest of the writer.
-    #[must_use]
-    pub const fn writer(&self) -> [u8; 2] {
-        [self.0[NAME_BYTES], self.0[NAME_BYTES + 1]]
-    }
 }
 
 impl fmt::Debug for RequestKey {
@@ -62,6 +54,17 @@ pub enum Direction {
     Increment,
     /// Down.
     Decrement,
+}
+
+impl Direction {
+    /// Returns what a count of `by` in this direction adds to a counter.
+    #[must_use]
+    pub fn signed(self, by: u64) -> i128 {
+        match self {
+            Self::Increment => i128::from(by),
+            Self::Decrement => -i128::from(by),
+        }
+    }
 }
 
 /// What a request with a key counts.

@@ -41,6 +41,14 @@ enum Action {
         /// Name of the counter
         name: String,
     },
+    /// Set the lifetime of a counter
+    #[command(after_help = "Example:\n  grapevine counter expire visits/2026-12-27 2592000")]
+    Expire {
+        /// Name of the counter
+        name: String,
+        /// Time to live in seconds [default: no limit]
+        seconds: Option<u64>,
+    },
     /// Delete counters
     #[command(after_help = "Example:\n  grapevine counter delete visits")]
     Delete {
@@ -75,8 +83,8 @@ struct Count {
     /// Amount
     #[arg(default_value_t = 1, value_parser = clap::value_parser!(u64).range(1..))]
     by: u64,
-    /// Idempotency key: the same request with the same key counts only once. Without a key, the
-    /// command does not retry, and exit code 4 means that the result is unknown
+    /// Idempotency key: the same request with the same key counts only once [default: a new
+    /// one, so that the command can retry on another node]
     #[arg(long)]
     key: Option<String>,
 }
@@ -91,6 +99,7 @@ impl CounterCommand {
             Action::Incr(count) => count.increment(&client).await?,
             Action::Decr(count) => count.decrement(&client).await?,
             Action::Reset { name } => client.counters().reset(&name, &Condition::None).await?,
+            Action::Expire { name, seconds } => client.counters().expire(&name, seconds).await?,
             Action::Delete { names } => {
                 for name in names {
                     client.counters().delete(&name).await?;

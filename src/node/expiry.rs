@@ -1,4 +1,4 @@
-//! Cleans up expired key-values, maps and sets, so that they can be garbage-collected.
+//! Cleans up expired key-values, maps, sets and counters, so that they can be garbage-collected.
 //!
 //! A renewal does not carry the value. So expired data stays until no renewal can arrive any more.
 //! To learn that, the node writes a *barrier* into the partition, once the deadline has passed on
@@ -13,7 +13,7 @@ mod evicted;
 use std::{
     collections::{BTreeMap, BTreeSet},
     convert::Infallible,
-    ops::ControlFlow,
+    ops::{ControlFlow, Range},
     sync::{
         Arc,
         atomic::{AtomicU64, Ordering},
@@ -23,8 +23,8 @@ use std::{
 
 use grapevine_cluster::ClusterView;
 use grapevine_config::NodeConfig;
-use grapevine_crdt::{Dot, FieldCell, OrMap, VersionVector};
-use grapevine_model::{ExpiryRow, PartitionId, set::SetKey};
+use grapevine_crdt::{Dot, FieldCell, OrMap, PnCounter, VersionVector};
+use grapevine_model::{Collection, ExpiryRow, PartitionId, set::SetKey};
 use grapevine_service::SetCleanUp;
 use grapevine_store::{Edit, Rows as _, Store, StoreError, Table, WriteError};
 use grapevine_telemetry::metrics::{Exposition, to_f64};
@@ -128,6 +128,11 @@ impl Expiry {
         }
     }
 
+    fn scan(&self, before_ms: u64) -> DueRowScan {
+        let forgotten_ms = before_ms.saturating_sub(self.remember_deletions_ms);
+        DueRowScan(ExpiryRow::due(before_ms, forgotten_ms).into())
+    }
+
     async fn read_evictions(&self, state: &mut ExpiryState) -> Result<(), StoreError> {
         let store = self.store.clone();
         let evicted = blocking(move || EvictedMembers::read(&store)).await?;
@@ -175,7 +180,7 @@ impl Expiry {
         let Some(latest_ms) = passed.values().map(|(_, before_ms)| *before_ms).max() else {
             return Ok(());
         };
-        let (passed, mut scan) = (Arc::new(passed), DueRowScan::new(latest_ms));
+        let (passed, mut scan) = (Arc::new(passed), self.scan(latest_ms));
         while let Some(mut rows) = scan.next(&self.store).await? {
             rows.retain(|row| passed.contains_key(&row.id.partition()) && is_ours(row));
             let mut rows = self.without_delayed(state, rows).await?;
@@ -186,10 +191,10 @@ impl Expiry {
                 SetCleanUp::new(set, stable.clone(), *before_ms)
             });
             self.clean_up_sets(sets.collect()).await?;
-            let passed = Arc::clone(&passed);
+            let (passed, remember_ms) = (Arc::clone(&passed), self.remember_deletions_ms);
             let removed = self.write(rows, move |row, edit| {
                 let (stable, before_ms) = &passed[&row.id.partition()];
-                OrMap::new(edit.entity).clean_up(stable, *before_ms, edit.dot, edit.time)
+                clean_up_entity(row, edit, stable, *before_ms, remember_ms)
             });
             removed.await?;
         }
@@ -224,12 +229,12 @@ impl Expiry {
         before_ms: u64,
         is_ours: IsOurs<'_>,
     ) -> Result<u64, StoreError> {
-        let (mut retained, mut scan) = (0, DueRowScan::new(before_ms));
+        let (mut retained, mut scan) = (0, self.scan(before_ms));
         while let Some(mut rows) = scan.next(&self.store).await? {
             retained += rows.iter().map(|row| row.bytes).sum::<u64>();
             rows.retain(|row| !state.barriers.contains_key(&row.id.partition()) && is_ours(row));
             let rows = self.without_delayed(state, rows).await?;
-            let mut done = BTreeSet::new();
+            let (mut done, remember_ms) = (BTreeSet::new(), self.remember_deletions_ms);
             let written = self.write(rows, move |row, edit| {
                 let map = OrMap::new(edit.entity);
                 let is_useless = || match SetKey::from_id(&row.id) {
@@ -237,9 +242,9 @@ impl Expiry {
                         let clean_up = SetCleanUp::new(set, edit.vector.clone(), before_ms);
                         !clean_up.has_work(edit).unwrap_or(false)
                     }
-                    None => map
-                        .clean_up(edit.vector, before_ms, edit.dot, edit.time)
-                        .is_empty(),
+                    None => {
+                        clean_up_entity(row, edit, edit.vector, before_ms, remember_ms).is_empty()
+                    }
                 };
                 if done.contains(&row.id.partition()) || is_useless() {
                     return Vec::new();
@@ -261,7 +266,7 @@ impl Expiry {
         before_ms: u64,
         is_ours: IsOurs<'_>,
     ) -> Result<(), StoreError> {
-        let (mut keys, mut scan) = (0, DueRowScan::new(before_ms));
+        let (mut keys, mut scan) = (0, self.scan(before_ms));
         while excess > 0
             && let Some(mut rows) = scan.next(&self.store).await?
         {
@@ -328,26 +333,32 @@ impl Expiry {
     }
 }
 
-/// Reads the index rows that are due, the oldest first.
-struct DueRowScan {
-    cursor: Option<Vec<u8>>,
+/// Returns the cells that clean up a key-value, a map or a counter.
+fn clean_up_entity(
+    row: &ExpiryRow,
+    edit: &Edit<'_>,
+    stable: &VersionVector,
     before_ms: u64,
+    remember_ms: u64,
+) -> Vec<FieldCell> {
+    if row.id.collection() == Collection::Counters {
+        let forgotten_ms = before_ms.saturating_sub(remember_ms);
+        PnCounter::new(edit.entity, before_ms).clean_up(stable, forgotten_ms, edit.dot, edit.time)
+    } else {
+        OrMap::new(edit.entity).clean_up(stable, before_ms, edit.dot, edit.time)
+    }
 }
 
-impl DueRowScan {
-    fn new(before_ms: u64) -> Self {
-        Self {
-            cursor: Some(ExpiryRow::bound(0)),
-            before_ms,
-        }
-    }
+/// Reads the index rows that are due, the oldest first. It has the ranges that are left.
+struct DueRowScan(Vec<Range<Vec<u8>>>);
 
+impl DueRowScan {
     async fn next(&mut self, store: &Store) -> Result<Option<Vec<ExpiryRow>>, StoreError> {
-        let Some(after) = self.cursor.take() else {
+        let Some(Range { start: after, end }) = self.0.pop() else {
             return Ok(None);
         };
         tokio::time::sleep(STEP_PERIOD).await;
-        let (snapshot, end) = (store.snapshot(), ExpiryRow::bound(self.before_ms));
+        let snapshot = store.snapshot();
         let page = blocking(move || {
             let (mut rows, mut cursor) = (Vec::new(), None);
             snapshot.scan(Table::Search, &after, true, &end, &mut |row, _| {
@@ -355,7 +366,7 @@ impl DueRowScan {
                 if rows.len() < ROWS_PER_STEP {
                     return ControlFlow::Continue(());
                 }
-                cursor = Some(row.to_vec());
+                cursor = Some(row.to_vec()..end.clone());
                 ControlFlow::Break(())
             })?;
             // A partition that is being copied or deleted has rows too.
@@ -364,7 +375,7 @@ impl DueRowScan {
             Ok((rows, cursor))
         });
         let (rows, cursor) = page.await?;
-        self.cursor = cursor;
+        self.0.extend(cursor);
         Ok(Some(rows))
     }
 }

@@ -109,6 +109,7 @@ impl Handle {
             direction,
             by: by.unsigned_abs(),
             key: None,
+            expires_ms: None,
         };
         let Reply::Counter(counter) = self.write(id(Collection::Counters, name)?, count).await?
         else {

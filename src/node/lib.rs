@@ -32,6 +32,7 @@ mod expiry;
 mod features;
 mod first_token;
 mod handle;
+mod idempotency;
 mod leaving;
 mod membership;
 mod metrics;

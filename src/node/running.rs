@@ -25,6 +25,7 @@ use super::{
     expiry::Expiry,
     features::{self, RunningFeatures},
     first_token::FirstToken,
+    idempotency::IdempotencyWorker,
     metrics::NodeMetrics,
     peering::Peering,
     retention::TopicRetention,
@@ -225,6 +226,10 @@ impl NodeCore {
         };
         features.add_hooks(config.features, &mut options);
         let service = Arc::new(Service::new(store.clone(), Arc::clone(&cluster), options));
+        workers.push(WorkerHandle::start(IdempotencyWorker::new(
+            &service,
+            driver.stable(),
+        )));
         let mut features = features.finish(config, &service);
         workers.append(&mut features.workers);
         workers.extend(peering.audit.clone().map(WorkerHandle::start));

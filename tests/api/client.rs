@@ -69,7 +69,7 @@ async fn an_unanswered_request_is_repeated_only_if_it_is_idempotent() {
                 .expect("the client has a node")
         };
         let name = format!("visits-{silent}");
-        let error = fresh().counters().increment(&name, 1).await;
+        let error = fresh().counters().delete(&name).await;
         let error = error.expect_err("the result is unknown");
         assert!(error.may_have_happened(), "{error}");
         assert!(error.to_string().contains("unknown"), "{error}");
@@ -137,12 +137,8 @@ async fn a_retry_after_a_lost_answer_takes_effect_once() {
     assert_eq!(counted.expect("the client retries the request").value, 5);
 
     let (_proxy, client) = client_with_a_lost_answer().await;
-    let error = client.counters().increment("sold", 1).await;
-    assert!(
-        error
-            .expect_err("the result is unknown")
-            .may_have_happened()
-    );
+    let counted = client.counters().increment("sold", 1).await;
+    assert_eq!(counted.expect("the client makes a key").value, 6);
     let sold = direct
         .counters()
         .get("sold")

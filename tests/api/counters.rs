@@ -1,15 +1,11 @@
-use std::collections::BTreeMap;
-
-use grapevine_crdt::{
-    CounterError, Dot, Entity, KeyedCount, MAX_REQUESTS, PnCounter, ReplicaId, RequestKey, Seq,
-    Timestamp,
-};
-use grapevine_model::{Collection, Direction, EntityId, counter};
+use grapevine_crdt::{Dot, Entity, PnCounter, ReplicaId, Seq, Timestamp};
+use grapevine_model::{Collection, EntityId};
 use serde_json::{Value, json};
 
 use crate::support::{
     responses::{NO_CONTENT, etag, expect, expect_problem, send},
     server::TestServer,
+    wait::eventually,
 };
 
 async fn count(server: &TestServer, path: &str, body: &Value) -> Value {
@@ -180,39 +176,30 @@ async fn a_count_that_is_retried_with_its_key_counts_once() {
 }
 
 #[tokio::test]
-async fn a_writer_without_slots_for_keys_is_refused_and_still_counts_without_keys() {
+async fn a_counter_keeps_its_lifetime_until_a_request_changes_it() {
     let server = TestServer::start().await;
-    let share = MAX_REQUESTS / 2;
-    let up = "/v1/counters/full/increment";
-    let counter = keyed(&server, up, "key 0", &json!({})).await;
-    assert_eq!(expect(counter, 200).await["value"], 1);
-    let id = EntityId::new(Collection::Counters, "full").expect("a valid key");
-    let fill = server.store_of(&id).write(id, move |edit| {
-        let (mut entity, mut cells) = (edit.entity.clone(), BTreeMap::new());
-        let one = KeyedCount {
-            direction: Direction::Increment,
-            by: 1,
-            until: Timestamp::MAX,
-        };
-        for number in (1_u64..).take(share - 1) {
-            let mut key = [0; 14];
-            key[..8].copy_from_slice(&number.to_be_bytes());
-            let key = RequestKey::new(key, [0; 2]);
-            let new = PnCounter::new(&entity).count_once(key, one, edit.dot, edit.time)?;
-            for cell in new {
-                entity.merge_cell(cell.clone());
-                cells.insert(cell.field.clone(), cell);
-            }
-        }
-        Ok::<_, CounterError>((cells.into_values().collect(), ()))
-    });
-    fill.await.expect("the counter has room");
-    let refused = keyed(&server, up, "one more", &json!({})).await;
-    expect_problem(refused, 409, Some("Idempotency-Key")).await;
-    let known = keyed(&server, up, "key 0", &json!({})).await;
-    assert_eq!(expect(known, 200).await["value"], share);
-    let plain = count(&server, up, &json!({})).await;
-    assert_eq!(plain["value"], share + 1);
+    let (at, nothing) = ("/v1/counters/day", json!({}));
+    let patch = async |query| send(server.request("PATCH", &format!("{at}{query}"))).await;
+    expect_problem(patch("?ttl=5").await, 404, None).await;
+    let first = count(&server, "/v1/counters/day/increment?ttl=900", &nothing).await;
+    assert!(first["expires_at"].is_string());
+    for operation in ["reset", "decrement"] {
+        let later = count(&server, &format!("{at}/{operation}"), &nothing).await;
+        assert_eq!(later["expires_at"], first["expires_at"]);
+    }
+    assert_eq!(
+        expect(patch("").await, 200).await,
+        json!({"name": "day", "value": -1})
+    );
+    expect_problem(patch("?ttl=0").await, 422, Some("ttl")).await;
+    expect(patch("?ttl=1").await, 200).await;
+    eventually("the counter expires", async || {
+        let listed = expect(server.get("/v1/counters").await, 200).await;
+        (listed["items"] == json!([])).then_some(())
+    })
+    .await;
+    let again = count(&server, "/v1/counters/day/increment", &nothing).await;
+    assert_eq!(again, json!({"name": "day", "value": 1}));
 }
 
 async fn report_count(server: &TestServer, writer: &str, value: u64) -> Value {
@@ -321,7 +308,7 @@ async fn a_sum_beyond_its_range_is_shown_exactly_and_can_only_move_back() {
         let id = EntityId::new(Collection::Counters, "sum").expect("a valid key");
         let dot = Dot::new(ReplicaId::from_bytes([replica; 16]), Seq::new(1));
         let empty = Entity::default();
-        let cells = counter::count(&empty, Direction::Increment, u64::MAX, dot);
+        let cells = PnCounter::new(&empty, 0).add(u64::MAX.into(), None, dot, Timestamp::ZERO);
         let cells = cells.expect("an empty slot has room");
         server.arrives(id, cells, Timestamp::default()).await;
     }

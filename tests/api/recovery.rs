@@ -471,6 +471,7 @@ async fn two_nodes_that_recover_a_counter_at_the_same_time_count_once() {
             assert_eq!(counts(&recover(server, &file, "").await)[0], 1);
         }
         copy(&two, &one).await;
+        get(&one, "/v1/cluster/convergence?live=true").await;
         assert_eq!(get(&one, "/v1/counters/a").await["value"], 12);
     }
     one.stop().await;

@@ -289,6 +289,11 @@ async fn offline_edits_that_are_sent_again_to_another_node_take_effect_once() {
     assert_eq!(ada["urls"][0]["url"], "https://ada.example.org/");
     assert_eq!(ada["addresses"][0]["country"], "UK");
     assert_eq!(text(bob, "notice").await, "mine");
+    expect(
+        send(bob.request("GET", "/v1/cluster/convergence?live=true")).await,
+        200,
+    )
+    .await;
     let cargo = send(bob.request("GET", "/v1/counters/cargo")).await;
     assert_eq!(expect(cargo, 200).await["value"], 2, "counted once");
     // Now every node knows the edits.

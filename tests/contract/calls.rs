@@ -73,7 +73,11 @@ fn a_reply_keeps_counts_beyond_64_bits() {
     let limit = i128::from(u64::MAX);
     for value in [-3 * limit, -limit, -1, limit, 3 * limit] {
         let name = "visits".to_owned();
-        let bytes = encode(&Reply::Counter(Counter { name, value }));
+        let bytes = encode(&Reply::Counter(Counter {
+            name,
+            value,
+            expires_at: None,
+        }));
         let reply = all_features().decode(&bytes).expect("it is a reply");
         assert!(matches!(reply, Reply::Counter(counter) if counter.value == value));
     }

@@ -4,11 +4,11 @@ use std::sync::Arc;
 
 use grapevine_contacts::{Settlement, conflicts};
 use grapevine_crdt::{
-    CausalContext, Cell, CounterError, Dot, Fence, FieldCell, FieldKey, KeyedCount, LwwMap,
-    PnCounter, Rank, RequestKey, Seq, Timestamp, Value,
+    CausalContext, Cell, CounterError, Dot, Fence, FieldCell, FieldKey, LwwMap, PnCounter, Rank,
+    Seq, Timestamp, Value,
 };
 use grapevine_model::{
-    Checkpoint, Collection, Direction, EntityId, Horizon, Layout, MAX_CONFLICT_AGE_MS, counter,
+    Checkpoint, Collection, Direction, EntityId, Horizon, Layout, MAX_CONFLICT_AGE_MS,
     remove_checkpoint, trim,
 };
 use grapevine_store::Edit;
@@ -18,9 +18,7 @@ use uuid::Uuid;
 use crate::{
     counts::{Count, Request},
     fault::Fault,
-    settings::CHAOS_MS,
     values::{self, ValueChange},
-    world::EPOCH_UNIX_MS,
     writer_context::WriterContext,
 };
 
@@ -47,8 +45,8 @@ pub(crate) enum Change {
     Decrement(u64),
     /// The request with this number, which always has the same content.
     CountOnce(u32),
-    /// Forgets the requests that are old enough.
-    ForgetRequests,
+    /// Corrects the counter for the requests that several nodes have counted.
+    Correct,
     Tally(u8, u64),
     Reset,
     DeleteCounter,
@@ -123,7 +121,7 @@ pub(crate) fn draw(rng: &mut dyn Rng) -> (EntityId, Change) {
             (entity(Collection::Counters, key), tally)
         }
         25 => (entity(Collection::Counters, key), Change::DeleteCounter),
-        26 => (entity(Collection::Counters, key), Change::ForgetRequests),
+        26 => (entity(Collection::Counters, key), Change::Correct),
         _ => (entity(Collection::Counters, key), Change::Reset),
     }
 }
@@ -137,26 +135,14 @@ fn settle(rng: &mut dyn Rng) -> Change {
     }
 }
 
-/// The key and the content of the request with this number, always the same. Every other request
-/// can be forgotten after a part of the run.
-fn request(number: u32) -> (RequestKey, KeyedCount) {
-    let mut name = [0; 14];
-    name[..4].copy_from_slice(&number.to_be_bytes());
-    let until = if number.is_multiple_of(2) {
-        Timestamp::MAX
+/// The content of the request with this number, always the same.
+fn request(number: u32) -> (Direction, u64) {
+    let direction = if number.is_multiple_of(3) {
+        Direction::Decrement
     } else {
-        Timestamp::from_unix_ms(EPOCH_UNIX_MS + u64::from(number) * CHAOS_MS / u64::from(REQUESTS))
+        Direction::Increment
     };
-    let count = KeyedCount {
-        direction: if number.is_multiple_of(3) {
-            Direction::Decrement
-        } else {
-            Direction::Increment
-        },
-        by: u64::from(number % 9) + 1,
-        until,
-    };
-    (RequestKey::new(name, [0; 2]), count)
+    (direction, u64::from(number % 9) + 1)
 }
 
 impl Change {
@@ -168,7 +154,10 @@ impl Change {
     ) -> Result<Vec<FieldCell>, CounterError> {
         let clears = fault != Some(Fault::MakesWithoutClearing) && !edit.entity.is_visible();
         let map = LwwMap::new(edit.entity);
-        let counter = PnCounter::new(edit.entity);
+        let counter = PnCounter::new(edit.entity, 0);
+        let add = |(direction, by): (Direction, u64)| {
+            counter.add(direction.signed(by), None, edit.dot, edit.time)
+        };
         // If a node shows nothing of an entity, it cannot know which collected cells other nodes
         // still hold.
         let mut cells = match self {
@@ -185,7 +174,7 @@ impl Change {
             | Self::Increment(_)
             | Self::Decrement(_)
             | Self::CountOnce(_)
-            | Self::ForgetRequests
+            | Self::Correct
             | Self::Tally(..)
             | Self::Reset
             | Self::DeleteCounter
@@ -209,27 +198,19 @@ impl Change {
             Self::Put(value) => vec![register(edit, Value::Bytes(value.to_be_bytes().to_vec()))],
             Self::Delete if edit.entity.is_visible() => vec![register(edit, Value::Tombstone)],
             Self::RemoveMember if !edit.entity.is_empty() => vec![register(edit, Value::Tombstone)],
-            Self::Remove | Self::Delete | Self::RemoveMember => Vec::new(),
-            Self::Increment(by) => vec![counter.increment(*by, edit.dot)?],
-            Self::Decrement(by) => vec![counter.decrement(*by, edit.dot)?],
-            Self::CountOnce(number) => {
-                let (key, count) = request(*number);
-                if fault == Some(Fault::CountsRetries) {
-                    counter::count(edit.entity, count.direction, count.by, edit.dot)?
-                } else {
-                    counter.count_once(key, count, edit.dot, edit.time)?
-                }
-            }
-            Self::ForgetRequests => {
-                let forgets = counter.forget_requests(edit.dot, edit.time);
-                forgets.into_iter().collect()
-            }
+            Self::Remove | Self::Delete | Self::RemoveMember | Self::Correct => Vec::new(),
+            Self::Increment(by) => add((Direction::Increment, *by))?,
+            Self::Decrement(by) => add((Direction::Decrement, *by))?,
+            Self::CountOnce(number) => add(request(*number))?,
             Self::Tally(writer, count) => {
-                let writer = format!("writer-{writer}");
-                counter::raise_tally(edit.entity, &writer, *count, edit.dot)?.0
+                counter.raise_tally(&format!("writer-{writer}"), *count, edit.dot, edit.time)?
             }
-            Self::Reset => counter.reset(edit.dot),
-            Self::DeleteCounter => counter::delete(edit.entity, edit.dot),
+            // Two such resets at the same time subtract the value twice.
+            Self::Reset if fault == Some(Fault::ForgetsTooMuch) => {
+                counter.add(-counter.value(), None, edit.dot, edit.time)?
+            }
+            Self::Reset => counter.reset(edit.dot, edit.time),
+            Self::DeleteCounter => counter.delete(edit.dot, edit.time),
             Self::Settle(index, settlement) => settled(edit, *index, *settlement),
             Self::Trim => {
                 let long_after = edit.time.unix_ms() + 2 * MAX_CONFLICT_AGE_MS;
@@ -242,10 +223,8 @@ impl Change {
             Self::Value(change) => change.decide(edit),
             Self::Under(token, change) => change.decide_under(*token, edit),
         });
-        match fault {
-            Some(Fault::ForgetsTooMuch) => forget_too_much(&mut cells),
-            Some(Fault::ClaimsToHaveSeen) => claim_to_have_seen(&mut cells),
-            _ => {}
+        if fault == Some(Fault::ClaimsToHaveSeen) {
+            claim_to_have_seen(&mut cells);
         }
         Ok(cells)
     }
@@ -264,7 +243,7 @@ impl Change {
             Self::Increment(by) => Some(Count::Up(*by)),
             Self::Decrement(by) => Some(Count::Down(*by)),
             Self::CountOnce(number) => {
-                let (_, KeyedCount { direction, by, .. }) = request(*number);
+                let (direction, by) = request(*number);
                 Some(Count::Once(Request::Key(*number), direction, by))
             }
             Self::Tally(writer, count) => Some(Count::Tally(*writer, *count)),
@@ -277,7 +256,7 @@ impl Change {
             | Self::Put(_)
             | Self::Delete
             | Self::RemoveMember
-            | Self::ForgetRequests
+            | Self::Correct
             | Self::Settle(..)
             | Self::Trim
             | Self::Checkpoint(_)
@@ -299,15 +278,6 @@ fn settled(edit: &Edit<'_>, index: usize, settlement: Settlement) -> Vec<FieldCe
     let (dot, time) = (edit.dot, edit.time);
     let cells = conflicts::settle(edit.entity, &conflict.id, settlement, dot, time);
     cells.expect("the conflict is listed")
-}
-
-/// Makes a reset subtract more than it has seen.
-fn forget_too_much(cells: &mut [FieldCell]) {
-    for FieldCell { field, cell } in cells {
-        if matches!(field, FieldKey::IncrementsBaseline(_)) {
-            cell.rank = Rank::new(cell.rank.get() + 100);
-        }
-    }
 }
 
 /// Makes an edit claim to have seen a little more than it has.

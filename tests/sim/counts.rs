@@ -4,7 +4,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use grapevine_crdt::{Dot, FieldKey};
+use grapevine_crdt::{Dot, FieldKey, Origin};
 use grapevine_model::{Direction, EntityId};
 use uuid::Uuid;
 
@@ -60,9 +60,6 @@ impl Counts {
 }
 
 fn expected_state(counted: &[CounterWrite]) -> CounterState {
-    let deleted = counted
-        .iter()
-        .any(|write| matches!(write.count, Count::Delete));
     let mut state = CounterState {
         value: 0,
         visible: false,
@@ -71,20 +68,20 @@ fn expected_state(counted: &[CounterWrite]) -> CounterState {
     for write in counted {
         match &write.count {
             Count::Up(by) => {
-                let left = state.see(counted, Direction::Increment, write.dot);
+                let left = state.see(counted, write.dot);
                 state.value += i128::from(*by) * i128::from(left);
             }
             Count::Down(by) => {
-                let left = state.see(counted, Direction::Decrement, write.dot);
+                let left = state.see(counted, write.dot);
                 state.value -= i128::from(*by) * i128::from(left);
             }
             Count::Once(request, direction, by) => {
-                state.see(counted, *direction, write.dot);
+                state.see(counted, write.dot);
                 let copies = counted
                     .iter()
                     .filter(|other| matches!(&other.count, Count::Once(of, ..) if of == request));
                 let mut dots = copies.map(|copy| copy.dot);
-                let is_left = dots.all(|dot| !is_reset(counted, *direction, dot));
+                let is_left = dots.all(|dot| !is_reset(counted, dot));
                 if requests.insert(request) && is_left {
                     state.value += match direction {
                         Direction::Increment => i128::from(*by),
@@ -95,11 +92,12 @@ fn expected_state(counted: &[CounterWrite]) -> CounterState {
             Count::Tally(writer, _) => {
                 if writers.insert(*writer) {
                     let left = tally(counted, *writer);
-                    state.value += i128::from(left);
-                    state.visible |= !deleted || left > 0;
+                    state.value += i128::from(left.unwrap_or(0));
+                    state.visible |= left.is_some();
                 }
             }
-            Count::Reset | Count::Delete => {}
+            Count::Reset => state.visible |= !forgets(counted).any(|it| it.seen.knew(write.dot)),
+            Count::Delete => {}
         }
     }
     state
@@ -107,23 +105,15 @@ fn expected_state(counted: &[CounterWrite]) -> CounterState {
 
 impl CounterState {
     /// Takes a count of the write `dot`. Returns true if no reset had seen it.
-    fn see(&mut self, counted: &[CounterWrite], direction: Direction, dot: Dot) -> bool {
-        let mut deletes = forgets(counted).filter(|write| matches!(write.count, Count::Delete));
-        self.visible |= !deletes.any(|write| write.seen.counted(&slot(direction, dot), dot));
-        !is_reset(counted, direction, dot)
+    fn see(&mut self, counted: &[CounterWrite], dot: Dot) -> bool {
+        let is_left = !is_reset(counted, dot);
+        self.visible |= is_left;
+        is_left
     }
 }
 
-/// Returns the slot that has the count of the write `dot`.
-const fn slot(direction: Direction, dot: Dot) -> FieldKey {
-    match direction {
-        Direction::Increment => FieldKey::Increments(dot.replica),
-        Direction::Decrement => FieldKey::Decrements(dot.replica),
-    }
-}
-
-fn is_reset(counted: &[CounterWrite], direction: Direction, dot: Dot) -> bool {
-    let slot = slot(direction, dot);
+fn is_reset(counted: &[CounterWrite], dot: Dot) -> bool {
+    let slot = FieldKey::Attribute(format!("+{}", Origin::from(dot.replica)));
     forgets(counted).any(|write| write.seen.counted(&slot, dot))
 }
 
@@ -134,7 +124,7 @@ fn forgets(counted: &[CounterWrite]) -> impl Iterator<Item = &CounterWrite> {
 }
 
 /// The highest count that a writer reported, without what a reset had already seen of it.
-fn tally(counted: &[CounterWrite], writer: u8) -> u64 {
+fn tally(counted: &[CounterWrite], writer: u8) -> Option<u64> {
     let reported: Vec<(Dot, u64)> = counted
         .iter()
         .filter_map(|write| match write.count {
@@ -151,8 +141,8 @@ fn tally(counted: &[CounterWrite], writer: u8) -> u64 {
     let heard = reported
         .iter()
         .filter(|(dot, _)| forgets(counted).any(|by| by.seen.knew(*dot)));
-    let forgotten = heard.map(|(_, count)| *count).max().unwrap_or(0);
-    greatest - forgotten
+    let forgotten = heard.map(|(_, count)| *count).max();
+    (forgotten < Some(greatest)).then(|| greatest - forgotten.unwrap_or(0))
 }
 
 #[test]

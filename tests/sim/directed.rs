@@ -166,7 +166,7 @@ impl World {
 
     pub(crate) fn value(&self, number: usize, id: &EntityId) -> i128 {
         let entity = read_entity(&self.nodes[number].rows, id).expect("rows can be read");
-        entity.map_or(0, |entity| PnCounter::new(&entity).value())
+        entity.map_or(0, |entity| PnCounter::new(&entity, 0).value())
     }
 
     pub(crate) fn covered(&self, number: usize, partition: PartitionId, incarnation: usize) -> u64 {

@@ -32,6 +32,7 @@ mod oracle;
 mod partition_contents;
 mod positions;
 mod random;
+mod records;
 mod rules;
 mod settings;
 mod sharding;

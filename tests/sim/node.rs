@@ -27,6 +27,7 @@ use crate::{
     member_list::entry_id,
     offline_client::{DecidedEdit, IncomingEdit},
     positions::CheckpointState,
+    records,
     writer_context::WriterContext,
 };
 
@@ -272,6 +273,10 @@ impl Node {
 
     /// Decides the next group on top of the published state. If the group needs a sync, it is
     /// staged. Returns the completions that need no sync.
+    #[expect(
+        clippy::too_many_lines,
+        reason = "there is one arm for each kind of job"
+    )]
     pub(crate) fn stage(
         &mut self,
         size: usize,
@@ -284,15 +289,35 @@ impl Node {
         let size = size.min(self.jobs.len());
         let jobs: Vec<Job> = self.jobs.drain(..size).collect();
         for job in jobs {
+            let earlier = edits.len();
             match job {
+                Job::Write(id, change)
+                    if records::is_retry(&write_batch, &id, change.count().as_ref()) => {}
+                Job::Bring(it)
+                    if records::is_retry(&write_batch, &it.edit.target, it.count.as_ref()) =>
+                {
+                    completions.push(Completion::DecidedEdit(
+                        it.client,
+                        it.edit.id,
+                        EditOutcome::AlreadyThere,
+                    ));
+                }
                 Job::Write(id, _) if write_batch.entity(&id).is_err() => {}
                 Job::Write(id, change) => {
                     let vector = write_batch.state().partition(id.partition()).vector.clone();
                     let mut seen = WriterContext::default();
-                    let fence = change.fence();
+                    let (fence, state) = (change.fence(), write_batch.state().clone());
                     let written = write_batch
                         .write_under(fence.as_ref(), &id, self.incarnation, wall_ms, |edit| {
                             seen = WriterContext::new(vector, edit.entity);
+                            if matches!(change, Change::Correct) {
+                                return Ok(records::correction(
+                                    edit.rows,
+                                    &state,
+                                    &id,
+                                    (edit.dot, edit.time),
+                                ));
+                            }
                             change.decide(&edit, fault)
                         })
                         .expect("rows in memory can be read");
@@ -357,6 +382,18 @@ impl Node {
                     }
                     completions.push(Completion::Collected(partition));
                 }
+            }
+            if let Some(LocalEdit { id, count, dot, .. }) = edits.get(earlier)
+                && fault != Some(Fault::CountsRetries)
+                && let Some((id, dot)) = records::write(&mut write_batch, id, count.as_ref(), *dot)
+            {
+                edits.push(LocalEdit {
+                    id,
+                    count: None,
+                    offline_edit: None,
+                    dot,
+                    seen: WriterContext::default(),
+                });
             }
         }
         if write_batch.is_empty() {

@@ -125,7 +125,6 @@ impl IncomingEdit {
         };
         let (cells, fate) = self.edit.bring(MergeContext {
             region: None,
-            writer: [0; 2],
             entity: edit.entity,
             frontier: edit.frontier,
             vector: edit.vector,
@@ -134,7 +133,6 @@ impl IncomingEdit {
             own: &BTreeSet::new(),
             forgotten,
             edit_time,
-            until: Timestamp::MAX,
         });
         DecidedEdit {
             incoming: self,
@@ -244,7 +242,8 @@ impl World {
             | Collection::Members
             | Collection::Tokens
             | Collection::Checkpoints
-            | Collection::Fences => return,
+            | Collection::Fences
+            | Collection::IdempotencyKeys => return,
         };
         edit["op"] = op.into();
         if !member.is_empty() {

@@ -7,13 +7,14 @@ use std::{
     fmt::Write as _,
 };
 
-use grapevine_crdt::{Dot, Entity, FieldCell, PnCounter, Value};
+use grapevine_crdt::{Dot, Entity, FieldCell, PnCounter, Seq, Timestamp, Value};
 use grapevine_model::{Collection, EntityId, PartitionId};
 
 use crate::{
     counts::CounterState,
     history::{Writes, seen_by},
     partition_contents::PartitionContents,
+    records,
     world::World,
 };
 
@@ -236,10 +237,21 @@ impl World {
             if lost {
                 continue;
             }
-            let entity = self.entity(self.replica(partition), id);
+            // A real node corrects a counter whenever a record arrives.
+            let node = &self.nodes[self.replica(partition)];
+            let mut entity = self.entity(self.replica(partition), id);
+            let stamp = (
+                Dot::new(node.incarnation, Seq::new(u64::MAX)),
+                Timestamp::MAX,
+            );
+            entity.merge_under(
+                None,
+                records::correction(&node.rows, &node.state, id, stamp),
+            );
+            let counter = PnCounter::new(&entity, 0);
             let is = CounterState {
-                value: PnCounter::new(&entity).value(),
-                visible: entity.is_visible(),
+                value: counter.value(),
+                visible: counter.exists(),
             };
             if is != should {
                 let writes = self.history.partitions.get(&partition);

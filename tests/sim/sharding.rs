@@ -8,7 +8,6 @@ mod scenarios;
 
 use std::{collections::BTreeSet, sync::Arc};
 
-use grapevine_crdt::FieldKey;
 use grapevine_model::{
     Collection, EntityId, Layout, LayoutId, LayoutMember, PartitionId, PartitionSet, Presence,
 };
@@ -70,21 +69,7 @@ impl World {
         let replicas = self.replicas(id.partition()).map(|(number, _)| number);
         let candidates: Vec<usize> = replicas.chain([number]).collect();
         let chosen = candidates.choose(&mut self.rng).copied().unwrap_or(number);
-        if !(matches!(change, Change::CountOnce(_)) && self.misses_forgetting(chosen, &id)) {
-            self.write(chosen, id, change);
-        }
-    }
-
-    /// Returns true if a counter has forgotten requests, and a node may not know that because it
-    /// lost its past. It would count a retry whose key has expired, which clients must not send.
-    fn misses_forgetting(&self, number: usize, id: &EntityId) -> bool {
-        let vector = &self.nodes[number].state.partition(id.partition()).vector;
-        let writes = self.history.partitions.get(&id.partition());
-        let writes = writes.and_then(|writes| writes.entities.get(id));
-        let mut cells = writes.into_iter().flatten().flat_map(|(_, cells)| cells);
-        self.disturbed
-            && cells
-                .any(|it| it.field == FieldKey::ForgottenRequests && !vector.covers(it.cell.dot))
+        self.write(chosen, id, change);
     }
 
     /// Returns a layout in which `owners` returns the indexes of the owners among `stores`.

@@ -208,38 +208,36 @@ export class Counters {
     return this.#client.request("GET", path("counters", name));
   }
   /**
-   * Adds to a counter. The client sends this once, to a node that has just responded. To be able to
-   * repeat it, give it a `key`: the same key counts once. Use `uuid()` for it, because a counter
-   * remembers other keys for ever.
+   * Adds to a counter, once for each `key`. The default is a new key, so the client can retry on
+   * another node. With `ttl`, the counter expires after that many seconds.
    * @param {string} name
    * @param {number | bigint} [by]
-   * @param {{ key?: string }} [options]
+   * @param {{ key?: string, ttl?: number }} [options]
    * @returns {Promise<Counter>}
    */
-  increment(name, by = 1, { key } = {}) {
-    return this.#count(name, "increment", by, key);
+  increment(name, by = 1, options = {}) {
+    return this.#count(name, "increment", by, options);
   }
   /**
    * Subtracts from a counter: see `increment`.
    * @param {string} name
    * @param {number | bigint} [by]
-   * @param {{ key?: string }} [options]
+   * @param {{ key?: string, ttl?: number }} [options]
    * @returns {Promise<Counter>}
    */
-  decrement(name, by = 1, { key } = {}) {
-    return this.#count(name, "decrement", by, key);
+  decrement(name, by = 1, options = {}) {
+    return this.#count(name, "decrement", by, options);
   }
   /**
    * @param {string} name
    * @param {string} op
    * @param {number | bigint} by
-   * @param {string} [key]
+   * @param {{ key?: string, ttl?: number }} options
    * @returns {Promise<Counter>}
    */
-  async #count(name, op, by, key) {
-    const call = { json: { by: BigInt(by) }, repeatable: key !== undefined };
-    const headers = key ? idempotent(key).headers : {};
-    return this.#client.request("POST", path("counters", name, op), { ...call, headers });
+  async #count(name, op, by, { key, ttl }) {
+    const call = { json: { by: BigInt(by) }, query: { ttl }, ...idempotent(key) };
+    return this.#client.request("POST", path("counters", name, op), call);
   }
   /** @param {string} name @returns {Promise<Counter>} */
   reset(name) {

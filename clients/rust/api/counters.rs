@@ -13,6 +13,9 @@ pub struct Counter {
     pub name: String,
     /// The exact value. It may need more than 64 bits, because separated nodes count independently.
     pub value: i128,
+    /// When the counter expires, if it does (RFC 3339).
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub expires_at: Option<String>,
 }
 
 impl Counter {
@@ -22,7 +25,11 @@ impl Counter {
     pub fn to_json(&self) -> Value {
         let number = Number::from_i128(self.value);
         let value = number.map_or_else(|| self.value.to_string().into(), Value::Number);
-        json!({ "name": self.name, "value": value })
+        let mut json = json!({ "name": self.name, "value": value });
+        if let Some(expires_at) = &self.expires_at {
+            json["expires_at"] = json!(expires_at);
+        }
+        json
     }
 }
 

@@ -2,6 +2,7 @@
 
 use hyper::Method;
 use serde_json::json;
+use uuid::Uuid;
 
 use super::{
     call::{Call, Condition, Tagged, escaped},
@@ -29,20 +30,19 @@ impl Counters<'_> {
         self.0.send(Call::get(path(name, ""))).await?.tagged()
     }
 
-    /// Increments a counter by `by`. The client does not retry this request: if there is no
-    /// response, the result is unknown. To retry safely, use [`Self::increment_once`].
+    /// Increments a counter by `by`. The request has an idempotency key, so it counts once even if
+    /// the client repeats it on another node.
     pub async fn increment(&self, name: &str, by: u64) -> Result<Counter, ClientError> {
         self.count(name, "increment", by, None).await
     }
 
-    /// Decrements a counter by `by`, without retries.
+    /// Decrements a counter by `by`: see [`Self::increment`].
     pub async fn decrement(&self, name: &str, by: u64) -> Result<Counter, ClientError> {
         self.count(name, "decrement", by, None).await
     }
 
-    /// Increments a counter by `by`, exactly once for each `key`, so that the request can be
-    /// retried safely. A counter remembers its keys for ever, and a node accepts at most 1,024 keys
-    /// for one counter. For more, use [`Self::tally`].
+    /// Like [`Self::increment`], with a `key` of your own, such as the number of an order. Nodes
+    /// remember it for an hour by default.
     pub async fn increment_once(
         &self,
         name: &str,
@@ -60,6 +60,13 @@ impl Counters<'_> {
         key: &str,
     ) -> Result<Counter, ClientError> {
         self.count(name, "decrement", by, Some(key)).await
+    }
+
+    /// Lets a counter expire in `ttl_s` seconds, or never.
+    pub async fn expire(&self, name: &str, ttl_s: Option<u64>) -> Result<Counter, ClientError> {
+        let ttl = ttl_s.map(|ttl_s| ttl_s.to_string());
+        let call = Call::new(Method::PATCH, path(name, "")).optional("ttl", ttl.as_deref());
+        self.0.send(call).await?.json()
     }
 
     /// Resets a counter to 0. Counts that the node that answers has not received yet are kept.
@@ -112,11 +119,9 @@ impl Counters<'_> {
         key: Option<&str>,
     ) -> Result<Counter, ClientError> {
         let path = path(name, &format!("/{operation}"));
-        let mut call = Call::new(Method::POST, path).json(&json!({ "by": by }))?;
-        if let Some(key) = key {
-            call = call.with_idempotency_key(key)?;
-        }
-        self.0.send(call).await?.json()
+        let call = Call::new(Method::POST, path).json(&json!({ "by": by }))?;
+        let key = key.map_or_else(|| Uuid::now_v7().to_string(), str::to_owned);
+        self.0.send(call.with_idempotency_key(&key)?).await?.json()
     }
 }
 

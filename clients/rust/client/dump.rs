@@ -57,6 +57,15 @@ impl RawData<'_> {
         self.list(&format!("/v1/topics/{}/messages", escaped(topic)))
     }
 
+    /// Merges one offline edit, as if it was made now. Returns its result.
+    pub async fn merge_edit(&self, mut edit: Value) -> Result<Value, ClientError> {
+        edit["at"] = 0.into();
+        let body = serde_json::json!({ "now": 0, "edits": [edit] });
+        let call = Call::new(Method::POST, "/v1/merge".to_owned()).repeatable();
+        let response: Value = self.0.send(call.json(&body)?).await?.json()?;
+        Ok(response["results"][0].clone())
+    }
+
     /// Creates or replaces the contact `id`. `contact` has the same format as in
     /// [`Self::contacts`].
     pub async fn put_contact(&self, id: &str, contact: &Value) -> Result<(), ClientError> {

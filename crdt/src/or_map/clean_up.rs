@@ -28,7 +28,7 @@ impl OrMap<'_> {
         let baselines = self
             .slots
             .iter()
-            .filter(|it| it.slot.runs.is_empty())
+            .filter(|it| it.slot.is_unused())
             .map(|it| it.cell);
         let cells = baselines.chain(self.metadata(true, true).map(|(_, cell)| cell));
         if let Some(oldest) = cells.map(|cell| cell.rank.time().unix_ms()).min() {
@@ -128,11 +128,11 @@ impl OrMap<'_> {
         });
         for stored in &self.slots {
             let mut slot = stored.slot.clone();
-            let is_raised = slot.cancel(slot.prefix(|run| has_ended(stored.key, run.generation)));
-            if slot.runs.is_empty() && is_stable(stored.key) {
-                write.replace(stored.key.clone(), Value::Tombstone);
+            let is_raised = slot.cancel(slot.prefix(|run| has_ended(&stored.key, run.generation)));
+            if slot.is_unused() && is_stable(&stored.key) {
+                write.replace(FieldKey::clone(&stored.key), Value::Tombstone);
             } else if is_raised || stored.is_dirty {
-                write.replace(stored.key.clone(), Content::Slot(Box::new(slot)).into());
+                write.replace_slot(&stored.key, slot);
             }
         }
     }
@@ -155,7 +155,9 @@ impl OrMap<'_> {
                             .all(|it| self.lifetimes.get(it).is_none())
                 }
                 Some(Content::Cancellation(_)) => cancellations,
-                Some(Content::Value(..) | Content::Slot(_)) | None => false,
+                Some(Content::Value(..) | Content::Slot(_) | Content::Corrections(_)) | None => {
+                    false
+                }
             })
     }
 }

@@ -11,9 +11,20 @@ use crate::Seq;
 pub(crate) struct Count {
     /// The write with which the replica began at 0, because all before it were cancelled. So the
     /// replica needs no memory of a slot that was removed.
-    pub(super) epoch: Seq,
+    pub(crate) epoch: Seq,
     /// The write of the last increment.
-    pub(super) last: Seq,
+    pub(crate) last: Seq,
     /// The sum of the increments since `epoch`.
-    pub(super) total: i128,
+    pub(crate) total: i128,
+}
+
+impl Count {
+    /// Returns the position of a sum that only moves away from 0. It is the same on every replica.
+    pub(crate) fn absolute(total: i128) -> Self {
+        Self {
+            epoch: Seq::new(1),
+            last: Seq::new(total.unsigned_abs().try_into().unwrap_or(u64::MAX)),
+            total,
+        }
+    }
 }

@@ -18,7 +18,7 @@ impl From<Content> for Value {
     }
 }
 
-pub(super) const fn content(cell: &Cell) -> Option<&Content> {
+pub(crate) const fn content(cell: &Cell) -> Option<&Content> {
     if let Value::Part(Part(content)) = &cell.value {
         Some(content)
     } else {
@@ -44,7 +44,10 @@ pub(super) fn is_value_key(key: &FieldKey) -> bool {
 pub(crate) fn value_generation(key: &FieldKey, cell: &Cell) -> Option<Generation> {
     match content(cell)? {
         Content::Value(generation, _) => is_value_key(key).then_some(*generation),
-        Content::Slot(_) | Content::Lifetimes(_) | Content::Cancellation(_) => None,
+        Content::Slot(_)
+        | Content::Lifetimes(_)
+        | Content::Cancellation(_)
+        | Content::Corrections(_) => None,
     }
 }
 
@@ -53,7 +56,7 @@ pub(super) fn single_value_key(name: &str, dot: Dot) -> FieldKey {
     FieldKey::Attribute(format!("~{name}{}", dot_text(dot)))
 }
 
-pub(super) fn slot_key(name: &str, owner: Origin) -> FieldKey {
+pub(crate) fn slot_key(name: &str, owner: Origin) -> FieldKey {
     FieldKey::Attribute(format!("+{name}{owner}"))
 }
 

@@ -55,7 +55,16 @@ pub(crate) struct Generation {
 }
 
 impl Generation {
-    pub(super) fn is_live(self, now_ms: u64) -> bool {
+    /// The generation of the counts of version 0.2.0.
+    pub(crate) const LEGACY: Self = Self {
+        deadline: Deadline::Never,
+        id: GenerationId {
+            time: Timestamp::ZERO,
+            origin: Origin::LEGACY,
+        },
+    };
+
+    pub(crate) fn is_live(self, now_ms: u64) -> bool {
         self.deadline > Deadline::At(now_ms)
     }
 }
@@ -73,7 +82,7 @@ struct Summary {
 /// A deadline stays after its data is gone, because an absent replica may have joined the
 /// generation.
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
-pub(super) struct Lifetimes {
+pub(crate) struct Lifetimes {
     changes: BTreeSet<(GenerationId, Dot, Deadline)>,
     /// All changes that were observed. Those that are not in `changes` were replaced.
     context: CausalContext,
@@ -111,7 +120,7 @@ impl Lifetimes {
     }
 
     /// Returns `generation` with its current deadline.
-    pub(super) fn resolve(&self, generation: Generation) -> Generation {
+    pub(crate) fn resolve(&self, generation: Generation) -> Generation {
         Generation {
             deadline: self.get(generation).unwrap_or(generation.deadline),
             ..generation

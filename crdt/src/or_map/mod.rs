@@ -9,6 +9,7 @@
 //! | attribute `~name`, then a dot | an offline value beside an unobserved one of the same replica |
 //! | attribute `+name`, then a replica | the increments of that replica, and how many are cancelled |
 //! | attribute `lifetimes` | the deadlines that were changed |
+//! | attribute `corrections` | what the slots of a counter have too much |
 //! | attribute `-`, then a dot | what an offline edit cancels that had not arrived |
 //!
 //! Invariants:
@@ -20,6 +21,7 @@
 //!   rejoin can write the cell again under another dot.
 
 mod clean_up;
+mod corrections;
 mod count;
 mod keys;
 mod lazy;
@@ -32,13 +34,17 @@ mod summary;
 mod view;
 mod write;
 
+pub(crate) use corrections::{Correction, Corrections};
 pub(crate) use count::Count;
-pub(crate) use keys::value_generation;
+pub(crate) use keys::{content, slot_key, value_generation};
 pub use lazy::LazyOrMap;
 pub(crate) use lifetimes::Generation;
 pub use lifetimes::{Deadline, GenerationId};
+pub(crate) use part::Content;
 pub use part::Part;
 pub use shared_lifetimes::SharedLifetimes;
+pub(crate) use slot::Slot;
 pub(crate) use summary::MapSummary;
+pub(crate) use view::StoredSlot;
 pub use view::{Entry, LiveField, OrMap};
 pub use write::OrMapWrite;

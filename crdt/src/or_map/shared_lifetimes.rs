@@ -40,9 +40,13 @@ impl GenerationId {
     pub const fn from_cell(cell: &Cell) -> Option<Self> {
         match content(cell) {
             Some(Content::Value(generation, _)) => Some(generation.id),
-            Some(Content::Slot(_) | Content::Lifetimes(_) | Content::Cancellation(_)) | None => {
-                None
-            }
+            Some(
+                Content::Slot(_)
+                | Content::Lifetimes(_)
+                | Content::Cancellation(_)
+                | Content::Corrections(_),
+            )
+            | None => None,
         }
     }
 

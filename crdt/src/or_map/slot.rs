@@ -13,24 +13,24 @@ const MAX_RUNS: usize = 16;
 
 /// Consecutive increments in one generation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
-pub(super) struct Run {
-    pub(super) end: Count,
+pub(crate) struct Run {
+    pub(crate) end: Count,
     /// The time of the last increment.
-    pub(super) time: Timestamp,
-    pub(super) generation: Generation,
+    pub(crate) time: Timestamp,
+    pub(crate) generation: Generation,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
-pub(super) struct Slot {
-    pub(super) owner: Origin,
+pub(crate) struct Slot {
+    pub(crate) owner: Origin,
     /// The increments that are cancelled.
     baseline: Count,
     /// The other increments, the oldest first.
-    pub(super) runs: Vec<Run>,
+    pub(crate) runs: Vec<Run>,
 }
 
 impl Slot {
-    pub(super) fn new(owner: Origin) -> Self {
+    pub(crate) fn new(owner: Origin) -> Self {
         Self {
             owner,
             baseline: Count::default(),
@@ -39,11 +39,11 @@ impl Slot {
     }
 
     /// Returns the prefix that has all increments.
-    pub(super) fn end(&self) -> Count {
+    pub(crate) fn end(&self) -> Count {
         self.runs.last().map_or(self.baseline, |run| run.end)
     }
 
-    pub(super) fn merge(&mut self, other: &Self) {
+    pub(crate) fn merge(&mut self, other: &Self) {
         if other.end() > self.end() {
             self.runs.clone_from(&other.runs);
         }
@@ -51,7 +51,7 @@ impl Slot {
     }
 
     /// Cancels a prefix. Returns true if that raises the baseline.
-    pub(super) fn cancel(&mut self, prefix: Count) -> bool {
+    pub(crate) fn cancel(&mut self, prefix: Count) -> bool {
         let is_raised = prefix > self.baseline;
         self.baseline = self.baseline.max(prefix);
         self.runs.retain(|run| run.end > self.baseline);
@@ -59,13 +59,13 @@ impl Slot {
     }
 
     /// Returns the longest prefix of whole runs that match.
-    pub(super) fn prefix(&self, matches: impl Fn(&Run) -> bool) -> Count {
+    pub(crate) fn prefix(&self, matches: impl Fn(&Run) -> bool) -> Count {
         let runs = self.runs.iter().take_while(|run| matches(run));
         runs.last().map_or(self.baseline, |run| run.end)
     }
 
     /// Returns the prefix that a client had read.
-    pub(super) fn observed_by(&self, observation: &Observation) -> Count {
+    pub(crate) fn observed_by(&self, observation: &Observation) -> Count {
         let runs = self.prefix(|run| {
             run.time <= observation.time && observation.covers_seq(self.owner, run.end.last)
         });
@@ -80,7 +80,7 @@ impl Slot {
     }
 
     /// Adds `by`, as the owner's write `seq` at `time`.
-    pub(super) fn add(&mut self, by: i64, generation: Generation, seq: Seq, time: Timestamp) {
+    pub(crate) fn add(&mut self, by: i128, generation: Generation, seq: Seq, time: Timestamp) {
         if self.runs.is_empty() {
             self.baseline = Count {
                 epoch: seq,
@@ -90,9 +90,14 @@ impl Slot {
         let before = self.end();
         let end = Count {
             last: seq,
-            total: before.total.saturating_add(by.into()),
+            total: before.total.saturating_add(by),
             ..before
         };
+        self.push(end, generation, time);
+    }
+
+    /// Adds the increments up to `end`.
+    pub(crate) fn push(&mut self, end: Count, generation: Generation, time: Timestamp) {
         self.runs.pop_if(|run| run.generation.id == generation.id);
         self.runs.push(Run {
             end,
@@ -107,8 +112,20 @@ impl Slot {
         }
     }
 
+    /// Returns the generation of the increment `seq`; `None` if it is cancelled, or not in the slot.
+    pub(crate) fn generation_of(&self, seq: Seq) -> Option<Generation> {
+        let run = self.runs.iter().find(|run| seq <= run.end.last)?;
+        (seq >= self.baseline.epoch && seq > self.baseline.last).then_some(run.generation)
+    }
+
+    /// Returns true if a clean-up may delete the slot. An external writer needs its baseline for
+    /// longer, because it repeats its whole count.
+    pub(crate) fn is_unused(&self) -> bool {
+        self.runs.is_empty() && self.owner != Origin::EXTERNAL
+    }
+
     /// Returns the sum of the live increments; `None` if there are none.
-    pub(super) fn sum(&self, now_ms: u64) -> Option<i128> {
+    pub(crate) fn sum(&self, now_ms: u64) -> Option<i128> {
         let starts = [self.baseline]
             .into_iter()
             .chain(self.runs.iter().map(|run| run.end));

@@ -1,6 +1,6 @@
 //! Reads an observed-remove map.
 
-use core::cmp::Reverse;
+use std::{borrow::Cow, cmp::Reverse};
 
 use super::{
     Count, Deadline, Generation,
@@ -28,17 +28,17 @@ use crate::{Cell, Entity, Field, FieldKey, Observation, Origin, Timestamp};
 /// ```
 #[derive(Clone, Debug)]
 pub struct OrMap<'a> {
-    pub(super) entity: &'a Entity,
+    pub(crate) entity: &'a Entity,
     /// The values that are not cancelled: by name, then the latest first.
-    pub(super) entries: Vec<Entry<'a>>,
+    pub(crate) entries: Vec<Entry<'a>>,
     /// The values that are stored although a [`Cancellation`] covers them.
-    pub(super) cancelled: Vec<Entry<'a>>,
-    /// Sorted by name.
-    pub(super) slots: Vec<StoredSlot<'a>>,
-    pub(super) lifetimes: Lifetimes,
-    pub(super) cancellations: Vec<&'a Cancellation>,
+    pub(crate) cancelled: Vec<Entry<'a>>,
+    /// Sorted by name, then by owner.
+    pub(crate) slots: Vec<StoredSlot<'a>>,
+    pub(crate) lifetimes: Lifetimes,
+    pub(crate) cancellations: Vec<&'a Cancellation>,
     /// In a view of some fields: generations of the other fields, each with the bytes of its values.
-    pub(super) omitted: Vec<(Generation, usize)>,
+    pub(crate) omitted: Vec<(Generation, usize)>,
 }
 
 /// A value that is not cancelled.
@@ -50,20 +50,20 @@ pub struct Entry<'a> {
     pub bytes: &'a [u8],
     /// The cell, with the dot and the time of the write.
     pub cell: &'a Cell,
-    pub(super) key: &'a FieldKey,
-    pub(super) generation: Generation,
+    pub(crate) key: &'a FieldKey,
+    pub(crate) generation: Generation,
 }
 
 /// The merged cells of one slot.
 #[derive(Clone, Debug)]
-pub(super) struct StoredSlot<'a> {
-    pub(super) name: &'a str,
-    pub(super) key: &'a FieldKey,
+pub(crate) struct StoredSlot<'a> {
+    pub(crate) name: &'a str,
+    pub(crate) key: Cow<'a, FieldKey>,
     /// The latest cell.
-    pub(super) cell: &'a Cell,
-    pub(super) slot: Slot,
+    pub(crate) cell: &'a Cell,
+    pub(crate) slot: Slot,
     /// True if a [`Cancellation`] has raised the baseline above that of the cells.
-    pub(super) is_dirty: bool,
+    pub(crate) is_dirty: bool,
 }
 
 /// A field that has a live value or a live increment.
@@ -85,7 +85,7 @@ impl<'a> OrMap<'a> {
     }
 
     /// Creates a view of some fields of `entity`, which are sorted by key.
-    pub(super) fn from_fields(
+    pub(crate) fn from_fields(
         entity: &'a Entity,
         fields: impl ExactSizeIterator<Item = (&'a FieldKey, &'a Field)>,
     ) -> Self {
@@ -110,10 +110,10 @@ impl<'a> OrMap<'a> {
                     });
                 }
                 Some(Content::Slot(slot)) => match map.slots.last_mut() {
-                    Some(stored) if stored.key == key => stored.slot.merge(slot),
+                    Some(stored) if *stored.key == *key => stored.slot.merge(slot),
                     Some(_) | None => map.slots.push(StoredSlot {
                         name: field_name(key),
-                        key,
+                        key: Cow::Borrowed(key),
                         cell,
                         slot: Slot::clone(slot),
                         is_dirty: false,
@@ -121,7 +121,7 @@ impl<'a> OrMap<'a> {
                 },
                 Some(Content::Lifetimes(lifetimes)) => map.lifetimes.merge(lifetimes),
                 Some(Content::Cancellation(cancellation)) => map.cancellations.push(cancellation),
-                None => {}
+                Some(Content::Corrections(_)) | None => {}
             }
         }
         // The keys of ordinary values have the order of their names.
@@ -268,17 +268,17 @@ impl<'a> OrMap<'a> {
             .filter_map(|it| Some((it.slot.owner, it.slot.runs.last()?.end)))
     }
 
-    pub(super) fn runs(&self) -> impl Iterator<Item = &Run> {
+    pub(crate) fn runs(&self) -> impl Iterator<Item = &Run> {
         self.slots.iter().flat_map(|stored| &stored.slot.runs)
     }
 
     /// Returns the values of one field, or of all.
-    pub(super) fn entries_of(&self, name: Option<&str>) -> &[Entry<'a>] {
+    pub(crate) fn entries_of(&self, name: Option<&str>) -> &[Entry<'a>] {
         with_name(&self.entries, name, |entry| entry.name)
     }
 
     /// Returns the slots of one field, or of all.
-    pub(super) fn slots_of(&self, name: Option<&str>) -> &[StoredSlot<'a>] {
+    pub(crate) fn slots_of(&self, name: Option<&str>) -> &[StoredSlot<'a>] {
         with_name(&self.slots, name, |stored| stored.name)
     }
 }

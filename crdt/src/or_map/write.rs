@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use super::{
-    Deadline, Entry, Generation, OrMap,
+    Count, Deadline, Entry, Generation, OrMap,
     keys::{
         cancellation_key, cleared_key, lifetimes_key, register_key, single_value_key, slot_key,
         value_key,
@@ -14,7 +14,7 @@ use super::{
 };
 use crate::{
     CausalContext, Cell, Dot, Field, FieldCell, FieldKey, FieldOutcome, Observation, OfflineWrite,
-    Rank, Timestamp, Value,
+    Origin, Rank, Timestamp, Value,
 };
 
 /// Maximum number of offline edits of one key that wait for writes which their clients had read.
@@ -184,20 +184,32 @@ impl<'a> OrMapWrite<'a> {
     }
 
     /// Adds `by` to the number in the field `name`. No other call of this write may change it.
-    pub fn add(&mut self, name: &str, by: i64) -> &mut Self {
-        let owner = self.dot.replica.into();
-        let own = self
-            .map
-            .slots_of(Some(name))
-            .iter()
-            .find(|it| it.slot.owner == owner);
-        let (key, mut slot) = match own.filter(|_| self.generation.is_some()) {
-            Some(stored) => (stored.key.clone(), stored.slot.clone()),
-            None => (slot_key(name, owner), Slot::new(owner)),
-        };
-        slot.add(by, self.join(), self.dot.seq, self.time);
+    pub fn add(&mut self, name: &str, by: impl Into<i128>) -> &mut Self {
+        let (key, mut slot) = self.slot(name, self.dot.replica.into());
+        slot.add(by.into(), self.join(), self.dot.seq, self.time);
         self.replace(key, Content::Slot(Box::new(slot)).into());
         self
+    }
+
+    /// Raises the absolute count of the external writer `name`.
+    pub(crate) fn raise_external(&mut self, name: &str, count: u64) -> &mut Self {
+        let (key, mut slot) = self.slot(name, Origin::EXTERNAL);
+        slot.push(Count::absolute(count.into()), self.join(), self.time);
+        self.replace_slot(&key, slot);
+        self
+    }
+
+    /// Returns the slot to which this write can add. If the key is absent, all of it is cancelled.
+    fn slot(&self, name: &str, owner: Origin) -> (FieldKey, Slot) {
+        let mut slots = self.map.slots_of(Some(name)).iter();
+        let Some(stored) = slots.find(|it| it.slot.owner == owner) else {
+            return (slot_key(name, owner), Slot::new(owner));
+        };
+        let mut slot = stored.slot.clone();
+        if self.generation.is_none() || self.map.deadline(self.now_ms).is_none() {
+            slot.cancel(slot.end());
+        }
+        (FieldKey::clone(&stored.key), slot)
     }
 
     /// Sets the deadline of the live generations.
@@ -291,7 +303,7 @@ impl<'a> OrMapWrite<'a> {
         self
     }
 
-    fn cancel_increments(&mut self, name: Option<&str>) {
+    pub(crate) fn cancel_increments(&mut self, name: Option<&str>) {
         if let Some(cancellation) = &mut self.cancellation {
             cancellation.fields.insert(name.map(str::to_owned));
         }
@@ -305,12 +317,12 @@ impl<'a> OrMapWrite<'a> {
                 Some(_) | None => slot.end(),
             };
             if slot.cancel(prefix) {
-                self.replace(stored.key.clone(), Content::Slot(Box::new(slot)).into());
+                self.replace_slot(&stored.key, slot);
             }
         }
     }
 
-    pub(super) fn cancel_values(
+    pub(crate) fn cancel_values(
         &mut self,
         entries: &[Entry<'_>],
         cancels: impl Fn(&Entry<'_>) -> bool,
@@ -351,8 +363,12 @@ impl<'a> OrMapWrite<'a> {
             .unwrap_or_default()
     }
 
+    pub(crate) fn replace_slot(&mut self, key: &FieldKey, slot: Slot) {
+        self.replace(key.clone(), Content::Slot(Box::new(slot)).into());
+    }
+
     /// Replaces all cells of a field.
-    pub(super) fn replace(&mut self, key: FieldKey, value: Value) {
+    pub(crate) fn replace(&mut self, key: FieldKey, value: Value) {
         let is_attribute = key.attribute().is_some();
         let seen = is_attribute.then(|| self.map.entity.field(&key).map(Field::seen));
         // A marker has no time, so it hides no concurrent cell.

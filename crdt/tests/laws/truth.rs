@@ -210,7 +210,7 @@ impl UserAction {
             Self::Add(by) => i128::from(*by),
             Self::Take(by) => -i128::from(*by),
             Self::CountOnce(..)
-            | Self::Forget
+            | Self::CleanUp
             | Self::Tell(..)
             | Self::Reset
             | Self::Discard

@@ -45,7 +45,7 @@ proptest! {
         if let Some(mut entity) = decoded::<Entity>(&bytes) {
             entity.merge(&other);
             let _ = (entity.is_visible(), entity.is_revived(), entity.removal());
-            let _ = grapevine_crdt::PnCounter::new(&entity).value();
+            let _ = grapevine_crdt::PnCounter::new(&entity, 0).value();
         }
     }
 }

@@ -7,10 +7,12 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use grapevine_crdt::{
-    CausalContext, Cell, Direction, Dot, Entity, FieldCell, FieldKey, HybridClock, KeyedCount,
-    LwwMap, PnCounter, Rank, ReplicaId, RequestKey, Seq, Timestamp, Value, VersionVector,
+    CausalContext, Cell, Direction, Dot, Entity, FieldCell, FieldKey, HybridClock, LwwMap,
+    PnCounter, Rank, ReplicaId, Seq, Value, VersionVector,
 };
 use proptest::prelude::*;
+
+use crate::legacy;
 
 pub(crate) const REPLICAS: usize = 4;
 pub(crate) const CONTACTS: [usize; 2] = [0, 1];
@@ -30,10 +32,10 @@ pub(crate) enum UserAction {
     Remove(usize),
     Add(u64),
     Take(u64),
-    /// Counts once for a request.
+    /// Counts once for a request, before the upgrade.
     CountOnce(u8, Direction, u64),
-    /// Forgets old requests.
-    Forget,
+    /// Cleans up the counter, and converts its cells from before the upgrade.
+    CleanUp,
     /// Reports the count of an external writer.
     Tell(usize, u64),
     Reset,
@@ -56,6 +58,8 @@ pub(crate) enum Step {
     Peek(usize, usize, usize),
     /// The replica starts a new incarnation.
     Restart(usize),
+    /// All replicas restart, and no longer write counters as version 0.2.0 did.
+    Upgrade,
     /// Every replica pulls from every other.
     Gather,
     /// A replica that has everything collects the garbage of one entity.
@@ -86,6 +90,7 @@ pub(crate) struct Replica {
     pub(crate) had: [BTreeSet<Dot>; ENTITIES],
     pub(crate) seen: BTreeMap<(usize, FieldKey), BTreeSet<Dot>>,
     clock: HybridClock,
+    is_upgraded: bool,
     /// The writes collected here, and those collected by replicas whose vector was received.
     pub(crate) frontier: VersionVector,
 }
@@ -127,6 +132,7 @@ impl World {
                 had: Default::default(),
                 seen: BTreeMap::new(),
                 clock: HybridClock::default(),
+                is_upgraded: false,
                 frontier: VersionVector::default(),
             };
             world.replicas.push(replica);
@@ -177,6 +183,21 @@ impl World {
                 self.collect(*index, *entity);
                 *index
             }
+            Step::Upgrade => {
+                // The old records of one request are exact only if they meet before a new reset.
+                if self
+                    .writes
+                    .values()
+                    .any(|it| matches!(it.deed, UserAction::CountOnce(..)))
+                {
+                    self.settle();
+                }
+                for index in 0..REPLICAS {
+                    self.replicas[index].id = self.mint();
+                    self.replicas[index].is_upgraded = true;
+                }
+                0
+            }
             Step::Restart(index) => {
                 self.replicas[*index].id = self.mint();
                 *index
@@ -185,6 +206,7 @@ impl World {
     }
 
     fn write(&mut self, index: usize, deed: &UserAction, now_ms: u64) {
+        let stable = self.stable(index).unwrap_or_default();
         let replica = &mut self.replicas[index];
         let entity = deed.entity();
         let seq = replica.vector.get(replica.id).next().expect("few writes");
@@ -198,7 +220,7 @@ impl World {
             UserAction::Edit(..) if unseen => UserAction::Replace(entity, 0),
             _ => deed.clone(),
         };
-        let cells = replica.cells(deed, dot, now_ms);
+        let cells = replica.cells(deed, &stable, dot, now_ms);
         if cells.is_empty() {
             return;
         }
@@ -241,26 +263,15 @@ impl World {
     /// Collects garbage if replica `index` has received everything that any replica has. The
     /// vectors of all replicas are the reports. Returns the collected cells.
     pub(crate) fn collect(&mut self, index: usize, entity: usize) -> Vec<FieldCell> {
-        let reports: Vec<VersionVector> = self
-            .replicas
-            .iter()
-            .map(|replica| replica.vector.clone())
-            .collect();
+        let stable = self.stable(index);
         let replica = &mut self.replicas[index];
         let stored = &mut replica.entities[entity];
         let all_covered = stored.dots().iter().all(|dot| replica.vector.covers(*dot));
-        let in_full = reports.iter().all(|report| replica.vector.includes(report));
-        if !all_covered || !in_full {
+        let is_legacy = entity == COUNTER && stored.is_legacy_counter();
+        let Some(stable) = stable.filter(|_| all_covered && !is_legacy) else {
             return Vec::new();
-        }
-        let stable = reports
-            .iter()
-            .fold(replica.vector.clone(), |stable, report| stable.meet(report));
-        let gone = if entity == COUNTER {
-            stored.collect_requests(&stable)
-        } else {
-            stored.collect(&stable)
         };
+        let gone = stored.collect(&stable);
         for cell in &gone {
             let named = match &cell.cell.value {
                 Value::Dots(dots) => dots.clone(),
@@ -276,6 +287,15 @@ impl World {
             }
         }
         gone
+    }
+
+    /// Returns what all replicas have, if replica `index` has everything that any replica has.
+    fn stable(&self, index: usize) -> Option<VersionVector> {
+        let ours = &self.replicas[index].vector;
+        let mut reports = self.replicas.iter().map(|replica| &replica.vector);
+        reports.try_fold(ours.clone(), |stable, it| {
+            ours.includes(it).then(|| stable.meet(it))
+        })
     }
 
     fn peek(&mut self, from: usize, to: usize, entity: usize) {
@@ -318,10 +338,25 @@ impl Replica {
         }
     }
 
-    fn cells(&mut self, deed: &UserAction, dot: Dot, now_ms: u64) -> Vec<FieldCell> {
+    fn cells(
+        &mut self,
+        deed: &UserAction,
+        stable: &VersionVector,
+        dot: Dot,
+        now_ms: u64,
+    ) -> Vec<FieldCell> {
         let time = self.clock.tick(now_ms).expect("far from the end of time");
         let entity = &self.entities[deed.entity()];
-        let (map, counter) = (LwwMap::new(entity), PnCounter::new(entity));
+        let (map, counter) = (LwwMap::new(entity), PnCounter::new(entity, 0));
+        let add = |direction: Direction, by| {
+            if self.is_upgraded {
+                counter
+                    .add(direction.signed(by), None, dot, time)
+                    .expect("small counts")
+            } else {
+                legacy::count(entity, direction, by, dot)
+            }
+        };
         match deed {
             UserAction::Edit(_, values) => {
                 let edit = |(name, value): (&usize, &Option<u8>)| match value {
@@ -346,22 +381,26 @@ impl Replica {
                 set.into_iter().chain(others).chain(clearing).collect()
             }
             UserAction::Remove(_) => map.remove(dot),
-            UserAction::Add(by) => vec![counter.increment(*by, dot).expect("small counts")],
-            UserAction::Take(by) => vec![counter.decrement(*by, dot).expect("small counts")],
-            // A key that was used for another count, or is forgotten, is refused, and nothing is
-            // written.
-            UserAction::CountOnce(key, direction, by) => {
-                let count = keyed(*key, *direction, *by);
-                let cells = counter.count_once(request(*key), count, dot, time);
-                cells.unwrap_or_default()
+            UserAction::Add(by) => add(Direction::Increment, *by),
+            UserAction::Take(by) => add(Direction::Decrement, *by),
+            UserAction::CountOnce(key, direction, by) if !self.is_upgraded => {
+                legacy::count_once(entity, *key, (*direction, *by), dot)
             }
-            UserAction::Forget => counter.forget_requests(dot, time).into_iter().collect(),
-            UserAction::Tell(writer, count) => {
-                let cell = counter.raise_tally(WRITERS[*writer], *count, dot);
-                cell.expect("few writers").into_iter().collect()
-            }
-            UserAction::Reset => counter.reset(dot),
-            UserAction::Discard => [counter.reset(dot), map.remove(dot)].concat(),
+            UserAction::CleanUp if self.is_upgraded => counter.clean_up(stable, 0, dot, time),
+            UserAction::CountOnce(..) | UserAction::CleanUp => Vec::new(),
+            UserAction::Tell(writer, count) if self.is_upgraded => counter
+                .raise_tally(WRITERS[*writer], *count, dot, time)
+                .expect("few writers"),
+            UserAction::Tell(writer, count) => legacy::raise(
+                entity,
+                FieldKey::Tally(WRITERS[*writer].to_owned()),
+                *count,
+                dot,
+            ),
+            UserAction::Reset if self.is_upgraded => counter.reset(dot, time),
+            UserAction::Reset => legacy::reset(entity, dot),
+            UserAction::Discard if self.is_upgraded => counter.delete(dot, time),
+            UserAction::Discard => [legacy::reset(entity, dot), map.remove(dot)].concat(),
             UserAction::Put(value) => vec![FieldCell {
                 field: FieldKey::Register(String::new()),
                 cell: Cell {
@@ -382,7 +421,7 @@ impl UserAction {
             Self::Add(_)
             | Self::Take(_)
             | Self::CountOnce(..)
-            | Self::Forget
+            | Self::CleanUp
             | Self::Tell(..)
             | Self::Reset
             | Self::Discard => COUNTER,
@@ -406,7 +445,7 @@ fn counter_deed() -> impl Strategy<Value = UserAction> {
         2 => (0..5_u64).prop_map(UserAction::Take),
         2 => (0..4_u8, 1..4_u64).prop_map(|(key, by)| UserAction::CountOnce(key, Direction::Increment, by)),
         1 => (0..4_u8, 1..4_u64).prop_map(|(key, by)| UserAction::CountOnce(key, Direction::Decrement, by)),
-        1 => Just(UserAction::Forget),
+        1 => Just(UserAction::CleanUp),
         2 => (0..WRITERS.len(), 0..9_u64).prop_map(|(writer, count)| UserAction::Tell(writer, count)),
         1 => Just(UserAction::Reset),
         1 => Just(UserAction::Discard),
@@ -445,11 +484,14 @@ pub(crate) fn collecting_steps() -> impl Strategy<Value = Vec<Step>> {
     prop::collection::vec(step, 1..60)
 }
 
-/// Generates histories of up to 60 steps over a counter that forgets requests.
+/// Generates histories of up to 60 steps over a counter that is upgraded.
 pub(crate) fn counter_steps() -> impl Strategy<Value = Vec<Step>> {
     let collect = (0..REPLICAS).prop_map(|index| Step::Collect(index, COUNTER));
     let step = prop_oneof![6 => step_of(counter_deed()), 1 => collect, 1 => Just(Step::Gather)];
-    prop::collection::vec(step, 1..60)
+    (prop::collection::vec(step, 1..60), 0..30_usize).prop_map(|(mut steps, index)| {
+        steps.insert(index.min(steps.len()), Step::Upgrade);
+        steps
+    })
 }
 
 fn steps_of(deed: impl Strategy<Value = UserAction>) -> impl Strategy<Value = Vec<Step>> {
@@ -477,25 +519,6 @@ pub(crate) fn three_states() -> impl Strategy<Value = [Entity; 3]> {
         });
         picks.map(|pick| pick.get(&states).clone())
     })
-}
-
-/// Returns the request key with the number `key`.
-pub(crate) fn request(key: u8) -> RequestKey {
-    RequestKey::new([key; 14], [0; 2])
-}
-
-/// Returns the content of a request. Those with a key of 2 or more can be forgotten after some
-/// milliseconds.
-pub(crate) fn keyed(key: u8, direction: Direction, by: u64) -> KeyedCount {
-    let until = match key {
-        0 | 1 => Timestamp::MAX,
-        _ => Timestamp::from_unix_ms(5 * u64::from(key)),
-    };
-    KeyedCount {
-        direction,
-        by,
-        until,
-    }
 }
 
 /// Returns the dot of the `seq`-th write of the replica whose bytes are all `id`.

@@ -13,13 +13,14 @@ use bytes::Bytes;
 use clap::Args;
 use grapevine_api::MessageBody;
 use grapevine_client::{Client, ClientError, Condition};
-use grapevine_model::read_instant;
+use grapevine_model::{read_instant, short_hash};
 use grapevine_util::clock::{SystemClock, WallClock as _};
-use serde_json::{Map, Number, Value};
+use serde_json::{Map, Number, Value, json};
 use tokio::{
     sync::{Semaphore, mpsc},
     task::{JoinSet, spawn_blocking},
 };
+use uuid::Uuid;
 
 use super::lines::{Counts, Head, Kind, read};
 use crate::{
@@ -42,7 +43,7 @@ const MAX_NAMED: usize = 20;
 /// The whole file is checked before anything is written. Contacts, key-values, maps and topic
 /// settings replace those with the same id. Messages get new ids and times, in their old order.
 /// Counters are incremented, not set, so do not load a dump into the cluster that it came from. It
-/// is safe to load the same dump again: counts and messages are added only once.
+/// is safe to load the same dump again within 30 days: counts and messages are added only once.
 #[derive(Debug, Args)]
 #[command(after_help = "Example:\n  grapevine load everything.jsonl --node http://home:7801")]
 pub(crate) struct Load {
@@ -193,20 +194,7 @@ async fn write(client: &Client, kind: Kind, item: &Value, key: &str) -> anyhow::
     };
     match kind {
         Kind::Contact => put_contact(client, name, item.clone()).await?,
-        Kind::Counter => {
-            let value = match &item["value"] {
-                Value::String(digits) => digits.parse().ok(),
-                other => other.as_number().and_then(Number::as_i128),
-            };
-            let value = value.context("value must be a whole number")?;
-            let by =
-                u64::try_from(value.unsigned_abs()).context("value must be within ±(2^64 - 1)")?;
-            if value > 0 {
-                client.counters().increment_once(name, by, key).await?;
-            } else if value < 0 {
-                client.counters().decrement_once(name, by, key).await?;
-            }
-        }
+        Kind::Counter => add_to_counter(client, name, item, key).await?,
         Kind::KeyValue => {
             let bytes = match item["base64"].as_str() {
                 Some(base64) => Bytes::from(STANDARD.decode(base64)?),
@@ -249,6 +237,35 @@ async fn write(client: &Client, kind: Kind, item: &Value, key: &str) -> anyhow::
             let (topic, key) = (text("topic")?, format!("load/{name}"));
             client.topics().post_message(topic, &message, &key).await?;
         }
+    }
+    Ok(())
+}
+
+/// Adds the value of a counter as an offline edit. Nodes recognize that for longer than a request.
+async fn add_to_counter(
+    client: &Client,
+    name: &str,
+    item: &Value,
+    key: &str,
+) -> anyhow::Result<()> {
+    let value = match &item["value"] {
+        Value::String(digits) => digits.parse().ok(),
+        other => other.as_number().and_then(Number::as_i128),
+    };
+    let value = value.context("value must be a whole number")?;
+    let by = u64::try_from(value.unsigned_abs()).context("value must be within ±(2^64 - 1)")?;
+    let Some(ttl_s) = lifetime_s(item)?.filter(|_| by > 0) else {
+        return Ok(());
+    };
+    let id = Uuid::from_u128(short_hash(key.as_bytes())).to_string();
+    let op = if value < 0 { "decrement" } else { "increment" };
+    let edit = json!({ "id": id, "collection": "counters", "key": name, "op": op, "by": by });
+    let result = client.raw_data().merge_edit(edit).await?;
+    if result["status"] != "applied" && result["status"] != "already_there" {
+        bail!("{}", result["why"].as_str().unwrap_or("it was not counted"));
+    }
+    if ttl_s.is_some() {
+        client.counters().expire(name, ttl_s).await?;
     }
     Ok(())
 }

@@ -147,14 +147,19 @@ fn read_write(
     let (id, command) = match (&*collection, &*op) {
         ("counters", "increment" | "decrement" | "reset" | "delete") => {
             let id = counter_id(required("key", body.key.take())?)?;
-            let mut count = |direction| CounterCommand::Count {
-                direction,
-                by: body.by.take().map_or(1, std::num::NonZero::get),
-                key: key.map(idempotency::count_key),
+            let mut count = |direction| {
+                state
+                    .expires_ms(body.ttl.take())
+                    .map(|expires_ms| CounterCommand::Count {
+                        direction,
+                        by: body.by.take().map_or(1, std::num::NonZero::get),
+                        key: key.map(idempotency::count_key),
+                        expires_ms,
+                    })
             };
             let command = match &*op {
-                "increment" => count(Direction::Increment),
-                "decrement" => count(Direction::Decrement),
+                "increment" => count(Direction::Increment)?,
+                "decrement" => count(Direction::Decrement)?,
                 "reset" => CounterCommand::Reset,
                 _ => CounterCommand::Delete,
             };

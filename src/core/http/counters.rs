@@ -9,6 +9,7 @@ use serde::Deserialize;
 use utoipa::IntoParams;
 
 use super::{
+    kv::TtlQuery,
     openapi::describe::{
         ConditionalHeaders, CounterPath, IdempotencyKeyHeader, SessionTokenHeader,
     },
@@ -106,11 +107,11 @@ pub(super) async fn get(
 
 /// Increment a counter
 ///
-/// By 1 if the request has no body.
+/// By 1 if the request has no body. With `ttl`, the counter expires that long after this count.
 #[utoipa::path(
     post, path = "/v1/counters/{name}/increment", tag = "counters",
     operation_id = "incrementCounter",
-    params(CounterPath, IdempotencyKeyHeader, SessionTokenHeader),
+    params(CounterPath, TtlQuery, IdempotencyKeyHeader, SessionTokenHeader),
     request_body(content = Option<CountBody>, example = json!({"by": 3})),
     responses(
         (
@@ -119,22 +120,21 @@ pub(super) async fn get(
         ),
         (
             status = 409,
-            description = "The counter would overflow or takes no more keys now, or the key is too \
-                old or was used for another count"
+            description = "The counter would overflow, or the key was used for another count"
         )
     )
 )]
-pub(super) async fn increment(name: PathOf<String>, request: ApiRequest) -> ApiResult {
+pub(super) async fn increment(name: PathOf<String>, request: ApiRequest<TtlQuery>) -> ApiResult {
     count(name, request, Direction::Increment).await
 }
 
 /// Decrement a counter
 ///
-/// By 1 if the request has no body.
+/// By 1 if the request has no body. With `ttl`, the counter expires that long after this count.
 #[utoipa::path(
     post, path = "/v1/counters/{name}/decrement", tag = "counters",
     operation_id = "decrementCounter",
-    params(CounterPath, IdempotencyKeyHeader, SessionTokenHeader),
+    params(CounterPath, TtlQuery, IdempotencyKeyHeader, SessionTokenHeader),
     request_body(content = Option<CountBody>, example = json!({"by": 3})),
     responses(
         (
@@ -143,18 +143,17 @@ pub(super) async fn increment(name: PathOf<String>, request: ApiRequest) -> ApiR
         ),
         (
             status = 409,
-            description = "The counter would overflow or takes no more keys now, or the key is too \
-                old or was used for another count"
+            description = "The counter would overflow, or the key was used for another count"
         )
     )
 )]
-pub(super) async fn decrement(name: PathOf<String>, request: ApiRequest) -> ApiResult {
+pub(super) async fn decrement(name: PathOf<String>, request: ApiRequest<TtlQuery>) -> ApiResult {
     count(name, request, Direction::Decrement).await
 }
 
 async fn count(
     PathOf(name): PathOf<String>,
-    mut request: ApiRequest,
+    mut request: ApiRequest<TtlQuery>,
     direction: Direction,
 ) -> ApiResult {
     let id = counter_id(name)?;
@@ -164,8 +163,31 @@ async fn count(
         direction,
         by: by.get(),
         key,
+        expires_ms: request.state.expires_ms(request.query.seconds()?)?,
     };
     request.write(id, command, Preconditions::default()).await
+}
+
+/// Set the lifetime of a counter
+///
+/// Without `ttl`, the counter no longer expires. Of concurrent changes, the longest lifetime wins.
+#[utoipa::path(
+    patch, path = "/v1/counters/{name}", tag = "counters", operation_id = "expireCounter",
+    params(CounterPath, TtlQuery, ConditionalHeaders, SessionTokenHeader),
+    request_body(content = Option<Nothing>),
+    responses(
+        (status = 200, description = "The counter after the change", body = Counter),
+        (status = 404, description = "")
+    )
+)]
+pub(super) async fn expire(
+    PathOf(name): PathOf<String>,
+    mut request: ApiRequest<TtlQuery>,
+) -> ApiResult {
+    let (id, preconditions) = (counter_id(name)?, request.preconditions()?);
+    let command = CounterCommand::Expire(request.state.expires_ms(request.query.seconds()?)?);
+    let Nothing {} = request.json_or_default().await?;
+    request.write(id, command, preconditions).await
 }
 
 /// Reset a counter to 0

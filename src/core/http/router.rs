@@ -75,7 +75,7 @@ fn core_routes() -> FeatureRoutes {
         kv::{get, put, add, delete, list},
         maps::{list, get, put, patch, delete, conflicts, get_field, put_field, delete_field, add},
         sets::{list, get, delete, members, member, add, remove},
-        counters::{list, get, delete, increment, decrement, reset, purge},
+        counters::{list, get, delete, increment, decrement, expire, reset, purge},
         tallies::{list, get, put},
         topics::{list, post, get, delete},
         topic_settings::{list, get, put},

@@ -17,6 +17,10 @@ fn partition_of(collection: Collection, key: &str) -> PartitionId {
     let rules = collection.rules();
     let key = match rules.partitioning {
         Partitioning::OnePartition(partition) => return partition,
+        Partitioning::Prefix => {
+            let number = key.get(..2).and_then(|it| u8::from_str_radix(it, 16).ok());
+            return PartitionId::new(number.unwrap_or(0));
+        }
         Partitioning::Groups { .. } | Partitioning::Keys => {
             rules.partitioning.group_of(key).unwrap_or(key)
         }

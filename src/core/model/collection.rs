@@ -44,11 +44,13 @@ pub enum Collection {
     /// The greatest fencing token of each lease under which somebody has written, written by the
     /// system.
     Fences = 19,
+    /// The requests that counters have counted, written by the system.
+    IdempotencyKeys = 20,
 }
 
 impl Collection {
     /// All collections, sorted by number.
-    pub const ALL: [Self; 10] = [
+    pub const ALL: [Self; 11] = [
         Self::Contacts,
         Self::Counters,
         Self::Kv,
@@ -59,6 +61,7 @@ impl Collection {
         Self::Tokens,
         Self::Checkpoints,
         Self::Fences,
+        Self::IdempotencyKeys,
     ];
 
     /// Returns what is special about this collection.
@@ -75,6 +78,7 @@ impl Collection {
             Self::Tokens => &TOKENS,
             Self::Checkpoints => &CHECKPOINTS,
             Self::Fences => &FENCES,
+            Self::IdempotencyKeys => &IDEMPOTENCY_KEYS,
         }
     }
 
@@ -168,6 +172,8 @@ pub struct CollectionRules {
     /// Whether an edit replaces only what its writer had seen. A peer then needs those writes
     /// before the edit.
     pub keeps_conflicts: bool,
+    /// Whether a peer can apply a count before the counts of other replicas that its writer had.
+    pub has_independent_counts: bool,
     /// What happens to deletions.
     pub deletions: Deletions,
 }
@@ -186,6 +192,7 @@ impl CollectionRules {
             partitioning: Partitioning::Keys,
             has_fields: false,
             keeps_conflicts: false,
+            has_independent_counts: false,
             deletions: Deletions::Remembered,
         }
     }
@@ -220,10 +227,12 @@ pub enum Partitioning {
     },
     /// All entities are in this partition.
     OnePartition(PartitionId),
+    /// The key begins with the number of a user partition, in two hexadecimal digits.
+    Prefix,
 }
 
 /// What happens to the deletions in a collection.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Deletions {
     /// They are never garbage-collected.
     RetainedForever,
@@ -232,6 +241,8 @@ pub enum Deletions {
     /// They are remembered for as long as positions are valid, so that clients that were offline
     /// still receive them.
     Remembered,
+    /// There are none: each node drops whole entities when it chooses. So these are in no digest.
+    Local,
 }
 
 impl Partitioning {
@@ -240,22 +251,23 @@ impl Partitioning {
     pub fn group_of(self, key: &str) -> Option<&str> {
         match self {
             Self::Groups { separator, .. } => key.split_once(separator).map(|(group, _)| group),
-            Self::Keys | Self::OnePartition(_) => None,
+            Self::Keys | Self::OnePartition(_) | Self::Prefix => None,
         }
     }
 }
 
-impl Deletions {
-    /// Returns true if deletions are never garbage-collected.
-    #[must_use]
-    pub const fn are_retained_forever(self) -> bool {
-        matches!(self, Self::RetainedForever)
-    }
-}
-
+/// The index has the counters that expire, or that were deleted.
 const COUNTERS: CollectionRules = CollectionRules {
-    deletions: Deletions::RetainedForever,
+    has_independent_counts: true,
     ..CollectionRules::user("counters")
+};
+
+/// A request is in the partition of its counter.
+const IDEMPOTENCY_KEYS: CollectionRules = CollectionRules {
+    is_of_users: false,
+    partitioning: Partitioning::Prefix,
+    deletions: Deletions::Local,
+    ..CollectionRules::user("idempotency_keys")
 };
 
 /// The index has the values that expire.

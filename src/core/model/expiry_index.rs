@@ -1,15 +1,17 @@
-//! The index of the key-values, maps and sets that need a clean-up. Its rows are sorted by time, so
+//! The index of the key-values, maps, sets and counters that need a clean-up. Its rows are sorted by time, so
 //! the clean-up reads no others.
 
-use std::collections::BTreeSet;
+use std::{collections::BTreeSet, ops::Range};
 
 use bytes::Bytes;
-use grapevine_crdt::{LazyOrMap, SharedLifetimes};
+use grapevine_crdt::{LazyOrMap, PnCounter, SharedLifetimes};
 
 use super::{Collection, EntityId, IndexRules};
 
 /// The first byte of the rows.
 const TAG: u8 = 7;
+/// The first byte of the rows that are due only when deletions of their time are forgotten.
+const DELAYED_TAG: u8 = 15;
 
 /// Returns the rules of the index for the collection with this number.
 pub(super) const fn rules<const COLLECTION: u8>() -> IndexRules {
@@ -44,6 +46,19 @@ pub(super) const SET_RULES: IndexRules = IndexRules {
     ..rules::<{ Collection::Sets as u8 }>()
 };
 
+/// The rules of the index for counters.
+pub(super) const COUNTER_RULES: IndexRules = IndexRules {
+    rows: |key, entity| {
+        let counter = PnCounter::new(entity, 0);
+        let row = |due_ms| encode(due_ms, 0, Collection::Counters.into(), key);
+        let deleted_ms = counter.deleted_tallies().map(|(_, at_ms)| at_ms).min();
+        let delayed = deleted_ms.map(|at_ms| [&[DELAYED_TAG], &row(at_ms)[1..]].concat().into());
+        let times = counter.clean_up_times().into_keys();
+        times.map(row).chain(delayed).collect()
+    },
+    ..rules::<{ Collection::Counters as u8 }>()
+};
+
 /// A time from which an entity has something to clean up.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ExpiryRow {
@@ -51,7 +66,7 @@ pub struct ExpiryRow {
     pub due_ms: u64,
     /// The size of the values that expire then.
     pub bytes: u64,
-    /// A key-value, a map, or the deadlines of a set.
+    /// A key-value, a map, a counter, or the deadlines of a set.
     pub id: EntityId,
 }
 
@@ -68,10 +83,12 @@ impl ExpiryRow {
         })
     }
 
-    /// Returns a key between the rows that are due before `due_ms` and the others.
+    /// Returns the ranges of the rows that are due before `before_ms`, if the deletions before
+    /// `forgotten_ms` are forgotten.
     #[must_use]
-    pub fn bound(due_ms: u64) -> Vec<u8> {
-        [&[TAG], due_ms.to_be_bytes().as_slice()].concat()
+    pub fn due(before_ms: u64, forgotten_ms: u64) -> [Range<Vec<u8>>; 2] {
+        [(TAG, before_ms), (DELAYED_TAG, forgotten_ms)]
+            .map(|(tag, ms)| vec![tag]..[&[tag], &ms.to_be_bytes()[..]].concat())
     }
 }
 
@@ -89,7 +106,10 @@ fn encode(due_ms: u64, bytes: usize, collection: u8, key: &str) -> Bytes {
 }
 
 fn decode(row: &[u8]) -> Option<(u64, u32, u8, &str)> {
-    let (due_ms, rest) = row.strip_prefix(&[TAG])?.split_first_chunk()?;
+    let [TAG | DELAYED_TAG, rest @ ..] = row else {
+        return None;
+    };
+    let (due_ms, rest) = rest.split_first_chunk()?;
     let (bytes, rest) = rest.split_first_chunk()?;
     let (collection, key) = rest.split_first()?;
     Some((
@@ -111,8 +131,10 @@ mod tests {
         assert!(rows.is_sorted());
         for ((due_ms, key), row) in sorted.into_iter().zip(rows) {
             assert_eq!(decode(&row), Some((due_ms, 5, 3, key)));
-            assert!(row > ExpiryRow::bound(0));
-            assert_eq!(row < ExpiryRow::bound(256), due_ms < 256);
+            assert_eq!(
+                ExpiryRow::due(256, 0)[0].contains(&row.to_vec()),
+                due_ms < 256
+            );
         }
     }
 

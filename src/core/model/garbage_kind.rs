@@ -8,7 +8,7 @@
 
 use grapevine_crdt::{Cell, Entity};
 
-use super::{Deletions, EntityId};
+use super::{Collection, Deletions, EntityId};
 
 /// The approximate size of a deletion on disk, without its key. It was measured in files without
 /// free space.
@@ -31,14 +31,14 @@ impl GarbageKind {
     #[must_use]
     pub fn new(id: &EntityId, entity: &Entity) -> Option<Self> {
         let deletions = id.collection().rules().deletions;
-        if deletions.are_retained_forever() {
+        if id.collection() == Collection::Counters && entity.is_legacy_counter() {
             return entity.has_forgotten_requests().then_some(Self::Passing);
         }
         if !entity.is_garbage() {
             return None;
         }
         match deletions {
-            Deletions::RetainedForever => None,
+            Deletions::RetainedForever | Deletions::Local => None,
             Deletions::Passing => Some(Self::Passing),
             Deletions::Remembered => Some(Self::Remembered(bytes_remembered(id, entity))),
         }

@@ -148,7 +148,7 @@ impl Limit {
             Partitioning::Groups { separator, .. } => {
                 Self::prefix(collection, format!("{key}{separator}"))
             }
-            Partitioning::Keys | Partitioning::OnePartition(_) => Self {
+            Partitioning::Keys | Partitioning::OnePartition(_) | Partitioning::Prefix => Self {
                 is_exact: true,
                 ..Self::prefix(collection, key.to_owned())
             },

@@ -33,7 +33,7 @@ impl GrantId {
         }
     }
 
-    /// Returns two bytes of the id. A counter distinguishes its writers by them.
+    /// Returns two bytes of the id.
     #[must_use]
     pub fn digest(self) -> [u8; 2] {
         let number = match self {

@@ -1,7 +1,7 @@
 //! Offline edits: decides how a node applies them to the data that it holds.
 //!
 //! The client gives every edit an id. A created contact gets a key that follows from this id, and a
-//! count gets a slot that follows from it. An edit that sets, deletes or removes something also
+//! count gets an idempotency key from it. An edit that sets, deletes or removes something also
 //! leaves a *trace*: a tombstone of rank 0 in a field named after the id. With the trace, every
 //! node that has received the edit recognizes it when the client sends it again, even if its values
 //! were replaced since. Without the trace, a node with another clock could give the edit a later
@@ -24,7 +24,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
 use uuid::Uuid;
 
-use super::{DELETION_PREFIX, EntityId, EntityVersion, Frontier};
+use super::{CountKey, DELETION_PREFIX, EntityId, EntityVersion, Frontier};
 
 /// The prefix of the name of a trace. The id of the edit follows.
 const TRACE_PREFIX: &str = "edit/";
@@ -38,6 +38,11 @@ pub trait OfflineOperation: fmt::Debug + Send + Sync {
         offline: &OfflineWrite<'_>,
         context: MergeContext<'_>,
     ) -> (Vec<FieldCell>, EditOutcome);
+
+    /// Returns what the operation adds to a counter, if it is a count.
+    fn count(&self) -> Option<i128> {
+        None
+    }
 }
 
 /// An operation as its collection has read it from JSON.
@@ -145,11 +150,6 @@ pub struct MergeContext<'a> {
     pub edit_time: Timestamp,
     /// The setting `default_region` of the node that received the edit, such as `FR`.
     pub region: Option<&'a str>,
-    /// A short digest of the writer that sends the edit: see
-    /// [`RequestKey`](grapevine_crdt::RequestKey).
-    pub writer: [u8; 2],
-    /// The time from which nodes refuse the edit when the client sends it again.
-    pub until: Timestamp,
 }
 
 impl EditOutcome {
@@ -185,6 +185,15 @@ impl OfflineEdit {
         let at_ms = self.at_ms.saturating_sub(ahead_ms);
         let at_ms = u64::try_from(at_ms).unwrap_or(0);
         Timestamp::from_unix_ms(at_ms.min(now_ms))
+    }
+
+    /// Returns the idempotency key and the amount of a count. A count leaves no trace in its counter,
+    /// so the caller of [`Self::bring`] must recognize a repeated one.
+    #[must_use]
+    pub fn count(&self) -> Option<(CountKey, i128)> {
+        let by = self.operation.count()?;
+        let hash = blake3::derive_key("grapevine 2025 offline count", self.id.as_bytes());
+        Some((*hash.first_chunk()?, by))
     }
 
     /// Applies the edit. Returns the cells of the write, and the result.

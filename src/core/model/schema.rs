@@ -11,7 +11,9 @@ use grapevine_util::codec::CodecError;
 use serde_json::{Map, Value};
 use uuid::Uuid;
 
-use super::{Collection, EntityId, ReadOperation, counter, expiry_index, kv, map, set};
+use super::{
+    Collection, EntityId, ReadOperation, counter, expiry_index, idempotency, kv, map, set,
+};
 use crate::index_rules::IndexRules;
 
 /// Encodes what a change from the first entity to the second replaced. The result is `None` if
@@ -67,6 +69,7 @@ impl Schema {
             Collection::Kv => &KV,
             Collection::Maps => &MAPS,
             Collection::Sets => &SETS,
+            Collection::IdempotencyKeys => &IDEMPOTENCY_KEYS,
             Collection::Topics
             | Collection::Members
             | Collection::Tokens
@@ -110,7 +113,13 @@ impl Schema {
     }
 }
 
+const IDEMPOTENCY_KEYS: Hooks = Hooks {
+    index: Some(idempotency::INDEX_RULES),
+    ..Hooks::NONE
+};
+
 const COUNTERS: Hooks = Hooks {
+    index: Some(expiry_index::COUNTER_RULES),
     offline: counter::read_operation,
     ..Hooks::NONE
 };

@@ -174,8 +174,7 @@ impl Caller {
         }
     }
 
-    /// Returns a short digest of the id of the access token, or zeros without a token. Counters use
-    /// it to tell writers apart.
+    /// Returns a short digest of the id of the access token, or zeros without a token.
     #[must_use]
     pub fn writer(&self) -> [u8; 2] {
         match &self.principal {

@@ -109,7 +109,14 @@ impl Service {
     async fn compare(&self, caller: &Caller, until: Instant) -> Result<Convergence, ServiceError> {
         // A member that comes or goes during the comparison may have had no part in it.
         let mut absent = self.absent_members().await;
-        let converged = self.cluster.converged(until - Instant::now()).await;
+        let corrections = self.idempotency.corrections();
+        let mut converged = self.cluster.converged(until - Instant::now()).await;
+        // The nodes may have agreed on a sum that still has a request twice.
+        let round = self.idempotency.round(&self.store, BTreeMap::new(), 0);
+        if converged.is_ok() && round.await.is_ok() && self.idempotency.corrections() > corrections
+        {
+            converged = self.cluster.converged(until - Instant::now()).await;
+        }
         if converged.as_ref().is_err_and(Vec::is_empty) {
             let just_met = || "this node has only just met its cluster".to_owned();
             return Err(ServiceError::NotConverged(
@@ -225,6 +232,7 @@ impl Service {
         self.measure_sharding(out);
         self.confirmations.measure(out);
         self.hints.measure(out, self.now_ms());
+        self.idempotency.measure(out);
         self.router.counts.measure(out);
         if let Some(leases) = &self.lease_hook {
             leases.measure(out);

@@ -311,9 +311,6 @@ impl From<InvalidMessage> for ServiceError {
 impl From<CounterError> for ServiceError {
     fn from(error: CounterError) -> Self {
         let field = match error {
-            CounterError::KeyReused
-            | CounterError::TooManyRequests
-            | CounterError::ForgottenRequest => IDEMPOTENCY_KEY,
             CounterError::TooManyTallies | CounterError::TooManyDeletedTallies => "writer",
             _ => "by",
         };

@@ -22,6 +22,7 @@ mod fair_semaphore;
 mod features;
 mod fencing;
 mod hints;
+mod idempotency;
 mod limits;
 mod live;
 mod long_read;
@@ -71,6 +72,7 @@ pub use grapevine_positions::{
     ChangesRead, Checkpoints, CutView, PositionError, Positions, RequiredWrites, TombstoneRetention,
 };
 pub use hints::{HintFileError, Hints};
+pub use idempotency::{IdempotencyKeys, RecordPlan, StableVectors};
 pub use live::events::{ChangeItem, Changes, Event};
 pub use live::feed::{Feed, ListenerPermit};
 pub use live::filter::{Filter, Selection};

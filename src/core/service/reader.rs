@@ -97,7 +97,10 @@ impl Reader {
 
     /// Returns a counter. One that was never changed stands at 0.
     pub fn counter(&self, id: &EntityId) -> Result<Counter, ServiceError> {
-        Ok(to_api::counter(id.key(), &self.entity(id)?))
+        Ok(to_api::counter(
+            id.key(),
+            &PnCounter::new(&self.entity(id)?, self.now_ms),
+        ))
     }
 
     /// Lists counters.
@@ -106,10 +109,11 @@ impl Reader {
         request: PageRequest,
         render: impl Fn(&Counter) -> Result<Vec<u8>, ServiceError> + Send + 'static,
     ) -> Result<Page, ServiceError> {
-        self.list(Collection::Counters, request, move |_, id, entity| {
-            let counter = entity
-                .is_visible()
-                .then(|| to_api::counter(id.key(), entity));
+        self.list(Collection::Counters, request, move |reader, id, entity| {
+            let counter = PnCounter::new(entity, reader.now_ms);
+            let counter = counter
+                .exists()
+                .then(|| to_api::counter(id.key(), &counter));
             counter.as_ref().map(&render).transpose()
         })
         .await
@@ -118,7 +122,7 @@ impl Reader {
     /// Returns the external counts of a counter, in the order of their writers.
     pub fn tallies(&self, id: &EntityId) -> Result<Vec<Tally>, ServiceError> {
         let entity = self.entity(id)?;
-        Ok(PnCounter::new(&entity)
+        Ok(PnCounter::new(&entity, self.now_ms)
             .tallies()
             .map(to_api::tally)
             .collect())
@@ -127,6 +131,8 @@ impl Reader {
     /// Returns the external count of a writer, if it has sent one.
     pub fn tally(&self, id: &EntityId, writer: &str) -> Result<Option<Tally>, ServiceError> {
         let entity = self.entity(id)?;
-        Ok(PnCounter::new(&entity).tally(writer).map(to_api::tally))
+        Ok(PnCounter::new(&entity, self.now_ms)
+            .tally(writer)
+            .map(to_api::tally))
     }
 }

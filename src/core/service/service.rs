@@ -21,8 +21,8 @@ use tokio::sync::{RwLock, RwLockReadGuard};
 use tokio_util::sync::CancellationToken;
 
 use crate::{
-    Caller, Checkpoints, Feature, Features, Feed, Hints, RequestSource, ServiceError,
-    TombstoneRetention,
+    Caller, Checkpoints, Feature, Features, Feed, Hints, IdempotencyKeys, RequestSource,
+    ServiceError, TombstoneRetention,
     access::{Principal, Refusal},
     access_control::AccessControl,
     audit,
@@ -86,6 +86,8 @@ pub struct ServiceOptions {
     pub write_concern_timeout: Duration,
     /// The hints of the node. The default stores none.
     pub hints: Hints,
+    /// The idempotency keys of counters.
+    pub idempotency: IdempotencyKeys,
 }
 
 impl Default for ServiceOptions {
@@ -115,6 +117,10 @@ impl From<&NodeConfig> for ServiceOptions {
             write_concern: config.write_concern,
             write_concern_timeout: Duration::from_millis(config.write_concern_timeout_ms),
             hints: Hints::default(),
+            idempotency: IdempotencyKeys::new(
+                config.idempotency_keys_s,
+                config.idempotency_keys_mib,
+            ),
         }
     }
 }
@@ -144,6 +150,7 @@ pub struct Service {
     pub(crate) confirmations: Confirmations,
     /// The writes that wait for a replica.
     pub(crate) hints: Hints,
+    pub(crate) idempotency: Arc<IdempotencyKeys>,
     /// The leases, if the program keeps any.
     pub(super) lease_hook: Option<Arc<dyn LeaseHook>>,
     /// The clock for the ids of messages that are posted on this node.
@@ -182,6 +189,7 @@ impl Service {
             ),
             confirmations: Confirmations::new(options.write_concern, options.write_concern_timeout),
             hints: options.hints,
+            idempotency: Arc::new(options.idempotency),
             checkpoints,
             access,
             settings: Settings {
@@ -219,6 +227,12 @@ impl Service {
     #[must_use]
     pub const fn checkpoints(&self) -> &Arc<Checkpoints> {
         &self.checkpoints
+    }
+
+    /// Returns the idempotency keys of counters. The node runs their rounds.
+    #[must_use]
+    pub const fn idempotency_keys(&self) -> &Arc<IdempotencyKeys> {
+        &self.idempotency
     }
 
     /// Returns the time on the clock of the node, in milliseconds since 1970.

@@ -1,13 +1,17 @@
 //! Converts values of the data model into the types of the API.
 
 use grapevine_api::{Counter, Message, Tally, TopicSettings, WinningEdit};
-use grapevine_crdt::{Entity, TallyCount};
+use grapevine_crdt::{PnCounter, TallyCount, Timestamp};
 use grapevine_model::{self as model, MessageDraft, MessageId, Retention, Topic, rfc3339};
 
-pub(crate) fn counter(name: &str, entity: &Entity) -> Counter {
+pub(crate) fn counter(name: &str, counter: &PnCounter<'_>) -> Counter {
     Counter {
         name: name.to_owned(),
-        value: model::counter::value(entity),
+        value: counter.value(),
+        expires_at: counter
+            .expires_ms()
+            .map(Timestamp::from_unix_ms)
+            .map(rfc3339),
     }
 }
 
@@ -15,7 +19,7 @@ pub(crate) fn tally(tally: TallyCount<'_>) -> Tally {
     Tally {
         writer: tally.writer.to_owned(),
         value: tally.count,
-        counted: tally.counted(),
+        counted: tally.counted,
     }
 }
 

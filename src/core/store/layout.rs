@@ -4,10 +4,10 @@
 use std::{collections::BTreeMap, ops::Range};
 
 use bytes::Bytes;
-use grapevine_crdt::{Dot, Entity, ReplicaId, Seq, Timestamp};
+use grapevine_crdt::{Cell, Dot, Entity, FieldKey, ReplicaId, Seq, Timestamp};
 use grapevine_model::{
-    Collection, EntityId, Generations, GroupSize, PartitionId, Partitioning, generations,
-    short_hash, shorten,
+    Collection, Deletions, EntityId, Generations, GroupSize, PartitionId, Partitioning,
+    generations, short_hash, shorten,
 };
 use grapevine_util::codec;
 use serde::{Serialize, de::DeserializeOwned};
@@ -274,7 +274,7 @@ pub(super) fn hash_and_encode(id: &EntityId, entity: &Entity) -> Result<(u128, B
     let fence = append(&mut row, &entity.fence())?;
     input.extend_from_slice(&row[fence]);
     append(&mut row, &entity.fields().len())?;
-    let mut digested = entity.digested().map(|(_, cell)| cell).peekable();
+    let mut digested = digested(id, entity).map(|(_, cell)| cell).peekable();
     let is_visible = digested.peek().is_some();
     for (key, field) in entity.fields() {
         let key = append(&mut row, key)?;
@@ -389,9 +389,18 @@ pub fn entity_hash(id: &EntityId, entity: &Entity) -> Result<u128, StoreError> {
     let mut any = false;
     codec::encode_into(id, &mut bytes)?;
     codec::encode_into(&entity.fence(), &mut bytes)?;
-    for (key, cell) in entity.digested() {
+    for (key, cell) in digested(id, entity) {
         any = true;
         codec::encode_into(&(key, cell), &mut bytes)?;
     }
     Ok(if any { short_hash(&bytes) } else { 0 })
+}
+
+/// Returns the cells that the digest covers.
+fn digested<'a>(
+    id: &EntityId,
+    entity: &'a Entity,
+) -> impl Iterator<Item = (&'a FieldKey, &'a Cell)> {
+    let is_compared = id.collection().rules().deletions != Deletions::Local;
+    entity.digested().take_while(move |_| is_compared)
 }

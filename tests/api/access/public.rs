@@ -132,13 +132,13 @@ async fn a_ticket_opens_live_streams_on_every_node_and_nothing_else() {
 }
 
 #[tokio::test]
-async fn a_batch_that_is_repeated_with_more_rights_counts_once() {
+async fn the_key_of_a_batch_belongs_to_its_token() {
     let world = World::set(|_| {}).await;
     let admin = world.first().await;
     let page = world.limited(&admin, "add", "counters", "visits").await;
     let count =
         |by| json!({"collection": "counters", "op": "increment", "key": "visits", "by": by});
-    for token in [&page, &admin] {
+    for token in [&page, &admin, &page, &admin] {
         let batch = world
             .request(0, token, "POST", "/v1/batch")
             .header("idempotency-key", "one");
@@ -149,6 +149,6 @@ async fn a_batch_that_is_repeated_with_more_rights_counts_once() {
         .await;
     }
     let read = send(world.request(0, &admin, "GET", "/v1/counters/visits")).await;
-    assert_eq!(expect(read, 200).await["value"], 6);
+    assert_eq!(expect(read, 200).await["value"], 1 + 6);
     world.close().await;
 }

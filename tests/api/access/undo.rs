@@ -128,7 +128,7 @@ async fn an_admin_releases_a_lease_and_unbinds_its_keys_for_every_protocol() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn an_admin_purges_external_counts_full_slots_and_idempotency_keys() {
+async fn an_admin_purges_external_counts_and_idempotency_keys() {
     let (world, admin, writer) = start().await;
     let tally = |value: u64| {
         world.call(
@@ -154,7 +154,7 @@ async fn an_admin_purges_external_counts_full_slots_and_idempotency_keys() {
     world
         .call(&admin, "DELETE /v1/counters/sold", Value::Null, 204)
         .await;
-    expect(count("order-2", 1).await, 409).await;
+    expect(count("order-1", 2).await, 409).await;
 
     world
         .call(&admin, "POST /v1/counters/sold/purge", Value::Null, 204)

@@ -29,6 +29,7 @@ pub(super) enum Request {
     PutText(Name, u64),
     Set(Name),
     Add(Name),
+    AddOnce(i64),
     Remove(Name),
     Delete,
     Expire(u64),
@@ -50,6 +51,8 @@ pub(super) enum Step {
     Rejoin(usize, RejoinCause),
     CleanUp(usize),
     CollectGarbage(usize),
+    /// The idempotency keys that all members have expire on one node.
+    ForgetKeys(usize),
     /// The offline client reads the key, with its version or without, and makes edits.
     EditOffline(usize, bool, Vec<Request>),
     /// The offline client sends its edits.
@@ -100,6 +103,11 @@ impl Cluster {
             self.now_ms += 10;
             self.steps.push(step.clone());
             self.step(step);
+            if self.history.data_type == DataType::Counter {
+                for node in &mut self.nodes {
+                    node.correct(VersionVector::default());
+                }
+            }
             if !self.is_beyond_limits {
                 self.check();
             }
@@ -151,6 +159,11 @@ impl Cluster {
                 if let Some(stable) = self.stable(node).filter(|_| !remembers) {
                     self.has_forgotten |= self.has_evicted();
                     self.nodes[node].collect_garbage(stable);
+                }
+            }
+            Step::ForgetKeys(node) => {
+                if let Some(stable) = self.stable(node).filter(|_| !self.has_evicted()) {
+                    self.nodes[node].correct(stable);
                 }
             }
             Step::EditOffline(node, has_version, ref requests) => {
@@ -255,6 +268,7 @@ impl Cluster {
             }
             (Request::Set(name), _) => Operation::Set(name, number),
             (Request::Add(name), _) => Operation::Add(name, serial.pow(2) * (serial % 3 * 2 - 1)),
+            (Request::AddOnce(by), _) => Operation::AddOnce(by),
             (Request::Remove(name), _) => Operation::Remove(name),
             (Request::Delete, _) => Operation::Delete,
             (Request::Expire(ttl_ms), _) => Operation::Expire(deadline(ttl_ms)),
@@ -274,6 +288,17 @@ impl Cluster {
         if self.is_behind(index) || (self.history.data_type == DataType::Contact && has_no_target) {
             return;
         }
+        let is_same = |event: &usize| self.history.events[*event].operation == operation;
+        let is_retry =
+            matches!(request, Request::AddOnce(_)) && self.nodes[index].known.iter().any(is_same);
+        if is_retry
+            && self
+                .steps
+                .iter()
+                .any(|it| matches!(it, Step::ForgetKeys(_)))
+        {
+            return;
+        }
         let adds_to_text = matches!(request, Request::Add(name) if value(name).is_some_and(|it| it.parse::<i64>().is_err()));
         let node = &mut self.nodes[index];
         self.is_beyond_limits |= !node.vector().includes(&self.rewrites);
@@ -283,7 +308,7 @@ impl Cluster {
             "{:?}",
             self.steps
         );
-        if !adds_to_text {
+        if !adds_to_text && !is_retry {
             let timestamp = node.batch.state().clock().as_u64();
             let observed = node.known.clone();
             node.known.insert(self.history.events.len());
@@ -380,6 +405,16 @@ impl Cluster {
                 observed: client.observed.clone(),
                 offline: Some((node.known.clone(), has_version)),
             };
+            // An offline count is a count at the time of its arrival.
+            let event = match data_type {
+                DataType::Counter => Event {
+                    now_ms: event.arrival_ms,
+                    observed: node.known.clone(),
+                    offline: None,
+                    ..event
+                },
+                _ => event,
+            };
             node.known.insert(self.history.events.len());
             client.observed.insert(self.history.events.len());
             self.history.push(&event);
@@ -414,6 +449,6 @@ fn offline_json(data_type: DataType, operation: &Operation) -> Value {
         (_, Operation::Add(_, by @ 0..)) => json!({"op": "increment", "by": by}),
         (_, Operation::Add(_, by)) => json!({"op": "decrement", "by": -by}),
         (_, Operation::Delete) => json!({"op": "remove"}),
-        (_, Operation::Expire(_)) => panic!("no offline edit changes a lifetime"),
+        (_, Operation::Expire(_) | Operation::AddOnce(_)) => panic!("this is no offline edit"),
     }
 }

@@ -9,7 +9,7 @@ use proptest::{collection::vec, prelude::*, sample::select};
 use super::{
     cluster::{
         Cluster, LONG_MS,
-        Request::{self, Add, Delete, Expire, Put, PutText, Remove, Set},
+        Request::{self, Add, AddOnce, Delete, Expire, Put, PutText, Remove, Set},
         SHORT_MS, Step,
     },
     node::{KEY, NAMES, Protocol},
@@ -51,7 +51,7 @@ fn requests(data_type: DataType) -> Vec<Request> {
             Expire(SHORT_MS),
             Expire(NEVER),
         ],
-        DataType::Counter => vec![Add(""), Remove(""), Delete],
+        DataType::Counter => vec![Add(""), Remove(""), Delete, Expire(SHORT_MS)],
         DataType::Contact => vec![Put(P, NEVER), Set(P), Remove(P), Delete],
     }
 }
@@ -143,7 +143,7 @@ fn random_step(data_type: DataType) -> impl Strategy<Value = Step> {
             vec![Set(P), Set(Q), Remove(Q), Expire(LONG_MS)],
             vec![Set(Q), Set(P), Remove(P)],
         ),
-        DataType::Counter => (vec![Add("")], vec![Add("")]),
+        DataType::Counter => (vec![Add(""), Expire(LONG_MS), Expire(NEVER)], vec![Add("")]),
         DataType::Contact => (vec![Set(Q), Remove(Q)], vec![]),
     };
     let pairs = offline
@@ -210,9 +210,7 @@ fn check_random_history(data_type: DataType, steps: &[Step]) {
         // The deadlines of a set are removed one step after its members.
         cluster.run(&[Step::Sync, Step::CleanUp(1)]);
     }
-    if data_type != DataType::Counter {
-        check_collected(&mut cluster);
-    }
+    check_collected(&mut cluster);
 }
 
 macro_rules! histories {
@@ -250,6 +248,30 @@ histories! {
     sets: DataType::Set,
     counters: DataType::Counter,
     contacts: DataType::Contact
+}
+
+/// Returns a step of a counter without a lifetime, to which a few requests are sent many times.
+fn retrying_step() -> impl Strategy<Value = Step> {
+    let other = random_step(DataType::Counter);
+    prop_oneof![
+        8 => other.prop_filter("no lifetime", |it| !matches!(it, Step::Run(_, Expire(_), _))),
+        5 => (0..3_usize, 0..3_i64).prop_map(|(node, key)| run(node, AddOnce(key))),
+        2 => (0..3_usize).prop_map(Step::ForgetKeys),
+    ]
+}
+
+proptest! {
+    #[test]
+    fn a_repeated_count_counts_once_between_resets_and_deletions(mut steps in vec(retrying_step(), 0..80)) {
+        // The clients go on to new requests, in both directions.
+        for (step, index) in steps.iter_mut().zip(0_i64..) {
+            if let Step::Run(_, AddOnce(key), _) = step {
+                *key = (-3_i64).pow(u32::try_from(*key + index / 8).expect("few steps"));
+            }
+        }
+        steps.extend([Step::Sync, Step::Sync]);
+        check_random_history(DataType::Counter, &steps);
+    }
 }
 
 /// The absent node counts once in the first window, and never learns the deadline of that window.

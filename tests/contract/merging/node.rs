@@ -1,6 +1,7 @@
 //! A node in memory: the real commands on the real storage kernel, without threads or a disk.
 
 use std::{
+    collections::BTreeMap,
     convert::Infallible,
     sync::{Arc, LazyLock},
 };
@@ -8,15 +9,15 @@ use std::{
 use grapevine_contacts::{
     ContactCommand, ContactDraft, SCHEMA, conflicts::conflicts, read_contact,
 };
-use grapevine_crdt::{Entity, OrMap, ReplicaId, VersionVector};
+use grapevine_crdt::{Entity, OrMap, PnCounter, Rank, ReplicaId, VersionVector};
 use grapevine_model::{
-    Claim, Collection, Direction, EntityId, Op, RejoinBuilder, RejoinCause, counter, kv::KeyValue,
-    map::Map, set::SetKey,
+    Claim, Collection, Direction, EntityId, Op, RejoinBuilder, RejoinCause, kv::KeyValue, map::Map,
+    set::SetKey,
 };
 use grapevine_redis::keyspace::{ExpiryCondition, KeyOperation, KeyReply, KeysCommand, KeysReply};
 use grapevine_service::{
-    Command, CommitContext, CounterCommand, Features, KvCommand, MapCommand, Reply, RequestContext,
-    ServiceError, SetCleanUp, SetCommand, Write, cbor, read_set,
+    Command, CommitContext, CounterCommand, Features, KvCommand, MapCommand, RecordPlan, Reply,
+    RequestContext, ServiceError, SetCleanUp, SetCommand, Write, cbor, read_set,
 };
 use grapevine_store::{
     BatchWriter, DeltaBudget, Snapshot, Store, StoreOptions, WriteBatch, read_delta, read_state,
@@ -241,11 +242,34 @@ impl Node {
             return *self.vector() != before;
         }
         let written = self.batch.write(&self.id(""), replica, before_ms, |edit| {
-            Ok::<_, Infallible>(
-                OrMap::new(edit.entity).clean_up(stable, before_ms, edit.dot, edit.time),
-            )
+            Ok::<_, Infallible>(if self.data_type == DataType::Counter {
+                PnCounter::new(edit.entity, before_ms).clean_up(stable, 0, edit.dot, edit.time)
+            } else {
+                OrMap::new(edit.entity).clean_up(stable, before_ms, edit.dot, edit.time)
+            })
         });
         matches!(written.expect("the row is valid"), Ok(Some(_)))
+    }
+
+    /// Corrects the counter, and deletes the idempotency records that are `stable`.
+    pub(super) fn correct(&mut self, stable: VersionVector) {
+        let (state, stable) = (
+            self.batch.state().clone(),
+            [(self.id("").partition(), stable)].into(),
+        );
+        let plan = RecordPlan::new((&self.batch, &state), &stable, u64::MAX, &BTreeMap::new());
+        let mut plan = plan.expect("the rows are valid");
+        for (id, mut correction) in plan.corrections(&self.batch, &state) {
+            let replica = ReplicaId::from_bytes([self.replica; 16]);
+            let written = self.batch.write(&id, replica, 0, |edit| {
+                (correction.cell.dot, correction.cell.rank) = (edit.dot, Rank::at(edit.time));
+                Ok::<_, Infallible>(vec![correction])
+            });
+            assert!(written.is_ok());
+        }
+        for op in plan.deletions(&state) {
+            assert!(self.batch.apply(op, state.clock()).is_ok());
+        }
     }
 
     pub(super) fn collect_garbage(&mut self, stable: VersionVector) {
@@ -299,8 +323,11 @@ impl Node {
                 visible.deadline = state.expires_ms();
             }
             DataType::Counter => {
-                let counter = entity.is_visible().then(|| counter::value(&entity))?;
-                visible.values.insert(String::new(), counter.to_string());
+                let counter = Some(PnCounter::new(&entity, now_ms)).filter(PnCounter::exists)?;
+                visible.deadline = counter.expires_ms();
+                visible
+                    .values
+                    .insert(String::new(), counter.value().to_string());
             }
             DataType::Contact => {
                 let contact = json!(read_contact(KEY, &entity)?);
@@ -365,7 +392,10 @@ fn http_command(data_type: DataType, operation: &Operation) -> Option<Command> {
         (DataType::Set, Operation::Remove(name)) => {
             SetCommand::Remove(set_key(), vec![name.into()]).into()
         }
-        (DataType::Counter, Operation::Add(_, by)) => {
+        (DataType::Counter, Operation::Expire(deadline)) => {
+            CounterCommand::Expire(expires_ms(deadline)).into()
+        }
+        (DataType::Counter, Operation::Add(_, by) | Operation::AddOnce(by)) => {
             let direction = if by < 0 {
                 Direction::Decrement
             } else {
@@ -374,7 +404,8 @@ fn http_command(data_type: DataType, operation: &Operation) -> Option<Command> {
             CounterCommand::Count {
                 direction,
                 by: by.unsigned_abs(),
-                key: None,
+                key: matches!(operation, Operation::AddOnce(_)).then(|| [by.to_le_bytes()[0]; 14]),
+                expires_ms: None,
             }
             .into()
         }

@@ -32,6 +32,8 @@ pub(super) enum Operation {
     Put(Vec<(Name, String)>, u64),
     Set(Name, String),
     Add(Name, i64),
+    /// Adds to a counter. The amount is also the idempotency key.
+    AddOnce(i64),
     /// Removes a field or a member, or resets a counter.
     Remove(Name),
     Delete,
@@ -137,7 +139,10 @@ impl History {
         };
         if joined.is_none()
             && arrived.is_none()
-            && matches!(event.operation, Operation::Set(..) | Operation::Add(..))
+            && matches!(
+                event.operation,
+                Operation::Set(..) | Operation::Add(..) | Operation::AddOnce(_)
+            )
         {
             let observed = self
                 .writes
@@ -160,7 +165,14 @@ impl History {
                 self.writes.push(write(name, Some(value), 0, generation));
             }
             Operation::Add(name, by) => self.writes.push(write(name, None, *by, generation)),
-            Operation::Remove(name) => self.cancel(id, Some(name)),
+            Operation::AddOnce(by) => self.writes.push(write("", None, *by, generation)),
+            Operation::Remove(name) => {
+                self.cancel(id, Some(name));
+                if self.data_type == DataType::Counter && joined.is_some() {
+                    self.writes
+                        .push(write(name, Some(&"0".to_owned()), 0, generation));
+                }
+            }
             Operation::Delete => self.cancel(id, None),
             Operation::Expire(deadline) => {
                 self.renewals
@@ -248,16 +260,7 @@ impl History {
     pub(super) fn visible(&self, known: &EventSet, now_ms: u64) -> Option<Visible> {
         let visible = self.live_data(known, now_ms);
         match self.data_type {
-            DataType::KeyValue | DataType::Map | DataType::Set => visible,
-            DataType::Counter => self
-                .outlives_deletes(known, |it| matches!(it, Operation::Add(..)))
-                .then(|| {
-                    let values = [(String::new(), "0".to_owned())].into();
-                    visible.unwrap_or(Visible {
-                        values,
-                        ..Visible::default()
-                    })
-                }),
+            DataType::KeyValue | DataType::Map | DataType::Set | DataType::Counter => visible,
             DataType::Contact => self
                 .outlives_deletes(known, |it| *it != Operation::Delete)
                 .then(|| self.contact(known)),
@@ -284,7 +287,8 @@ impl History {
             visible
                 .conflicts
                 .extend(conflicts.map(|value| (name.to_owned(), value)));
-            let sum: i64 = writes.iter().map(|write| write.increment).sum();
+            let counted = writes.iter().filter(|it| !self.is_duplicate(it, known));
+            let sum: i64 = counted.map(|write| write.increment).sum();
             let value = latest
                 .parse()
                 .map_or(latest, |number: i64| (number + sum).to_string());
@@ -293,7 +297,18 @@ impl History {
         Some(visible)
     }
 
-    /// A counter or a contact exists while it has an edit that no delete had observed.
+    /// A request with a key counts once, or not at all if any of its counts is cancelled.
+    fn is_duplicate(&self, write: &Write, known: &EventSet) -> bool {
+        let request = &self.events[write.event].operation;
+        let mut counts = self
+            .writes
+            .iter()
+            .filter(|it| known.contains(&it.event) && self.events[it.event].operation == *request);
+        matches!(request, Operation::AddOnce(_))
+            && counts.any(|it| it.event < write.event || !it.cancelled_by.is_disjoint(known))
+    }
+
+    /// A contact exists while it has an edit that no delete had observed.
     fn outlives_deletes(&self, known: &EventSet, is_edit: impl Fn(&Operation) -> bool) -> bool {
         let deletes = self.matching(known, |it| *it == Operation::Delete);
         self.matching(known, is_edit)

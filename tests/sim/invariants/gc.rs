@@ -51,7 +51,7 @@ fn check_entity(
     }
     let keeps_fence = after.fence().is_some() && after.cells().count() == 1;
     let is_counter = id.collection() == Collection::Counters;
-    let value = |entity| PnCounter::new(entity).value();
+    let value = |entity| PnCounter::new(entity, 0).value();
     if is_counter && value(before) != value(after) {
         return Err(format!(
             "{gone:?} were collected, and the value changed from {} to {}",
@@ -59,7 +59,7 @@ fn check_entity(
             value(after)
         ));
     }
-    if !before.is_visible() && !after.is_empty() && !keeps_fence && !is_counter {
+    if !before.is_visible() && !after.is_empty() && !keeps_fence {
         return Err(format!(
             "{gone:?} of a hidden entity were collected, and other cells were not"
         ));

@@ -130,9 +130,11 @@ fn check_once(world: &World, decided: &DecidedEdit) -> Result<(), String> {
         let mut clearings = clearings.filter(|(key, _)| matches!(key, FieldKey::Clearing(_)));
         clearings.any(|(_, cell)| matches!(&cell.value, Value::Dots(dots) if dots.covers(dot)))
     };
-    let known = dots
-        .iter()
-        .find(|dot| decided.vector.covers(**dot) && !is_cleared(**dot));
+    // The record of a count is the next write of its replica.
+    let record = u64::from(decided.incoming.count.is_some());
+    let known = dots.iter().find(|dot| {
+        decided.vector.get(dot.replica).get() >= dot.seq.get() + record && !is_cleared(**dot)
+    });
     match known {
         Some(dot) if !decided.cells.is_empty() => Err(format!(
             "the edit was already applied as {dot:?}, which this node knows"

@@ -36,7 +36,7 @@ pub(crate) fn check(world: &World, observed: &Observation<'_>) -> Result<(), Str
 
 fn check_contents(stored: &PartitionContents, rejoin: &Rejoin) -> Result<(), String> {
     for (id, entity) in &stored.entities {
-        if id.collection() == Collection::Counters {
+        if id.collection() == Collection::IdempotencyKeys {
             continue;
         }
         let theirs = rejoin.stored.iter().find(|(stored, _)| stored == id);

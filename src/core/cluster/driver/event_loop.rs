@@ -184,6 +184,9 @@ impl EventLoop {
             self.step(Event::Poll(number), None);
         }
         self.step(Event::Tick, None);
+        if let Some(stable) = self.engine.take_stable() {
+            self.shared.stable.send_replace(stable);
+        }
         if self.stalls_checked.elapsed() >= STALL_CHECK_PERIOD {
             self.stalls_checked = Instant::now();
             self.warn_of_stalls();

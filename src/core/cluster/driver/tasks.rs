@@ -83,9 +83,6 @@ async fn run(shared: Arc<Shared>, mut waiting: mpsc::Receiver<Task>, done: mpsc:
             None => return,
             Some(Task::Collect { partition, stable }) => {
                 let collected = collect(&shared, partition, &stable, &mut collected_to).await;
-                shared
-                    .stable
-                    .send_modify(|all| _ = all.insert(partition, stable));
                 if let Err(error) = &collected {
                     shared.warn(&format!("cannot collect partition {partition}: {error}"));
                 }

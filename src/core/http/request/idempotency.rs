@@ -4,7 +4,6 @@
 //! creates the same entity. A request that counts gets a name that is a hash of the key.
 
 use axum::http::HeaderMap;
-use grapevine_crdt::Timestamp;
 use grapevine_model::{Collection, CountKey};
 use uuid::Uuid;
 
@@ -15,9 +14,6 @@ const HEADER: &str = "idempotency-key";
 pub(crate) const FIELD: &str = "Idempotency-Key";
 /// What a client is told that sends a key with a count of a number.
 pub(crate) const NO_KEYS_OF_NUMBERS: &str = "a number knows no idempotency keys: count with a counter, or guard the request with `If-Match`";
-/// For how long after its making a UUID can be used as the key of a count, in milliseconds.
-/// Counters with few keys accept it for longer.
-const REPEATABLE_FOR_MS: u64 = 10 * 60 * 1_000;
 /// The maximum number of characters in a key.
 const MAX_IDEMPOTENCY_KEY_CHARS: usize = 255;
 
@@ -49,23 +45,9 @@ pub(crate) fn refuse(headers: &HeaderMap, detail: &str) -> Result<(), Problem> {
     Ok(())
 }
 
-/// Returns what a counter remembers of the idempotency key `key`. It is the same for every counter.
-///
-/// A UUID of version 7 contains the time at which it was made. So every node can refuse it when it
-/// is old, and counters may forget it. They must remember all other keys for ever. For a write of a
-/// batch, `#` and its index follow the UUID.
+/// Returns the digest of the idempotency key of a count.
 pub(crate) fn count_key(key: &str) -> CountKey {
-    let (id, _) = key.split_once('#').unwrap_or((key, ""));
-    let id = Uuid::try_parse(id).ok();
-    let uuid_v7 = id.filter(|id| id.get_version_num() == 7);
-    let until = uuid_v7.map_or(Timestamp::MAX, |id| {
-        let created_ms = u64::try_from(id.as_u128() >> 80).expect("48 bits are left");
-        Timestamp::from_unix_ms(created_ms.saturating_add(REPEATABLE_FOR_MS))
-    });
-    CountKey {
-        name: digest("grapevine 2026 counted request", &[key]),
-        until,
-    }
+    digest("grapevine 2026 counted request", &[key])
 }
 
 /// Returns the digest of a request that posts to `topic` with the idempotency key `key`.

@@ -8,11 +8,7 @@ use std::collections::{BTreeSet, VecDeque};
 
 use grapevine_model::{EditOutcome, PartitionId, PartitionSet, Role};
 
-use super::{
-    CommitContext, CommitResult, Outcome, Replies, Reply, RequestContext, Write,
-    joined::{authorize_and_join, reply_to_all},
-    run_all,
-};
+use super::{CommitContext, CommitResult, Outcome, Replies, Reply, RequestContext, Write, run_all};
 use crate::{
     Caller, Coordinator, RequiredWrites, Service, ServiceError, Session, Writes, audit::AuditEntry,
     sharding::Commits,
@@ -40,8 +36,7 @@ impl Service {
     /// Makes many writes in one durable commit. They run in order, and each sees the changes of
     /// those before it. A write that fails changes nothing and does not stop the others. If a write
     /// could not be parsed, `writes` has its error instead. Returns the replies in the same order,
-    /// and the new session token. Counts with idempotency keys that follow each other on one
-    /// counter are one write.
+    /// and the new session token.
     pub async fn write_all(
         &self,
         caller: &Caller,
@@ -50,13 +45,13 @@ impl Service {
     ) -> Result<(Replies, String), ServiceError> {
         caller.require(Role::Add)?;
         let _writing = self.begin_writing()?;
-        let (mut writes, joined) = authorize_and_join(writes, caller);
+        let mut writes: WriteList = writes.into_iter().map(|it| authorize(it, caller)).collect();
         let partitions = writes.iter().flatten().flat_map(Write::partitions);
         let partitions: BTreeSet<PartitionId> = partitions.collect();
         if partitions.is_empty() {
             let refused = writes.into_iter().filter_map(Result::err).map(Err);
             return Ok((
-                reply_to_all(refused.collect(), &joined),
+                refused.collect(),
                 self.token_after(session, Writes::default()),
             ));
         }
@@ -82,7 +77,6 @@ impl Service {
         let mut all_written = Writes::default();
         let mut replies = take_replies(result.replies, &mut all_written).collect();
         self.store_hints(caller, hints, &mut replies).await;
-        let replies = reply_to_all(replies, &joined);
         Ok((replies, self.token_after(session, all_written)))
     }
 
@@ -296,7 +290,7 @@ impl Service {
         let request = RequestContext {
             now_ms: self.clock.unix_ms(),
             region: self.settings.region.clone(),
-            writer: caller.writer(),
+            idempotency: self.idempotency.clone(),
             only: caller.limit().map(|limit| limit.collection),
             grant: caller.grant().cloned(),
             others: None,

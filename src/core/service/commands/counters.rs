@@ -1,16 +1,15 @@
 //! Changes of counters.
 
-use grapevine_api::Counter;
-use grapevine_crdt::{CounterError, Entity, KeyedCount, LwwMap, PnCounter, RequestKey, Timestamp};
-use grapevine_model::{CountKey, Direction, EntityId, counter};
+use grapevine_crdt::{CounterError, Entity, FieldCell, OrMap, PnCounter};
+use grapevine_model::{CountKey, Direction, EntityId, merged};
+use grapevine_store::Edit;
 use serde::{Deserialize, Serialize};
 
-use super::{Reply, Writer};
+use super::{
+    Reply, Writer,
+    keyed_count::{KeyScope, KeyedCount},
+};
 use crate::{Preconditions, ServiceError, Tag, to_api};
-
-/// A key that would be good for longer than this comes from a wrong clock. It takes a slot of the
-/// keys that stay for ever.
-const MAX_KEY_LIFETIME_MS: u64 = 60 * 60 * 1_000;
 
 /// A change of a counter.
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -24,7 +23,11 @@ pub enum CounterCommand {
         /// The idempotency key of the request, if it has one. Repeating such a request does not
         /// count again.
         key: Option<CountKey>,
+        /// The new deadline of the counter (milliseconds since 1970). `None` keeps the old one.
+        expires_ms: Option<u64>,
     },
+    /// Sets the deadline of the counter, or removes it.
+    Expire(Option<u64>),
     /// Sets the counter to 0. Counts that this node has not seen stay.
     Reset,
     /// Resets the counter and hides it until somebody counts again.
@@ -45,6 +48,7 @@ impl CounterCommand {
     pub(super) const fn name(&self) -> &'static str {
         match self {
             Self::Count { .. } => "counters count",
+            Self::Expire(_) => "counters expire",
             Self::Reset => "counters reset",
             Self::Delete => "counters delete",
             Self::Purge => "counters purge",
@@ -60,6 +64,7 @@ impl CounterCommand {
             Self::Count {
                 direction: Direction::Increment,
                 by: 1,
+                expires_ms: None,
                 ..
             }
         )
@@ -71,74 +76,103 @@ impl CounterCommand {
         preconditions: &Preconditions,
         writer: &mut Writer<'_, '_>,
     ) -> Result<Reply, ServiceError> {
-        if matches!(self, Self::Purge) {
-            writer.replace(id, writer.context.now_ms, &mut |edit| {
-                preconditions.check_write(|| tag(id, edit.entity))?;
-                Ok(LwwMap::new(&Entity::default()).remove(edit.dot))
-            })?;
-            return Ok(Reply::Deleted);
-        }
-        let token = writer.context.writer;
-        writer.write(id, |edit| {
-            let (entity, dot) = (edit.entity, edit.dot);
-            let cells = match self {
-                Self::RaiseTally { writer, value } => {
-                    preconditions.check_write(|| {
-                        let tally = PnCounter::new(entity).tally(&writer).map(to_api::tally);
-                        tally.as_ref().map(Tag::from_json).transpose()
-                    })?;
-                    let raised = counter::raise_tally(entity, &writer, value, dot);
-                    let (cells, tally) = raised.map_err(|error| match error {
-                        CounterError::OutOfRange => {
-                            ServiceError::conflict(Some("value"), error.to_string())
-                        }
-                        error => error.into(),
-                    })?;
-                    return Ok((cells, Reply::Tally(to_api::tally(tally))));
+        let now_ms = writer.context.now_ms;
+        let check = |entity: &Entity| {
+            // A counter that does not exist has a tag too: it stands at 0.
+            let tag =
+                || Tag::from_json(&to_api::counter(id.key(), &PnCounter::new(entity, now_ms)));
+            preconditions.check_write(|| tag().map(Some))
+        };
+        let change = |writer: &mut Writer<'_, '_>, cells: &CounterEdit<'_>| {
+            writer.write(id, |edit| {
+                check(edit.entity)?;
+                let cells = cells(&PnCounter::new(edit.entity, now_ms), edit)?;
+                let after = merged(edit.entity, &cells);
+                let counter = to_api::counter(id.key(), &PnCounter::new(&after, now_ms));
+                Ok((cells, (Reply::Counter(counter), edit.dot)))
+            })
+        };
+        let (reply, _) = match self {
+            Self::Count {
+                direction,
+                by,
+                key,
+                expires_ms,
+            } => {
+                let by = direction.signed(by);
+                let begin = |key| KeyedCount::begin(id, (key, KeyScope::Token), by, writer);
+                let keyed = key.map(begin).transpose()?.flatten();
+                if key.is_some() && keyed.is_none() {
+                    return Ok(change(writer, &|_, _| Ok(Vec::new()))?.0);
                 }
-                Self::Count { direction, by, key } => {
-                    preconditions.check_write(|| tag(id, entity))?;
-                    match key {
-                        None => counter::count(entity, direction, by, dot),
-                        Some(CountKey { name, until }) => {
-                            let request = RequestKey::new(name, token);
-                            let is_brief =
-                                until.unix_ms() <= edit.time.unix_ms() + MAX_KEY_LIFETIME_MS;
-                            let until = if is_brief { until } else { Timestamp::MAX };
-                            let count = KeyedCount {
-                                direction,
-                                by,
-                                until,
-                            };
-                            PnCounter::new(entity).count_once(request, count, dot, edit.time)
-                        }
-                    }?
-                }
-                Self::Reset => {
-                    preconditions.check_write(|| tag(id, entity))?;
-                    counter::reset(entity, dot)
-                }
-                Self::Delete | Self::Purge => {
-                    preconditions.check_write(|| tag(id, entity))?;
-                    let cells = counter::delete(entity, dot);
-                    if cells.is_empty() {
-                        return Err(ServiceError::NotFound(
-                            "there is no counter with this name".to_owned(),
-                        ));
-                    }
-                    return Ok((cells, Reply::Deleted));
-                }
-            };
-            let counter = Counter {
-                name: id.key().to_owned(),
-                value: counter::value_after(entity, &cells),
-            };
-            Ok((cells, Reply::Counter(counter)))
-        })
+                let (reply, dot) = change(writer, &|counter, edit| {
+                    Ok(counter.add(by, expires_ms, edit.dot, edit.time)?)
+                })?;
+                keyed.map(|it| it.finish(dot, writer)).transpose()?;
+                return Ok(reply);
+            }
+            Self::Reset => change(writer, &|it, edit| Ok(it.reset(edit.dot, edit.time)))?,
+            Self::Expire(expires_ms) => change(writer, &|counter, edit| {
+                let cells = counter.expire(expires_ms.into(), edit.dot, edit.time);
+                counter.exists().then_some(cells).ok_or_else(no_counter)
+            })?,
+            Self::Delete => {
+                writer.not_found = writer.write(id, |edit| {
+                    check(edit.entity)?;
+                    let counter = PnCounter::new(edit.entity, now_ms);
+                    let not_found = (!counter.exists()).then(no_counter);
+                    Ok((counter.delete(edit.dot, edit.time), not_found))
+                })?;
+                return Ok(Reply::Deleted);
+            }
+            Self::Purge => {
+                writer.replace(id, now_ms, &mut |edit| {
+                    check(edit.entity)?;
+                    let map = OrMap::new(edit.entity);
+                    Ok(map.write(edit.dot, edit.time, now_ms).touch().finish())
+                })?;
+                return Ok(Reply::Deleted);
+            }
+            Self::RaiseTally {
+                writer: name,
+                value,
+            } => return raise_tally(id, (&name, value), preconditions, writer),
+        };
+        Ok(reply)
     }
 }
 
-/// Returns the tag of a counter. One that was never changed has a tag too: it stands at 0.
-fn tag(id: &EntityId, entity: &Entity) -> Result<Option<Tag>, ServiceError> {
-    Tag::from_json(&to_api::counter(id.key(), entity)).map(Some)
+/// Returns the cells that change a counter.
+type CounterEdit<'a> =
+    dyn Fn(&PnCounter<'_>, &Edit<'_>) -> Result<Vec<FieldCell>, ServiceError> + 'a;
+
+fn raise_tally(
+    id: &EntityId,
+    (name, value): (&str, u64),
+    preconditions: &Preconditions,
+    writer: &mut Writer<'_, '_>,
+) -> Result<Reply, ServiceError> {
+    let now_ms = writer.context.now_ms;
+    let tally = |entity: &Entity| {
+        PnCounter::new(entity, now_ms)
+            .tally(name)
+            .map(to_api::tally)
+    };
+    writer.write(id, |edit| {
+        preconditions
+            .check_write(|| tally(edit.entity).as_ref().map(Tag::from_json).transpose())?;
+        let counter = PnCounter::new(edit.entity, now_ms);
+        let cells = match counter.raise_tally(name, value, edit.dot, edit.time) {
+            Err(error @ CounterError::OutOfRange) => {
+                return Err(ServiceError::conflict(Some("value"), error.to_string()));
+            }
+            cells => cells?,
+        };
+        let after = tally(&merged(edit.entity, &cells)).ok_or_else(no_counter)?;
+        Ok((cells, Reply::Tally(after)))
+    })
+}
+
+fn no_counter() -> ServiceError {
+    ServiceError::NotFound("there is no counter with this name".to_owned())
 }

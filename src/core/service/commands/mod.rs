@@ -17,7 +17,7 @@ mod commit;
 mod counters;
 mod feature_command;
 mod hint;
-mod joined;
+mod keyed_count;
 mod kv;
 mod maps;
 mod offline;

@@ -14,7 +14,11 @@ use grapevine_store::Edit;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
-use super::{HintEdit, Reply, RequestContext, Writer, sets};
+use super::{
+    HintEdit, Reply, RequestContext, Writer,
+    keyed_count::{KeyScope, KeyedCount},
+    sets,
+};
 use crate::ServiceError;
 
 /// An edit that merges as if a replica had made it at the time `requested_time`. [`MergeContext`]
@@ -105,10 +109,8 @@ impl OfflineCommand {
 
     /// Returns the reply to an edit that no node could recognize if it was applied before.
     pub(super) fn too_old(&self) -> Option<Reply> {
-        (Rank::at(self.requested_time) <= self.forgotten).then(|| Reply::Merged {
-            outcome: EditOutcome::TooOld,
-            version: EntityVersion::default(),
-        })
+        (Rank::at(self.requested_time) <= self.forgotten)
+            .then(|| without_version(EditOutcome::TooOld))
     }
 
     /// Writes the edit of an entity of the core.
@@ -117,6 +119,20 @@ impl OfflineCommand {
         id: &EntityId,
         writer: &mut Writer<'_, '_>,
     ) -> Result<Reply, ServiceError> {
+        let mut keyed = None;
+        if let Some((key, by)) = self.edit.count() {
+            let key = (key, KeyScope::Offline(self.until.unix_ms()));
+            keyed = match KeyedCount::begin(id, key, by, writer) {
+                Ok(None) => {
+                    let reply = without_version(EditOutcome::AlreadyThere);
+                    return writer.write(id, |_| Ok((Vec::new(), reply)));
+                }
+                Err(error @ ServiceError::Conflict { .. }) => {
+                    return Ok(without_version(EditOutcome::Rejected(error.to_string())));
+                }
+                keyed => keyed?,
+            };
+        }
         let set = SetKey::from_id(id).map(|set| sets::state(&set, writer));
         let generation = set.transpose()?.and_then(|state| state.generation());
         let context = writer.context;
@@ -128,6 +144,9 @@ impl OfflineCommand {
                 Ok(())
             })
         })?;
+        if let Some((keyed, dot)) = keyed.zip(written) {
+            keyed.finish(dot, writer)?;
+        }
         self.note_written(written);
         Ok(reply)
     }
@@ -151,8 +170,6 @@ impl OfflineCommand {
             forgotten: self.forgotten,
             edit_time: self.requested_time,
             region: context.region.as_deref(),
-            writer: context.writer,
-            until: self.until,
         });
         complete(&mut cells)?;
         let mut after = edit.entity.clone();
@@ -168,6 +185,11 @@ impl OfflineCommand {
     pub fn note_written(&self, written: Option<Dot>) {
         self.own().extend(written);
     }
+}
+
+fn without_version(outcome: EditOutcome) -> Reply {
+    let version = EntityVersion::default();
+    Reply::Merged { outcome, version }
 }
 
 /// The reply to an edit, and the dot of its write if it has one.

@@ -3,12 +3,9 @@
 use std::ops::ControlFlow;
 
 use grapevine_api::RecoveryOutcome;
-use grapevine_crdt::{
-    Cell, Deadline, Dot, Entity, FieldCell, KeyedCount, OrMap, PnCounter, Rank, RequestKey,
-    Timestamp, Value,
-};
+use grapevine_crdt::{Cell, Deadline, Entity, FieldCell, OrMap, PnCounter, Rank};
 use grapevine_model::{
-    Collection, Direction, EntityId, counter,
+    Collection, CountKey, EntityId,
     kv::{self, KeyValue},
     map::Map,
     merged,
@@ -17,7 +14,11 @@ use grapevine_model::{
 use grapevine_store::Edit;
 use serde::{Deserialize, Serialize};
 
-use super::{Reply, Writer, map_edit, sets};
+use super::{
+    Reply, Writer,
+    keyed_count::{KeyScope, KeyedCount},
+    map_edit, sets,
+};
 use crate::{ServiceError, recovery::plan, sets::with_lifetimes};
 
 /// Writes what an entity of a backup shows.
@@ -67,12 +68,51 @@ impl RecoverCommand {
             self.add_member(&set, id, writer)?;
             return Ok(Reply::Recovered(outcome));
         }
+        if id.collection() == Collection::Counters {
+            return match self.recover_counter(id, writer) {
+                Err(ServiceError::Conflict { .. }) => {
+                    writer.batch.roll_back();
+                    writer.written.clear();
+                    Ok(Reply::Recovered(RecoveryOutcome::Overflow))
+                }
+                result => result.map(|()| Reply::Recovered(outcome)),
+            };
+        }
         writer.write(id, |edit| {
-            Ok(match self.cells(id.collection(), edit, now_ms)? {
-                Some(cells) => (cells, Reply::Recovered(outcome)),
-                None => (Vec::new(), Reply::Recovered(RecoveryOutcome::Overflow)),
-            })
+            Ok((
+                self.cells(id.collection(), edit, now_ms)?,
+                Reply::Recovered(outcome),
+            ))
         })
+    }
+
+    /// Adds to the counter what it lacks of the value in the backup.
+    fn recover_counter(
+        &self,
+        id: &EntityId,
+        writer: &mut Writer<'_, '_>,
+    ) -> Result<(), ServiceError> {
+        let now_ms = writer.context.now_ms;
+        let (backup, before) = (PnCounter::new(&self.backup, now_ms), writer.entity(id)?);
+        // Without its external count, a writer that repeats it would count twice.
+        let by = writer.write(id, |edit| {
+            let tallies = backup.tallies().map(|tally| (tally.writer, tally.count));
+            let cells =
+                PnCounter::new(edit.entity, now_ms).restore_tallies(tallies, edit.dot, edit.time);
+            let value = PnCounter::new(&merged(edit.entity, &cells), now_ms).value();
+            Ok((cells, backup.value() - value))
+        })?;
+        let scope = KeyScope::Offline(now_ms + writer.context.idempotency.lifetime_ms);
+        let keyed = KeyedCount::begin(id, (request_key(&before, by), scope), by, writer)?;
+        // A count of 0 is written too, because it makes a deleted counter exist.
+        let dot = writer.write(id, |edit| {
+            let counter = PnCounter::new(edit.entity, now_ms);
+            Ok((
+                counter.add(by, backup.expires_ms(), edit.dot, edit.time)?,
+                edit.dot,
+            ))
+        })?;
+        keyed.map_or(Ok(()), |keyed| keyed.finish(dot, writer))
     }
 
     /// Adds the member `id` to its set. An absent set gets the deadline that the member had.
@@ -91,17 +131,16 @@ impl RecoverCommand {
         }
     }
 
-    /// Returns the cells of the write; `None` if a counter would overflow.
+    /// Returns the cells of the write.
     fn cells(
         &self,
         collection: Collection,
         edit: &Edit<'_>,
         now_ms: u64,
-    ) -> Result<Option<Vec<FieldCell>>, ServiceError> {
+    ) -> Result<Vec<FieldCell>, ServiceError> {
         let (backup, current, dot, time) = (&self.backup, edit.entity, edit.dot, edit.time);
         let no_value = || ServiceError::internal("a planned key has no value in the backup");
-        Ok(Some(match collection {
-            Collection::Counters => return Ok(counter_cells(backup, current, dot, time)),
+        Ok(match collection {
             Collection::Kv => {
                 let value = KeyValue::read(backup, now_ms).ok_or_else(no_value)?;
                 let value = kv::encode(value.content_type, &value.bytes, value.expires_ms)?;
@@ -137,60 +176,23 @@ impl RecoverCommand {
             | Collection::Members
             | Collection::Tokens
             | Collection::Checkpoints
+            | Collection::Counters
+            | Collection::IdempotencyKeys
             | Collection::Fences => return Err(no_value()),
-        }))
+        })
     }
-}
-
-/// Returns the cells after which the counter `current` has the value of `backup`; `None` if this
-/// replica cannot count so far.
-fn counter_cells(
-    backup: &Entity,
-    current: &Entity,
-    dot: Dot,
-    time: Timestamp,
-) -> Option<Vec<FieldCell>> {
-    // Without its external count, a writer that repeats it would count twice.
-    let mut cells = Vec::new();
-    for tally in PnCounter::new(backup).tallies() {
-        let raised = PnCounter::new(current).raise_tally(tally.writer, tally.count, dot);
-        cells.extend(raised.ok()?);
-    }
-    let raised = merged(current, &cells);
-    let difference = PnCounter::new(backup).value() - PnCounter::new(&raised).value();
-    let direction = if difference < 0 {
-        Direction::Decrement
-    } else {
-        Direction::Increment
-    };
-    // A count of 0 is written too, because it makes a deleted counter visible.
-    let by = u64::try_from(difference.unsigned_abs()).ok()?;
-    let until = Timestamp::MAX;
-    let count = KeyedCount {
-        direction,
-        by,
-        until,
-    };
-    let request = request_key(current, difference);
-    let counted = match PnCounter::new(&raised).count_once(request, count, dot, time) {
-        Ok(counted) if by > 0 => counted,
-        // The counter may have no room for another key.
-        Ok(_) | Err(_) => counter::count(&raised, direction, by, dot).ok()?,
-    };
-    cells.extend(counted);
-    Some(cells)
 }
 
 /// Returns the idempotency key for changing `counter` by `difference`. Nodes that have the same
 /// counts get the same key, so their recoveries count once.
-fn request_key(counter: &Entity, difference: i128) -> RequestKey {
+fn request_key(counter: &Entity, difference: i128) -> CountKey {
     let mut hasher = blake3::Hasher::new_derive_key("grapevine 2025 recovered count");
     hasher.update(&difference.to_be_bytes());
-    for (_, cell) in counter.cells().filter(|(_, it)| it.value == Value::Counted) {
+    for (_, cell) in counter.digested() {
         hasher.update(cell.dot.replica.as_bytes());
         hasher.update(&cell.rank.get().to_be_bytes());
     }
     let hash = hasher.finalize();
     let name = hash.as_bytes().first_chunk();
-    RequestKey::new(*name.expect("a hash has 32 bytes"), [0; 2])
+    *name.expect("a hash has 32 bytes")
 }

@@ -3,7 +3,7 @@
 //! Some clients see key-values, maps, sets and counters as one key space, in which the latest of
 //! them hides the others (`docs/decisions/one-key-space.md`).
 
-use grapevine_crdt::{FieldCell, OrMap, Timestamp};
+use grapevine_crdt::{FieldCell, OrMap, PnCounter, Timestamp};
 use grapevine_model::{Collection, EntityId, merged, set::SetKey};
 use grapevine_store::{Edit, Rows, read_entity};
 
@@ -57,7 +57,9 @@ fn last_write(
     };
     let entity = id.map(|id| read_entity(rows, &id)).transpose()?;
     Ok(entity.flatten().and_then(|entity| match collection {
-        Collection::Counters => entity.is_visible().then_some(Timestamp::ZERO),
+        Collection::Counters => PnCounter::new(&entity, now_ms)
+            .exists()
+            .then_some(Timestamp::ZERO),
         Collection::Sets => entity.cells().map(|(_, cell)| cell.rank.time()).max(),
         _ => {
             let map = OrMap::new(&entity);

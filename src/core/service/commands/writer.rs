@@ -7,7 +7,7 @@ use grapevine_model::{Collection, EntityId, Grant, kv, map::MapEdit, set::SetKey
 use grapevine_store::{BatchWriter, Edit, Rows, read_entity};
 
 use super::shared_names;
-use crate::{ServiceError, WriteReceipt, fencing::checks};
+use crate::{IdempotencyKeys, ServiceError, WriteReceipt, fencing::checks};
 
 /// The approximate size limit for all entities that one request reads to change them. All other
 /// writes wait meanwhile, because there is only one writer.
@@ -25,8 +25,8 @@ pub struct RequestContext {
     pub now_ms: u64,
     /// The region of the node that got the request, for values that depend on one.
     pub region: Option<Arc<str>>,
-    /// A short digest of the access token.
-    pub writer: [u8; 2],
+    /// The idempotency keys of counters.
+    pub idempotency: Arc<IdempotencyKeys>,
     /// The only collection that the access token allows, if it is limited to one.
     pub only: Option<Collection>,
     /// The access token, if the request has one.

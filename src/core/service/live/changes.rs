@@ -7,7 +7,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use grapevine_api::{Change, ChangesPage};
-use grapevine_crdt::Entity;
+use grapevine_crdt::{Entity, PnCounter};
 use grapevine_model::{
     Collection, EntityId, EntityVersion, MessageDraft, Origin, PartitionSet, Position, Retention,
     Role, Since, TopicEntity, kv::MAX_VALUE_BYTES, kv_json, read_topic_key, set::Member,
@@ -221,9 +221,9 @@ pub(crate) fn change(
             };
             rules.to_json(id.key(), entity)
         }
-        Collection::Counters => entity
-            .is_visible()
-            .then(|| to_api::counter(id.key(), entity).to_json()),
+        Collection::Counters => Some(PnCounter::new(entity, now_ms))
+            .filter(PnCounter::exists)
+            .map(|counter| to_api::counter(id.key(), &counter).to_json()),
         Collection::Kv => kv_json(entity, now_ms, max_value_bytes),
         Collection::Maps => map_entry(id.key(), entity, now_ms).map(|map| json!(map)),
         Collection::Sets => {
@@ -244,7 +244,11 @@ pub(crate) fn change(
             ))),
             (_, TopicEntity::Request) => return None,
         },
-        Collection::Members | Collection::Tokens | Collection::Checkpoints | Collection::Fences => {
+        Collection::Members
+        | Collection::Tokens
+        | Collection::Checkpoints
+        | Collection::Fences
+        | Collection::IdempotencyKeys => {
             return None;
         }
     };

@@ -37,16 +37,19 @@ pub(crate) fn plan(
         Collection::Kv => compare_values(backup, current, now_ms),
         Collection::Maps => compare_maps(backup, current, now_ms),
         Collection::Sets => compare_members(backup, current, now_ms),
+        Collection::Counters if !PnCounter::new(backup, 0).exists() => return None,
+        Collection::Counters => compare_counters(backup, current, now_ms),
         _ if !backup.is_visible() => return None,
         Collection::Contacts => by_value(shows_same(backup, current)),
-        Collection::Counters => {
-            by_value(PnCounter::new(backup).value() == PnCounter::new(current).value())
-        }
         Collection::Topics => match read_topic_key(id.key())?.1 {
             TopicEntity::Settings => by_value(Retention::read(backup) == Retention::read(current)),
             TopicEntity::Message(_) | TopicEntity::Request => by_value(true),
         },
-        Collection::Members | Collection::Tokens | Collection::Checkpoints | Collection::Fences => {
+        Collection::Members
+        | Collection::Tokens
+        | Collection::Checkpoints
+        | Collection::Fences
+        | Collection::IdempotencyKeys => {
             return None;
         }
     };
@@ -73,6 +76,15 @@ fn compare_values(backup: &Entity, current: &Entity, now_ms: u64) -> Comparison 
         (Some(_), None) => Comparison::Missing,
         (backup, current) if backup == current => Comparison::Equal,
         (Some(_), Some(_)) => Comparison::Different,
+    }
+}
+
+fn compare_counters(backup: &Entity, current: &Entity, now_ms: u64) -> Comparison {
+    match [backup, current].map(|entity| PnCounter::new(entity, now_ms)) {
+        [backup, _] if !backup.exists() => Comparison::Expired,
+        [_, current] if !current.exists() => Comparison::Missing,
+        [backup, current] if backup.value() == current.value() => Comparison::Equal,
+        _ => Comparison::Different,
     }
 }
 

@@ -77,7 +77,7 @@ fn key_name(id: &EntityId) -> Option<(usize, &str)> {
             layout::size_key(id.partition(), id)?;
             collection.rules().partitioning.group_of(id.key())?
         }
-        Partitioning::Keys | Partitioning::OnePartition(_) => id.key(),
+        Partitioning::Keys | Partitioning::OnePartition(_) | Partitioning::Prefix => id.key(),
     };
     Some((index, name))
 }

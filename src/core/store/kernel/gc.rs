@@ -6,8 +6,8 @@
 //!
 //! Law: garbage collection does not change the digest.
 
-use grapevine_crdt::{CausalContext, FieldCell, Value, VersionVector};
-use grapevine_model::{EntityId, Frontier, PartitionId, PartitionState};
+use grapevine_crdt::{CausalContext, Entity, FieldCell, Value, VersionVector};
+use grapevine_model::{Deletions, EntityId, Frontier, PartitionId, PartitionState};
 
 use super::{WriteBatch, frontier::raise_frontier, gc_stats::GcStats, replace::PreviousRows};
 use crate::{Rows, StoreError};
@@ -41,11 +41,19 @@ impl<R: Rows + ?Sized> WriteBatch<'_, R> {
             if !old.dots.iter().all(|dot| state.vector.covers(*dot)) {
                 continue;
             }
-            let gone = if id.collection().rules().deletions.are_retained_forever() {
-                entity.collect_requests(&stable)
-            } else {
-                entity.collect(&stable)
-            };
+            if id.collection().rules().deletions == Deletions::Local {
+                // Nothing can depend on such an entity, so the GC frontier need not cover it.
+                if !entity.is_empty() && old.dots.iter().all(|dot| stable.covers(*dot)) {
+                    self.replace(partition, state, id, &old, &Entity::default())?;
+                    collected.requests += 1;
+                    changed = true;
+                }
+                continue;
+            }
+            if old.deleted.is_none() || entity.has_forgotten_requests() {
+                continue;
+            }
+            let gone = entity.collect(&stable);
             if gone.is_empty() {
                 continue;
             }

@@ -6,7 +6,7 @@ use grapevine_crdt::{
     Dot, Entity, Fence, Field, FieldCell, FieldKey, LARGE_ENTITY_FIELDS, ReplicaId, Seq,
     VersionVector,
 };
-use grapevine_model::{EntityCells, EntityId, PartitionId, PartitionState};
+use grapevine_model::{EntityCells, EntityId, PartitionId, PartitionSet, PartitionState};
 
 use super::{WriteBatch, origin::CellOrigin, replace::PreviousRows};
 use crate::{Rows, StoreError, Table, entity_cache::StoredEntity, layout};
@@ -96,7 +96,7 @@ impl<R: Rows + ?Sized> WriteBatch<'_, R> {
             return Ok(false);
         }
         let adds_values = entity.value_bytes() > before_bytes;
-        if !self.has_space && id.collection().is_of_users() && (adds_values || is_new) {
+        if !self.has_space && PartitionSet::USER.contains(partition) && (adds_values || is_new) {
             return Err(StoreError::NoSpace(ONLY_DELETIONS.to_owned()));
         }
         self.check_names(partition, id, &old, &entity)?;

@@ -12,7 +12,7 @@ use std::{
 
 use grapevine_crdt::{Cell, Entity, FieldKey, Rank, Timestamp, VersionVector};
 use grapevine_model::{
-    CellName, EntityCells, EntityId, IssueKind, PartitionId, PartitionState, Rejoin,
+    CellName, Deletions, EntityCells, EntityId, IssueKind, PartitionId, PartitionState, Rejoin,
 };
 
 use super::{
@@ -48,8 +48,13 @@ impl<R: Rows + ?Sized> WriteBatch<'_, R> {
         let mut allocator = DotAllocator::new(issue.replica, state.vector.get(issue.replica));
         let their_cells: BTreeMap<_, _> = rejoin.stored.iter().map(|it| (&it.0, &it.1)).collect();
         for id in self.ids(partition)? {
-            // Nothing of such a collection was garbage-collected, so the usual merge is enough.
-            if id.collection().rules().deletions.are_retained_forever() {
+            // No deletion in such a collection was garbage-collected, so the usual merge is enough.
+            let needs_rejoin = match id.collection().rules().deletions {
+                Deletions::RetainedForever => false,
+                Deletions::Local => matches!(issue.kind, IssueKind::ClockRepair(..)),
+                Deletions::Passing | Deletions::Remembered => true,
+            };
+            if !needs_rejoin {
                 continue;
             }
             let stored = match self.load(partition, &id) {

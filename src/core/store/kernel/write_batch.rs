@@ -7,7 +7,8 @@ use std::{
 
 use bytes::Bytes;
 use grapevine_crdt::{
-    CausalContext, Dot, Entity, Fence, FieldCell, HybridClock, ReplicaId, Seq, Timestamp, Value,
+    CausalContext, Dot, Entity, Fence, FieldCell, HybridClock, PnCounter, ReplicaId, Seq,
+    Timestamp, Value,
 };
 use grapevine_model::{
     Claim, EntityCells, EntityId, Issue, IssueKind, Op, Outcome, PartitionId, PartitionState,
@@ -499,9 +500,16 @@ fn dependencies(
         all.any(|(key, cell)| key.attribute().is_some() && matches!(cell.value, Value::Part(_)))
     };
     let last_dots = stored.last_dots();
-    if id.collection().rules().keeps_conflicts || has_parts() {
+    // Many nodes count at the same time. A count that changes only its own slot needs none of theirs.
+    let is_count =
+        id.collection().rules().has_independent_counts && PnCounter::is_plain_count(cells);
+    if id.collection().rules().keeps_conflicts || (!is_count && has_parts()) {
         return last_dots;
     }
     let own = last_dots.iter().filter(|dot| dot.replica == replica);
-    own.collect()
+    let replaced = cells
+        .iter()
+        .filter(|_| is_count)
+        .flat_map(|it| it.cell.seen.iter());
+    own.chain(replaced).collect()
 }

@@ -82,7 +82,7 @@ fn list_rows<R: Rows + ?Sized>(
     let mut heads = BinaryHeap::new();
     let partitions = match listing.collection.rules().partitioning {
         Partitioning::OnePartition(partition) => partition.get()..=partition.get(),
-        Partitioning::Groups { .. } | Partitioning::Keys => 0..=u8::MAX,
+        Partitioning::Groups { .. } | Partitioning::Keys | Partitioning::Prefix => 0..=u8::MAX,
     };
     let (partitions, present) = (partitions.map(PartitionId::new), rows.present());
     for partition in partitions.filter(|partition| present.contains(*partition)) {

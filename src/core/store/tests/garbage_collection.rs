@@ -314,12 +314,10 @@ impl World {
                 let (id, now) = (self.counter.clone(), self.now);
                 self.counted += i128::from(by);
                 self.nodes[node].write(&id, now, |edit| {
-                    let counter = grapevine_crdt::PnCounter::new(edit.entity);
-                    vec![
-                        counter
-                            .increment(u64::from(by), edit.dot)
-                            .expect("the count is small"),
-                    ]
+                    let counter = grapevine_crdt::PnCounter::new(edit.entity, 0);
+                    counter
+                        .add(by.into(), None, edit.dot, edit.time)
+                        .expect("the count is small")
                 });
             }
             Step::Pull(from, to) => {
@@ -420,7 +418,7 @@ impl World {
                 "digests"
             );
             let counter = node.entity(&self.counter);
-            let count = grapevine_crdt::PnCounter::new(&counter).value();
+            let count = grapevine_crdt::PnCounter::new(&counter, 0).value();
             assert_eq!(count, self.counted, "no increment is lost or counted twice");
         }
     }

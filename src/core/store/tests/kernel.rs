@@ -248,7 +248,7 @@ impl Node {
 
 fn cells(edit: &Edit<'_>, kind: Kind) -> Vec<FieldCell> {
     let map = LwwMap::new(edit.entity);
-    let counter = PnCounter::new(edit.entity);
+    let counter = PnCounter::new(edit.entity, 0);
     match kind {
         Kind::Register(value) => vec![FieldCell {
             field: FieldKey::Register("r".to_owned()),
@@ -269,10 +269,9 @@ fn cells(edit: &Edit<'_>, kind: Kind) -> Vec<FieldCell> {
         }
         Kind::Remove => map.remove(edit.dot),
         Kind::Increment(by) => counter
-            .increment(u64::from(by), edit.dot)
-            .into_iter()
-            .collect(),
-        Kind::Reset => counter.reset(edit.dot),
+            .add(by.into(), None, edit.dot, edit.time)
+            .unwrap_or_default(),
+        Kind::Reset => counter.reset(edit.dot, edit.time),
     }
 }
 

@@ -38,7 +38,10 @@
 //! agreed with a peer since its start, or has received the whole member list from one. A node
 //! without seeds need not wait for that.
 
-use std::{collections::BTreeSet, sync::Arc};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+};
 
 use grapevine_crdt::{ReplicaId, VersionVector};
 use grapevine_model::{ClusterMark, PARTITIONS, PartitionId, PartitionSet, PartitionState};
@@ -180,11 +183,23 @@ impl Engine {
             self.gc.next += 1;
             let partition = PartitionId::new(number);
             let state = step.view.partition(partition);
-            if (state.garbage == 0 && state.remembered == 0) || !self.collects(&state, partition) {
+            let has_garbage = state.garbage > 0 || state.remembered > 0;
+            let reported = self.gc.stable.get(&partition);
+            let is_stable = state.vector.is_empty() || reported == Some(&state.vector);
+            if (is_stable && !has_garbage) || !self.collects(&state, partition) {
                 continue;
             }
             let at_start = &snapshot[usize::from(number)];
-            let Some(stable) = self.stable(step.view, &members, partition, &state, at_start) else {
+            // Without garbage, no member blocks anything.
+            let found = (!has_garbage).then(|| self.gc.found.clone());
+            let stable = self.stable(step.view, &members, partition, &state, at_start);
+            if let Some(stable) = stable.as_ref().filter(|_| may) {
+                self.gc.record_stable(partition, stable);
+            }
+            if let Some(found) = found {
+                self.gc.found = found;
+            }
+            let Some(stable) = stable.filter(|_| has_garbage) else {
                 continue;
             };
             if !may {
@@ -212,6 +227,11 @@ impl Engine {
         }
         self.gc.next = 0;
         self.end_cycle(now_ms);
+    }
+
+    /// Returns the causally stable writes of each partition, if they have changed since the last call.
+    pub fn take_stable(&mut self) -> Option<BTreeMap<PartitionId, VersionVector>> {
+        std::mem::take(&mut self.gc.has_new_stable).then(|| self.gc.stable.clone())
     }
 
     fn end_cycle(&mut self, now_ms: u64) {

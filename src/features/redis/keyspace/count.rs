@@ -75,19 +75,26 @@ fn count_expired(
     let mut due = BTreeSet::new();
     // A deleted number is due at the time of its write, which a faster clock may have given.
     let latest_ms = now_ms.max(snapshot.state().clock().unix_ms());
-    let [from, to] = [0, latest_ms.saturating_add(1)].map(ExpiryRow::bound);
-    snapshot.scan(Table::Search, &from, false, &to, &mut |key, _| {
-        due.extend(ExpiryRow::read(key).and_then(|ExpiryRow { id, .. }| {
-            let group = id.collection().rules().partitioning.group_of(id.key());
-            let key = EntityId::new(Collection::Kv, group.unwrap_or(id.key())).ok()?;
-            partitions.contains(key.partition()).then_some(key)
-        }));
-        if due.len() < MAX_DUE_KEYS {
-            ControlFlow::Continue(())
-        } else {
-            ControlFlow::Break(())
-        }
-    })?;
+    for rows in ExpiryRow::due(latest_ms.saturating_add(1), u64::MAX) {
+        snapshot.scan(
+            Table::Search,
+            &rows.start,
+            false,
+            &rows.end,
+            &mut |key, _| {
+                due.extend(ExpiryRow::read(key).and_then(|ExpiryRow { id, .. }| {
+                    let group = id.collection().rules().partitioning.group_of(id.key());
+                    let key = EntityId::new(Collection::Kv, group.unwrap_or(id.key())).ok()?;
+                    partitions.contains(key.partition()).then_some(key)
+                }));
+                if due.len() < MAX_DUE_KEYS {
+                    ControlFlow::Continue(())
+                } else {
+                    ControlFlow::Break(())
+                }
+            },
+        )?;
+    }
     let mut expired = 0;
     for id in due {
         let mut is_stored = false;

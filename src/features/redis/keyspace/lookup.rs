@@ -1,8 +1,8 @@
 //! Looks for a key in all collections, and says which type it has.
 
-use grapevine_crdt::{Entity, Timestamp};
+use grapevine_crdt::{Entity, PnCounter, Timestamp};
 use grapevine_model::{
-    Collection, EntityId, GroupSize, counter,
+    Collection, EntityId, GroupSize,
     kv::KeyValue,
     map::Map,
     set::{SetKey, SetState},
@@ -142,7 +142,8 @@ pub(super) enum VisibleValue<'a> {
     Value(KeyValue<'a>),
     Map(Map<'a>),
     Set(&'a SetSummary),
-    Counter(i128),
+    /// The value of a counter, and when it expires.
+    Counter(i128, Option<u64>),
     Nothing,
 }
 
@@ -236,13 +237,10 @@ impl KeyEntities {
                 other
             }
         });
-        match latest {
-            Some(visible) => visible,
-            None if self.counter.is_visible() => {
-                VisibleValue::Counter(counter::value(&self.counter))
-            }
-            None => VisibleValue::Nothing,
-        }
+        latest.unwrap_or_else(|| match PnCounter::new(&self.counter, self.now_ms) {
+            it if it.exists() => VisibleValue::Counter(it.value(), it.expires_ms()),
+            _ => VisibleValue::Nothing,
+        })
     }
 
     pub(super) const fn now_ms(&self) -> u64 {
@@ -257,13 +255,13 @@ impl VisibleValue<'_> {
             Self::Value(value) => value.updated,
             Self::Map(map) => map.updated(),
             Self::Set(set) => set.time,
-            Self::Counter(_) | Self::Nothing => Timestamp::ZERO,
+            Self::Counter(..) | Self::Nothing => Timestamp::ZERO,
         }
     }
 
     pub(super) const fn key_type(&self) -> Option<KeyType> {
         match self {
-            Self::Value(_) | Self::Counter(_) => Some(KeyType::String),
+            Self::Value(_) | Self::Counter(..) => Some(KeyType::String),
             Self::Map(_) => Some(KeyType::Hash),
             Self::Set(_) => Some(KeyType::Set),
             Self::Nothing => None,
@@ -281,7 +279,7 @@ impl VisibleValue<'_> {
             Self::Value(_) => Some(Collection::Kv),
             Self::Map(_) => Some(Collection::Maps),
             Self::Set(_) => Some(Collection::Sets),
-            Self::Counter(_) => Some(Collection::Counters),
+            Self::Counter(..) => Some(Collection::Counters),
             Self::Nothing => None,
         }
     }
@@ -289,7 +287,7 @@ impl VisibleValue<'_> {
     pub(super) const fn set(&self) -> Option<&SetSummary> {
         match self {
             Self::Set(set) => Some(*set),
-            Self::Value(_) | Self::Map(_) | Self::Counter(_) | Self::Nothing => None,
+            Self::Value(_) | Self::Map(_) | Self::Counter(..) | Self::Nothing => None,
         }
     }
 
@@ -297,7 +295,7 @@ impl VisibleValue<'_> {
     pub(super) fn bytes(&self) -> Vec<u8> {
         match self {
             Self::Value(value) => value.bytes.to_vec(),
-            Self::Counter(number) => number.to_string().into_bytes(),
+            Self::Counter(number, _) => number.to_string().into_bytes(),
             Self::Map(_) | Self::Set(_) | Self::Nothing => Vec::new(),
         }
     }
@@ -308,7 +306,8 @@ impl VisibleValue<'_> {
             Self::Value(value) => value.expires_ms,
             Self::Map(map) => map.expires_ms,
             Self::Set(set) => set.state.expires_ms(),
-            Self::Counter(_) | Self::Nothing => None,
+            Self::Counter(_, expires_ms) => *expires_ms,
+            Self::Nothing => None,
         }
     }
 }

@@ -2,9 +2,9 @@
 
 use std::collections::BTreeMap;
 
-use grapevine_crdt::{CounterError, OrMap};
+use grapevine_crdt::{OrMap, PnCounter};
 use grapevine_model::{
-    Collection, Direction, EntityId, counter,
+    Collection, EntityId,
     kv::{self, AddError, EncodedValue, InvalidValue, MAX_VALUE_BYTES},
     map::{self, FieldValue},
     set::SetKey,
@@ -151,9 +151,7 @@ fn expire_if(
         return expire(id, expires_ms, entities, writer);
     }
     let is_persist = expires_ms.is_none() && only_if == ExpiryCondition::Expires;
-    let is_counter = matches!(visible, VisibleValue::Counter(_));
     if is_persist
-        && !is_counter
         && entities
             .value
             .binding()
@@ -231,7 +229,7 @@ fn add(
     writer: &mut Writer<'_, '_>,
 ) -> Result<KeyReply> {
     let only_counters = writer.context.only == Some(Collection::Counters);
-    if only_counters || matches!(entities.visible(), VisibleValue::Counter(_)) {
+    if only_counters || matches!(entities.visible(), VisibleValue::Counter(..)) {
         return count(&at(id, Collection::Counters), by, writer);
     }
     let now_ms = entities.now_ms();
@@ -251,22 +249,15 @@ fn add(
 
 /// Counts on a counter, up or down.
 fn count(id: &EntityId, by: i64, writer: &mut Writer<'_, '_>) -> Result<KeyReply> {
-    let direction = match by {
-        0.. => Direction::Increment,
-        _ => Direction::Decrement,
-    };
-    let counted = writer.write(id, |edit| {
-        let cells = match counter::count(edit.entity, direction, by.unsigned_abs(), edit.dot) {
-            Err(CounterError::OutOfRange) => return Ok((Vec::new(), None)),
-            cells => cells?,
+    let now_ms = writer.context.now_ms;
+    writer.write(id, |edit| {
+        let counter = PnCounter::new(edit.entity, now_ms);
+        let Ok(after) = counter.value().saturating_add(by.into()).try_into() else {
+            return Ok((Vec::new(), KeyReply::NotAdded(AddError::OutOfRange)));
         };
-        let after = counter::value_after(edit.entity, &cells);
-        match i64::try_from(after) {
-            Ok(after) => Ok((cells, Some(after))),
-            Err(_) => Ok((Vec::new(), None)),
-        }
-    });
-    Ok(counted?.map_or(KeyReply::NotAdded(AddError::OutOfRange), KeyReply::Number))
+        let cells = counter.add(by.into(), None, edit.dot, edit.time)?;
+        Ok((cells, KeyReply::Number(after)))
+    })
 }
 
 /// Changes when an existing key expires.
@@ -291,10 +282,10 @@ fn expire(
             Ok((cells, ()))
         })?,
         VisibleValue::Set(set) => sets::expire(&set.key, expires_ms, writer)?,
-        // A counter never expires, so it becomes a number that does.
-        visible @ VisibleValue::Counter(_) => {
-            put(id, encode(&visible.bytes(), expires_ms)?, entities, writer)?;
-        }
+        VisibleValue::Counter(..) => writer.write(&at(id, Collection::Counters), |edit| {
+            let counter = PnCounter::new(edit.entity, now_ms);
+            Ok((counter.expire(expires_ms.into(), edit.dot, edit.time), ()))
+        })?,
         VisibleValue::Nothing => return Ok(KeyReply::Nothing),
     }
     Ok(KeyReply::Done)
@@ -322,7 +313,8 @@ impl KeyEntities {
         }
         if self.counter.is_visible() {
             writer.write(&at(id, Collection::Counters), |edit| {
-                Ok((counter::delete(edit.entity, edit.dot), ()))
+                let counter = PnCounter::new(edit.entity, self.now_ms());
+                Ok((counter.delete(edit.dot, edit.time), ()))
             })?;
         }
         if retained != Some(KeyType::Hash) && OrMap::new(&self.map).has_data() {

@@ -88,7 +88,7 @@ impl KeyQuery {
             VisibleValue::Map(map) => Some(map),
             VisibleValue::Value(_)
             | VisibleValue::Set(_)
-            | VisibleValue::Counter(_)
+            | VisibleValue::Counter(..)
             | VisibleValue::Nothing => None,
         };
         Ok(match self {

@@ -52,6 +52,9 @@ pub(crate) struct GcState {
     /// For each partition, what was stable at its last collection, and its `steps` after that. If
     /// both are unchanged, there is nothing new to collect.
     pub(crate) done: BTreeMap<PartitionId, (VersionVector, u64)>,
+    /// For each partition, the writes that every member has received.
+    pub(crate) stable: BTreeMap<PartitionId, VersionVector>,
+    pub(crate) has_new_stable: bool,
     /// The members that blocked the last complete cycle, with the reason and the time when they
     /// began to block.
     pub(crate) blocked: BTreeMap<ReplicaId, (BlockCause, u64)>,
@@ -76,6 +79,8 @@ impl Default for GcState {
             next: 0,
             due_ms: 0,
             done: BTreeMap::new(),
+            stable: BTreeMap::new(),
+            has_new_stable: false,
             blocked: BTreeMap::new(),
             found: BTreeMap::new(),
         }
@@ -83,6 +88,11 @@ impl Default for GcState {
 }
 
 impl GcState {
+    pub(crate) fn record_stable(&mut self, partition: PartitionId, stable: &VersionVector) {
+        let before = self.stable.insert(partition, stable.clone());
+        self.has_new_stable |= before.as_ref() != Some(stable);
+    }
+
     /// Searches all partitions again, because more deletions can be collected than before.
     pub(crate) fn rescan(&mut self) {
         self.done.clear();

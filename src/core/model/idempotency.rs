@@ -1,0 +1,195 @@
+//! Idempotency records: they say which requests a counter has counted.
+//!
+//! The records of one request are an entity of their own, in the partition of the counter. Each
+//! replica that accepts the request writes the count first, and then its record. So a node whose
+//! vector covers a record has the count too.
+//!
+//! Records are replicated like all data. But each node deletes its own copies, without a write, so
+//! that an absent member cannot keep their space in use. For that reason they are in no digest.
+
+use std::collections::BTreeSet;
+
+use bytes::Bytes;
+use grapevine_crdt::{Acceptance, Dot, Entity, FieldCell, FieldKey, Origin, Timestamp, Value};
+use grapevine_util::codec;
+use serde::{Deserialize, Serialize};
+
+use crate::{Collection, EntityId, GrantId, IndexRules, register_cell, short_hash};
+
+const FORMAT: u8 = 1;
+/// The length of the key of an entity: its partition and a hash, in hexadecimal digits.
+const KEY_BYTES: usize = 34;
+/// The approximate size of a record on disk with its log and index rows, without the counter's name.
+const RECORD_BYTES: usize = 400;
+
+/// The digest of the idempotency key of a count.
+pub type CountKey = [u8; 14];
+
+/// Records that share a limit of space.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub struct RecordPool(pub u32);
+
+impl RecordPool {
+    /// The requests of all access tokens that are not public.
+    pub const REQUESTS: Self = Self(0);
+    /// Offline edits and recoveries.
+    pub const OFFLINE: Self = Self(1);
+    /// All results of [`Self::name`].
+    pub const NAMES: [&str; 3] = ["requests", "offline", "public"];
+
+    /// Returns the pool that a public token has for itself.
+    #[must_use]
+    pub fn public(token: GrantId) -> Self {
+        let [a, b, c, d, ..] = short_hash(token.to_string().as_bytes()).to_be_bytes();
+        Self(u32::from_be_bytes([a, b, c, d]).clamp(2, u32::MAX - 1))
+    }
+
+    /// Returns true for the pool of a public token.
+    #[must_use]
+    pub fn is_public(self) -> bool {
+        self > Self::OFFLINE
+    }
+
+    /// Returns the name that metrics have for it.
+    #[must_use]
+    pub fn name(self) -> &'static str {
+        Self::NAMES[self.0.min(2) as usize]
+    }
+}
+
+/// The record of one replica that it has counted a request.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct IdempotencyRecord {
+    /// The name of the counter.
+    pub counter: String,
+    /// The count.
+    pub acceptance: Acceptance,
+    /// The pool whose space it uses.
+    pub pool: RecordPool,
+    /// The time until which the key is remembered at least (milliseconds since 1970).
+    pub expires_ms: u64,
+    /// The replica had received all records up to this time. If one of these has the same key, it
+    /// had expired there, and this record is of a new request.
+    pub received_until: Timestamp,
+}
+
+impl IdempotencyRecord {
+    /// Returns the entity with the records of a request. A purge of the counter raises its `epoch`.
+    #[must_use]
+    pub fn id(counter: &EntityId, epoch: u64, token: Option<GrantId>, key: CountKey) -> EntityId {
+        let scope = format!("{epoch} {} {}", token.unwrap_or_default(), counter.key());
+        let hash = short_hash(&[&key, scope.as_bytes()].concat());
+        let key = format!("{:02x}{hash:032x}", counter.partition().get());
+        EntityId::new(Collection::IdempotencyKeys, key).expect("the key is short")
+    }
+
+    /// Returns the records of the latest request that has used the key of `entity`.
+    #[must_use]
+    pub fn read(entity: &Entity) -> Vec<Self> {
+        let values = entity.cells().filter_map(|(_, cell)| cell.bytes());
+        let records = values.filter_map(|bytes| codec::decode_versioned(FORMAT, bytes).ok());
+        let mut records: Vec<Self> = records.collect();
+        if let Some(last) = records.iter().max_by_key(|it| it.received_until) {
+            let (until, now_ms) = (last.received_until, last.acceptance.time.unix_ms());
+            records.retain(|it| it.acceptance.time > until || it.expires_ms > now_ms);
+        }
+        records
+    }
+
+    /// Returns the cell of the write `dot` at `time` that stores the record.
+    #[must_use]
+    pub fn put(&self, dot: Dot, time: Timestamp) -> FieldCell {
+        let bytes = codec::encode_versioned(FORMAT, self).expect("a record is small");
+        let field = FieldKey::Register(Origin::from(dot.replica).to_string());
+        register_cell(field, Value::Bytes(bytes), dot, time)
+    }
+}
+
+/// A row of the index of all requests. The rows of a pool are sorted by `expires_ms`.
+#[derive(Clone, Copy, Debug)]
+pub struct RequestRow<'a> {
+    /// The pool of the records.
+    pub pool: RecordPool,
+    /// The time at which the last of them expires (milliseconds since 1970).
+    pub expires_ms: u64,
+    /// Their approximate size on disk.
+    pub bytes: u64,
+    /// The key of their entity.
+    pub key: &'a str,
+}
+
+impl<'a> RequestRow<'a> {
+    const TAG: u8 = 13;
+
+    /// Returns a key before the rows of `pool`, and after those of the lesser pools.
+    #[must_use]
+    pub fn bound(pool: RecordPool) -> Vec<u8> {
+        [&[Self::TAG], &pool.0.to_be_bytes()[..]].concat()
+    }
+
+    /// Reads a row. Returns `None` if it is not a row of this index.
+    #[must_use]
+    pub fn read(row: &'a [u8]) -> Option<Self> {
+        let (pool, rest) = row.strip_prefix(&[Self::TAG])?.split_first_chunk()?;
+        let (expires_ms, rest) = rest.split_first_chunk()?;
+        let (bytes, key) = rest.split_first_chunk()?;
+        Some(Self {
+            pool: RecordPool(u32::from_be_bytes(*pool)),
+            expires_ms: u64::from_be_bytes(*expires_ms),
+            bytes: u16::from_be_bytes(*bytes).into(),
+            key: str::from_utf8(key).ok()?,
+        })
+    }
+}
+
+/// A row of the index of the requests that several replicas have counted.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct DuplicateRow {
+    /// The name of the counter.
+    pub counter: String,
+    /// The counts.
+    pub acceptances: Vec<Acceptance>,
+}
+
+impl DuplicateRow {
+    /// The first byte of the rows.
+    pub const TAG: u8 = 14;
+
+    /// Reads a row. Returns `None` if it is not a row of this index.
+    #[must_use]
+    pub fn read(row: &[u8]) -> Option<Self> {
+        codec::decode_versioned(Self::TAG, row.split_last_chunk::<KEY_BYTES>()?.0).ok()
+    }
+}
+
+/// The rules of both indexes. Each row ends with the key of its entity.
+pub(crate) const INDEX_RULES: IndexRules = IndexRules {
+    version: || vec![1],
+    rows: index_rows,
+    key: |row| {
+        let (head, key) = row.split_last_chunk::<KEY_BYTES>()?;
+        let is_ours = matches!(*head.first()?, RequestRow::TAG | DuplicateRow::TAG);
+        str::from_utf8(key).ok().filter(|_| is_ours)
+    },
+};
+
+fn index_rows(key: &str, entity: &Entity) -> BTreeSet<Bytes> {
+    let (records, mut rows) = (IdempotencyRecord::read(entity), BTreeSet::new());
+    let Some(last) = records.iter().max_by_key(|record| record.expires_ms) else {
+        return rows;
+    };
+    let bytes = records.len() * (RECORD_BYTES + last.counter.len());
+    let mut row = RequestRow::bound(last.pool);
+    row.extend(last.expires_ms.to_be_bytes());
+    row.extend(u16::try_from(bytes).unwrap_or(u16::MAX).to_be_bytes());
+    rows.insert([&row, key.as_bytes()].concat().into());
+    if records.len() > 1 {
+        let duplicate = DuplicateRow {
+            counter: last.counter.clone(),
+            acceptances: records.iter().map(|record| record.acceptance).collect(),
+        };
+        let row = codec::encode_versioned(DuplicateRow::TAG, &duplicate);
+        rows.extend(row.map(|row| [&row, key.as_bytes()].concat().into()));
+    }
+    rows
+}

@@ -1,0 +1,210 @@
+//! The settings and metrics of idempotency keys, and the rounds that carry out a [`RecordPlan`].
+
+use std::{
+    collections::BTreeMap,
+    convert::Infallible,
+    ops::ControlFlow,
+    sync::{Arc, Mutex, MutexGuard, PoisonError},
+    time::{Duration, Instant},
+};
+
+use futures_util::{StreamExt as _, TryStreamExt as _, stream};
+use grapevine_crdt::{Rank, Timestamp, VersionVector};
+use grapevine_model::{PartitionId, RecordPool};
+use grapevine_store::{Snapshot, State, Store, StoreError, WriteError};
+use grapevine_telemetry::metrics::{Exposition, to_f64};
+
+use super::plan::{RecordPlan, scan_requests};
+use crate::worker::blocking;
+
+/// The records are counted again after a number of writes that is this part of their number.
+const RECOUNT_DIVISOR: u64 = 10;
+/// The number of corrections that are written at the same time.
+const CONCURRENT_WRITES: usize = 256;
+
+/// For each partition, the writes that every member has received.
+pub type StableVectors = BTreeMap<PartitionId, VersionVector>;
+
+/// The idempotency keys of the counters on this node.
+#[derive(Debug, Default)]
+pub struct IdempotencyKeys {
+    /// For how long a key is remembered.
+    pub(crate) lifetime_ms: u64,
+    /// The space of a pool. All public tokens divide this much among them.
+    max_bytes: u64,
+    state: Mutex<KeysState>,
+    /// A round must see the corrections of the one before it.
+    running: tokio::sync::Mutex<()>,
+}
+
+#[derive(Debug, Default)]
+struct KeysState {
+    received_until: BTreeMap<PartitionId, Timestamp>,
+    usage: BTreeMap<RecordPool, PoolUsage>,
+    /// The state of the store in which `usage` was counted.
+    counted: State,
+    corrections: u64,
+    /// The metrics of deletions, by the name of the pool.
+    evictions: BTreeMap<&'static str, u64>,
+    lifetimes_ms: BTreeMap<&'static str, u64>,
+}
+
+#[derive(Clone, Copy, Debug, Default)]
+struct PoolUsage {
+    requests: u64,
+    bytes: u64,
+}
+
+impl IdempotencyKeys {
+    /// Remembers keys for `lifetime_s` seconds, in `max_mib` for each pool.
+    #[must_use]
+    pub fn new(lifetime_s: u64, max_mib: u64) -> Self {
+        Self {
+            lifetime_ms: lifetime_s.saturating_mul(1_000),
+            max_bytes: max_mib.saturating_mul(1_024 * 1_024),
+            ..Self::default()
+        }
+    }
+
+    /// Returns a time up to which this node has received the records of all members.
+    pub(crate) fn received_until(&self, partition: PartitionId) -> Timestamp {
+        let state = self.state();
+        state
+            .received_until
+            .get(&partition)
+            .copied()
+            .unwrap_or_default()
+    }
+
+    /// Returns the number of corrections that this node has written since its start.
+    pub(crate) fn corrections(&self) -> u64 {
+        self.state().corrections
+    }
+
+    /// Corrects counters, and deletes old records. Returns how long it took to read the store, and
+    /// when the next round is due if neither the data nor `stable` change.
+    pub async fn round(
+        self: &Arc<Self>,
+        store: &Store,
+        stable: StableVectors,
+        now_ms: u64,
+    ) -> Result<(Duration, Option<u64>), StoreError> {
+        let _running = self.running.lock().await;
+        let (keys, snapshot, started) = (Arc::clone(self), store.snapshot(), Instant::now());
+        let (plan, corrections, deletions) = blocking(move || {
+            let (excess, state) = (keys.excess_bytes(&snapshot)?, snapshot.state());
+            let mut plan = RecordPlan::new((&*snapshot, state), &stable, now_ms, &excess)?;
+            let (corrections, deletions) =
+                (plan.corrections(&*snapshot, state), plan.deletions(state));
+            Ok((plan, corrections, deletions))
+        })
+        .await?;
+        let elapsed = started.elapsed();
+        let corrected = corrections.len() as u64;
+        let writes = corrections.into_iter().map(|(id, mut correction)| {
+            store.write(id, move |edit| {
+                (correction.cell.dot, correction.cell.rank) = (edit.dot, Rank::at(edit.time));
+                Ok::<_, Infallible>((vec![correction], ()))
+            })
+        });
+        let written = stream::iter(writes).buffer_unordered(CONCURRENT_WRITES);
+        if let Err(WriteError::Store(error)) = written.try_collect::<()>().await {
+            return Err(error);
+        }
+        self.state().corrections += corrected;
+        self.record(&plan);
+        store.apply_all(deletions).await?;
+        Ok((
+            elapsed,
+            plan.pools.values().filter_map(|it| it.due_ms).min(),
+        ))
+    }
+
+    /// Returns by how much each pool exceeds its space.
+    fn excess_bytes(&self, snapshot: &Snapshot) -> Result<BTreeMap<RecordPool, u64>, StoreError> {
+        if self.state().needs_recount(snapshot.state()) {
+            let mut usage: BTreeMap<RecordPool, PoolUsage> = BTreeMap::new();
+            scan_requests(snapshot, RecordPool::REQUESTS, |row| {
+                let pool = usage.entry(row.pool).or_default();
+                pool.requests += 1;
+                pool.bytes += row.bytes;
+                ControlFlow::<()>::Continue(())
+            })?;
+            let mut state = self.state();
+            (state.usage, state.counted) = (usage, snapshot.state().clone());
+        }
+        let usage = &self.state().usage;
+        let public = usage.keys().filter(|pool| pool.is_public()).count() as u64;
+        let excess = usage.iter().map(|(pool, usage)| {
+            let max_bytes = self.max_bytes / if pool.is_public() { public } else { 1 };
+            (*pool, usage.bytes.saturating_sub(max_bytes))
+        });
+        Ok(excess.collect())
+    }
+
+    /// Notes the deletions of `plan`, before they happen.
+    fn record(&self, plan: &RecordPlan) {
+        let mut state = self.state();
+        for (partition, time) in &plan.received_until {
+            let until = state.received_until.entry(*partition).or_default();
+            *until = (*time).max(*until);
+        }
+        for (pool, plan) in &plan.pools {
+            let usage = state.usage.entry(*pool).or_default();
+            usage.requests = usage.requests.saturating_sub(plan.deleted);
+            usage.bytes = usage.bytes.saturating_sub(plan.deleted_bytes);
+            *state.evictions.entry(pool.name()).or_default() += plan.evicted;
+            state
+                .lifetimes_ms
+                .extend(plan.lifetime_ms.map(|ms| (pool.name(), ms)));
+        }
+    }
+
+    pub(crate) fn measure(&self, out: &mut Exposition) {
+        let state = self.state();
+        let pools = || RecordPool::NAMES.map(|name| (vec![("pool", name.to_owned())], name));
+        let total = |amount: fn(&PoolUsage) -> u64| {
+            pools().map(|(labels, name)| {
+                let usage = state.usage.iter().filter(|(pool, _)| pool.name() == name);
+                (labels, to_f64(usage.map(|(_, it)| amount(it)).sum::<u64>()))
+            })
+        };
+        let help = "Writes that subtract requests which several nodes have counted";
+        out.count("grapevine_counter_corrections", help, state.corrections);
+        let help = "Idempotency keys of counters that this node remembers";
+        out.gauges("grapevine_idempotency_keys", help, total(|it| it.requests));
+        let help = "Their approximate size, which idempotency_keys_mib limits";
+        out.gauges(
+            "grapevine_idempotency_keys_bytes",
+            help,
+            total(|it| it.bytes),
+        );
+        out.counts(
+            "grapevine_idempotency_key_evictions",
+            "Idempotency keys that were forgotten early, because their pool was full",
+            pools().map(|(labels, name)| (labels, *state.evictions.get(name).unwrap_or(&0))),
+        );
+        let lifetime =
+            |(labels, name)| Some((labels, to_f64(*state.lifetimes_ms.get(name)?) / 1e3));
+        out.gauges(
+            "grapevine_idempotency_key_lifetime_seconds",
+            "Age of the idempotency key that was forgotten last",
+            pools().into_iter().filter_map(lifetime),
+        );
+    }
+
+    fn state(&self) -> MutexGuard<'_, KeysState> {
+        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+impl KeysState {
+    fn needs_recount(&self, now: &State) -> bool {
+        let writes = now
+            .partitions()
+            .map(|(id, it)| self.counted.partition(id).vector.lag_behind(&it.vector));
+        let requests: u64 = self.usage.values().map(|usage| usage.requests).sum();
+        writes.fold(0, u64::saturating_add) > requests / RECOUNT_DIVISOR
+            || now.present() != self.counted.present()
+    }
+}

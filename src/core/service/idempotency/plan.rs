@@ -1,0 +1,252 @@
+//! Decides which counters to correct, and which idempotency records to delete.
+
+use std::{collections::BTreeMap, ops::ControlFlow};
+
+use grapevine_crdt::{Acceptance, Dot, FieldCell, PnCounter, Timestamp, VersionVector};
+use grapevine_model::{
+    Claim, Collection, DuplicateRow, EntityId, IdempotencyRecord, Op, PartitionId, PartitionSet,
+    RecordPool, RequestRow,
+};
+use grapevine_store::{Rows, State, StoreError, Table, read_entity};
+
+/// Maximum number of requests of one pool that a plan deletes.
+const MAX_DELETIONS: u64 = 10_000;
+/// Maximum number of requests that one operation deletes. Other writes wait meanwhile.
+const DELETIONS_PER_OP: usize = 500;
+
+/// The work of one round. All corrections must be written before the first deletion.
+#[derive(Debug, Default)]
+pub struct RecordPlan {
+    duplicates: BTreeMap<EntityId, Duplicates>,
+    deletions: BTreeMap<PartitionId, Vec<EntityId>>,
+    /// For each partition, the time of the latest record that is deleted because it has expired.
+    pub(super) received_until: BTreeMap<PartitionId, Timestamp>,
+    /// What happens to each pool that has records.
+    pub(super) pools: BTreeMap<RecordPool, PoolPlan>,
+}
+
+/// The requests of one counter that several replicas have counted.
+#[derive(Debug, Default)]
+struct Duplicates {
+    requests: Vec<Vec<Acceptance>>,
+    /// The time of the first count that a member may lack.
+    unstable_from: Option<Timestamp>,
+    /// The time of the last count whose record is deleted.
+    settle_until: Timestamp,
+}
+
+#[derive(Debug, Default)]
+pub(super) struct PoolPlan {
+    /// The number of requests that are deleted, and their size.
+    pub(super) deleted: u64,
+    pub(super) deleted_bytes: u64,
+    /// The number of those that are deleted only for their space.
+    pub(super) evicted: u64,
+    /// The age of the last one that is deleted.
+    pub(super) lifetime_ms: Option<u64>,
+    /// The time at which the pool needs the next plan.
+    pub(super) due_ms: Option<u64>,
+}
+
+/// The data of a node, and what every member has of it.
+struct Source<'a> {
+    rows: &'a dyn Rows,
+    state: &'a State,
+    stable: &'a BTreeMap<PartitionId, VersionVector>,
+    now_ms: u64,
+}
+
+impl Source<'_> {
+    fn is_stable(&self, partition: PartitionId, dot: Dot) -> bool {
+        self.stable.get(&partition).is_some_and(|it| it.covers(dot))
+    }
+}
+
+impl RecordPlan {
+    /// Plans to delete the records that are `stable` and have expired at `now_ms`. Each pool also
+    /// loses its oldest records, until `excess_bytes` are free.
+    pub fn new(
+        (rows, state): (&dyn Rows, &State),
+        stable: &BTreeMap<PartitionId, VersionVector>,
+        now_ms: u64,
+        excess_bytes: &BTreeMap<RecordPool, u64>,
+    ) -> Result<Self, StoreError> {
+        let source = Source {
+            rows,
+            state,
+            stable,
+            now_ms,
+        };
+        let (mut plan, mut next) = (Self::default(), RecordPool::REQUESTS);
+        plan.read_duplicates(&source)?;
+        while let Some(pool) = scan_requests(rows, next, |row| ControlFlow::Break(row.pool))? {
+            plan.add_pool(&source, pool, excess_bytes.get(&pool).copied().unwrap_or(0))?;
+            next = RecordPool(pool.0 + 1);
+        }
+        Ok(plan)
+    }
+
+    fn read_duplicates(&mut self, source: &Source<'_>) -> Result<(), StoreError> {
+        let [from, to] = [[DuplicateRow::TAG], [DuplicateRow::TAG + 1]];
+        source
+            .rows
+            .scan(Table::Search, &from, false, &to, &mut |row, _| {
+                if let Some(mut row) = DuplicateRow::read(row)
+                    && let Ok(id) = EntityId::new(Collection::Counters, row.counter)
+                {
+                    let partition = id.partition();
+                    let duplicates = self.duplicates.entry(id).or_default();
+                    let unstable = row
+                        .acceptances
+                        .iter()
+                        .filter(|it| !source.is_stable(partition, it.dot));
+                    let times = unstable.map(|it| it.time).chain(duplicates.unstable_from);
+                    duplicates.unstable_from = times.min();
+                    // A record can arrive before its count.
+                    let vector = &source.state.partition(partition).vector;
+                    row.acceptances.retain(|it| vector.covers(it.dot));
+                    duplicates.requests.push(row.acceptances);
+                }
+                ControlFlow::Continue(())
+            })
+    }
+
+    fn add_pool(
+        &mut self,
+        source: &Source<'_>,
+        pool: RecordPool,
+        excess_bytes: u64,
+    ) -> Result<(), StoreError> {
+        let (mut plan, mut waiting) = (PoolPlan::default(), PartitionSet::EMPTY);
+        scan_requests(source.rows, pool, |row| {
+            let (has_expired, needs_space) = (
+                row.expires_ms <= source.now_ms,
+                plan.deleted_bytes < excess_bytes,
+            );
+            if row.pool != pool {
+                return ControlFlow::Break(());
+            }
+            if plan.deleted == MAX_DELETIONS || !(has_expired || needs_space) {
+                plan.due_ms = Some(if needs_space { 0 } else { row.expires_ms });
+                return ControlFlow::Break(());
+            }
+            if let Ok(id) = EntityId::new(Collection::IdempotencyKeys, row.key)
+                && (needs_space || !waiting.contains(id.partition()))
+                && let Some(request) = self.read_request(source, &id)
+            {
+                let (partition, time) = (id.partition(), request.time);
+                if has_expired && request.is_stable {
+                    let until = self.received_until.entry(partition).or_default();
+                    *until = time.max(*until);
+                } else if needs_space {
+                    plan.evicted += 1;
+                } else {
+                    waiting = waiting.union(partition.into());
+                    return ControlFlow::Continue(());
+                }
+                plan.deleted += 1;
+                plan.deleted_bytes += row.bytes;
+                plan.lifetime_ms = Some(source.now_ms.saturating_sub(time.unix_ms()));
+                if let Some(duplicates) =
+                    request.counter.and_then(|id| self.duplicates.get_mut(&id))
+                {
+                    duplicates.settle_until = duplicates.settle_until.max(time);
+                }
+                self.deletions.entry(partition).or_default().push(id);
+            }
+            ControlFlow::Continue(())
+        })?;
+        self.pools.insert(pool, plan);
+        Ok(())
+    }
+
+    /// Returns `None` for a damaged row, and in a partition that is being copied or deleted.
+    fn read_request(&self, source: &Source<'_>, id: &EntityId) -> Option<StoredRequest> {
+        let (entity, partition) = (read_entity(source.rows, id).ok()??, id.partition());
+        let records = IdempotencyRecord::read(&entity);
+        let time = records.iter().map(|it| it.acceptance.time).max()?;
+        let counter = records
+            .get(1)
+            .and_then(|it| EntityId::new(Collection::Counters, &it.counter).ok());
+        let duplicates = counter.as_ref().and_then(|id| self.duplicates.get(id));
+        let can_settle =
+            duplicates.is_none_or(|it| it.unstable_from.is_none_or(|from| time < from));
+        let mut dots = entity.cells().map(|(_, cell)| cell.dot);
+        Some(StoredRequest {
+            time,
+            is_stable: can_settle && dots.all(|dot| source.is_stable(partition, dot)),
+            counter,
+        })
+    }
+
+    /// Returns the cells that correct counters. They still need the dot and the time of their write.
+    #[must_use]
+    pub fn corrections(&mut self, rows: &dyn Rows, state: &State) -> Vec<(EntityId, FieldCell)> {
+        let mut corrections = Vec::new();
+        for (
+            id,
+            Duplicates {
+                requests,
+                settle_until,
+                ..
+            },
+        ) in &self.duplicates
+        {
+            let vector = &state.partition(id.partition()).vector;
+            // A cell beyond the vector may correct counts that have not arrived.
+            let entity = read_entity(rows, id).map(Option::unwrap_or_default).ok();
+            let entity = entity.filter(|it| it.cells().all(|(_, cell)| vector.covers(cell.dot)));
+            let (Some(entity), Some(any)) = (entity, requests.iter().flatten().next()) else {
+                self.deletions.remove(&id.partition());
+                continue;
+            };
+            let cells =
+                PnCounter::new(&entity, 0).correct(requests, *settle_until, any.dot, any.time);
+            corrections.extend(cells.into_iter().map(|cell| (id.clone(), cell)));
+        }
+        corrections
+    }
+
+    /// Returns the operations that delete the records. They keep a request that has got another
+    /// record since `state`.
+    #[must_use]
+    pub fn deletions(&self, state: &State) -> Vec<Op> {
+        let chunks = self
+            .deletions
+            .values()
+            .flat_map(|ids| ids.chunks(DELETIONS_PER_OP));
+        let ops = chunks.map(|ids| Op {
+            partition: ids[0].partition(),
+            entities: Vec::new(),
+            claim: Claim::Collect {
+                stable: state.partition(ids[0].partition()).vector.clone(),
+                ids: ids.to_vec(),
+            },
+        });
+        ops.collect()
+    }
+}
+
+/// The records of one request.
+struct StoredRequest {
+    /// The time of its last count.
+    time: Timestamp,
+    /// True if no member can count it again, or reset only some of its counts.
+    is_stable: bool,
+    /// Its counter, if several replicas have counted it.
+    counter: Option<EntityId>,
+}
+
+/// Visits the requests of the pools from `first` on, until `visit` breaks with a result.
+pub(super) fn scan_requests<T>(
+    rows: &dyn Rows,
+    first: RecordPool,
+    mut visit: impl FnMut(RequestRow<'_>) -> ControlFlow<T>,
+) -> Result<Option<T>, StoreError> {
+    let ([from, to], mut result) = ([first, RecordPool(u32::MAX)].map(RequestRow::bound), None);
+    rows.scan(Table::Search, &from, false, &to, &mut |row, _| {
+        let flow = RequestRow::read(row).map_or(ControlFlow::Continue(()), &mut visit);
+        flow.map_break(|value| result = Some(value))
+    })?;
+    Ok(result)
+}

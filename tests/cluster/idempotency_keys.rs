@@ -1,0 +1,161 @@
+//! How long counters remember idempotency keys, and to whom a key belongs.
+
+use grapevine_model::{Collection, EntityId};
+use grapevine_node::Node;
+use serde_json::{Value, json};
+
+use crate::support::{
+    client::{NodeClient, http_client},
+    nodes::{Site, all_equal, close, secrets, sees_alive, start, url},
+    responses::{expect, send},
+    wait::eventually,
+};
+
+/// A client with an access token, or without one.
+struct User<'a>(&'a Node, Option<String>);
+
+impl User<'_> {
+    fn request(&self, method: reqwest::Method, path: &str) -> reqwest::RequestBuilder {
+        let request = http_client().request(method, format!("{}{path}", url(self.0)));
+        self.1
+            .iter()
+            .fold(request, reqwest::RequestBuilder::bearer_auth)
+    }
+
+    /// Adds 1 so many times in one batch. Returns the value of the counter.
+    async fn count(&self, key: &str, times: usize) -> Value {
+        let write = json!({"collection": "counters", "op": "increment", "key": "sold"});
+        let request = self
+            .request(reqwest::Method::POST, "/v1/batch")
+            .header("idempotency-key", key);
+        let body = expect(
+            send(request.json(&json!({"writes": vec![write; times]}))).await,
+            200,
+        )
+        .await;
+        let results = body["results"].as_array().expect("a list");
+        assert!(results.iter().all(|it| it["status"] == 200), "{body}");
+        let request = self.request(reqwest::Method::GET, "/v1/counters/sold");
+        expect(send(request).await, 200).await["value"].clone()
+    }
+
+    async fn metric(&self, name: &str, pool: &str) -> f64 {
+        let text = send(self.request(reqwest::Method::GET, "/metrics"))
+            .await
+            .text()
+            .await;
+        let (text, series) = (
+            text.expect("a text"),
+            format!("grapevine_idempotency_{name}{{pool=\"{pool}\"}} "),
+        );
+        let value = text.lines().find_map(|line| line.strip_prefix(&series));
+        value.map_or(0.0, |value| value.parse().expect("a number"))
+    }
+
+    async fn wait_for_metric(&self, name: &str, pool: &str, holds: fn(f64) -> bool) {
+        eventually(name, async || {
+            holds(self.metric(name, pool).await).then_some(())
+        })
+        .await;
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_key_outlasts_its_time_while_a_member_is_away_and_then_counts_again() {
+    let site = Site::new();
+    let start = async |name, seeds: &[&Node]| {
+        let mut config = site.config(name, seeds);
+        config.idempotency_keys_s = 1;
+        start(config).await
+    };
+    let ann = start("ann", &[]).await;
+    let bob = start("bob", &[&ann]).await;
+    sees_alive(&ann, &["ann", "bob"]).await;
+    all_equal(&[&ann, &bob]).await;
+    bob.shutdown().await;
+
+    // The key is older than its time when the other node accepts the same request.
+    let at_ann = User(&ann, None);
+    assert_eq!(at_ann.count("order", 1).await, 1);
+    let old_ms = ann.service().now_ms() + 2_500;
+    eventually("the key is old", async || {
+        (ann.service().now_ms() > old_ms).then_some(())
+    })
+    .await;
+    assert_eq!(at_ann.count("order", 1).await, 1);
+    ann.shutdown().await;
+    let bob = start("bob", &[]).await;
+    assert_eq!(User(&bob, None).count("order", 1).await, 1);
+    let ann = start("ann", &[&bob]).await;
+
+    let users = [&ann, &bob].map(|node| User(node, None));
+    users[0]
+        .wait_for_metric("key_lifetime_seconds", "requests", |it| it > 0.0)
+        .await;
+    // The other node may still have the old records.
+    eventually("a retry counts again", async || {
+        (users[0].count("order", 1).await == 2).then_some(())
+    })
+    .await;
+    for user in &users {
+        user.wait_for_metric("keys", "requests", |it| it < 1.0)
+            .await;
+        all_equal(&[&ann, &bob]).await;
+        let value = NodeClient::new(url(user.0)).counter("sold").await;
+        assert_eq!(value.expect("the node responds"), 2);
+        assert!(user.metric("key_evictions_total", "requests").await < 1.0);
+    }
+    close(vec![ann, bob]).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_public_token_neither_takes_the_key_of_another_nor_pushes_it_out() {
+    let site = Site::new();
+    let mut config = site.config("ann", &[]);
+    (config.idempotency_keys_mib, config.cluster_secrets) = (1, secrets());
+    let ann = start(config).await;
+    let create = async |by: &User<'_>, grant: Value| {
+        let request = by.request(reqwest::Method::POST, "/v1/tokens").json(&grant);
+        User(
+            &ann,
+            expect(send(request).await, 201).await["token"]
+                .as_str()
+                .map(str::to_owned),
+        )
+    };
+    let shop = create(&User(&ann, None), json!({"name": "shop", "role": "admin"})).await;
+    let public = json!({"name": "page", "role": "add", "collection": "counters"});
+    let (page, other_page) = (
+        create(&shop, public.clone()).await,
+        create(&shop, public).await,
+    );
+    for (user, value) in [(&page, 1), (&shop, 2), (&other_page, 3)] {
+        assert_eq!(user.count("order-1018", 1).await, value);
+    }
+    for flood in ["a", "b", "c"] {
+        page.count(flood, 1_000).await;
+    }
+    shop.wait_for_metric("key_evictions_total", "public", |it| it > 1_500.0)
+        .await;
+    assert!(shop.metric("keys_bytes", "public").await < 1_048_576.0);
+    assert_eq!(shop.count("order-1018", 1).await, 3_003);
+    assert_eq!(other_page.count("order-1018", 1).await, 3_003);
+    assert_eq!(page.count("c", 1_000).await, 3_003, "the newest stay");
+    eventually("the oldest is gone", async || {
+        (page.count("order-1018", 1).await == 3_004).then_some(())
+    })
+    .await;
+
+    let id = EntityId::new(Collection::Counters, "sold").expect("a valid key");
+    let row = ann
+        .store()
+        .snapshot()
+        .entity(&id)
+        .expect("the row is valid");
+    assert_eq!(
+        row.unwrap_or_default().cells().count(),
+        1,
+        "a read meets no record"
+    );
+    ann.shutdown().await;
+}
