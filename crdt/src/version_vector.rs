@@ -29,7 +29,7 @@ use serde::{
     ser::SerializeMap,
 };
 
-use crate::{Dot, Malformed, ReplicaId, Seq};
+use crate::{Dot, Malformed, Origin, ReplicaId, Seq};
 
 /// The maximum number of recent entries. With more, all entries are settled.
 const MAX_RECENT: usize = 64;
@@ -57,6 +57,8 @@ type Entry = (ReplicaId, Seq);
 pub struct VersionVector {
     /// Sorted by replica, without duplicates and without [`Seq::ZERO`].
     settled: Arc<[Entry]>,
+    /// The sum of the settled entries.
+    settled_writes: u64,
     /// Sorted too. Each entry is above the settled entry of its replica. So equal vectors with the
     /// same settled block have equal recent entries. There are at most [`MAX_RECENT`].
     recent: Arc<[Entry]>,
@@ -115,6 +117,12 @@ impl VersionVector {
     #[must_use]
     pub fn meet(&self, other: &Self) -> Self {
         let lower = |(replica, seq): (ReplicaId, Seq)| (replica, seq.min(other.get(replica)));
+        if let Some((lesser, _)) = [(self, other), (other, self)]
+            .into_iter()
+            .find(|(it, greater)| greater.includes(it))
+        {
+            return lesser.clone();
+        }
         if !self.shares_settled(other) {
             return self.iter().map(lower).collect();
         }
@@ -150,7 +158,32 @@ impl VersionVector {
         if self.shares_settled(other) {
             entries.settled = [].iter().peekable();
         }
-        entries.filter(|(replica, seq)| *seq > other.get(*replica))
+        if Arc::ptr_eq(&self.recent, &other.recent) && self.shares_settled(other) {
+            entries.recent = [].iter().peekable();
+        }
+        let (mut recent, mut settled) = (&*other.recent, &*other.settled);
+        entries.filter(move |(replica, seq)| {
+            Some(*seq) > seek(&mut recent, *replica).or_else(|| seek(&mut settled, *replica))
+        })
+    }
+
+    /// Counts the writes that the vector covers. It wraps around at 2^64.
+    #[must_use]
+    pub fn writes(&self) -> u64 {
+        let recent = self
+            .recent
+            .iter()
+            .map(|(it, seq)| seq.get() - self.get_settled(*it).get());
+        recent.fold(self.settled_writes, u64::wrapping_add)
+    }
+
+    /// Returns the replica with this origin. The search begins with the newest.
+    #[must_use]
+    pub fn find_origin(&self, origin: Origin) -> Option<ReplicaId> {
+        let entries = self.settled.iter().chain(&*self.recent).rev();
+        entries
+            .map(|(replica, _)| *replica)
+            .find(|it| Origin::from(*it) == origin)
     }
 
     /// Returns the number of replicas in the vector.
@@ -186,11 +219,19 @@ impl VersionVector {
         if !entries.is_sorted_by(|before, next| before.0 < next.0) {
             return Err(Malformed::UnorderedVector);
         }
-        Ok(Self {
-            len: entries.len(),
-            settled: entries.into(),
+        Ok(Self::from_block(entries.into()))
+    }
+
+    fn from_block(settled: Arc<[Entry]>) -> Self {
+        Self {
+            len: settled.len(),
+            settled_writes: settled
+                .iter()
+                .map(|(_, seq)| seq.get())
+                .fold(0, u64::wrapping_add),
+            settled,
             recent: Arc::default(),
-        })
+        }
     }
 
     /// Returns the settled entries as a vector that shares their memory. A store that keeps the two
@@ -199,6 +240,7 @@ impl VersionVector {
     pub fn settled(&self) -> Self {
         Self {
             settled: self.settled.clone(),
+            settled_writes: self.settled_writes,
             recent: Arc::default(),
             len: self.settled.len(),
         }
@@ -219,8 +261,11 @@ impl VersionVector {
         if !self.shares_settled(&base) && self.includes(&base) {
             let recent: Arc<[_]> = self.raised_above(&base).take(MAX_RECENT + 1).collect();
             if recent.len() <= MAX_RECENT {
-                self.settled = base.settled;
-                self.recent = recent;
+                *self = Self {
+                    recent,
+                    len: self.len,
+                    ..base
+                };
             }
         }
         self.share_recent(other);
@@ -241,14 +286,20 @@ impl VersionVector {
 
     /// Moves all entries to one settled block.
     pub fn settle(&mut self) {
-        self.settled = self.iter().collect();
-        self.recent = Arc::default();
+        *self = Self::from_block(self.iter().collect());
     }
 
     /// Returns a copy in which these entries replace those of their replicas: raised, lowered, or
     /// deleted by [`Seq::ZERO`]. The settled block stays shared if no entry falls below it.
     #[must_use]
     pub fn with(&self, entries: impl IntoIterator<Item = (ReplicaId, Seq)>) -> Self {
+        let mut entries = entries
+            .into_iter()
+            .skip_while(|(it, seq)| self.get(*it) == *seq)
+            .peekable();
+        if entries.peek().is_none() {
+            return self.clone();
+        }
         let mut recent: BTreeMap<_, _> = self.recent.iter().copied().collect();
         let mut lowered = BTreeMap::new();
         for (replica, seq) in entries {
@@ -270,8 +321,7 @@ impl VersionVector {
                 let seq = *lowered.get(&replica).unwrap_or(&seq);
                 (seq > Seq::ZERO).then_some((replica, seq))
             });
-            changed.settled = entries.collect();
-            changed.set_recent(Arc::default());
+            return Self::from_block(entries.collect());
         }
         changed
     }
@@ -300,6 +350,17 @@ impl VersionVector {
 
 fn find(level: &[Entry], replica: ReplicaId) -> Option<usize> {
     level.binary_search_by(|(it, _)| it.cmp(&replica)).ok()
+}
+
+/// Returns the entry of `replica`, and removes it and all before it from `level`. Two vectors
+/// usually have the same replicas, so it is the first one.
+fn seek(level: &mut &[Entry], replica: ReplicaId) -> Option<Seq> {
+    if level.first()?.0 < replica {
+        *level = &level[level.partition_point(|(it, _)| *it < replica)..];
+    }
+    let ((_, seq), rest) = level.split_first().filter(|((it, _), _)| *it == replica)?;
+    *level = rest;
+    Some(*seq)
 }
 
 fn between(level: &[Entry], from: ReplicaId, upto: ReplicaId) -> &[Entry] {
@@ -368,6 +429,7 @@ impl TryFrom<BTreeMap<ReplicaId, Seq>> for VersionVector {
         }
         let mut vector = Self {
             settled: Arc::default(),
+            settled_writes: 0,
             len: entries.len(),
             recent: entries.into_iter().collect(),
         };
@@ -417,21 +479,14 @@ impl<'de> Visitor<'de> for EntriesVisitor {
             let entries: BTreeMap<_, _> = entries.into_iter().collect();
             return entries.try_into().map_err(A::Error::custom);
         }
-        if entries.iter().any(|(_, seq)| *seq == Seq::ZERO) {
-            return Err(A::Error::custom(Malformed::ZeroSeq));
-        }
-        Ok(VersionVector {
-            len: entries.len(),
-            settled: entries.into(),
-            recent: Arc::default(),
-        })
+        VersionVector::from_settled(entries).map_err(A::Error::custom)
     }
 }
 
 impl PartialEq for VersionVector {
     fn eq(&self, other: &Self) -> bool {
         if self.shares_settled(other) {
-            return self.recent == other.recent;
+            return Arc::ptr_eq(&self.recent, &other.recent) || self.recent == other.recent;
         }
         self.len == other.len && self.iter().eq(other.iter())
     }

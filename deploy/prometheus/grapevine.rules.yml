@@ -162,3 +162,13 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }} restarted {{ $value }} times in one hour"
+      - alert: GrapevineManyStarts
+        expr: grapevine_replica_ids > 500000 or grapevine_version_vector_entries > 4000000
+        labels: {severity: warning}
+        annotations:
+          summary: "The version vectors of {{ $labels.instance }} have reached half of their limit"
+      - alert: GrapevineIdempotencyKeysEvicted
+        expr: rate(grapevine_idempotency_key_evictions_total{pool!="public"}[10m]) > 0
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} forgets idempotency keys early, so a retry can count twice"

@@ -2,6 +2,7 @@
 
 use std::{
     fs,
+    io::IsTerminal as _,
     path::{Path, PathBuf},
 };
 
@@ -25,10 +26,13 @@ use super::{
 };
 use crate::nodes::OneNode;
 
+/// A longer token is not shown to a person.
+const MAX_SHOWN_TOKEN_CHARS: usize = 200;
+
 /// Move data between nodes that have no network connection
 ///
-/// First, run `bundle token` on the node that needs data. Then run `bundle export --since` with
-/// that token on the node that has the data. Carry the file to the first node, and run
+/// First, run `bundle token -o FILE` on the node that needs data. Then run `bundle export --since` with
+/// that file on the node that has the data. Carry the bundle to the first node, and run
 /// `bundle import` there. You can import a file twice, and files in any order. A damaged file is
 /// refused. With a cluster secret, bundles are encrypted, and only nodes with that secret import
 /// them.
@@ -40,12 +44,14 @@ pub(super) struct Bundle {
 
 #[derive(Debug, Subcommand)]
 enum Action {
-    /// Print a token that names all data of a node
-    #[command(after_help = "Example:\n  grapevine bundle token --node http://ship:7801")]
+    /// Write a token that names all data of a node
+    #[command(
+        after_help = "Example:\n  grapevine bundle token --node http://ship:7801 -o ship.token"
+    )]
     Token(Token),
     /// Write the data of a node to a file, or only the data that is newer than a token
     #[command(
-        after_help = "Example:\n  grapevine bundle export --node http://home:7801 --since TOKEN -o for-the-ship"
+        after_help = "Example:\n  grapevine bundle export --node http://home:7801 --since ship.token -o for-the-ship"
     )]
     Export(Export),
     /// Import a file into a node
@@ -63,15 +69,18 @@ enum Action {
 struct Token {
     #[command(flatten)]
     node: OneNode,
+    /// File to write [default: standard output]
+    #[arg(short, long, value_name = "FILE")]
+    output: Option<PathBuf>,
 }
 
 #[derive(Debug, Args)]
 struct Export {
     #[command(flatten)]
     node: OneNode,
-    /// Token from `bundle token` or from the last import on the other node [default: export
+    /// File from `bundle token` on the other node, or the token itself [default: export
     /// everything]
-    #[arg(long, value_name = "TOKEN")]
+    #[arg(long, value_name = "FILE")]
     since: Option<String>,
     /// File to write
     #[arg(short, long, value_name = "FILE")]
@@ -101,10 +110,7 @@ impl Bundle {
     /// Runs the command.
     pub(super) async fn run(self) -> anyhow::Result<()> {
         match self.action {
-            Action::Token(token) => {
-                let token = token.node.client()?.bundles().token().await?;
-                print(&token)?;
-            }
+            Action::Token(token) => token.run().await?,
             Action::Export(export) => export.run().await?,
             Action::Import(import) => import.run().await?,
         }
@@ -112,11 +118,33 @@ impl Bundle {
     }
 }
 
+impl Token {
+    async fn run(self) -> anyhow::Result<()> {
+        let token = self.node.client()?.bundles().token().await?;
+        match self.output {
+            Some(path) => {
+                fs::write(&path, token).with_context(|| format!("cannot write {}", path.display()))
+            }
+            None if token.len() > MAX_SHOWN_TOKEN_CHARS && std::io::stdout().is_terminal() => {
+                anyhow::bail!("the token is too long to copy; write it to a file with -o FILE")
+            }
+            None => print(&token),
+        }
+    }
+}
+
 impl Export {
     /// Exports to a temporary file, which gets its name only when it is complete.
     async fn run(self) -> anyhow::Result<()> {
         let node = self.node.client()?;
-        let since = self.since.as_deref();
+        let since = match self.since {
+            // A token has neither of these characters.
+            Some(path) if path.contains(['.', '/']) || Path::new(&path).is_file() => {
+                Some(fs::read_to_string(&path).with_context(|| format!("cannot read {path}"))?)
+            }
+            token => token,
+        };
+        let since = since.as_deref().map(str::trim);
         let written = async |file: &mut File, bar: &ProgressBar| {
             let progress = |bytes| bar.set_position(bytes);
             node.bundles().export(since, file, progress).await
@@ -160,7 +188,7 @@ impl Import {
             FileAccess::Key(key) => Some(key.to_hex()),
             FileAccess::Unsealed | FileAccess::ByNode => None,
         };
-        let result = node
+        let mut result = node
             .bundles()
             .import_with_key(&self.file, key.as_deref())
             .await?;
@@ -169,6 +197,9 @@ impl Import {
                 "grapevine: this node lacks the skipped partitions; import the file on their \
                  replicas too"
             );
+        }
+        if result.token.len() > MAX_SHOWN_TOKEN_CHARS && !self.summary.is_json() {
+            "run `grapevine bundle token -o FILE`".clone_into(&mut result.token);
         }
         self.summary.print(&serde_json::to_value(&result)?)
     }

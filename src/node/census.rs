@@ -1,7 +1,7 @@
 //! The census: counts the entities of each collection and their bytes, in the background.
 //!
 //! The numbers are not updated with each write, and a scrape does not read the store. A round reads
-//! all rows, page by page, and pauses after each page for many times as long as the page took. So
+//! the rows of the partitions that have changed, page by page, and pauses after each page for many times as long as the page took. So
 //! the numbers are as old as the last round.
 //!
 //! Invariant: the census uses a small part of one core ([`REST_FACTOR`]), however much data there
@@ -13,7 +13,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-use grapevine_model::{Collection, EntityId, PARTITIONS, PartitionId};
+use grapevine_model::{Collection, EntityId, PARTITIONS, PartitionId, PartitionState};
 use grapevine_store::{
     CensusPage, EntityCounts, Store, StoreError, Table, count_entities, indexed,
 };
@@ -51,6 +51,16 @@ pub(super) struct Census {
     pub(super) store: Store,
     pub(super) clock: Arc<dyn WallClock>,
     pub(super) last: LastCensus,
+    pub(super) partitions: tokio::sync::Mutex<BTreeMap<PartitionId, PartitionCensus>>,
+}
+
+/// The counts of one partition.
+#[derive(Default)]
+pub(super) struct PartitionCensus {
+    /// The state of the partition before they were counted.
+    state: Arc<PartitionState>,
+    stats: BTreeMap<Collection, EntityCounts>,
+    conflicting: u64,
 }
 
 impl Worker for Census {
@@ -68,9 +78,23 @@ impl Worker for Census {
             partition_bytes: vec![0; PARTITIONS],
             ..CensusTotals::default()
         };
-        for partition in PartitionId::all() {
-            if self.store.snapshot().state().present().contains(partition) {
-                self.count(partition, &mut totals).await?;
+        let (mut partitions, state) = (
+            self.partitions.lock().await,
+            self.store.snapshot().state().clone(),
+        );
+        for partition in state.present().iter() {
+            let (census, state) = (
+                partitions.entry(partition).or_default(),
+                state.partition(partition),
+            );
+            if census.state != *state {
+                *census = self.count(partition).await?;
+                census.state = Arc::clone(state);
+            }
+            totals.conflicting += census.conflicting;
+            for (collection, counts) in &census.stats {
+                totals.partition_bytes[partition.index()] += counts.bytes;
+                *totals.stats.entry(*collection).or_default() += *counts;
             }
         }
         totals.unix_ms = self.clock.unix_ms();
@@ -80,11 +104,8 @@ impl Worker for Census {
 }
 
 impl Census {
-    async fn count(
-        &self,
-        partition: PartitionId,
-        totals: &mut CensusTotals,
-    ) -> Result<(), StoreError> {
+    async fn count(&self, partition: PartitionId) -> Result<PartitionCensus, StoreError> {
+        let mut totals = PartitionCensus::default();
         let mut after: Option<EntityId> = None;
         loop {
             let cursor = after.take();
@@ -94,7 +115,6 @@ impl Census {
             });
             let CensusPage { counts, next } = page.await?;
             for (collection, counts) in counts {
-                totals.partition_bytes[partition.index()] += counts.bytes;
                 *totals.stats.entry(collection).or_default() += counts;
             }
             after = next;
@@ -120,7 +140,7 @@ impl Census {
                 .filter(|id| id.collection() == Collection::Contacts);
             totals.conflicting += contacts.count() as u64;
             if ids.len() < PAGE_ENTITIES {
-                return Ok(());
+                return Ok(totals);
             }
             after = ids.into_iter().last();
         }

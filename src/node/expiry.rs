@@ -71,6 +71,15 @@ struct ExpiryState {
     /// For each partition, its barrier and a time that all clocks had passed when it was written.
     barriers: BTreeMap<PartitionId, (Dot, u64)>,
     evicted: Option<Arc<EvictedMembers>>,
+    last_round: Option<RoundInput>,
+}
+
+/// What the result of a round depends on.
+struct RoundInput {
+    commit: u64,
+    stable: BTreeMap<PartitionId, VersionVector>,
+    share: WorkShare,
+    before_ms: u64,
 }
 
 impl Worker for Expiry {
@@ -89,6 +98,17 @@ impl Worker for Expiry {
         let is_ours = |row: &ExpiryRow| share.includes(row.id.partition(), row.id.key());
         let before_ms = self.clock.unix_ms().saturating_sub(self.max_clock_skew_ms);
         let mut state = self.state.lock().await;
+        let input = RoundInput {
+            commit: self.store.snapshot().group(),
+            stable: self.stable.borrow().clone(),
+            share: share.clone(),
+            before_ms,
+        };
+        if let Some(last) = &state.last_round
+            && self.is_repetition(last, &input).await?
+        {
+            return Ok(());
+        }
         self.read_evictions(&mut state).await?;
         self.clean_up(&mut state, &is_ours).await?;
         state
@@ -99,7 +119,9 @@ impl Worker for Expiry {
             .retained_bytes
             .store(retained, Ordering::Relaxed);
         let excess = retained.saturating_sub(self.max_retained_bytes);
-        self.remove_early(excess, before_ms, &is_ours).await
+        self.remove_early(excess, before_ms, &is_ours).await?;
+        state.last_round = Some(input);
+        Ok(())
     }
 }
 
@@ -126,6 +148,35 @@ impl Expiry {
             metrics,
             state: Mutex::default(),
         }
+    }
+
+    /// Returns true if a round would only read the rows again that wait for an absent member.
+    async fn is_repetition(&self, last: &RoundInput, now: &RoundInput) -> Result<bool, StoreError> {
+        let recent =
+            last.before_ms..last.before_ms + MAX_BARRIER_AGE_MS.min(self.remember_deletions_ms);
+        if (last.commit, &last.stable) != (now.commit, &now.stable)
+            || !last.share.is_same(&now.share)
+            || !recent.contains(&now.before_ms)
+        {
+            return Ok(false);
+        }
+        let ranges = self
+            .scan(last.before_ms)
+            .0
+            .into_iter()
+            .zip(self.scan(now.before_ms).0);
+        let mut newly_due = DueRowScan(
+            ranges
+                .map(|(last, now)| last.end..now.end)
+                .filter(|it| !it.is_empty())
+                .collect(),
+        );
+        while let Some(rows) = newly_due.next(&self.store).await? {
+            if !rows.is_empty() {
+                return Ok(false);
+            }
+        }
+        Ok(true)
     }
 
     fn scan(&self, before_ms: u64) -> DueRowScan {
@@ -350,14 +401,16 @@ fn clean_up_entity(
 }
 
 /// Reads the index rows that are due, the oldest first. It has the ranges that are left.
-struct DueRowScan(Vec<Range<Vec<u8>>>);
+pub(super) struct DueRowScan(pub(super) Vec<Range<Vec<u8>>>);
 
 impl DueRowScan {
-    async fn next(&mut self, store: &Store) -> Result<Option<Vec<ExpiryRow>>, StoreError> {
+    pub(super) async fn next(
+        &mut self,
+        store: &Store,
+    ) -> Result<Option<Vec<ExpiryRow>>, StoreError> {
         let Some(Range { start: after, end }) = self.0.pop() else {
             return Ok(None);
         };
-        tokio::time::sleep(STEP_PERIOD).await;
         let snapshot = store.snapshot();
         let page = blocking(move || {
             let (mut rows, mut cursor) = (Vec::new(), None);
@@ -375,7 +428,10 @@ impl DueRowScan {
             Ok((rows, cursor))
         });
         let (rows, cursor) = page.await?;
-        self.0.extend(cursor);
+        if let Some(rest) = cursor {
+            self.0.push(rest);
+            tokio::time::sleep(STEP_PERIOD).await;
+        }
         Ok(Some(rows))
     }
 }

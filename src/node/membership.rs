@@ -22,7 +22,7 @@ use grapevine_util::{clock::WallClock, warnings::Warnings};
 use tokio::{
     sync::watch,
     task::spawn_blocking,
-    time::{MissedTickBehavior, interval},
+    time::{MissedTickBehavior, interval, sleep},
 };
 use tokio_util::sync::CancellationToken;
 
@@ -34,6 +34,9 @@ use super::{
 
 /// The time between two rounds. A round sends nothing.
 const ROUND_PERIOD: Duration = Duration::from_millis(200);
+
+/// The same for a node that knows of no other, until its data or its links change.
+const IDLE_ROUND_PERIOD: Duration = Duration::from_secs(2);
 
 /// The least time between two reads of the member list. It is read when the root digest has
 /// changed.
@@ -91,8 +94,21 @@ impl Membership {
         let started = Instant::now();
         let mut ticks = interval(ROUND_PERIOD);
         ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
-        let mut last_read = None;
+        let mut last_read: Option<LastRead> = None;
+        let (mut commits, mut links) = (self.store.changes(), self.driver.up_changes());
         loop {
+            if self.is_alone()
+                && last_read
+                    .as_ref()
+                    .is_some_and(|it| it.root == self.watched_root())
+            {
+                tokio::select! {
+                    () = stopping.cancelled() => return,
+                    _ = commits.changed() => {}
+                    _ = links.changed() => {}
+                    () = sleep(IDLE_ROUND_PERIOD) => {}
+                }
+            }
             tokio::select! {
                 () = stopping.cancelled() => return,
                 _ = ticks.tick() => {}
@@ -111,6 +127,11 @@ impl Membership {
                 }
             }
         }
+    }
+
+    fn is_alone(&self) -> bool {
+        let known = self.known.borrow();
+        self.seeds.is_empty() && known.incarnations.iter().eq([&self.replica])
     }
 
     async fn round(

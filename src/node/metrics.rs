@@ -36,6 +36,20 @@ pub(super) async fn export(node: &NodeMetrics, view: &dyn ClusterView, out: &mut
     node.store.measure(out);
     export_census(&node.census, out);
     node.expiry.export(out);
+    let state = node.store.snapshot().state().clone();
+    let lengths = || state.partitions().map(|(_, it)| it.vector.len());
+    let help = "Replica ids in the longest version vector; each start of a member adds one";
+    out.gauge(
+        "grapevine_replica_ids",
+        help,
+        to_f64(lengths().max().unwrap_or(0)),
+    );
+    let help = "Entries in the version vectors of all partitions";
+    out.gauge(
+        "grapevine_version_vector_entries",
+        help,
+        to_f64(lengths().sum::<usize>()),
+    );
     let totals = node.driver.totals();
     totals.traffic.measure(out);
     totals.measure(out);

@@ -104,6 +104,19 @@ impl Worker for PeerAudit {
         PERIOD
     }
 
+    async fn wait_for_work(&self) {
+        let has_changed = |snapshot: &Snapshot| {
+            let last = self.last.lock().unwrap_or_else(PoisonError::into_inner);
+            last.iter().any(|it| it.is_stale(snapshot))
+        };
+        // A busy node wakes this worker once in a period, and not for each commit.
+        let group = self.store.snapshot().group();
+        self.store
+            .wait_for(|it| it.group() != group || has_changed(it))
+            .await;
+        tokio::time::sleep(self.period()).await;
+    }
+
     fn failure(&self) -> &'static str {
         "cannot audit the tokens and members from other nodes"
     }

@@ -4,30 +4,40 @@
 //! delete the same messages, and the deletions merge to the same result. A deletion is a normal
 //! write: it covers only what this node holds, and the deleted messages are garbage-collected
 //! later.
+//!
+//! A round reads only the topics that have changed, or whose oldest message has become too old. An
+//! index finds the transient messages.
 
 use std::{
-    collections::BTreeMap,
+    collections::{BTreeMap, BTreeSet},
     ops::ControlFlow,
-    sync::{Arc, Mutex},
+    sync::Arc,
     time::Duration,
 };
 
 use grapevine_cluster::ClusterView;
 use grapevine_crdt::{LwwMap, Timestamp};
 use grapevine_model::{
-    Collection, EntityId, MessageId, PartitionId, PostRecord, Retention, Topic, TopicEntity,
-    read_topic_key,
+    Collection, EntityId, ExpiryRow, MessageDraft, MessageId, PartitionId, PostRecord, Retention,
+    Topic, TopicEntity, read_topic_key,
 };
-use grapevine_store::{EntityRow, Range, Snapshot, Store, StoreError, list_groups, list_range};
+use grapevine_store::{
+    EntityRow, Range, Snapshot, State, Store, StoreError, list_groups, list_range, visit_changed,
+};
 use grapevine_util::clock::WallClock;
-use tokio::task::JoinSet;
+use tokio::{sync::Mutex, task::JoinSet};
 
-use super::worker::{WorkShare, Worker, blocking, write};
+use super::{
+    expiry::DueRowScan,
+    worker::{WorkShare, Worker, blocking, write},
+};
 
 /// The pause before each check of the topics.
 const RETENTION_PERIOD: Duration = Duration::from_secs(5);
 /// Maximum number of entities of a topic that are deleted in one round.
 const MAX_REMOVED_PER_TOPIC: usize = 10_000;
+/// The time between two checks of a topic whose oldest message is transient.
+const TRANSIENT_CHECK_MS: u64 = 10 * 60 * 1_000;
 /// How many deletions run at once.
 const REMOVALS_AT_ONCE: usize = 64;
 
@@ -35,7 +45,6 @@ const REMOVALS_AT_ONCE: usize = 64;
 const MESSAGES: [&str; 2] = ["0", "g"];
 /// The bounds of the keys of idempotency records, within a topic.
 const REQUESTS: [&str; 2] = ["~", "\u{7f}"];
-const NOT_POISONED: &str = "no holder of the lock panics";
 
 /// The loop that keeps topics within their limits.
 pub(super) struct TopicRetention {
@@ -44,9 +53,20 @@ pub(super) struct TopicRetention {
     pub(super) clock: Arc<dyn WallClock>,
     /// The limits for all topics.
     pub(super) max_retention: Retention,
-    /// For each topic that was within its limits at the last check, the step count of its partition
-    /// at that time.
-    pub(super) counted: Mutex<BTreeMap<Topic, u64>>,
+    /// How long a transient message is kept.
+    pub(super) channel_max_age_ms: u64,
+    pub(super) schedule: Mutex<Schedule>,
+}
+
+/// Says when the topics of this node need their next check.
+#[derive(Default)]
+pub(super) struct Schedule {
+    /// The data and the share of this node in the last round. `None` if that has failed.
+    last_round: Option<(State, WorkShare)>,
+    /// For each topic with messages, the time at which the oldest becomes too old.
+    due_ms: BTreeMap<Topic, u64>,
+    /// No topic is due before this time.
+    next_ms: u64,
 }
 
 impl Worker for TopicRetention {
@@ -58,32 +78,67 @@ impl Worker for TopicRetention {
         "cannot delete old messages"
     }
 
-    /// Checks every topic for which this node is chosen, and deletes what exceeds its limits.
+    /// Deletes what exceeds the limits of the topics for which this node is chosen.
     async fn round(&self) -> Result<(), StoreError> {
         let Some(share) = WorkShare::new(&self.store, &*self.cluster).await else {
             return Ok(());
         };
-        let topics = self.topics(share).await?;
-        let before = core::mem::take(&mut *self.counted.lock().expect(NOT_POISONED));
-        for (topic, partition) in topics {
-            let snapshot = self.store.snapshot();
-            if !snapshot.state().present().contains(partition) {
+        let (now, mut schedule) = (self.clock.unix_ms(), self.schedule.lock().await);
+        self.remove_transient(&share, now).await?;
+        let last_round = schedule
+            .last_round
+            .take()
+            .filter(|(_, it)| it.is_same(&share));
+        let snapshot = self.store.snapshot();
+        let state = snapshot.state().clone();
+        let since = last_round.map(|(state, _)| state);
+        let mut topics = blocking(move || changed_topics(&snapshot, since.as_ref())).await?;
+        if schedule.next_ms <= now {
+            schedule.due_ms.retain(|topic, due_ms| {
+                topics.extend((*due_ms <= now).then(|| topic.clone()));
+                *due_ms > now
+            });
+            schedule.next_ms = schedule.due_ms.values().copied().min().unwrap_or(u64::MAX);
+        }
+        for topic in topics {
+            schedule.due_ms.remove(&topic);
+            let (snapshot, partition) = (self.store.snapshot(), topic.settings_id().partition());
+            if !snapshot.state().present().contains(partition)
+                || !share.includes(partition, topic.name())
+            {
                 continue;
             }
-            let content = snapshot.state().partition(partition).steps;
             let scan = TopicScan {
-                is_new: before.get(&topic) != Some(&content),
                 topic: topic.clone(),
                 partition,
                 max_retention: self.max_retention,
-                now: self.clock.unix_ms(),
+                now,
             };
-            let ids = blocking(move || scan.excess(&snapshot)).await?;
-            if ids.is_empty() {
-                let mut counted = self.counted.lock().expect(NOT_POISONED);
-                counted.insert(topic, content);
-            }
+            let (ids, due_ms) = blocking(move || scan.excess(&snapshot)).await?;
             for ids in ids.chunks(REMOVALS_AT_ONCE) {
+                remove(&self.store, ids).await?;
+            }
+            if let Some(due_ms) = due_ms {
+                schedule.next_ms = schedule.next_ms.min(due_ms);
+                schedule.due_ms.insert(topic, due_ms);
+            }
+        }
+        schedule.last_round = Some((state, share));
+        Ok(())
+    }
+}
+
+impl TopicRetention {
+    async fn remove_transient(&self, share: &WorkShare, now: u64) -> Result<(), StoreError> {
+        let mut scan = DueRowScan(vec![ExpiryRow::transient(
+            now.saturating_sub(self.channel_max_age_ms),
+        )]);
+        while let Some(rows) = scan.next(&self.store).await? {
+            let ids = rows.into_iter().map(|row| row.id);
+            let ours: Vec<_> = ids
+                .filter(|id| share.includes(id.partition(), id.key()))
+                .collect();
+            for ids in ours.chunks(REMOVALS_AT_ONCE) {
                 remove(&self.store, ids).await?;
             }
         }
@@ -91,50 +146,45 @@ impl Worker for TopicRetention {
     }
 }
 
-impl TopicRetention {
-    async fn topics(&self, share: WorkShare) -> Result<Vec<(Topic, PartitionId)>, StoreError> {
-        let snapshot = self.store.snapshot();
-        blocking(move || {
-            let mut topics = Vec::new();
-            list_groups(
-                &*snapshot,
-                Collection::Topics,
-                "",
-                None,
-                &mut |name, partition| {
-                    if let Ok(topic) = Topic::new(name)
-                        && share.includes(partition, name)
-                    {
-                        topics.push((topic, partition));
-                    }
-                    ControlFlow::Continue(())
-                },
-            )?;
-            Ok(topics)
-        })
-        .await
+/// Returns the topics that have changed after `since`, or all.
+fn changed_topics(
+    snapshot: &Snapshot,
+    since: Option<&State>,
+) -> Result<BTreeSet<Topic>, StoreError> {
+    let mut topics = BTreeSet::new();
+    let Some(since) = since else {
+        list_groups(snapshot, Collection::Topics, "", None, &mut |name, _| {
+            topics.extend(Topic::new(name));
+            ControlFlow::Continue(())
+        })?;
+        return Ok(topics);
+    };
+    for id in snapshot.state().present().iter() {
+        let (state, base) = (snapshot.state().partition(id), &since.partition(id).vector);
+        let add =
+            &mut |id: EntityId| topics.extend(read_topic_key(id.key()).map(|(topic, _)| topic));
+        visit_changed(snapshot, (id, state), base, Collection::Topics, add)?;
     }
+    Ok(topics)
 }
 
 /// A check of one topic.
 struct TopicScan {
     topic: Topic,
     partition: PartitionId,
-    /// True if something was written since the messages were counted.
-    is_new: bool,
     max_retention: Retention,
     now: u64,
 }
 
 impl TopicScan {
     /// Returns what to delete: the oldest messages, and the idempotency records of messages that
-    /// are gone.
-    fn excess(&self, snapshot: &Snapshot) -> Result<Vec<EntityId>, StoreError> {
+    /// are gone. Also returns when the topic needs its next check, if it does not change.
+    fn excess(&self, snapshot: &Snapshot) -> Result<(Vec<EntityId>, Option<u64>), StoreError> {
         let settings = snapshot.entity(&self.topic.settings_id())?;
         let retention = settings.as_ref().map(Retention::read).unwrap_or_default();
         let retention = retention.within(self.max_retention);
         let mut too_many = 0;
-        if let (true, Some(max_count)) = (self.is_new, retention.count) {
+        if let Some(max_count) = retention.count {
             let mut count: u64 = 0;
             self.visible(snapshot, MESSAGES, &mut |_, _| {
                 count += 1;
@@ -148,8 +198,8 @@ impl TopicScan {
         let oldest = max_age_ms.map_or(0, |ms| self.now.saturating_sub(ms));
         let oldest = MessageId::first_at(Timestamp::from_unix_ms(oldest));
         let mut retained_from = oldest;
-        let mut gone = Vec::new();
-        self.visible(snapshot, MESSAGES, &mut |id, _| {
+        let (mut gone, mut due_ms) = (Vec::new(), None);
+        self.visible(snapshot, MESSAGES, &mut |id, row| {
             let message = match read_topic_key(id.key()) {
                 Some((_, TopicEntity::Message(message))) => message,
                 Some((_, TopicEntity::Settings | TopicEntity::Request)) | None => {
@@ -159,22 +209,26 @@ impl TopicScan {
             let goes = too_many > 0 || message < oldest;
             if !goes || gone.len() == MAX_REMOVED_PER_TOPIC {
                 retained_from = retained_from.max(message);
+                // A topic that becomes empty must leave the schedule soon.
+                let is_transient = MessageDraft::transient_since_ms(&row.read()?).is_some();
+                let age_ms = max_age_ms.map(|ms| message.time().unix_ms().saturating_add(ms));
+                let soon_ms = (goes || is_transient)
+                    .then_some(self.now + if goes { 0 } else { TRANSIENT_CHECK_MS });
+                due_ms = age_ms.into_iter().chain(soon_ms).min();
                 return Ok(ControlFlow::Break(()));
             }
             too_many = too_many.saturating_sub(1);
             gone.push(id);
             Ok(ControlFlow::Continue(()))
         })?;
-        if self.is_new || !gone.is_empty() {
-            self.visible(snapshot, REQUESTS, &mut |id, row| {
-                let posted = PostRecord::read(&row.read()?);
-                if posted.is_some_and(|posted| posted.id < retained_from) {
-                    gone.push(id);
-                }
-                Ok(ControlFlow::Continue(()))
-            })?;
-        }
-        Ok(gone)
+        self.visible(snapshot, REQUESTS, &mut |id, row| {
+            let posted = PostRecord::read(&row.read()?);
+            if posted.is_some_and(|posted| posted.id < retained_from) {
+                gone.push(id);
+            }
+            Ok(ControlFlow::Continue(()))
+        })?;
+        Ok((gone, due_ms))
     }
 
     /// Calls `visit` for the visible entities of the topic between these bounds, until it breaks.
@@ -233,7 +287,6 @@ mod tests {
     use grapevine_crdt::ReplicaId;
     use std::convert::Infallible;
 
-    use grapevine_model::MessageDraft;
     use grapevine_store::StoreOptions;
     use grapevine_util::clock::SystemClock;
 
@@ -265,7 +318,6 @@ mod tests {
         let scan = TopicScan {
             topic: topic.clone(),
             partition: topic.settings_id().partition(),
-            is_new: true,
             max_retention: Retention::default(),
             now: 0,
         };
@@ -314,7 +366,8 @@ mod tests {
                 count: Some(5),
                 seconds: Some(3_003),
             },
-            counted: Mutex::default(),
+            channel_max_age_ms: 0,
+            schedule: Mutex::default(),
         };
         keeping.round().await.expect("the round succeeds");
         assert_eq!(
@@ -329,6 +382,20 @@ mod tests {
         post(&store, &by_count, now, None).await;
         keeping.round().await.expect("the round succeeds");
         assert_eq!(stored(&store, &by_count).0, [now - 1_000, now]);
+        // A transient message goes first, even if it is newer than the others.
+        let id = by_age.message_id(&MessageId::new(Timestamp::from_unix_ms(now), 0));
+        let mark = |edit: grapevine_store::Edit<'_>| {
+            vec![MessageDraft::mark_transient(edit.dot, Timestamp::ZERO)]
+        };
+        post(&store, &by_age, now - 1, None).await;
+        post(&store, &by_age, now, None).await;
+        write(&store, id, mark).await.expect("the mark is written");
+        let before = store.snapshot().state().clone();
+        let changed = || changed_topics(&store.snapshot(), Some(&before)).expect("the store reads");
+        assert_eq!(changed(), BTreeSet::new(), "an idle node reads no topic");
+        keeping.round().await.expect("the round succeeds");
+        assert_eq!(stored(&store, &by_age).0.last(), Some(&(now - 1)));
+        assert_eq!(changed(), [by_age].into());
         // Now another member is chosen for the topic, so this node deletes nothing.
         let other = (1..=255)
             .map(|number| ReplicaId::from_bytes([number; 16]))

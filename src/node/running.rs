@@ -1,10 +1,6 @@
 //! Starts and stops a node.
 
-use std::{
-    net::SocketAddr,
-    sync::{Arc, Mutex},
-    time::Instant,
-};
+use std::{net::SocketAddr, sync::Arc, time::Instant};
 
 use grapevine_cluster::{
     ClusterView, GossipTotals, cluster_of_copy, driver::DriverTotals, expect_cluster, found_cluster,
@@ -13,7 +9,10 @@ use grapevine_config::NodeConfig;
 use grapevine_service::{Checkpoints, Hints, Service, ServiceOptions, access::Grants};
 use grapevine_store::{HistoryLimits, Store, StoreError, StoreOptions};
 use grapevine_util::clock::WallClock;
-use tokio::task::{JoinHandle, spawn_blocking};
+use tokio::{
+    sync::Mutex,
+    task::{JoinHandle, spawn_blocking},
+};
 
 use super::{
     NodeError,
@@ -276,12 +275,14 @@ fn start_workers(
         cluster: cluster.clone(),
         clock: clock.clone(),
         max_retention: config.topic_retention(),
-        counted: Mutex::default(),
+        channel_max_age_ms: config.channel_max_age_s * 1_000,
+        schedule: Mutex::default(),
     };
     let census = Census {
         store: store.clone(),
         clock: clock.clone(),
         last: last_census,
+        partitions: Mutex::default(),
     };
     vec![
         WorkerHandle::start(trimming),

@@ -102,6 +102,12 @@ impl WorkShare {
         share.alive.contains(&share.ours).then_some(share)
     }
 
+    /// Returns true if both give this node the same work.
+    pub(super) fn is_same(&self, other: &Self) -> bool {
+        let shards = |it: &Self| it.shards.as_ref().map(Arc::as_ptr);
+        (self.ours, &self.alive, shards(self)) == (other.ours, &other.alive, shards(other))
+    }
+
     /// Returns true if this node is responsible for `key`, which is in `partition`.
     pub(super) fn includes(&self, partition: PartitionId, key: &str) -> bool {
         let Some(map) = &self.shards else {

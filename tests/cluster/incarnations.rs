@@ -5,6 +5,7 @@
 //! `INCARNATIONS=10000,10` sets the numbers.
 
 mod exchange;
+mod history;
 
 use std::{sync::Arc, time::Instant};
 
@@ -24,7 +25,7 @@ const WRITES: u32 = 2_000;
 /// with random bytes.
 fn incarnation(number: u64) -> ReplicaId {
     let mut bytes = [0; 16];
-    bytes[..6].copy_from_slice(&(UNIX_MS + number * 8_640_000).to_be_bytes()[2..]);
+    bytes[..6].copy_from_slice(&(UNIX_MS + number * 2_000).to_be_bytes()[2..]);
     let rest = number.wrapping_mul(0x9E37_79B9_7F4A_7C15).to_be_bytes();
     bytes[6] = 0x70;
     bytes[8..].copy_from_slice(&rest);

@@ -12,7 +12,7 @@ use grapevine_model::{
     Collection, Direction, EditOutcome, EntityId, EntityVersion, MergeContext, Moment, OfflineEdit,
     Origin, Since,
 };
-use grapevine_positions::{PositionError, Positions, read_since};
+use grapevine_positions::{CheckpointReader, PositionError, Positions, read_since};
 use grapevine_store::DeltaBudget;
 use rand::RngExt;
 use serde_json::{Value, json};
@@ -328,9 +328,22 @@ impl World {
     fn must_wait(&self, node: &Node, since: &Since) -> bool {
         let origin = |node: &Node| Some(Origin::from(node.incarnation));
         let knows = |node: &Node, ours| {
-            Positions::knows(since, &node.rows, &node.state, ours).expect("rows can be read")
+            Positions::knows(
+                &CheckpointReader::default(),
+                since,
+                &node.rows,
+                &node.state,
+                ours,
+            )
+            .expect("rows can be read")
         };
-        let awaited = Positions::awaited_origin(since, &node.rows, &node.state, origin(node));
+        let awaited = Positions::awaited_origin(
+            &CheckpointReader::default(),
+            since,
+            &node.rows,
+            &node.state,
+            origin(node),
+        );
         let awaited = awaited.expect("rows can be read");
         let can_send = |other: &Node| origin(other) == awaited || knows(other, None);
         Positions::lacking(since.newest(), &node.state) > 0
@@ -355,7 +368,15 @@ impl World {
         };
         let here = (&node.state, position);
         let cut = |moment| self.cut_at(number, moment);
-        let page = read_since(&node.rows, here, since, budget, &is_sent_to_clients, &cut);
+        let page = read_since(
+            &CheckpointReader::default(),
+            &node.rows,
+            here,
+            since,
+            budget,
+            &is_sent_to_clients,
+            &cut,
+        );
         let now_ms = self.now_ms;
         let offline_client = &mut self.offline_clients[client];
         match page {

@@ -5,9 +5,9 @@ use std::{collections::BTreeSet, sync::Arc};
 use grapevine_crdt::ReplicaId;
 use grapevine_model::{
     Checkpoint, CheckpointKey, CheckpointRetention, Cut, EntityId, Horizon, Moment, Origin,
-    PartitionId, Position,
+    PartitionId, Position, StoredWrites,
 };
-use grapevine_positions::{Activity, PositionError, PrunePlan, cut_at, horizon};
+use grapevine_positions::{Activity, CheckpointReader, PositionError, PrunePlan, horizon};
 use grapevine_store::read_entity;
 use grapevine_sync::engine::Event;
 use rand::RngExt;
@@ -82,14 +82,24 @@ impl World {
             .map(|(incarnation, _)| Origin::from(incarnation))
             .collect();
         let now_ms = self.true_ms();
-        let due = PrunePlan::due(&node.rows, &node.state, KEEPING, &members, now_ms);
+        let (writes, before) = (
+            StoredWrites::from_cut(&node.state.cut()),
+            self.horizon(number),
+        );
+        let due = PrunePlan::due(&node.rows, (&writes, &before), KEEPING, &members, now_ms);
         let due = due.expect("rows in memory can be read");
-        let ours = Horizon::id(Origin::from(node.incarnation));
+        let ours = node.incarnation;
         for id in due.obsolete {
             self.write(number, id, Change::Forget);
         }
         if let Some(raised) = due.horizon {
-            self.write(number, ours, Change::Horizon(Arc::new(raised)));
+            for replica in raised.cut.differing_replicas(&before.cut) {
+                self.write(
+                    number,
+                    Horizon::id(replica, ours),
+                    Change::Horizon(Arc::new(raised.part(replica))),
+                );
+            }
         }
     }
 
@@ -109,11 +119,11 @@ impl World {
             if let Some(last) = node.checkpointed.last.replace(id.clone()) {
                 self.write(number, last, Change::Forget);
             }
-            let checkpoint = Checkpoint::new(&Cut::default(), |_| false);
+            let (checkpoint, writer) = (Checkpoint::default(), self.nodes[number].incarnation);
             self.write(number, id, Change::Checkpoint(Arc::new(checkpoint)));
             self.write(
                 number,
-                Horizon::id(origin),
+                Horizon::id(writer, writer),
                 Change::Horizon(Arc::new(horizon)),
             );
         }
@@ -149,7 +159,7 @@ impl World {
         let activity = &mut node.checkpointed.activity;
         activity.note(&node.state, now_ms, ACTIVE_FOR_MS);
         let is_active = |replica| members.contains(&replica) || activity.includes(replica);
-        let checkpoint = Checkpoint::new(&current, is_active);
+        let checkpoint = Checkpoint::new(&StoredWrites::from_cut(&current), is_active);
         let key = CheckpointKey {
             group: node.disk.number(),
             unix_ms: now_ms,
@@ -199,7 +209,12 @@ impl World {
             return Ok(node.state.cut());
         }
         // The node forgets nothing beyond the horizon that its engine knows.
-        let cut = cut_at(&node.rows, &node.state, moment, &node.checkpointed.horizon);
+        let cut = CheckpointReader::default().cut_at(
+            &node.rows,
+            &node.state,
+            moment,
+            &node.checkpointed.horizon,
+        );
         cut.expect("rows in memory can be read")
             .ok_or(PositionError::Gone)
     }

@@ -46,14 +46,24 @@ test("a message is posted once though the response was lost", async () => {
   }, "both nodes list one message");
 });
 
-test("a count whose response was lost is not repeated, and the error says that it may have happened", async () => {
+test("a count whose response was lost is repeated on another node, and counts once", async () => {
+  const grapevine = client();
+  await grapevine.counters.increment("sales");
+  links[0].set("deaf");
+  assert.ok((await grapevine.counters.increment("sales", 1, { ttl: 900 })).expires_at);
+  links[0].set("open");
+  await grapevine.request("GET", "/v1/cluster/convergence", { query: { wait: "10s" } });
+  assert.equal((await grapevine.counters.get("sales")).value, 2);
+});
+
+test("a reset whose response was lost is not repeated, and the error says that it may have happened", async () => {
   const grapevine = client();
   await grapevine.counters.increment("visits");
   links[0].set("deaf");
   const isInDoubt = (/** @type {unknown} */ error) => error instanceof GrapevineError && error.mayHaveHappened;
-  await assert.rejects(grapevine.counters.increment("visits"), isInDoubt);
+  await assert.rejects(grapevine.counters.reset("visits"), isInDoubt);
   links[0].set("open");
-  await until(async () => (await grapevine.counters.get("visits")).value === 2, "both counts are there");
+  await until(async () => (await grapevine.counters.get("visits")).value === 0, "the reset is there");
 });
 
 test("a count goes to the next node when one is unreachable", async () => {

@@ -200,7 +200,7 @@ test("the error of a proxy means that no node is reachable", async (context) => 
   for (const status of [502, 503, 504, 404]) {
     proxy.set(status);
     await assert.rejects(client.kv.get("k"), { kind: "unreachable" });
-    await assert.rejects(client.counters.increment("c"), { kind: "unreachable", mayHaveHappened: false });
+    await assert.rejects(client.counters.reset("c"), { kind: "unreachable", mayHaveHappened: false });
     await copy.edit({ collection: "counters", key: "proxied", op: "increment" });
     await assert.rejects(copy.sync());
     assert.equal(copy.state.isOnline, false);

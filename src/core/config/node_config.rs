@@ -124,7 +124,7 @@ settings! {
     hints_max_mib: u64 = 256, "MIB", number(0..=65_536, "MiB");
 
     ["Storage"]
-    /// Pause after each partition in the background check of the stored data (scrub); 0 turns the
+    /// Pause after each partition or 1,000 entities in the background check of the stored data (scrub); 0 turns the
     /// check off
     scrub_pause_ms: u64 = 60_000, "MS", number(0..=86_400_000, "milliseconds");
     /// Memory for the storage cache
@@ -150,6 +150,8 @@ settings! {
     topic_max_messages: u64 = 100_000, "COUNT", number(1..=10_000_000, "messages");
     /// How long a message is kept; a topic's own setting may be lower
     topic_max_age_s: u64 = 31_536_000, "S", number(1..=3_153_600_000_u64, "seconds");
+    /// How long a message of a Redis channel is kept, unless its topic has a setting of its own
+    channel_max_age_s: u64 = 300, "S", number(1..=3_153_600_000_u64, "seconds");
 
     ["Contacts"]
     /// How many changes of a contact are kept in its history, to view and undo them

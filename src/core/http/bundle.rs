@@ -11,6 +11,7 @@ use axum::{
     response::Response,
 };
 use grapevine_api::{BundleImported, BundleToken, ExportBody, FILE_KEY_HEADER};
+use grapevine_model::MAX_CUT_BYTES;
 use grapevine_service::ServiceError;
 use serde::Deserialize;
 use utoipa::IntoParams;
@@ -19,7 +20,7 @@ use super::{
     problem::Problem,
     request::{
         api_request::{ApiRequest, ApiResult},
-        body::json,
+        body::{json, parse},
         streamed::streamed,
     },
     server::body_file::spool,
@@ -80,7 +81,11 @@ pub(super) async fn get(request: ApiRequest<BundleQuery>) -> ApiResult {
     )
 )]
 pub(super) async fn post_export(mut request: ApiRequest) -> ApiResult {
-    let ExportBody { since } = request.json_or_default().await?;
+    // The token of an old cluster can be larger than any other body.
+    request.caller.require_everything()?;
+    request.caller.check_sees_cluster()?;
+    let bytes = request.bytes(MAX_CUT_BYTES * 3 / 2).await?;
+    let ExportBody { since } = parse(request.headers(), &bytes)?.unwrap_or_default();
     respond(
         request
             .state

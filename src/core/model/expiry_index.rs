@@ -6,12 +6,15 @@ use std::{collections::BTreeSet, ops::Range};
 use bytes::Bytes;
 use grapevine_crdt::{LazyOrMap, PnCounter, SharedLifetimes};
 
-use super::{Collection, EntityId, IndexRules};
+use super::{Collection, EntityId, IndexRules, MessageDraft};
 
 /// The first byte of the rows.
 const TAG: u8 = 7;
 /// The first byte of the rows that are due only when deletions of their time are forgotten.
 const DELAYED_TAG: u8 = 15;
+
+/// The first byte of the rows of transient messages. They have the time of the post.
+const TRANSIENT_TAG: u8 = 16;
 
 /// Returns the rules of the index for the collection with this number.
 pub(super) const fn rules<const COLLECTION: u8>() -> IndexRules {
@@ -59,6 +62,18 @@ pub(super) const COUNTER_RULES: IndexRules = IndexRules {
     ..rules::<{ Collection::Counters as u8 }>()
 };
 
+/// The rules of the index for messages.
+pub(super) const MESSAGE_RULES: IndexRules = IndexRules {
+    rows: |key, entity| {
+        let row = |at_ms| encode(at_ms, 0, Collection::Topics.into(), key);
+        let times = MessageDraft::transient_since_ms(entity).into_iter();
+        times
+            .map(|at_ms| [&[TRANSIENT_TAG], &row(at_ms)[1..]].concat().into())
+            .collect()
+    },
+    ..rules::<{ Collection::Topics as u8 }>()
+};
+
 /// A time from which an entity has something to clean up.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ExpiryRow {
@@ -83,13 +98,22 @@ impl ExpiryRow {
         })
     }
 
+    /// Returns the range of the rows of the transient messages from before `before_ms`.
+    #[must_use]
+    pub fn transient(before_ms: u64) -> Range<Vec<u8>> {
+        range(TRANSIENT_TAG, before_ms)
+    }
+
     /// Returns the ranges of the rows that are due before `before_ms`, if the deletions before
     /// `forgotten_ms` are forgotten.
     #[must_use]
     pub fn due(before_ms: u64, forgotten_ms: u64) -> [Range<Vec<u8>>; 2] {
-        [(TAG, before_ms), (DELAYED_TAG, forgotten_ms)]
-            .map(|(tag, ms)| vec![tag]..[&[tag], &ms.to_be_bytes()[..]].concat())
+        [range(TAG, before_ms), range(DELAYED_TAG, forgotten_ms)]
     }
+}
+
+fn range(tag: u8, before_ms: u64) -> Range<Vec<u8>> {
+    vec![tag]..[&[tag], &before_ms.to_be_bytes()[..]].concat()
 }
 
 fn encode(due_ms: u64, bytes: usize, collection: u8, key: &str) -> Bytes {
@@ -106,7 +130,7 @@ fn encode(due_ms: u64, bytes: usize, collection: u8, key: &str) -> Bytes {
 }
 
 fn decode(row: &[u8]) -> Option<(u64, u32, u8, &str)> {
-    let [TAG | DELAYED_TAG, rest @ ..] = row else {
+    let [TAG | DELAYED_TAG | TRANSIENT_TAG, rest @ ..] = row else {
         return None;
     };
     let (due_ms, rest) = rest.split_first_chunk()?;

@@ -7,7 +7,7 @@ use grapevine_crdt::Entity;
 
 /// The rules for the index rows of a collection.
 ///
-/// A row has a key and no value. Its first byte names the index: 7 and 15 for what expires, 13 and
+/// A row has a key and no value. Its first byte names the index: 7, 15 and 16 for what expires, 13 and
 /// 14 for idempotency records, and 1 to 6, 8, 9, 12 and 20 for contacts.
 #[derive(Debug)]
 pub struct IndexRules {

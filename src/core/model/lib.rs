@@ -81,13 +81,13 @@ pub use message_id::MessageId;
 pub use offline_edit::{
     EditOutcome, MergeContext, OfflineEdit, OfflineOperation, ReadOperation, WinningEdit,
 };
-pub use partition::{PartitionState, root_term, vector_term};
+pub use partition::{MAX_VECTOR_ENTRIES, PartitionState, root_term, vector_term};
 pub use partition_set::PartitionSet;
 pub use placement::{MAX_LAYOUT_MEMBERS, MAX_REPLICATION_FACTOR, PlacementError};
 pub use positions::checkpoint::{
     Checkpoint, CheckpointKey, CheckpointRetention, Horizon, StoredWrites, remove_checkpoint,
 };
-pub use positions::cut::Cut;
+pub use positions::cut::{Cut, MAX_CUT_BYTES};
 pub use positions::entity_version::EntityVersion;
 pub use positions::position::{LogCursor, PageCursor, Position, Since};
 pub use presence::{Inventory, Presence, ReleaseCondition, Transition};

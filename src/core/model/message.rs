@@ -17,6 +17,10 @@ const MESSAGE: Register = Register {
     name: "message",
     format: 1,
 };
+const TRANSIENT: Register = Register {
+    name: "transient",
+    format: 1,
+};
 const REQUEST: Register = Register {
     name: "request",
     format: 1,
@@ -105,6 +109,20 @@ impl MessageDraft {
     #[must_use]
     pub fn read(entity: &Entity) -> Option<Self> {
         entity.is_visible().then(|| MESSAGE.read(entity))?
+    }
+
+    /// Returns the cell of the write `dot` at `time` that marks a message as transient. It is then
+    /// kept only for a short time.
+    #[must_use]
+    pub fn mark_transient(dot: Dot, time: Timestamp) -> FieldCell {
+        TRANSIENT.put(&(), dot, time)
+    }
+
+    /// Returns when a message was marked as transient; `None` if it was not, or is removed.
+    #[must_use]
+    pub fn transient_since_ms(entity: &Entity) -> Option<u64> {
+        let mark = entity.field(&TRANSIENT.key())?.winner();
+        entity.is_visible().then(|| mark.rank.time().unix_ms())
     }
 
     /// Returns a digest of the author and the body.

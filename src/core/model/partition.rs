@@ -8,6 +8,9 @@ use grapevine_crdt::{ReplicaId, Seq, VersionVector};
 use super::{Frontier, PartitionId, PartitionSummary, Presence, StoredLayout};
 use crate::hash::short_hash;
 
+/// Maximum number of replicas in a vector from a peer or a bundle. Each start of a node adds one.
+pub const MAX_VECTOR_ENTRIES: usize = 1_000_000;
+
 /// The state of one partition.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct PartitionState {

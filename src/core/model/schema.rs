@@ -70,8 +70,8 @@ impl Schema {
             Collection::Maps => &MAPS,
             Collection::Sets => &SETS,
             Collection::IdempotencyKeys => &IDEMPOTENCY_KEYS,
-            Collection::Topics
-            | Collection::Members
+            Collection::Topics => &TOPICS,
+            Collection::Members
             | Collection::Tokens
             | Collection::Checkpoints
             | Collection::Fences => &Hooks::NONE,
@@ -139,5 +139,10 @@ const MAPS: Hooks = Hooks {
 const SETS: Hooks = Hooks {
     index: Some(expiry_index::SET_RULES),
     offline: set::read_operation,
+    ..Hooks::NONE
+};
+
+const TOPICS: Hooks = Hooks {
+    index: Some(expiry_index::MESSAGE_RULES),
     ..Hooks::NONE
 };

@@ -29,7 +29,7 @@ use std::{
 
 use futures_util::future::BoxFuture;
 use grapevine_cluster::{MemberList, driver::Driver};
-use grapevine_crdt::{FieldCell, ReplicaId};
+use grapevine_crdt::{FieldCell, ReplicaId, VersionVector};
 use grapevine_model::{
     Checkpoint, CheckpointKey, Collection, EntityId, Moment, Origin, PartitionId, PartitionSet,
     Position, SessionToken,
@@ -110,6 +110,8 @@ pub struct Checkpoints {
     published: Mutex<LastCheckpoint>,
     /// The newest moment that a session token names, with its state.
     in_token: std::sync::Mutex<Option<(Moment, State)>>,
+    /// The numbers of the commit and the cut in which nothing is to prune, and until when.
+    idle: Mutex<Option<((u64, u64), u64)>>,
     requested: Notify,
     refresher: OnceLock<Weak<dyn CutRefresher>>,
 }
@@ -129,6 +131,7 @@ impl Checkpoints {
             tombstone_retention,
             published: Mutex::default(),
             in_token: std::sync::Mutex::default(),
+            idle: Mutex::default(),
             requested: Notify::new(),
             refresher: OnceLock::new(),
         }
@@ -305,7 +308,8 @@ impl Checkpoints {
             let is_active = |replica| {
                 !can_hash || members.contains(&replica) || published.activity.includes(replica)
             };
-            let checkpoint = Checkpoint::new(&view.state.cut(), is_active);
+            let checkpoint =
+                Checkpoint::new(&self.positions.reader().writes(&view.state), is_active);
             let stamp = CheckpointKey {
                 group: view.number,
                 unix_ms: now_ms,
@@ -349,7 +353,7 @@ impl Checkpoints {
             group: moment.group,
             unix_ms: self.clock.unix_ms(),
         };
-        let checkpoint = Checkpoint::new(&state.cut(), |_| true);
+        let checkpoint = Checkpoint::new(&self.positions.reader().writes(&state), |_| true);
         let put = move |edit: Edit<'_>| Ok((vec![checkpoint.put(edit.dot, edit.time)], ()));
         self.write(Checkpoint::id(moment.origin, stamp), put).await
     }
@@ -430,8 +434,9 @@ fn store_error(error: WriteError<Infallible>) -> StoreError {
 /// Counts the writes to user data that `state` holds.
 fn user_writes(state: &State) -> u64 {
     let vectors = PartitionId::user_partitions().map(|id| &state.partition(id).vector);
-    let seqs = vectors.flat_map(|vector| vector.iter().map(|(_, seq)| seq.get()));
-    seqs.fold(0, u64::saturating_add)
+    vectors
+        .map(VersionVector::writes)
+        .fold(0, u64::saturating_add)
 }
 
 impl std::fmt::Debug for Checkpoints {

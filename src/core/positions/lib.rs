@@ -10,6 +10,7 @@
 //! This crate must not know clients or their rights, and calls no other node.
 
 mod activity;
+mod checkpoint_reader;
 mod checkpoint_rows;
 mod checkpoints;
 mod cut_view;
@@ -21,7 +22,8 @@ mod required_writes;
 mod tombstone_retention;
 
 pub use activity::Activity;
-pub use checkpoint_rows::{PrunePlan, cut_at, horizon, retains_deletions_in};
+pub use checkpoint_reader::CheckpointReader;
+pub use checkpoint_rows::{PrunePlan, horizon, retains_deletions_in};
 pub use checkpoints::{Checkpoints, CutRefresher};
 pub use cut_view::CutView;
 pub use known_cut::{FollowGuard, KnownCut, LOWER_AFTER};

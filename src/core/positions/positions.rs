@@ -17,16 +17,14 @@ use std::{
 use grapevine_cluster::MemberList;
 use grapevine_crdt::ReplicaId;
 use grapevine_model::{
-    Cut, EntityId, Horizon, Moment, Origin, PartitionId, PartitionSet, Position, Since,
+    Collection, Cut, EntityId, Horizon, Moment, Origin, PartitionId, PartitionSet, PartitionState,
+    Position, Since,
 };
-use grapevine_store::{DeltaBudget, Rows, Snapshot, State, Store, StoreError};
+use grapevine_store::{DeltaBudget, Rows, Snapshot, State, Store, StoreError, visit_changed};
 
 use crate::{
-    ChangesRead, CutView, KnownCut, PositionError, RequiredWrites,
-    checkpoint_rows::{
-        covered_moment, cut_after, cut_at, holds, horizon, knows, pruned_incarnation,
-        retains_deletions,
-    },
+    ChangesRead, CheckpointReader, CutView, KnownCut, PositionError, RequiredWrites,
+    checkpoint_rows::{horizon, knows, pruned_incarnation, retains_deletions, with_parts},
     moment_cache::MomentCache,
     read_since,
 };
@@ -53,8 +51,9 @@ struct Moments {
 pub struct Positions {
     store: Store,
     moments: Mutex<Moments>,
-    /// The horizon, with the step count of its partition when it was read.
-    horizon: Mutex<Option<(u64, Arc<Horizon>)>>,
+    /// The horizon, with the state of its partition when it was read.
+    horizon: Mutex<Option<(Arc<PartitionState>, Arc<Horizon>)>>,
+    reader: CheckpointReader,
     known: Arc<KnownCut>,
     seeded: Once,
 }
@@ -67,6 +66,7 @@ impl Positions {
             store,
             moments: Mutex::default(),
             horizon: Mutex::default(),
+            reader: CheckpointReader::default(),
             known: Arc::default(),
             seeded: Once::new(),
         }
@@ -75,6 +75,11 @@ impl Positions {
     /// Returns the known cut. It is used only with a layout.
     pub const fn known(&self) -> &Arc<KnownCut> {
         &self.known
+    }
+
+    /// Returns the reader of checkpoints.
+    pub const fn reader(&self) -> &CheckpointReader {
+        &self.reader
     }
 
     /// Returns the current cut: that of the store, or with a layout the known cut.
@@ -157,6 +162,7 @@ impl Positions {
     /// the newest: a checkpoint for the base, and the writes that the next page needs. If not, a
     /// moment is too old, or data has not arrived yet.
     pub fn knows<R: Rows + ?Sized>(
+        reader: &CheckpointReader,
         since: &Since,
         rows: &R,
         state: &State,
@@ -172,12 +178,15 @@ impl Positions {
         }
         match since {
             Since::Position(_) | Since::Completed { .. } => Ok(true),
-            Since::Page(reading) => Ok(covered_moment(rows, state, ours, reading.upto)?.is_some()),
+            Since::Page(reading) => Ok(reader
+                .covered_moment(rows, state, ours, reading.upto)?
+                .is_some()),
         }
     }
 
     /// Returns the incarnation that had writes which `ours` needs for `since` and may lack.
     pub fn awaited_origin<R: Rows + ?Sized>(
+        reader: &CheckpointReader,
         since: &Since,
         rows: &R,
         state: &State,
@@ -189,7 +198,7 @@ impl Positions {
         let upto = since.upto();
         let is_behind = matches!(since, Since::Page(_))
             && knows(rows, upto)?
-            && covered_moment(rows, state, ours, upto)?.is_none();
+            && reader.covered_moment(rows, state, ours, upto)?.is_none();
         Ok(is_behind.then_some(upto.origin))
     }
 
@@ -198,10 +207,9 @@ impl Positions {
     #[must_use]
     pub fn lacking(position: &Position, state: &State) -> u64 {
         let partition = state.partition(PartitionId::checkpoints());
-        let mut replicas = partition.vector.iter().map(|(replica, _)| replica);
         // An incarnation writes a checkpoint before it gives a position. If none is here, all its
         // writes count as missing.
-        let replica = replicas.find(|replica| Origin::from(*replica) == position.moment.origin);
+        let replica = partition.vector.find_origin(position.moment.origin);
         if loss_count_of(position).is_some() {
             let stored = replica.map_or(0, |replica| own_checkpoints(state, replica));
             return position.own_checkpoints.max(1).saturating_sub(stored);
@@ -222,7 +230,7 @@ impl Positions {
         let horizon = self.horizon(snapshot)?;
         let cut = match self.remembered(moment, PartitionSet::ALL) {
             Some(then) => Some(then).filter(|cut| retains_deletions(state, &horizon, cut)),
-            None => cut_at(snapshot, state, moment, &horizon)?,
+            None => self.reader.cut_at(snapshot, state, moment, &horizon)?,
         };
         cut.ok_or(PositionError::Gone)
     }
@@ -244,7 +252,7 @@ impl Positions {
         state: &State,
         moment: Moment,
     ) -> Result<bool, StoreError> {
-        if self.is_ours(moment) || holds(snapshot, state, moment)? {
+        if self.is_ours(moment) || self.reader.holds(snapshot, state, moment)? {
             return Ok(true);
         }
         let cut = self.cut_of_expired(snapshot, moment)?;
@@ -281,9 +289,12 @@ impl Positions {
             let then = self.remembered(moment, partitions);
             Some(then.unwrap_or_else(|| view.state.cut()))
         } else {
-            match cut_after(&*view.snapshot, &view.state, moment)? {
+            match self
+                .reader
+                .cut_after(&*view.snapshot, &view.state, moment, |_| true)?
+            {
                 None => self.cut_of_expired(&view.snapshot, moment)?,
-                cut => cut,
+                cut => cut.map(Arc::unwrap_or_clone),
             }
         };
         Ok(cut.map(|cut| RequiredWrites::from_vectors(partitions, |id| cut.vector(id))))
@@ -296,15 +307,30 @@ impl Positions {
 
     /// Returns what every valid position covers. Deletions beyond it are still remembered.
     pub fn horizon(&self, snapshot: &Snapshot) -> Result<Arc<Horizon>, StoreError> {
-        let steps = snapshot.state().partition(PartitionId::checkpoints()).steps;
+        let partition = PartitionId::checkpoints();
+        let state = snapshot.state().partition(partition);
         let mut known = self.horizon.lock().expect(NOT_POISONED);
-        if let Some((at, horizon)) = &*known
-            && *at == steps
-        {
-            return Ok(Arc::clone(horizon));
-        }
-        let horizon = Arc::new(horizon(snapshot)?);
-        *known = Some((steps, Arc::clone(&horizon)));
+        let horizon = match &*known {
+            Some((read, horizon)) if read.steps >= state.steps => return Ok(Arc::clone(horizon)),
+            Some((read, horizon)) => {
+                let mut ids = Vec::new();
+                visit_changed(
+                    snapshot,
+                    (partition, state),
+                    &read.vector,
+                    Collection::Checkpoints,
+                    &mut |id| ids.push(id),
+                )?;
+                ids.retain(|id| id.key() >= Horizon::KEYS[0]);
+                if ids.is_empty() {
+                    Arc::clone(horizon)
+                } else {
+                    Arc::new(with_parts(snapshot, Horizon::clone(horizon), &ids)?)
+                }
+            }
+            None => Arc::new(horizon(snapshot)?),
+        };
+        *known = Some((Arc::clone(state), Arc::clone(&horizon)));
         Ok(horizon)
     }
 
@@ -320,7 +346,15 @@ impl Positions {
     ) -> Result<ChangesRead, PositionError> {
         let cut = |moment| self.cut(view, moment);
         let here = (&view.state, position);
-        read_since(&*view.snapshot, here, begins, budget, includes, &cut)
+        read_since(
+            &self.reader,
+            &*view.snapshot,
+            here,
+            begins,
+            budget,
+            includes,
+            &cut,
+        )
     }
 
     fn remembered(&self, moment: Moment, partitions: PartitionSet) -> Option<Cut> {

@@ -7,13 +7,13 @@
 
 use grapevine_crdt::Entity;
 use grapevine_model::{
-    Cut, EntityId, LogCursor, Moment, PageCursor, PartitionId, Position, Since, vector_term,
+    Cut, EntityId, LogCursor, Moment, PageCursor, PartitionId, Position, Since, short_hash,
 };
 use grapevine_store::{
     ChangesCursor, ChangesPage, DeltaBudget, Rows, State, StoreError, read_changes,
 };
 
-use crate::checkpoint_rows::covered_moment;
+use crate::CheckpointReader;
 
 /// The reason why a position cannot be used. Nothing was changed.
 #[derive(Debug, thiserror::Error)]
@@ -51,6 +51,7 @@ impl ChangesRead {
 /// `state` is the state of `rows`, and `position` the position of a client that has read all of
 /// them. `cut` returns what was held at a moment.
 pub fn read_since<R: Rows + ?Sized>(
+    reader: &CheckpointReader,
     rows: &R,
     (state, position): (&State, Position),
     begins: Option<Since>,
@@ -58,7 +59,7 @@ pub fn read_since<R: Rows + ?Sized>(
     includes: &dyn Fn(&EntityId) -> bool,
     cut: &dyn Fn(Moment) -> Result<Cut, PositionError>,
 ) -> Result<ChangesRead, PositionError> {
-    let reading = begin_page(rows, (state, position), begins)?;
+    let reading = begin_page(reader, rows, (state, position), begins)?;
     let base = reading.since.map(cut).transpose()?;
     let base = base.as_ref();
     let replicas = state.partition(reading.partition).vector.iter();
@@ -69,6 +70,7 @@ pub fn read_since<R: Rows + ?Sized>(
         partition: reading.partition,
         after: reading.after.and_then(|after| after.dot(replicas)),
         has_same_base: is_same_node
+            && reading.base_hash.is_some()
             && reading.base_hash == Some(base_hash(base, reading.partition)),
     };
     let ChangesPage { entities, next } = read_changes(rows, state, base, cursor, budget, includes)?;
@@ -86,13 +88,15 @@ pub fn read_since<R: Rows + ?Sized>(
 
 /// Returns the cursor of the page after `begins`. Its `upto` is a moment whose writes `state` has.
 pub fn begin_page<R: Rows + ?Sized>(
+    reader: &CheckpointReader,
     rows: &R,
     (state, position): (&State, Position),
     begins: Option<Since>,
 ) -> Result<PageCursor, PositionError> {
     Ok(match begins {
         Some(Since::Page(reading)) => PageCursor {
-            upto: covered_moment(rows, state, Some(position.moment.origin), reading.upto)?
+            upto: reader
+                .covered_moment(rows, state, Some(position.moment.origin), reading.upto)?
                 .ok_or(PositionError::Gone)?,
             newest: position,
             ..reading
@@ -126,7 +130,10 @@ pub fn base_hash(base: Option<&Cut>, partition: PartitionId) -> [u8; 8] {
     let entries = base
         .into_iter()
         .flat_map(|base| base.vector(partition).iter());
-    let terms = entries.map(|(replica, seq)| vector_term(replica, seq));
-    let hash = terms.fold(0, u128::wrapping_add).to_be_bytes();
+    let mut bytes = Vec::new();
+    for (replica, seq) in entries {
+        bytes.extend(replica.as_bytes().iter().chain(&seq.get().to_be_bytes()));
+    }
+    let hash = short_hash(&bytes).to_be_bytes();
     *hash.last_chunk().expect("the hash has 16 bytes")
 }

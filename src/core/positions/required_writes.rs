@@ -42,13 +42,6 @@ impl RequiredWrites {
         Self(entries.map(|(id, vector)| (*id, vector.clone())).collect())
     }
 
-    /// Returns all writes that `snapshot` has in `partitions`. Each partition gets an entry.
-    #[must_use]
-    pub fn from_snapshot(snapshot: &Snapshot, partitions: PartitionSet) -> Self {
-        let vector = |id| (id, snapshot.state().partition(id).vector.clone());
-        Self(partitions.iter().map(vector).collect())
-    }
-
     /// Returns the partitions that have an entry.
     #[must_use]
     pub fn partitions(&self) -> PartitionSet {

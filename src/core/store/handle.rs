@@ -347,6 +347,12 @@ impl Store {
         Ok(())
     }
 
+    /// Waits until the snapshot meets `condition`.
+    pub async fn wait_for(&self, condition: impl Fn(&Snapshot) -> bool) {
+        let mut commits = self.changes();
+        while !condition(&self.snapshot()) && commits.changed().await.is_ok() {}
+    }
+
     /// Returns the logical time: the greatest that this store has issued, received or observed.
     #[must_use]
     pub fn clock(&self) -> Timestamp {

@@ -53,7 +53,7 @@ pub use maintenance::offline::{ClockRepair, CompactionStats, compact, repair_clo
 pub use options::{Identity, StoreOptions};
 pub use reading::census::{CensusPage, EntityCounts, count_entities};
 pub use reading::changes::{ChangesCursor, ChangesPage, read_changes};
-pub use reading::delta::{DeltaBudget, read_delta};
+pub use reading::delta::{DeltaBudget, read_delta, visit_changed};
 pub(crate) use reading::delta::{read_omitting, read_sound_delta};
 pub use reading::groups::{
     EntityRow, Range, group_size, list_groups, list_range, list_range_reversed,

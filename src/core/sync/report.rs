@@ -158,11 +158,11 @@ impl CompactCut {
             (*replica, written.collect())
         };
         let open = partitions().filter(|(_, state)| state.unclaimed > 0);
-        let seqs = states.iter().flat_map(|state| state.vector.iter());
+        let writes = states.iter().map(|state| state.vector.writes());
         Self {
             named: members.iter().take(MAX_REPORTED).map(entries).collect(),
             open: open.map(|(id, _)| id).collect(),
-            writes: seqs.fold(0, |sum, (_, seq)| sum.saturating_add(seq.get())),
+            writes: writes.fold(0, u64::saturating_add),
             hash: hash(states.iter().map(|state| state.vector_hash)),
         }
     }

@@ -84,6 +84,15 @@ impl Worker for GroupNameWorker {
         }
     }
 
+    async fn wait_for_work(&self) {
+        let searched = self.searched.load(Ordering::Relaxed);
+        self.service
+            .store()
+            .wait_for(|it| it.changed() != searched)
+            .await;
+        tokio::time::sleep(self.period()).await;
+    }
+
     fn failure(&self) -> &'static str {
         "cannot update the name of a group in its members"
     }

@@ -4,7 +4,7 @@
 use std::sync::Arc;
 
 use grapevine_model::{
-    Claim, Collection, EntityId, Horizon, Layout, Op, Origin, PartitionId, PartitionSet,
+    Claim, Collection, EntityId, Horizon, Layout, Op, PartitionId, PartitionSet,
 };
 use grapevine_sync::{Message, engine::Ticket};
 
@@ -87,7 +87,7 @@ impl World {
             cut: self.nodes[0].state.cut(),
             ..Horizon::default()
         };
-        let entity = Horizon::id(Origin::from(self.nodes[0].incarnation));
+        let entity = Horizon::id(self.nodes[0].incarnation, self.nodes[0].incarnation);
         self.write_durably(0, &entity, Change::Horizon(Arc::new(horizon)));
         // More than one period of garbage collection passes.
         for _ in 0..3 {

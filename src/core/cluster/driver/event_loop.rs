@@ -2,6 +2,7 @@
 
 use std::{
     collections::{BTreeSet, VecDeque},
+    pin::pin,
     sync::{Arc, atomic::Ordering},
     time::{Duration, Instant},
 };
@@ -18,7 +19,7 @@ use grapevine_sync::{
 use rand::rngs::StdRng;
 use tokio::{
     sync::{mpsc, watch},
-    time::{MissedTickBehavior, interval},
+    time::{self, sleep},
 };
 
 use super::{
@@ -36,6 +37,13 @@ use crate::transport::{Frame, FrameError};
 
 /// The time between two tick events for the engine.
 const TICK_PERIOD: Duration = Duration::from_millis(50);
+
+/// The same for a node without peers, after this time without any other event.
+const IDLE_TICK_PERIOD: Duration = Duration::from_secs(2);
+
+/// The pause after a tick is at least this many times as long as the tick. So a node that lacks CPU
+/// time still handles the messages that end its differences with its peers.
+const TICK_PAUSE_FACTOR: u32 = 9;
 
 /// The time between two checks for members whose sync has stalled.
 const STALL_CHECK_PERIOD: Duration = Duration::from_secs(10);
@@ -74,6 +82,8 @@ pub(super) struct EventLoop {
     /// The background tasks of the engine that read the store.
     pub(super) tasks: TaskQueue,
     pub(super) stalls_checked: Instant,
+    /// The time of the last event that was not a tick.
+    pub(super) last_event: Instant,
     /// Increases with every change in the state of peers.
     pub(super) changes: watch::Sender<u64>,
     pub(super) commands: Vec<EngineCommand>,
@@ -128,19 +138,29 @@ impl EventLoop {
     /// Runs until the driver stops. Then it pushes what is already committed, and every link sends
     /// its queue.
     pub(super) async fn run(mut self, mut sources: Sources) {
-        let mut ticks = interval(TICK_PERIOD);
-        ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
+        let (mut next_tick, mut is_idle) = (pin!(sleep(Duration::ZERO)), false);
         let shared = Arc::clone(&self.shared);
         let steps = self.steps.clone();
         loop {
             if self.peers.is_empty() {
                 self.commits = None;
             }
+            if is_idle && !self.is_idle() {
+                is_idle = false;
+                next_tick.as_mut().reset(time::Instant::now() + TICK_PERIOD);
+            }
             let committed = async { self.commits.as_mut()?.recv().await };
             tokio::select! {
                 biased;
                 () = shared.stopping.cancelled() => break,
-                _ = ticks.tick() => self.tick(),
+                () = &mut next_tick => {
+                    let began = Instant::now();
+                    self.tick();
+                    is_idle = self.is_idle();
+                    let least = if is_idle { IDLE_TICK_PERIOD } else { TICK_PERIOD };
+                    let pause = (began.elapsed() * TICK_PAUSE_FACTOR).clamp(least, IDLE_TICK_PERIOD);
+                    next_tick.as_mut().reset(time::Instant::now() + pause);
+                }
                 Some(control) = sources.control.recv() => self.control(control),
                 Some(event) = sources.applied.recv() => self.step(event, None),
                 Some(event) = sources.done.recv() => self.step(event, None),
@@ -160,6 +180,10 @@ impl EventLoop {
         }
         self.peers.finish();
         self.shared.stopped.cancel();
+    }
+
+    fn is_idle(&self) -> bool {
+        self.peers.is_empty() && self.last_event.elapsed() > IDLE_TICK_PERIOD
     }
 
     fn tick(&mut self) {
@@ -369,6 +393,9 @@ impl EventLoop {
 
     /// Passes an event to the engine and executes its commands.
     fn step(&mut self, event: Event, memory: Option<&MemoryPermits>) {
+        if self.peers.is_empty() && !matches!(event, Event::Tick) {
+            self.last_event = Instant::now();
+        }
         let view = self.view();
         let mut commands = std::mem::take(&mut self.commands);
         let now = self.shared.now();

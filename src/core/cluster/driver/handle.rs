@@ -142,6 +142,7 @@ impl Driver {
             backlog: VecDeque::new(),
             requests: serve::start(&shared, &tasks),
             tasks: work,
+            last_event: std::time::Instant::now(),
             stalls_checked: Instant::now(),
             changes: changes_sender,
             commands: Vec::new(),

@@ -1,5 +1,5 @@
 //! The scrub: checks the stored rows in the background, one partition at a time with a pause after
-//! each. Damaged entities no longer count in the digest, so peers notice the difference and repair
+//! each step. So its load does not depend on the amount of data. Damaged entities no longer count in the digest, so peers notice the difference and repair
 //! them.
 //!
 //! Invariants: at most [`MAX_SCRUBBED_A_STEP`] entities are read from one snapshot. The digest is
@@ -70,6 +70,8 @@ async fn scrub_partition(shared: &Arc<Shared>, partition: PartitionId) -> Result
             return Ok(());
         }
         after = next;
+        let pause = sleep(shared.config.scrub_pause.unwrap_or_default());
+        shared.stopping.run_until_cancelled(pause).await;
     }
     Ok(())
 }

@@ -110,6 +110,16 @@ async fn collect(
     collected_to: &mut BTreeMap<PartitionId, VersionVector>,
 ) -> Result<(), StoreError> {
     collect_from(shared, partition, stable, Table::Garbage).await?;
+    if shared
+        .store
+        .snapshot()
+        .state()
+        .partition(partition)
+        .remembered
+        == 0
+    {
+        return Ok(());
+    }
     let collectable = stable.meet(shared.horizon.load().cut.vector(partition));
     if !collectable.is_empty() && collected_to.get(&partition) != Some(&collectable) {
         collect_from(shared, partition, &collectable, Table::Remembered).await?;

@@ -64,14 +64,14 @@ impl Packed {
     pub fn unpack(self) -> Result<Vectors, InvalidToken> {
         let mut vectors = Vectors::new();
         for (partition, entries) in self.partitions {
-            let mut vector = VersionVector::default();
+            let mut vector = Vec::new();
             for (index, seq) in entries {
                 let replica = usize::try_from(index).ok();
                 let replica = replica.and_then(|index| self.replicas.get(index));
                 let replica = replica.ok_or(InvalidToken::Unreadable)?;
-                vector.advance(ReplicaId::from_bytes(*replica), Seq::new(seq));
+                vector.push((ReplicaId::from_bytes(*replica), Seq::new(seq)));
             }
-            let twice = vectors.insert(PartitionId::new(partition), vector);
+            let twice = vectors.insert(PartitionId::new(partition), vector.into_iter().collect());
             if twice.is_some() {
                 return Err(InvalidToken::Unreadable);
             }

@@ -11,7 +11,7 @@
 //! Law: the cut that a reader gets from a checkpoint never contains more than was held. So a client
 //! may receive a change twice, but it misses none.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 use grapevine_crdt::{Dot, Entity, FieldCell, ReplicaId, Seq, Timestamp};
 use serde::{Deserialize, Serialize};
@@ -33,7 +33,8 @@ type Writes = Vec<u64>;
 /// The writes that a reader of checkpoints holds, by incarnation.
 #[derive(Clone, Debug, Default)]
 pub struct StoredWrites {
-    writes: BTreeMap<ReplicaId, Writes>,
+    cut: Cut,
+    hashes: BTreeMap<ReplicaId, u64>,
     by_hash: BTreeMap<u64, ReplicaId>,
 }
 
@@ -41,22 +42,75 @@ impl StoredWrites {
     /// Creates it from the cut that the reader holds.
     #[must_use]
     pub fn from_cut(cut: &Cut) -> Self {
-        let mut writes: BTreeMap<ReplicaId, Writes> = BTreeMap::new();
-        for partition in PartitionId::user_partitions() {
-            for (replica, seq) in cut.vector(partition).iter() {
-                let of_replica = writes.entry(replica);
-                let of_replica =
-                    of_replica.or_insert_with(|| vec![0; PartitionId::user_partitions().len()]);
-                of_replica[partition.index()] = seq.get();
+        let mut writes = Self::default();
+        writes.update(cut);
+        writes
+    }
+
+    /// Changes to another cut. Hashes only the incarnations whose writes differ.
+    pub fn update(&mut self, cut: &Cut) {
+        let cut = Cut::from_vectors(PartitionId::user_partitions().map(|id| (id, cut.vector(id))));
+        for replica in cut.differing_replicas(&self.cut) {
+            if let Some(old) = self.hashes.remove(&replica) {
+                self.by_hash.remove(&old);
+            }
+            let writes = writes_of(&cut, replica);
+            if writes.iter().any(|seq| *seq > 0) {
+                let hash = hash(replica, &writes);
+                self.hashes.insert(replica, hash);
+                self.by_hash.insert(hash, replica);
             }
         }
-        let hashes = writes.iter();
-        let by_hash = hashes.map(|(replica, writes)| (hash(*replica, writes), *replica));
-        Self {
-            by_hash: by_hash.collect(),
-            writes,
-        }
+        self.cut = cut;
     }
+
+    /// Returns what all of `checkpoints` held, as far as this reader can know.
+    pub fn common_cut(&self, checkpoints: impl IntoIterator<Item = Checkpoint>) -> Cut {
+        // The least writes of the incarnations that differ here, and in how many checkpoints they do.
+        let (mut differing, mut total) = (BTreeMap::<ReplicaId, (Writes, usize)>::new(), 0);
+        for Checkpoint { active, others } in checkpoints {
+            let unknown = self
+                .by_hash
+                .iter()
+                .filter(|(hash, _)| others.binary_search(hash).is_err());
+            let mut held: BTreeMap<_, _> = unknown.map(|(_, it)| (*it, Writes::new())).collect();
+            held.extend(active);
+            for (replica, writes) in held {
+                let (least, count) = differing
+                    .entry(replica)
+                    .or_insert_with(|| (writes.clone(), 0));
+                *least = least
+                    .iter()
+                    .zip(writes)
+                    .map(|(one, other)| other.min(*one))
+                    .collect();
+                *count += 1;
+            }
+            total += 1;
+        }
+        let mut cut = Cut::default();
+        for partition in PartitionId::user_partitions() {
+            let ours = self.cut.vector(partition);
+            let entries = differing.iter().map(|(replica, (writes, count))| {
+                let seq = Seq::new(writes.get(partition.index()).copied().unwrap_or(0));
+                (
+                    *replica,
+                    if *count < total {
+                        seq.min(ours.get(*replica))
+                    } else {
+                        seq
+                    },
+                )
+            });
+            cut.set(partition, ours.with(entries));
+        }
+        cut
+    }
+}
+
+fn writes_of(cut: &Cut, replica: ReplicaId) -> Writes {
+    let vectors = PartitionId::user_partitions().map(|partition| cut.vector(partition));
+    vectors.map(|vector| vector.get(replica).get()).collect()
 }
 
 /// What an incarnation held at one of its commits.
@@ -68,33 +122,30 @@ impl StoredWrites {
 /// let [over, active] = [1, 2].map(|number| ReplicaId::from_bytes([number; 16]));
 /// let vector: VersionVector = [(over, Seq::new(5)), (active, Seq::new(9))].into_iter().collect();
 /// let stored = Cut::from_vectors([(PartitionId::new(3), &vector)]);
-/// let checkpoint = Checkpoint::new(&stored, |replica| replica == active);
+/// let checkpoint = Checkpoint::new(&StoredWrites::from_cut(&stored), |replica| replica == active);
 /// // A reader that holds the same of `over`, and more of `active`, knows exactly what was held.
 /// let more: VersionVector = [(over, Seq::new(5)), (active, Seq::new(12))].into_iter().collect();
 /// let more = StoredWrites::from_cut(&Cut::from_vectors([(PartitionId::new(3), &more)]));
 /// assert_eq!(checkpoint.cut(&more), stored);
 /// ```
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Checkpoint {
     active: Vec<(ReplicaId, Writes)>,
-    others: BTreeSet<u64>,
+    /// The hashes of the other incarnations, sorted.
+    others: Vec<u64>,
 }
 
 impl Checkpoint {
     /// Creates a checkpoint of `stored`. An incarnation must be active if it may still write, or if
     /// its last writes may not have reached every node yet.
     #[must_use]
-    pub fn new(stored: &Cut, is_active: impl Fn(ReplicaId) -> bool) -> Self {
-        let StoredWrites { writes, by_hash } = StoredWrites::from_cut(stored);
-        let others = by_hash.into_iter();
+    pub fn new(stored: &StoredWrites, is_active: impl Fn(ReplicaId) -> bool) -> Self {
+        let others = stored.by_hash.iter().filter(|(_, it)| !is_active(**it));
+        let active = stored.hashes.keys().filter(|it| is_active(**it));
         Self {
-            others: others
-                .filter(|(_, replica)| !is_active(*replica))
-                .map(|(hash, _)| hash)
-                .collect(),
-            active: writes
-                .into_iter()
-                .filter(|(replica, _)| is_active(*replica))
+            others: others.map(|(hash, _)| *hash).collect(),
+            active: active
+                .map(|it| (*it, writes_of(&stored.cut, *it)))
                 .collect(),
         }
     }
@@ -102,35 +153,13 @@ impl Checkpoint {
     /// Returns what was held, as far as a reader that holds `ours` can know.
     #[must_use]
     pub fn cut(&self, ours: &StoredWrites) -> Cut {
-        let same = self.others.iter().filter_map(|hash| ours.by_hash.get(hash));
-        let same = same.map(|replica| (*replica, &ours.writes[replica]));
-        let active = self
-            .active
-            .iter()
-            .map(|(replica, writes)| (*replica, writes));
-        let mut cut = Cut::default();
-        for (replica, writes) in same.chain(active) {
-            let writes = PartitionId::all().zip(writes);
-            for (partition, seq) in writes.filter(|(_, seq)| **seq > 0) {
-                cut.advance(partition, replica, Seq::new(*seq));
-            }
-        }
-        cut
+        ours.common_cut([self.clone()])
     }
 
-    /// Returns true if a reader that holds `ours` is sure to hold everything that was held.
+    /// Returns true if [`Self::cut`] is all that was held.
     #[must_use]
-    pub fn is_covered_by(&self, ours: &StoredWrites) -> bool {
-        let active = self.active.iter().all(|(replica, writes)| {
-            let stored = ours.writes.get(replica);
-            stored
-                .is_some_and(|stored| stored.iter().zip(writes).all(|(stored, seq)| stored >= seq))
-        });
-        active
-            && self
-                .others
-                .iter()
-                .all(|hash| ours.by_hash.contains_key(hash))
+    pub fn is_explained_by(&self, ours: &StoredWrites) -> bool {
+        self.others.iter().all(|it| ours.by_hash.contains_key(it))
     }
 
     /// Returns the entity that stores a checkpoint. The keys of one incarnation's checkpoints are
@@ -192,6 +221,8 @@ impl Checkpoint {
 
 /// The writes that every valid position covers. Nodes may forget the deletions among them. A
 /// position that lacks some of these writes is too old.
+///
+/// It is stored in parts, one for the writes of each incarnation. So a rise writes only what changes.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Horizon {
     /// The covered writes.
@@ -201,22 +232,45 @@ pub struct Horizon {
 }
 
 impl Horizon {
-    /// Lowers the horizon to what `other` covers too.
-    pub fn meet(&mut self, other: &Self) {
-        self.cut.meet(&other.cut);
-        self.time = self.time.min(other.time);
+    /// Raises the horizon to include `parts`.
+    pub fn join(&mut self, parts: &[Self]) {
+        for partition in PartitionId::user_partitions() {
+            let mut vector = self.cut.vector(partition).clone();
+            vector.extend(parts.iter().flat_map(|it| it.cut.vector(partition).iter()));
+            self.cut.set(partition, vector);
+        }
+        self.time = parts.iter().map(|it| it.time).fold(self.time, Ord::max);
     }
 
-    /// Raises the horizon to include `other`.
-    pub fn join(&mut self, other: &Self) {
-        self.cut.join(&other.cut);
-        self.time = self.time.max(other.time);
-    }
-
-    /// Returns the entity in which the incarnation `origin` stores its horizon.
+    /// Returns the part with the writes of `replica`.
     #[must_use]
-    pub fn id(origin: Origin) -> EntityId {
-        id(&format!("{HORIZON_MARK}{origin}"))
+    pub fn part(&self, replica: ReplicaId) -> Self {
+        let (mut cut, time) = (Cut::default(), self.time);
+        for id in PartitionId::user_partitions() {
+            cut.set(
+                id,
+                [(replica, self.cut.vector(id).get(replica))]
+                    .into_iter()
+                    .collect(),
+            );
+        }
+        Self { cut, time }
+    }
+
+    /// Returns the entity in which the incarnation `writer` stores the part of `replica`.
+    #[must_use]
+    pub fn id(replica: ReplicaId, writer: ReplicaId) -> EntityId {
+        id(&format!(
+            "{}{}",
+            Self::keys_of(replica)[0],
+            Origin::from(writer)
+        ))
+    }
+
+    /// Returns the bounds of the keys of the parts of `replica`.
+    #[must_use]
+    pub fn keys_of(replica: ReplicaId) -> [String; 2] {
+        ['+', '~'].map(|end| format!("{HORIZON_MARK}{}{end}", Origin::from(replica)))
     }
 
     /// The bounds of the keys of all horizons.
@@ -281,6 +335,12 @@ impl CheckpointRetention {
     #[must_use]
     pub const fn good_from_ms(self, now_ms: u64) -> u64 {
         now_ms.saturating_sub(self.good_for_ms)
+    }
+
+    /// Returns the times at which the age of a checkpoint changes the result of [`Self::needed`].
+    #[must_use]
+    pub fn old_from_ms(self, key: CheckpointKey) -> [u64; 2] {
+        [0, 2 * self.period_ms + 1].map(|ms| key.unix_ms.saturating_add(self.good_for_ms + ms))
     }
 
     /// Returns the checkpoints of one incarnation that are still needed. `stored` lists its

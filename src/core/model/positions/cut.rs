@@ -6,16 +6,15 @@
 use std::collections::BTreeSet;
 
 use grapevine_consistency::session::token_text::{self, InvalidToken, Packed, Vectors};
-use grapevine_crdt::{ReplicaId, Seq, VersionVector};
+use grapevine_crdt::{ReplicaId, VersionVector};
 use serde::{Deserialize, Serialize};
 
 use crate::{PARTITIONS, PartitionId};
 
 const FORMAT: u8 = 2;
 
-/// The maximum length of the text of a cut, in bytes before base64: enough for some thousand
-/// incarnations.
-pub(crate) const MAX_CUT_BYTES: usize = 4 * 1_024 * 1_024;
+/// The maximum length of the text of a cut, in bytes before base64: enough for 8 million entries.
+pub const MAX_CUT_BYTES: usize = 64 * 1_024 * 1_024;
 
 /// One version vector for each partition. The default covers nothing.
 ///
@@ -62,23 +61,11 @@ impl Cut {
         self.0[partition.index()] = vector;
     }
 
-    /// Raises the cut to cover the first `seq` writes of `replica` to a partition.
-    pub(crate) fn advance(&mut self, partition: PartitionId, replica: ReplicaId, seq: Seq) {
-        self.0[partition.index()].advance(replica, seq);
-    }
-
     /// Returns true if this cut covers everything that `other` covers.
     #[must_use]
     pub fn includes(&self, other: &Self) -> bool {
         let mut pairs = self.0.iter().zip(&other.0);
         pairs.all(|(ours, theirs)| ours.includes(theirs))
-    }
-
-    /// Lowers the cut to what `other` covers too.
-    pub fn meet(&mut self, other: &Self) {
-        for (ours, theirs) in self.0.iter_mut().zip(&other.0) {
-            *ours = ours.meet(theirs);
-        }
     }
 
     /// Raises the cut to include `other`.
@@ -101,7 +88,10 @@ impl Cut {
         let pairs = self.0.iter().zip(&other.0);
         let raised = pairs
             .flat_map(|(ours, theirs)| ours.raised_above(theirs).chain(theirs.raised_above(ours)));
-        raised.map(|(replica, _)| replica).collect()
+        // Most replicas come once for each partition, and `collect` would first sort a list of all.
+        let mut replicas = BTreeSet::new();
+        replicas.extend(raised.map(|(replica, _)| replica));
+        replicas
     }
 
     /// Reads the text that [`Self::to_text`] writes.
@@ -141,6 +131,7 @@ impl TryFrom<Packed> for Cut {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use grapevine_crdt::Seq;
 
     #[test]
     fn the_text_format_of_a_cut_does_not_change() {

@@ -1,18 +1,19 @@
 //! Thins out and deletes old checkpoints, and raises the horizon.
 
-use std::sync::Arc;
+use std::{collections::BTreeSet, sync::Arc};
 
 use grapevine_cluster::MemberList;
 use grapevine_model::{
     Checkpoint, CheckpointRetention, EntityId, Horizon, Origin, remove_checkpoint,
 };
 use grapevine_store::{Edit, Snapshot, State, StoreError};
+use tokio::task::spawn_blocking;
 
 use super::{Checkpoints, store_error};
-use crate::{CutView, PrunePlan, TombstoneRetention, checkpoint_rows::horizons};
+use crate::{CutView, PrunePlan, TombstoneRetention, checkpoint_rows::stored_ids};
 
-/// The maximum number of checkpoints that one commit deletes.
-const MAX_REMOVALS: usize = 256;
+/// The maximum number of entities that one commit writes or deletes.
+const WRITES_PER_COMMIT: usize = 256;
 
 impl Checkpoints {
     /// Deletes the checkpoints that are no longer needed, and raises the horizon. The checkpoints
@@ -20,30 +21,48 @@ impl Checkpoints {
     /// returns true.
     pub async fn tidy(&self, is_chosen: impl Fn(&str) -> bool) -> Result<(), StoreError> {
         let CutView {
-            snapshot, state, ..
+            snapshot,
+            state,
+            number,
+            ..
         } = self.positions.view();
+        let (version, now_ms) = ((snapshot.group(), number), self.clock.unix_ms());
+        let mut idle = self.idle.lock().await;
+        if idle.is_some_and(|(it, until_ms)| it == version && now_ms < until_ms) {
+            return Ok(());
+        }
         let members = MemberList::new(self.store.clone()).read()?.incarnations();
-        let members = members.into_iter().map(Origin::from).collect();
-        let (state, now_ms) = (&state, self.clock.unix_ms());
-        let keeping = self.keeping(state);
+        let members: BTreeSet<_> = members.into_iter().map(Origin::from).collect();
+        let keeping = self.keeping(&state);
         if keeping != self.tombstone_retention.keeping {
             tracing::warn!(
                 max_bytes = self.tombstone_retention.max_bytes,
                 "deletions take more space than remember_deletions_mib allows; the oldest are forgotten, and older positions become invalid"
             );
         }
-        let due = PrunePlan::due(&*snapshot, state, keeping, &members, now_ms)?;
+        let (positions, rows) = (Arc::clone(&self.positions), Arc::clone(&snapshot));
+        let planned = spawn_blocking(move || {
+            let (before, ours) = (
+                positions.horizon(&rows)?,
+                positions.reader().writes(&state).clone(),
+            );
+            let due = PrunePlan::due(&*rows, (&ours, &before), keeping, &members, now_ms)?;
+            Ok((due, before))
+        });
+        let (due, before) = planned.await.unwrap_or(Err(StoreError::Closed))?;
+        let has_work = !due.obsolete.is_empty() || due.horizon.is_some();
+        *idle = (!has_work).then_some((version, due.next_ms.unwrap_or(u64::MAX)));
         let is_ours = |id: &EntityId| {
             Checkpoint::read_key(id.key()).is_some_and(|(origin, _)| is_chosen(origin))
         };
         let obsolete: Vec<EntityId> = due.obsolete.into_iter().filter(is_ours).collect();
-        for ids in obsolete.chunks(MAX_REMOVALS) {
+        for ids in obsolete.chunks(WRITES_PER_COMMIT) {
             self.remove(ids.to_vec()).await?;
         }
         if let Some(horizon) = due.horizon
             && is_chosen(Horizon::KEYS[0])
         {
-            self.raise(&snapshot, horizon).await?;
+            self.raise(&snapshot, &before, &horizon).await?;
         }
         Ok(())
     }
@@ -78,15 +97,36 @@ impl Checkpoints {
         }
     }
 
-    async fn raise(&self, snapshot: &Snapshot, horizon: Horizon) -> Result<(), StoreError> {
-        let id = Horizon::id(Origin::from(self.replica().await?));
-        let put = move |edit: Edit<'_>| Ok((vec![horizon.put(edit.dot, edit.time)], ()));
-        self.write(id.clone(), put).await?;
-        // The new horizon includes the others. One incarnation writes both, so a node that learns
-        // of the deletions has the new horizon already.
-        let stored = horizons(snapshot)?.into_iter().map(|(other, _)| other);
-        self.remove(stored.filter(|other| *other != id).collect())
-            .await
+    /// Writes the parts in which `horizon` is above `before`, which includes those of `snapshot`.
+    async fn raise(
+        &self,
+        snapshot: &Snapshot,
+        before: &Horizon,
+        horizon: &Horizon,
+    ) -> Result<(), StoreError> {
+        let ours = self.replica().await?;
+        let raised = Vec::from_iter(horizon.cut.differing_replicas(&before.cut));
+        for replicas in raised.chunks(WRITES_PER_COMMIT) {
+            let (mut parts, mut replaced) = (Vec::new(), Vec::new());
+            for replica in replicas {
+                let ([from, to], id) = (Horizon::keys_of(*replica), Horizon::id(*replica, ours));
+                replaced.extend(
+                    stored_ids(snapshot, &from, &to)?
+                        .into_iter()
+                        .filter(|it| *it != id),
+                );
+                parts.push((id, horizon.part(*replica)));
+            }
+            let written = self.store.write_batch(move |batch| {
+                parts.iter().try_for_each(|(id, part)| {
+                    batch.write(id, |edit| Ok((vec![part.put(edit.dot, edit.time)], ())))
+                })
+            });
+            written.await?.map_err(store_error)?;
+            // One incarnation writes both, so a node that learns of the deletions has the new parts.
+            self.remove(replaced).await?;
+        }
+        Ok(())
     }
 
     /// Deletes checkpoints or horizons, in one commit.

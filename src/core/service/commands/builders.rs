@@ -40,7 +40,11 @@ impl Service {
         let draft = message_draft(topic, message)?;
         Ok(Write {
             id: self.next_message_id(topic)?,
-            command: Command::Topic(TopicCommand::Post { draft, request }),
+            command: Command::Topic(TopicCommand::Post {
+                draft,
+                request,
+                is_transient: false,
+            }),
             preconditions: Preconditions::default(),
         })
     }
@@ -53,10 +57,13 @@ impl Service {
         payload: &[u8],
     ) -> Result<Write, ServiceError> {
         let draft = MessageDraft::published(author, channel, payload)?;
-        let request = None;
         Ok(Write {
             id: self.next_message_id(&channel.topic())?,
-            command: Command::Topic(TopicCommand::Post { draft, request }),
+            command: Command::Topic(TopicCommand::Post {
+                draft,
+                request: None,
+                is_transient: true,
+            }),
             preconditions: Preconditions::default(),
         })
     }

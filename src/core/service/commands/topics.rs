@@ -25,6 +25,8 @@ pub enum TopicCommand {
         /// The digest of the idempotency key, if the request has one. The message is then posted
         /// once.
         request: Option<[u8; 16]>,
+        /// True if it is kept only for a short time, unless the topic has a retention of its own.
+        is_transient: bool,
     },
     /// Deletes a message.
     Delete,
@@ -49,7 +51,11 @@ impl TopicCommand {
         writer: &mut Writer<'_, '_>,
     ) -> Result<Reply, ServiceError> {
         match self {
-            Self::Post { draft, request } => post(id, draft, request, writer).map(Reply::Message),
+            Self::Post {
+                draft,
+                request,
+                is_transient,
+            } => post(id, draft, request, is_transient, writer).map(Reply::Message),
             Self::Delete => delete(id, preconditions, writer),
             Self::SetRetention(retention) => {
                 let (topic, _settings) = read_topic_key(id.key()).ok_or_else(no_message)?;
@@ -77,6 +83,7 @@ fn post(
     id: &EntityId,
     mut draft: MessageDraft,
     request: Option<[u8; 16]>,
+    is_transient: bool,
     writer: &mut Writer<'_, '_>,
 ) -> Result<Message, ServiceError> {
     let (topic, mut id) = message_id(id)?;
@@ -97,9 +104,13 @@ fn post(
         })?;
         draft.request = Some(request);
     }
+    let is_transient = is_transient
+        && Retention::read(&writer.entity(&topic.settings_id())?) == Retention::default();
     writer.write(&topic.message_id(&id), |edit| {
         if edit.entity.is_empty() {
-            Ok((vec![draft.post(edit.dot, edit.time)], ()))
+            let mut cells = vec![draft.post(edit.dot, edit.time)];
+            cells.extend(is_transient.then(|| MessageDraft::mark_transient(edit.dot, edit.time)));
+            Ok((cells, ()))
         } else if MessageDraft::read(edit.entity).as_ref() == Some(&draft) {
             Ok((Vec::new(), ()))
         } else {

@@ -2,8 +2,10 @@
 
 use std::time::Duration;
 
+use grapevine_cluster::driver::Driver;
 use grapevine_model::PartitionSet;
 use grapevine_positions::RequiredWrites;
+use grapevine_store::Snapshot;
 use serde::{Deserialize, Serialize};
 use tokio::time::{Instant, interval_at};
 
@@ -11,6 +13,8 @@ use crate::{Call, CallKind, Service, ServiceError};
 
 /// Writes arrive by push. After this time without them, the replica asks its peers.
 const PROBE_PERIOD: Duration = Duration::from_millis(200);
+/// A vector of at most this length is confirmed as a whole.
+const MAX_WHOLE_ENTRIES: usize = 64;
 
 /// Waits until the replica has `needs`. It has no time limit: it ends when its caller gives up.
 #[derive(Debug, Serialize, Deserialize)]
@@ -35,7 +39,7 @@ impl Call for ConfirmCall {
             snapshot.require(partitions)?;
             if self.needs.lacking(&snapshot) == 0 {
                 check_not_evicted(service)?;
-                return Ok(RequiredWrites::from_snapshot(&snapshot, self.read));
+                return Ok(service.writes_to_confirm(&snapshot, self.read));
             }
             drop(snapshot);
             tokio::select! {
@@ -43,6 +47,35 @@ impl Call for ConfirmCall {
                 _ = probes.tick() => service.limits.sessions.request_sync(&*service.cluster, None),
             }
         }
+    }
+}
+
+impl Service {
+    /// Returns the writes that `snapshot` has in `partitions`. Each partition gets an entry.
+    ///
+    /// The long vector of an old cluster lacks the entries that every member has reported. Only its
+    /// oldest entry stays, which a new member gets together with all of them.
+    pub(crate) fn writes_to_confirm(
+        &self,
+        snapshot: &Snapshot,
+        partitions: PartitionSet,
+    ) -> RequiredWrites {
+        let stable = self.cluster.driver().map(Driver::stable);
+        let stable = stable.as_ref().map(|stable| stable.borrow());
+        let vectors = partitions.iter().map(|id| {
+            let vector = &snapshot.state().partition(id).vector;
+            match stable.as_ref().and_then(|stable| stable.get(&id)) {
+                Some(stable) if vector.len() > MAX_WHOLE_ENTRIES => (
+                    id,
+                    vector
+                        .raised_above(stable)
+                        .chain(vector.iter().take(1))
+                        .collect(),
+                ),
+                Some(_) | None => (id, vector.clone()),
+            }
+        });
+        RequiredWrites(vectors.collect())
     }
 }
 

@@ -201,9 +201,7 @@ impl Service {
     ) -> Result<(), ServiceError> {
         let snapshot = self.store.snapshot();
         let local = writes.unread.intersection(snapshot.state().present());
-        writes
-            .needs
-            .join(&RequiredWrites::from_snapshot(&snapshot, local));
+        writes.needs.join(&self.writes_to_confirm(&snapshot, local));
         drop(snapshot);
         if self.is_sharded() || local != writes.unread {
             let routes = self.router.route(writes.unread, &[])?;

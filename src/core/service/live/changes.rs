@@ -171,8 +171,14 @@ impl Service {
             if is_from_layout {
                 return 1;
             }
-            let is_known =
-                Positions::knows(since, snapshot, snapshot.state(), ours).unwrap_or(false);
+            let is_known = Positions::knows(
+                self.checkpoints.positions().reader(),
+                since,
+                snapshot,
+                snapshot.state(),
+                ours,
+            )
+            .unwrap_or(false);
             Positions::lacking(since.newest(), snapshot.state()) + u64::from(!is_known)
         };
         let behind = match self.wait_until(caller, lacking).await {
@@ -180,7 +186,13 @@ impl Service {
             result => return result,
         };
         let snapshot = self.store.snapshot();
-        let Some(origin) = Positions::awaited_origin(since, &*snapshot, snapshot.state(), ours)?
+        let Some(origin) = Positions::awaited_origin(
+            self.checkpoints.positions().reader(),
+            since,
+            &*snapshot,
+            snapshot.state(),
+            ours,
+        )?
         else {
             // No write is missing. If the position is still unknown, it is too old.
             return Ok(());

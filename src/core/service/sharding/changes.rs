@@ -93,9 +93,7 @@ impl ChangeRange<'_> {
         let known = &self.known.partition(partition).vector;
         match self.base {
             Some(base) => base.vector(partition).lag_behind(known),
-            None => known
-                .iter()
-                .fold(0, |sum, (_, it)| sum.saturating_add(it.get())),
+            None => known.writes(),
         }
     }
 
@@ -219,7 +217,11 @@ impl Coordinator<'_> {
         let mut writes = budget.entities as u64;
         // An old position must be refused with the first page, whichever partition makes it old.
         let horizon = self.checkpoints.horizon()?;
-        if range.base.is_some_and(|base| !base.includes(&horizon.cut)) {
+        if range.base.is_some_and(|base| {
+            pending
+                .iter()
+                .any(|id| !base.vector(id).includes(horizon.cut.vector(id)))
+        }) {
             writes = u64::MAX;
         }
         let mut page = ChangesResponse::default();

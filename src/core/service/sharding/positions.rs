@@ -160,7 +160,14 @@ impl Coordinator<'_> {
     ) -> u64 {
         let positions = self.checkpoints.positions();
         let ours = positions.incarnation().map(Origin::from);
-        let is_known = Positions::knows(since, &*view.snapshot, &view.state, ours).unwrap_or(false);
+        let is_known = Positions::knows(
+            self.checkpoints.positions().reader(),
+            since,
+            &*view.snapshot,
+            &view.state,
+            ours,
+        )
+        .unwrap_or(false);
         let base = base.and_then(|base| positions.cut(view, base).ok());
         let lag = base.map_or(0, |base| lag(view, &base, partitions));
         let own = Positions::lacking(since.newest(), &view.state);
@@ -177,7 +184,13 @@ impl Coordinator<'_> {
     ) -> Result<bool, ServiceError> {
         let positions = self.checkpoints.positions();
         let ours = positions.incarnation().map(Origin::from);
-        let origin = Positions::awaited_origin(since, &*view.snapshot, &view.state, ours)?;
+        let origin = Positions::awaited_origin(
+            self.checkpoints.positions().reader(),
+            since,
+            &*view.snapshot,
+            &view.state,
+            ours,
+        )?;
         let mut writers: BTreeSet<Origin> = origin.into_iter().collect();
         let mut lacking = PartitionSet::EMPTY;
         if let Some(base) = base.and_then(|base| positions.cut(view, base).ok()) {
@@ -227,7 +240,12 @@ impl Coordinator<'_> {
             }
             let (positions, owned) = (Arc::clone(self.checkpoints.positions()), view.clone());
             let resolve = tokio::task::spawn_blocking(move || {
-                let reading = begin_page(&*owned.snapshot, (&owned.state, position), since)?;
+                let reading = begin_page(
+                    positions.reader(),
+                    &*owned.snapshot,
+                    (&owned.state, position),
+                    since,
+                )?;
                 let base = reading.since.map(|base| positions.cut(&owned, base));
                 Ok::<_, PositionError>((reading, base.transpose()?))
             });

@@ -145,7 +145,7 @@ impl Call for WriteCall {
         }
         let mut response = service.commit_forwarded(writes, context, remote).await?;
         if self.is_tracked {
-            response.vectors = RequiredWrites::from_snapshot(&service.store.snapshot(), partitions);
+            response.vectors = service.writes_to_confirm(&service.store.snapshot(), partitions);
         }
         Ok(response)
     }

@@ -7,8 +7,9 @@ use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use futures_util::future::{BoxFuture, join_all};
 use grapevine_cluster::{ShardMap, calls::LONG_POLL};
-use grapevine_crdt::VersionVector;
-use grapevine_model::{PartitionId, PartitionSet, PartitionState};
+use grapevine_model::{
+    CompactVector, MAX_VECTOR_ENTRIES, PartitionId, PartitionSet, PartitionState,
+};
 use grapevine_store::State;
 use serde::{Deserialize, Serialize};
 use tokio::time::{Instant, timeout_at};
@@ -22,6 +23,11 @@ const VECTORS_TIMEOUT: Duration = Duration::from_secs(5);
 /// Maximum time for which a replica waits for a change.
 const MAX_CHANGE_WAIT: Duration = LONG_POLL.saturating_mul(5);
 
+/// The number of whole vectors in one response. In an old cluster, each has thousands of entries.
+const WHOLE_VECTORS_PER_CALL: usize = 8;
+/// A vector of at most this length is always sent whole.
+const SHORT_VECTOR_ENTRIES: usize = 64;
+
 /// Asks for the partitions that have changed.
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) struct VectorsCall {
@@ -30,6 +36,9 @@ pub(crate) struct VectorsCall {
     fingerprints: Vec<u64>,
     /// True if the replica waits until a partition differs.
     waits: bool,
+    /// True if the response names all entries. Otherwise it leaves out the settled ones, of which the
+    /// coordinator has heard before.
+    is_whole: bool,
 }
 
 #[derive(Debug, Serialize, Deserialize)]
@@ -42,8 +51,7 @@ pub(crate) struct VectorsResponse {
 /// The part of a [`PartitionState`] that a coordinator needs.
 #[derive(Debug, Serialize, Deserialize)]
 struct PartitionReport {
-    vector: VersionVector,
-    vector_hash: u128,
+    vector: CompactVector,
     digest: u128,
     remembered_bytes: u64,
 }
@@ -85,7 +93,7 @@ impl VectorsCall {
         let changed = requested.filter_map(|(id, theirs)| {
             let ours = state.partition(id);
             let differs = !absent.contains(id) && fingerprint(ours) != *theirs;
-            differs.then(|| (id, PartitionReport::from(&**ours)))
+            differs.then(|| (id, PartitionReport::new(ours, self.is_whole)))
         });
         VectorsResponse {
             changed: changed.collect(),
@@ -94,26 +102,31 @@ impl VectorsCall {
     }
 }
 
-impl From<&PartitionState> for PartitionReport {
-    fn from(state: &PartitionState) -> Self {
+impl PartitionReport {
+    fn new(state: &PartitionState, is_whole: bool) -> Self {
         Self {
-            vector: state.vector.clone(),
-            vector_hash: state.vector_hash,
+            vector: if is_whole || state.vector.len() <= SHORT_VECTOR_ENTRIES {
+                CompactVector::whole(&state.vector)
+            } else {
+                CompactVector::naming(&state.hashed(), state.vector.recent())
+            },
             digest: state.digest,
             remembered_bytes: state.remembered_bytes,
         }
     }
-}
 
-impl From<PartitionReport> for PartitionState {
-    fn from(report: PartitionReport) -> Self {
-        Self {
-            vector: report.vector,
-            vector_hash: report.vector_hash,
-            digest: report.digest,
-            remembered_bytes: report.remembered_bytes,
-            ..Self::default()
-        }
+    /// Returns the reported state; `None` if `known` differs in entries that the report leaves out.
+    fn resolve(&self, known: &PartitionState) -> Option<Arc<PartitionState>> {
+        self.vector.check(MAX_VECTOR_ENTRIES).ok()?;
+        let mut vector = self.vector.resolve(&known.hashed())?;
+        vector.share_settled(&known.vector);
+        Some(Arc::new(PartitionState {
+            vector_hash: vector.hash(),
+            vector: vector.into_vector(),
+            digest: self.digest,
+            remembered_bytes: self.remembered_bytes,
+            ..PartitionState::default()
+        }))
     }
 }
 
@@ -235,24 +248,39 @@ impl Coordinator<'_> {
         waits: bool,
     ) -> BoxFuture<'_, Result<ReportedStates, CallFailure>> {
         Box::pin(async move {
-            let earlier = self.router.known.reported(partitions);
-            let call = VectorsCall {
-                partitions,
-                fingerprints: earlier.iter().map(|state| fingerprint(state)).collect(),
-                waits,
-            };
-            let within = VECTORS_TIMEOUT + MAX_CHANGE_WAIT * u32::from(waits);
-            let VectorsResponse {
-                mut changed,
-                absent,
-            } = self.service.call(replica, &call, within).await?;
-            let present = partitions.iter().zip(earlier);
-            let present = present.filter(|(id, _)| !absent.contains(*id));
-            let reports = present.map(|(id, earlier)| {
-                let report = changed.remove(&id);
-                (id, report.map_or(earlier, |it| Arc::new(it.into())))
-            });
-            Ok(reports.collect())
+            let (mut reports, mut calls) = (Vec::new(), vec![(partitions, false)]);
+            while let Some((partitions, is_whole)) = calls.pop() {
+                let (earlier, waits) = (self.router.known.reported(partitions), waits && !is_whole);
+                let call = VectorsCall {
+                    partitions,
+                    fingerprints: earlier.iter().map(|state| fingerprint(state)).collect(),
+                    waits,
+                    is_whole,
+                };
+                let within = VECTORS_TIMEOUT + MAX_CHANGE_WAIT * u32::from(waits);
+                let VectorsResponse { changed, absent } =
+                    self.service.call(replica, &call, within).await?;
+                let (known, mut unresolved) =
+                    (self.checkpoints.positions().view().state, Vec::new());
+                for (id, earlier) in partitions
+                    .iter()
+                    .zip(earlier)
+                    .filter(|(id, _)| !absent.contains(*id))
+                {
+                    let resolve = |it: &PartitionReport| {
+                        it.resolve(known.partition(id))
+                            .or_else(|| it.resolve(&earlier))
+                    };
+                    match changed.get(&id).map(resolve) {
+                        None => reports.push((id, earlier)),
+                        Some(Some(report)) => reports.push((id, report)),
+                        Some(None) => unresolved.extend((!is_whole).then_some(id)),
+                    }
+                }
+                let chunks = unresolved.chunks(WHOLE_VECTORS_PER_CALL);
+                calls.extend(chunks.map(|ids| (ids.iter().copied().collect(), true)));
+            }
+            Ok(reports)
         })
     }
 }

@@ -6,7 +6,9 @@ use std::{
 };
 
 use grapevine_crdt::{Timestamp, VersionVector};
-use grapevine_model::{EntityCells, MAX_REJOIN_BYTES, Op, Outcome, PartitionId, PartitionSet};
+use grapevine_model::{
+    EntityCells, MAX_REJOIN_BYTES, MAX_VECTOR_ENTRIES, Op, Outcome, PartitionId, PartitionSet,
+};
 use grapevine_util::codec;
 use tokio::{runtime::Handle, sync::oneshot};
 
@@ -24,8 +26,6 @@ use crate::{Store, StoreError};
 const MAX_CLOCK_AHEAD_MS: u64 = 10 * 60 * 1_000;
 /// How many steps may wait for the store at once.
 const MAX_PENDING_OPS: usize = 8;
-/// Maximum number of replicas in a version vector. The limit is the same as for peers.
-const MAX_VECTOR_ENTRIES: usize = 65_536;
 
 /// How this store takes the data of a bundle.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -10,7 +10,7 @@ use std::collections::BTreeSet;
 use grapevine_crdt::{Dot, Entity, VersionVector};
 use grapevine_model::{Cut, EntityId, PartitionId};
 
-use super::delta::next_uncovered;
+use super::delta::UncoveredLog;
 use crate::{DeltaBudget, Rows, State, StoreError, read_entity};
 
 /// A page examines at most this many log rows for each entity that it may hold. So it ends even if
@@ -52,8 +52,8 @@ pub struct ChangesPage {
 /// accepts. Without `since` the client knows nothing yet, so removed entities are left out. `state`
 /// must belong to `rows`.
 ///
-/// Cost: proportional to the changes after `since`, and to the number of partitions and of replicas
-/// with stored cells. It does not depend on the size of the store.
+/// Cost: proportional to the changes after `since`, and to the number of partitions.
+/// It does not depend on the size of the store.
 pub fn read_changes<R: Rows + ?Sized>(
     rows: &R,
     state: &State,
@@ -78,7 +78,8 @@ pub fn read_changes<R: Rows + ?Sized>(
             continue;
         }
         let has_same_base = after.is_none() || cursor.has_same_base;
-        while let Some((dot, id)) = next_uncovered(rows, partition, base, after)? {
+        let log = UncoveredLog::new(partition, current, base);
+        while let Some((dot, id)) = log.next(rows, after)? {
             if page.entities.len() >= budget.entities
                 || bytes >= budget.bytes
                 || scanned >= budget.entities.saturating_mul(MAX_SCANNED_PER_ENTITY)

@@ -10,9 +10,9 @@
 
 use std::{collections::BTreeSet, ops::ControlFlow};
 
-use grapevine_crdt::{Dot, Seq, VersionVector};
+use grapevine_crdt::{Dot, ReplicaId, VersionVector};
 use grapevine_model::{
-    Cursor, DeltaPage, EntityCells, EntityId, Frontier, PartitionId, PartitionState,
+    Collection, Cursor, DeltaPage, EntityCells, EntityId, Frontier, PartitionId, PartitionState,
 };
 
 use crate::{
@@ -34,8 +34,7 @@ pub struct DeltaBudget {
 /// Returns one page of the cells of `partition` that `base` does not cover, after `cursor`. `state`
 /// must come from the same snapshot as `rows`.
 ///
-/// Cost: proportional to the size of the entities in this part of the log, and to the number of
-/// replicas with stored cells.
+/// Cost: proportional to the size of the entities in this part of the log.
 pub fn read_delta<R: Rows + ?Sized>(
     rows: &R,
     partition: PartitionId,
@@ -113,8 +112,9 @@ fn read_with<R: Rows + ?Sized>(
     let mut sent = BTreeSet::new();
     let mut sent_before = BTreeSet::new();
     let mut bytes = 0;
+    let log = UncoveredLog::new(partition, state, base);
     let mut position = cursor.map(|Cursor(dot)| dot);
-    while let Some((dot, id)) = next_uncovered(rows, partition, base, position)? {
+    while let Some((dot, id)) = log.next(rows, position)? {
         let before = position.replace(dot);
         if sent.contains(&id) || sent_before.contains(&(dot.replica, id.clone())) {
             continue;
@@ -153,32 +153,88 @@ fn read_with<R: Rows + ?Sized>(
     Ok(page)
 }
 
-/// Returns the first row of the log after `position` whose dot `base` does not cover.
-pub(crate) fn next_uncovered<R: Rows + ?Sized>(
+/// Visits the entities of `collection` that have a write which `base` does not cover. An entity can
+/// come several times.
+pub fn visit_changed<R: Rows + ?Sized>(
     rows: &R,
-    partition: PartitionId,
+    (partition, state): (PartitionId, &PartitionState),
     base: &VersionVector,
-    position: Option<Dot>,
-) -> Result<Option<(Dot, EntityId)>, StoreError> {
-    let end = layout::partition_end(partition);
-    let mut from = position.map_or_else(
-        || vec![partition.get()],
-        |dot| layout::log_key(partition, dot).to_vec(),
-    );
-    loop {
-        let mut row = None;
-        rows.scan(Table::Log, &from, true, &end, &mut |key, value| {
-            row = Some((parse_log_key(key), parse_log_value(partition, value)));
+    collection: Collection,
+    visit: &mut dyn FnMut(EntityId),
+) -> Result<(), StoreError> {
+    UncoveredLog::new(partition, state, base).scan(rows, None, &mut |_, id| {
+        if id.collection() == collection {
+            visit(id);
+        }
+        ControlFlow::Continue(())
+    })
+}
+
+/// The rows of the log of a partition whose dots a vector does not cover.
+pub(crate) struct UncoveredLog<'a> {
+    partition: PartitionId,
+    base: &'a VersionVector,
+    /// The only replicas that can have such rows, sorted. `None` in an open partition.
+    replicas: Option<Vec<ReplicaId>>,
+}
+
+impl<'a> UncoveredLog<'a> {
+    pub(crate) fn new(
+        partition: PartitionId,
+        state: &PartitionState,
+        base: &'a VersionVector,
+    ) -> Self {
+        let raised = state.vector.raised_above(base).map(|(replica, _)| replica);
+        let replicas = (state.unclaimed == 0).then(|| raised.collect());
+        Self {
+            partition,
+            base,
+            replicas,
+        }
+    }
+
+    /// Returns the first row after `position`.
+    pub(crate) fn next<R: Rows + ?Sized>(
+        &self,
+        rows: &R,
+        position: Option<Dot>,
+    ) -> Result<Option<(Dot, EntityId)>, StoreError> {
+        let mut first = None;
+        self.scan(rows, position, &mut |dot, id| {
+            first = Some((dot, id));
             ControlFlow::Break(())
         })?;
-        let Some((dot, id)) = row else {
-            return Ok(None);
-        };
-        let dot = dot?;
-        let covered: Seq = base.get(dot.replica);
-        if dot.seq > covered {
-            return Ok(Some((dot, id?)));
+        Ok(first)
+    }
+
+    fn scan<R: Rows + ?Sized>(
+        &self,
+        rows: &R,
+        position: Option<Dot>,
+        visit: &mut dyn FnMut(Dot, EntityId) -> ControlFlow<()>,
+    ) -> Result<(), StoreError> {
+        let end = layout::partition_end(self.partition);
+        let mut next = position.or_else(|| self.skip_covered(ReplicaId::from_bytes([0; 16])));
+        let mut result = Ok(());
+        while let Some(after) = next.take() {
+            let from = layout::log_key(self.partition, after);
+            rows.scan(Table::Log, &from, true, &end, &mut |key, value| {
+                match (parse_log_key(key), parse_log_value(self.partition, value)) {
+                    (Ok(dot), _) if self.base.covers(dot) => next = self.skip_covered(dot.replica),
+                    (Ok(dot), Ok(id)) => return visit(dot, id),
+                    (Err(error), _) | (_, Err(error)) => result = Err(error),
+                }
+                ControlFlow::Break(())
+            })?;
         }
-        from = layout::log_key(partition, Dot::new(dot.replica, covered)).to_vec();
+        result
+    }
+
+    /// Returns the position before the first row that `replica` or a later one can have.
+    fn skip_covered(&self, mut replica: ReplicaId) -> Option<Dot> {
+        if let Some(replicas) = &self.replicas {
+            replica = *replicas.get(replicas.partition_point(|it| *it < replica))?;
+        }
+        Some(Dot::new(replica, self.base.get(replica)))
     }
 }

@@ -10,8 +10,8 @@ use super::{Backlog, BundleLiveness, Now, PeerStatus, View, core::Engine, step::
 pub const STALLED_AFTER_MS: u64 = 120_000;
 
 impl Engine {
-    /// Measures the backlog of each reachable member. Called once in each report period.
-    pub(super) fn measure_progress(&mut self, step: &Step<'_>) {
+    /// Measures the backlog of each reachable member. Called once in each `period_ms`.
+    pub(super) fn measure_progress(&mut self, step: &Step<'_>, period_ms: u64) {
         for member in self.topology.reachable().collect::<Vec<_>>() {
             let Some(backlog) = self.backlog(step.view, member) else {
                 continue;
@@ -19,7 +19,7 @@ impl Engine {
             let peer = self.peers.up(member);
             let has_moved = peer.is_some_and(|peer| std::mem::take(&mut peer.has_moved));
             let progress = self.reports.progress.entry(member).or_default();
-            progress.measure(backlog.total(), self.config.report_period_ms, has_moved);
+            progress.measure(backlog.total(), period_ms, has_moved);
         }
     }
 

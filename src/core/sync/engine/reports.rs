@@ -239,10 +239,17 @@ impl Engine {
         }
         self.relay_reports(step);
         if now_ms >= self.reports.maintenance_ms {
-            self.reports.maintenance_ms = now_ms + self.config.report_period_ms;
+            self.reports.maintenance_ms = now_ms + self.crowded_period_ms();
             self.maintain_reports(step);
-            self.measure_progress(step);
+            self.measure_progress(step, self.crowded_period_ms());
         }
+    }
+
+    /// Returns the report period, or with many peers a longer time. Work for each peer that has this
+    /// period costs the same in a cluster of any size.
+    pub(super) fn crowded_period_ms(&self) -> u64 {
+        let peers = (self.peers.all_up().len() as u64).max(PEERS_PER_PERIOD);
+        self.config.report_period_ms.saturating_mul(peers) / PEERS_PER_PERIOD
     }
 
     /// Returns the urgency of a report that is due because time has passed.
@@ -253,7 +260,6 @@ impl Engine {
         };
         let age_ms = step.now.monotonic_ms.saturating_sub(self.reports.issued_ms);
         let period_ms = self.config.report_period_ms;
-        let peers = self.peers.all_up().len() as u64;
         let (urgency, pause_ms) = if self.is_polled() {
             (Urgency::Polled, POLLED_PERIOD_MS.min(period_ms))
         } else if self.has_new_status(last) {
@@ -261,8 +267,7 @@ impl Engine {
         } else if self.reports.has_pulled {
             (Urgency::Prompt, period_ms)
         } else {
-            let crowded_ms = period_ms.saturating_mul(peers) / PEERS_PER_PERIOD;
-            (Urgency::Routine, period_ms.max(crowded_ms))
+            (Urgency::Routine, self.crowded_period_ms())
         };
         let is_due = age_ms >= self.config.refresh_period_ms
             || (age_ms >= pause_ms && self.has_news(step, last));

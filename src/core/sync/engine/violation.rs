@@ -3,9 +3,7 @@
 use grapevine_model::{EntityId, Invalid, PARTITIONS, PartitionId};
 
 use super::MAX_CLOCK_AHEAD_MS;
-
-/// Maximum number of replicas in a vector: all incarnations that ever wrote to one partition.
-pub(super) const MAX_VECTOR_ENTRIES: usize = 65_536;
+pub(super) use grapevine_model::MAX_VECTOR_ENTRIES;
 
 /// Why a message is invalid. No state changed.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]

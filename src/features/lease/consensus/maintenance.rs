@@ -15,6 +15,8 @@ use super::{
 
 /// How often the voter and the connections are checked.
 const CHECK_PERIOD: Duration = Duration::from_millis(250);
+/// The same while the cluster has no voters.
+const IDLE_CHECK_PERIOD: Duration = Duration::from_secs(10);
 /// The first pause before a member that did not respond is told again. It doubles each time.
 const MIN_RETRY_PAUSE: Duration = Duration::from_millis(500);
 const MAX_RETRY_PAUSE: Duration = Duration::from_secs(60);
@@ -123,7 +125,11 @@ impl Leasing {
     /// Stores what the voter of this node has found out.
     async fn watch_voter(&self) {
         let participant = &self.0.participant;
+        let mut changes = participant.changes();
         loop {
+            if participant.groups().current().is_none() && participant.voter().is_none() {
+                let _unchanged = timeout(IDLE_CHECK_PERIOD, changes.changed()).await;
+            }
             sleep(CHECK_PERIOD).await;
             self.0.peers.close_idle();
             let Some(voter) = participant.voter() else {

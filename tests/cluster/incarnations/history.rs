@@ -1,0 +1,184 @@
+//! Gives a data directory the history of many starts, without making them. `benches/age` uses it too.
+
+use std::{path::Path, sync::Arc};
+
+use grapevine_contacts::SCHEMA;
+use grapevine_crdt::{Dot, Entity, PnCounter, Seq, Timestamp, VersionVector};
+use grapevine_model::{
+    Checkpoint, CheckpointKey, Claim, Collection, Cut, EntityCells, EntityId, Frontier, Op,
+    PartitionId, StoredWrites, kv,
+};
+use grapevine_store::{Store, StoreOptions};
+use grapevine_util::clock::{SystemClock, WallClock as _};
+use serde_json::json;
+
+use super::{TestResult, incarnation};
+use crate::support::{
+    client::{NodeClient, http_client},
+    nodes::{Site, all_equal, close, url},
+    responses::{expect, send},
+    wait::eventually,
+};
+
+/// The time between two starts. 5,000 starts take three years.
+const START_PERIOD_MS: u64 = 5 * 60 * 60 * 1_000;
+/// The starts of the last month still have their checkpoints.
+const STARTS_WITH_CHECKPOINTS: u64 = 150;
+
+/// Each of `starts` has written to every partition. One key-value of each is left, and its count on
+/// the counter `aged`. Each of `crashes` has only entered the member list.
+async fn write_history(directory: &Path, starts: u64, crashes: u64) -> TestResult {
+    let now_ms = SystemClock.unix_ms();
+    let first_writes = |count, seq| -> VersionVector {
+        (0..count)
+            .map(|it| (incarnation(it), Seq::new(seq)))
+            .collect()
+    };
+    let (mut entities, mut writes) = (Vec::new(), StoredWrites::default());
+    let (empty, mut vector) = (Entity::default(), VersionVector::default());
+    let mut counts = Vec::new();
+    for number in 0..starts {
+        let (replica, unix_ms) = (
+            incarnation(number),
+            now_ms - (starts - number) * START_PERIOD_MS,
+        );
+        let (dot, time) = (
+            |seq| Dot::new(replica, Seq::new(seq)),
+            Timestamp::from_unix_ms(unix_ms),
+        );
+        let value = kv::put(
+            &empty,
+            kv::encode("text/plain", b"old", None)?,
+            dot(2),
+            time,
+        );
+        entities.push((
+            EntityId::new(Collection::Kv, format!("old-{number}"))?,
+            value,
+        ));
+        counts.extend(PnCounter::new(&empty, 0).add(1, None, dot(3), time)?);
+        vector.advance(replica, Seq::new(3));
+        if starts - number <= STARTS_WITH_CHECKPOINTS {
+            writes.update(&Cut::from_vectors(
+                PartitionId::all().map(|id| (id, &vector)),
+            ));
+            let checkpoint = Checkpoint::new(&writes, |it| it == replica);
+            // The oldest incarnation that is left was running when its positions became old.
+            for (group, unix_ms) in [(2, unix_ms), (3, unix_ms + START_PERIOD_MS - 1)] {
+                let id = Checkpoint::id(replica.into(), CheckpointKey { group, unix_ms });
+                entities.push((id, vec![checkpoint.put(dot(group), time)]));
+            }
+        }
+    }
+    entities.push((EntityId::new(Collection::Counters, "aged")?, counts));
+    let store = Store::open(StoreOptions::new(directory, SCHEMA), Arc::new(SystemClock))?;
+    for partition in PartitionId::all().filter(|it| *it != PartitionId::tokens()) {
+        let count = starts
+            + if partition == PartitionId::member_list() {
+                crashes
+            } else {
+                0
+            };
+        let frontier = Frontier {
+            vector: first_writes(count, 1),
+            ..Frontier::default()
+        };
+        let cells = entities.extract_if(.., |(id, _)| id.partition() == partition);
+        let op = Op {
+            partition,
+            entities: cells
+                .map(|(id, cells)| EntityCells {
+                    id,
+                    fence: None,
+                    cells,
+                })
+                .collect(),
+            claim: Claim::Absorb {
+                vector: first_writes(count, 3),
+                frontier,
+            },
+        };
+        store
+            .enqueue(op, Timestamp::from_unix_ms(now_ms))
+            .await?
+            .await??;
+    }
+    store.close().await;
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "benches/age runs it"]
+async fn write_a_history() -> TestResult {
+    let Ok(directory) = std::env::var("HISTORY_DIRECTORY") else {
+        return Ok(());
+    };
+    let number = |name| std::env::var(name).unwrap_or_default().parse();
+    write_history(directory.as_ref(), number("STARTS")?, number("CRASHES")?).await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_node_joins_an_old_cluster_and_serves_its_sessions_with_a_layout_too() -> TestResult {
+    let site = Site::new();
+    write_history(&site.data("ann"), 70, 66_000).await?;
+    let ann = site.start("ann", &[]).await;
+    let bob = site.start("bob", &[&ann]).await;
+    all_equal(&[&ann, &bob]).await;
+    let at_bob = NodeClient::new(url(&bob));
+    for is_sharded in [false, true] {
+        let post = |path, body| {
+            http_client()
+                .post(format!("{}{path}", url(&ann)))
+                .json(&body)
+        };
+        if is_sharded {
+            let rebalance = || {
+                send(post(
+                    "/v1/cluster/rebalance",
+                    json!({"replication_factor": 1}),
+                ))
+            };
+            eventually("a layout", async || {
+                rebalance().await.error_for_status().ok()
+            })
+            .await;
+        }
+        let changes = async |query: String| {
+            eventually("changes", async || {
+                at_bob
+                    .get(&format!("/v1/changes?limit=1000{query}"))
+                    .await
+                    .ok()
+            })
+            .await
+        };
+        let position = changes(String::new()).await["token"].clone();
+        // A session that has written to so many partitions names a moment.
+        let put = |number| json!({"collection": "kv", "op": "put", "key": format!("{is_sharded}-{number}"), "text": "new"});
+        let written = send(post(
+            "/v1/batch",
+            json!({"writes": (0..300).map(put).collect::<Vec<_>>()}),
+        ))
+        .await;
+        let list = eventually("the session is served", async || {
+            let list = http_client().get(format!(
+                "{}/v1/kv?limit=1000&prefix={is_sharded}",
+                url(&bob)
+            ));
+            let list = list.header("grapevine-token", &written.headers()["grapevine-token"]);
+            send(list).await.error_for_status().ok()
+        });
+        let list = expect(list.await, 200).await;
+        let changed = changes(format!(
+            "&since={}",
+            position.as_str().ok_or("no position")?
+        ))
+        .await;
+        assert_eq!(
+            [list, changed].map(|it| it["items"].as_array().map(Vec::len)),
+            [Some(300); 2]
+        );
+    }
+    close(vec![ann, bob]).await;
+    Ok(())
+}
