@@ -113,10 +113,11 @@ impl Fault {
     /// enter the seed that its test prints.
     const fn known_seed(self) -> u64 {
         match self {
-            Self::CountsRetries | Self::TakesPositionsForNew => 2,
+            Self::TakesPositionsForNew => 2,
+            Self::CountsRetries => 7,
             Self::CollectsWithoutTheAbsent => 4,
-            Self::ForgetsTooEarly => 14,
-            Self::RejoinsWithoutIssuing => 39,
+            Self::ForgetsTooEarly => 22,
+            Self::RejoinsWithoutIssuing => 60,
             _ => 0,
         }
     }

@@ -124,7 +124,7 @@
  *   ImportCounts
  */
 /**
- * @typedef {{ name: string, value: number | bigint }} Counter `value` is a `bigint` if a `number`
+ * @typedef {{ name: string, value: number | bigint, expires_at?: string }} Counter `value` is a `bigint` if a `number`
  *   cannot hold it exactly.
  */
 /** @typedef {{ writer: string, value: number | bigint, counted: number | bigint }} Tally */

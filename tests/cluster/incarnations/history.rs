@@ -169,13 +169,13 @@ async fn a_node_joins_an_old_cluster_and_serves_its_sessions_with_a_layout_too()
             send(list).await.error_for_status().ok()
         });
         let list = expect(list.await, 200).await;
-        let changed = changes(format!(
+        let page = changes(format!(
             "&since={}",
             position.as_str().ok_or("no position")?
         ))
         .await;
         assert_eq!(
-            [list, changed].map(|it| it["items"].as_array().map(Vec::len)),
+            [list, page].map(|it| it["items"].as_array().map(Vec::len)),
             [Some(300); 2]
         );
     }

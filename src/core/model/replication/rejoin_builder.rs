@@ -4,7 +4,8 @@
 use grapevine_crdt::VersionVector;
 
 use crate::{
-    CellName, Claim, EntityCells, EntityId, EntityState, Frontier, Op, PartitionId, Rejoin,
+    CellName, Claim, Deletions, EntityCells, EntityId, EntityState, Frontier, Op, PartitionId,
+    Rejoin,
 };
 
 /// Maximum number of bytes of keys and dots that are collected for one partition. A partition with
@@ -65,7 +66,6 @@ impl RejoinBuilder {
     pub fn add(&mut self, entities: impl IntoIterator<Item = EntityState>) -> Vec<EntityCells> {
         let mut cells = Vec::new();
         for entity in entities {
-            self.bytes += entity.id.key().len() + DOT_BYTES * entity.names.len();
             if !entity.cells.is_empty() {
                 cells.push(EntityCells {
                     id: entity.id.clone(),
@@ -73,7 +73,11 @@ impl RejoinBuilder {
                     cells: entity.cells,
                 });
             }
-            self.names.push((entity.id, entity.names));
+            // A rejoin compares no local deletions, and one busy counter has millions of records.
+            if entity.id.collection().rules().deletions != Deletions::Local {
+                self.bytes += entity.id.key().len() + DOT_BYTES * entity.names.len();
+                self.names.push((entity.id, entity.names));
+            }
         }
         cells
     }
