@@ -349,6 +349,8 @@ impl VersionVector {
 }
 
 fn find(level: &[Entry], replica: ReplicaId) -> Option<usize> {
+    // Replica ids rise with time, so a running replica is usually after the whole settled block.
+    level.last().filter(|(last, _)| replica <= *last)?;
     level.binary_search_by(|(it, _)| it.cmp(&replica)).ok()
 }
 

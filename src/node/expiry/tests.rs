@@ -258,3 +258,36 @@ async fn an_expired_set_is_removed_in_several_commits_and_then_its_deadline() {
     }
     store.close().await;
 }
+
+#[tokio::test]
+async fn a_deleted_counter_is_cleaned_up_and_its_external_counts_when_deletions_are_forgotten() {
+    let mut fixture = Fixture::new(u64::MAX).await;
+    let id = EntityId::new(Collection::Counters, "day").expect("a valid key");
+    for step in 0..3 {
+        let written = crate::worker::write(&fixture.expiry.store, id.clone(), move |edit| {
+            let (counter, time) = (PnCounter::new(edit.entity, 0), Timestamp::from_unix_ms(1));
+            let cells = match step {
+                0 => counter.add(1, None, edit.dot, time),
+                1 => counter.raise_tally("kiosk", 5, edit.dot, time),
+                _ => Ok(counter.delete(edit.dot, time)),
+            };
+            cells.expect("the counts are small")
+        });
+        written.await.expect("the store is open");
+    }
+    for (remember_ms, cells) in [(u64::MAX, 1), (0, 0)] {
+        fixture.expiry.remember_deletions_ms = remember_ms;
+        for _ in 0..2 {
+            fixture.acknowledge();
+            fixture.expiry.round().await.expect("the round succeeds");
+        }
+        let entity = fixture
+            .expiry
+            .store
+            .snapshot()
+            .entity(&id)
+            .expect("the store can be read");
+        assert_eq!(entity.unwrap_or_default().digested().count(), cells);
+    }
+    fixture.expiry.store.close().await;
+}
