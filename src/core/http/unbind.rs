@@ -17,7 +17,7 @@ use super::{
 /// that are only on an absent node are lost.
 ///
 /// An absent node may have bound further keys of the prefix or the lease. They are not bound when
-/// they arrive, but their values replace those that were written without a lease.
+/// they arrive, and a key that exists here keeps its value.
 #[utoipa::path(
     post, path = "/v1/unbind", tag = "cluster", operation_id = "unbind",
     params(SessionTokenHeader),

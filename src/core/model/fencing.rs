@@ -3,7 +3,9 @@
 
 use grapevine_crdt::{Dot, Entity, Fence, FieldCell, FieldKey, Timestamp, Value};
 
-use crate::{Collection, EntityId, register::Register, register_cell};
+use crate::{
+    Collection, EntityCells, EntityId, kv, map::MapEdit, register::Register, register_cell,
+};
 
 /// All fencing tokens are below this number, so that they are exact in JSON.
 pub const TOKEN_LIMIT: u64 = 1 << 53;
@@ -70,6 +72,42 @@ impl UnbindRules {
                     .strip_prefix(PREFIX)
                     .is_some_and(|it| key.starts_with(it))
         })
+    }
+
+    /// Returns the fence and the cells of a write `dot` at `now` that saves the value of `stored`
+    /// from the fence of `incoming`. Returns `None` if that fence may replace the value.
+    ///
+    /// An absent node may have bound a key that the admin never saw bound. Its fence would replace
+    /// all that was written without a lease. So the node that receives it first writes its own value
+    /// again, one epoch above it. A node with a later value does the same when that write arrives.
+    #[must_use]
+    pub fn preserve(
+        &self,
+        stored: &Entity,
+        incoming: &EntityCells,
+        dot: Dot,
+        now: Timestamp,
+    ) -> Option<(Fence, Vec<FieldCell>)> {
+        let fence = incoming.fence.as_ref()?;
+        let times = stored.cells().map(|(_, cell)| cell.rank.time());
+        let time = times.filter(|time| *time <= now).max()?;
+        let is_later = |it: &FieldCell| (time..=now).contains(&it.cell.rank.time());
+        let epoch = if fence.lease.is_empty() {
+            // The epochs of admins are times of day, so this one is that of a saved value.
+            (fence.epoch == 1 && !incoming.cells.iter().any(is_later)).then_some(1)?
+        } else {
+            let is_void = fence.epoch < self.min_epoch(incoming.id.key(), &fence.lease);
+            is_void.then(|| fence.epoch + 1)?
+        };
+        let collection = incoming.id.collection();
+        let cells = if collection == Collection::Maps {
+            MapEdit::new(stored, dot, time, now.unix_ms()).whole(&[])
+        } else if collection == Collection::Kv {
+            kv::whole(stored, now.unix_ms(), dot, time).ok()?
+        } else {
+            return None;
+        };
+        Some((Fence::unbound(epoch), cells))
     }
 
     /// Returns an epoch after all that are in use.

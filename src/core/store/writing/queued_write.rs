@@ -7,12 +7,12 @@
 
 use std::time::{Duration, Instant};
 
-use grapevine_crdt::{ReplicaId, Timestamp};
-use grapevine_model::{Claim, Op, PartitionSet, Transition};
+use grapevine_crdt::{Dot, Entity, ReplicaId, Timestamp};
+use grapevine_model::{Claim, Op, PartitionSet, Transition, UnbindRules};
 use tokio::sync::oneshot;
 use uuid::Uuid;
 
-use crate::{Outcome, Snapshot, StoreError, WriteBatch, replica_id::new_replica_id};
+use crate::{Outcome, Snapshot, StoreError, WriteBatch, read_entity, replica_id::new_replica_id};
 
 /// The incarnation under which this node writes. Its replica id is created at the first write.
 #[derive(Debug, Default)]
@@ -203,12 +203,47 @@ fn adopt_first_layout(
     Ok(())
 }
 
+/// Saves the values that `op` would replace although an admin has unbound their keys: see
+/// [`UnbindRules::preserve`].
+fn preserve_unbound_values(
+    op: &Op,
+    write_batch: &mut WriteBatch<'_, Snapshot>,
+    incarnation: &mut Incarnation,
+    now_ms: u64,
+) -> Result<(), StoreError> {
+    for incoming in op.entities.iter().filter(|it| it.fence.is_some()) {
+        let Some(rules) = read_entity(write_batch, &UnbindRules::entity_id())? else {
+            break;
+        };
+        let is_replaced =
+            |it: &Entity| it.binding().is_none() && it.fence() < incoming.fence.as_ref();
+        // A repair must still be able to replace a row that cannot be read.
+        let stored = read_entity(write_batch, &incoming.id).ok().flatten();
+        let state = write_batch.state();
+        let Some(stored) =
+            stored.filter(|it| is_replaced(it) && state.whole().contains(op.partition))
+        else {
+            continue;
+        };
+        let replica = incarnation.begin();
+        let seq = state.partition(op.partition).vector.get(replica).next();
+        let dot = Dot::new(replica, seq.ok_or(StoreError::Exhausted)?);
+        let now = state.clock().max(Timestamp::from_unix_ms(now_ms));
+        if let Some((fence, cells)) = UnbindRules(rules).preserve(&stored, incoming, dot, now) {
+            write_batch.write_under(Some(&fence), &incoming.id, replica, now_ms, |_| {
+                Ok::<_, StoreError>(cells)
+            })??;
+        }
+    }
+    Ok(())
+}
+
 impl QueuedWrite for PeerOperation {
     fn decide(
         &mut self,
         write_batch: &mut WriteBatch<'_, Snapshot>,
         incarnation: &mut Incarnation,
-        _now: u64,
+        now: u64,
     ) {
         let Some(op) = self.op.take() else {
             return;
@@ -229,7 +264,8 @@ impl QueuedWrite for PeerOperation {
             }
         }
         let had_layout = write_batch.state().layout().is_some();
-        self.decided = write_batch.apply_as(op, self.announced, || incarnation.begin());
+        self.decided = preserve_unbound_values(&op, write_batch, incarnation, now)
+            .and_then(|()| write_batch.apply_as(op, self.announced, || incarnation.begin()));
         if !had_layout && let Err(error) = adopt_first_layout(write_batch, incarnation.store_id) {
             self.decided = Err(error);
         }
