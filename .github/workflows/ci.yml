@@ -107,5 +107,5 @@ jobs:
         run: |
           # Before the tag exists, the first commit with its protocol stands for the release.
           revision=$(git rev-parse --quiet --verify v0.3.0 ||
-            git log --no-renames --diff-filter=A --format=%H -- tests/data/protocol/12.txt | tail -1)
+            git log --no-renames --diff-filter=A --format=%H -- tests/data/protocol/13.txt | tail -1)
           .ci/upgrade "$revision"

@@ -19,6 +19,7 @@ use super::{
     nodes::NodeArgs,
     terminal::{
         output::{Output, counted, printable, rendered, table},
+        prompt::Confirmation,
         stop::Stop,
     },
 };
@@ -32,6 +33,9 @@ const MEMBERS_PERIOD: Duration = Duration::from_millis(100);
 /// The limit of `cluster forget`.
 const FORGET_NOTE: &str = "a removed member can rejoin while it has the cluster secret; if it was \
     stolen, change the secret and run `grapevine token revoke-all`";
+
+/// The consequence of `cluster voters set --anew`.
+const ANEW_NOTE: &str = "with --anew, all leases end, and their holders lose them";
 
 /// Show the cluster, wait for it, shard it, and remove members
 #[derive(Debug, Args)]
@@ -64,6 +68,17 @@ enum Action {
             grapevine cluster rebalance"
     )]
     Rebalance(layout::Rebalance),
+    /// Give the partitions of a lost member to a new node, and remove the lost member
+    ///
+    /// Nothing else moves. A new node with the name and the address of the lost one needs no command.
+    #[command(after_help = "Example:\n  grapevine cluster replace n3 n6")]
+    Replace(layout::Replace),
+    /// Show the partition of a key, its owners and their state
+    #[command(after_help = "Example:\n  grapevine cluster locate greeting")]
+    Locate {
+        /// A key, the id of a contact, or the name of a counter, set or topic
+        key: String,
+    },
     /// Remove a member that will not come back, so that garbage collection does not wait for it
     ///
     /// If several members have the same name, removes those that are not alive. A removed member
@@ -73,6 +88,8 @@ enum Action {
     Forget {
         /// Name of the member, or its replica id from `cluster members --json`
         member: String,
+        #[command(flatten)]
+        confirmation: Confirmation,
     },
     /// Make a node leave the cluster for good, after the live members have all of its data
     ///
@@ -99,7 +116,8 @@ enum Action {
     /// Wait until all members have the same data
     ///
     /// A member that is not alive cannot be compared, and may have writes that the others lack. The
-    /// command names such members, and fails unless you give --live.
+    /// command names such members, and fails unless you give --live. In a sharded cluster, it also
+    /// fails while a partition has too few copies.
     #[command(
         after_help = "Examples:\n  grapevine cluster wait --members 3 --for 30\n  grapevine cluster wait --live"
     )]
@@ -130,6 +148,8 @@ enum VotersAction {
         /// Make all later fencing tokens greater than this one, as after a restore
         #[arg(long, default_value_t = 0, value_name = "NUMBER")]
         min_token: u64,
+        #[command(flatten)]
+        confirmation: Confirmation,
     },
 }
 
@@ -179,8 +199,19 @@ impl Cluster {
                 output.emit(&client.cluster().layout().await?, layout::layout_text)?;
             }
             Action::Rebalance(rebalance) => rebalance.run(&client, &mut output).await?,
-            Action::Forget { member } => {
-                for replica in replicas(&client, &member).await? {
+            Action::Replace(replace) => replace.run(&client, &mut output).await?,
+            Action::Locate { key } => {
+                output.emit(&client.cluster().locate(&key).await?, layout::location_text)?;
+            }
+            Action::Forget {
+                member,
+                confirmation,
+            } => {
+                let replicas = replicas(&client, &member).await?;
+                confirmation
+                    .ask(&layout::removal_text(&client, &member).await)
+                    .await?;
+                for replica in replicas {
                     client.cluster().forget(&replica).await?;
                     let result = json!({ "replica": replica, "forgotten": true });
                     output.emit(&result, |_| {
@@ -206,7 +237,11 @@ impl Cluster {
                         members,
                         anew,
                         min_token,
+                        confirmation,
                     }) => {
+                        if anew {
+                            confirmation.ask(ANEW_NOTE).await?;
+                        }
                         let body = VotersBody {
                             voters: members,
                             anew,
@@ -291,7 +326,13 @@ impl Wait {
             }
             if Instant::now() >= deadline {
                 let has_advice = convergence.disagreeing.is_empty();
-                let advice = has_advice.then_some("; with --live, only the live members count");
+                if has_advice && convergence.uncompared.is_empty() {
+                    bail!("{}", printable(&convergence.reason.unwrap_or_default()));
+                }
+                let advice = has_advice.then_some(
+                    "; with --live, only the live members count. Replace or forget those that \
+                     are lost",
+                );
                 bail!("{}{}", convergence_text(&convergence), advice.unwrap_or(""));
             }
         }
@@ -303,6 +344,7 @@ fn convergence_text(convergence: &Convergence) -> String {
         converged,
         disagreeing,
         uncompared,
+        ..
     } = convergence;
     let live = if uncompared.is_empty() { "" } else { "live " };
     let success = converged.then(|| format!("all {live}members have the same data"));
@@ -373,6 +415,9 @@ fn status_text(status: &ClusterStatus) -> String {
         }
     };
     for member in &status.members {
+        if let Some(condition) = member.condition.as_deref().filter(|it| *it != "healthy") {
+            warn("not ready", &member.name, Some(condition), None);
+        }
         if !member.missing_features.is_empty() {
             let missing = format!("it lacks {}", member.missing_features.join(", "));
             warn("has fewer features", &member.name, Some(&missing), None);

@@ -1,13 +1,14 @@
 //! Checks whether this node has caught up with its peers since its start.
 //!
-//! A node that was away answers requests at once, with the data that it has. This check only tells
-//! a load balancer when the node is as good a choice as the others. Once a node has caught up, it
+//! A node that was away answers requests at once, with the data that it has. This check tells load
+//! balancers and coordinators when the node is as good as the others. Once a node has caught up, it
 //! counts as caught up until it stops. If it falls behind later, only metrics show that, because
 //! otherwise all nodes could become unready at once.
 
 use std::{sync::Arc, time::Duration};
 
 use grapevine_cluster::driver::{Driver, PeerReport};
+use grapevine_model::Condition;
 use grapevine_service::Checkpoints;
 use grapevine_store::Store;
 use tokio::{
@@ -51,7 +52,7 @@ impl CatchUp {
                 let is_done = reason.is_none();
                 sender.send_replace(reason);
                 if is_done {
-                    return;
+                    return self.driver.set_phase(Condition::Healthy);
                 }
                 sleep(CHECK_PERIOD).await;
             }
@@ -67,7 +68,11 @@ impl CatchUp {
         let reports = self.driver.peers().await;
         let known = Arc::clone(&self.known.borrow());
         let up = || reports.iter().filter(|report| report.status.up);
-        if let Some(behind) = up().find_map(behind) {
+        // A peer whose disk hangs may never respond.
+        let conditions = self.driver.conditions();
+        let condition = |it: &PeerReport| conditions.get(&it.info.as_ref()?.store).copied();
+        let mut sources = up().filter(|it| condition(it).is_none_or(Condition::can_commit));
+        if let Some(behind) = sources.find_map(behind) {
             return Some(behind);
         }
         if let unheard @ 1.. = self.checkpoints.unheard_partitions() {
@@ -93,7 +98,10 @@ impl CatchUp {
         let silent = known.gossip.iter().filter(|peer| peer.alive);
         let silent = silent.filter(|peer| !linked(peer.replica)).count();
         let expected = self.expects_seeds || others.count() > 0 || !known.read;
-        if silent > 0 || (expected && up().next().is_none()) {
+        // With a layout, no node relays the data of another.
+        let lacks_link =
+            self.driver.shards().borrow().is_some() && reachable().any(|it| !it.status.up);
+        if silent > 0 || lacks_link || (expected && up().next().is_none()) {
             return Some("not connected yet to a peer that should be there".to_owned());
         }
         None

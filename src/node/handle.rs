@@ -60,12 +60,12 @@ impl NodeCore {
 impl Handle {
     /// Spreads the partitions over the members. They move in the background.
     pub async fn rebalance(&self, body: &RebalanceBody) -> Result<RebalancePlan> {
-        self.service.rebalance(&self.caller, body).await
+        grapevine_rebalance::rebalance(&self.service, &self.caller, body).await
     }
 
     /// Returns the partitions of each member.
     pub async fn layout(&self) -> Result<ClusterLayout> {
-        self.service.cluster_layout(&self.caller).await
+        grapevine_rebalance::cluster_layout(&self.service, &self.caller).await
     }
 
     /// Returns a handle whose writes have this write concern. If too few replicas confirm a write

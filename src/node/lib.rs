@@ -44,6 +44,7 @@ mod secret_file;
 mod seed_check;
 #[cfg(feature = "servers")]
 mod servers;
+mod takeover;
 mod tcp_fallback;
 mod trimming;
 mod view;

@@ -291,6 +291,15 @@ impl Membership {
             }
         }
         self.warn_of_namesakes(known, alive);
+        let has_zones = known.member_list.values().any(|it| !it.zone.is_empty());
+        let warning = "other members have zones, but this node has none; set `zone`";
+        if has_zones
+            && self.ourselves.zone.is_empty()
+            && self.ourselves.weight > 0
+            && self.warnings.is_due(warning)
+        {
+            tracing::warn!("{warning}");
+        }
         Ok(())
     }
 

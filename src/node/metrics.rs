@@ -181,6 +181,14 @@ async fn export_members(node: &NodeMetrics, members: &[MemberStatus], out: &mut 
             .map(|(name, member)| (route_labels(name, &member.route), 1.0)),
     );
     out.gauges(
+        "grapevine_peer_condition",
+        "The condition that a connected peer reports; the value is always 1",
+        peers.iter().filter_map(|(name, member)| {
+            let condition = labels("condition", member.condition?.name());
+            Some(([labels("peer", name), condition].concat(), 1.0))
+        }),
+    );
+    out.gauges(
         "grapevine_peer_agrees",
         "1 if the peer holds the same data as this node, according to its last digest",
         each(|member| Some(f64::from(u8::from(member.agrees)))),

@@ -1,11 +1,16 @@
 //! Starts and stops a node.
 
-use std::{net::SocketAddr, sync::Arc, time::Instant};
+use std::{
+    net::SocketAddr,
+    sync::Arc,
+    time::{Duration, Instant},
+};
 
 use grapevine_cluster::{
     ClusterView, GossipTotals, cluster_of_copy, driver::DriverTotals, expect_cluster, found_cluster,
 };
 use grapevine_config::NodeConfig;
+use grapevine_model::Condition;
 use grapevine_service::{Checkpoints, Hints, Service, ServiceOptions, access::Grants};
 use grapevine_store::{HistoryLimits, Store, StoreError, StoreOptions};
 use grapevine_util::clock::WallClock;
@@ -29,10 +34,14 @@ use super::{
     peering::Peering,
     retention::TopicRetention,
     seed_check::SeedCheck,
+    takeover::Takeover,
     trimming::TrimWorker,
     view::NodeView,
     worker::{Worker as _, WorkerHandle},
 };
+
+/// The time that coordinators get to hear that a replica stops, before it refuses their connections.
+const STOP_NOTICE: Duration = Duration::from_millis(100);
 
 /// The parts that every running node has, whether it serves clients or is embedded.
 pub struct NodeCore {
@@ -124,9 +133,18 @@ impl NodeCore {
         self.peering.gossip.totals()
     }
 
+    /// Tells the other coordinators to use other replicas.
+    pub(super) fn announce_stop(&self) {
+        self.peering.driver.set_phase(Condition::Stopping);
+    }
+
     /// Stops the node: listeners end, sync sends the committed writes, and the store
     /// closes its files.
     pub(super) async fn shutdown(self) {
+        self.announce_stop();
+        if self.service.is_sharded() {
+            tokio::time::sleep(STOP_NOTICE).await;
+        }
         self.service.close();
         self.peering.stopping.cancel();
         let _panicked = self.peering.membership.await;
@@ -189,7 +207,9 @@ impl NodeCore {
             features: features.metrics(),
         };
         let (census, expiry_metrics) = (Arc::clone(&metrics.census), Arc::clone(&metrics.expiry));
+        let takeover = Takeover::new(config.weight);
         let cluster: Arc<dyn ClusterView> = Arc::new(NodeView {
+            takeover: Arc::clone(&takeover),
             local: peering.local.clone(),
             started: Instant::now(),
             store: store.clone(),
@@ -229,6 +249,11 @@ impl NodeCore {
             &service,
             driver.stable(),
         )));
+        tokio::spawn(
+            stopping
+                .clone()
+                .run_until_cancelled_owned(takeover.run(Arc::clone(&service))),
+        );
         let mut features = features.finish(config, &service);
         workers.append(&mut features.workers);
         workers.extend(peering.audit.clone().map(WorkerHandle::start));

@@ -89,6 +89,7 @@ impl Node {
     #[must_use]
     pub fn shutdown(self) -> BoxFuture<'static, ()> {
         Box::pin(async {
+            self.core.announce_stop();
             self.servers.stop().await;
             self.core.shutdown().await;
         })

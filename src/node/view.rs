@@ -26,6 +26,7 @@ use super::{
     membership::{KnownMembers, read_member_list},
     metrics::{self, NodeMetrics},
     seed_check::SeedStatus,
+    takeover::Takeover,
 };
 
 /// How often the members are compared again while a request waits for them to agree.
@@ -48,6 +49,7 @@ pub(super) struct NodeView {
     pub(super) metrics: NodeMetrics,
     pub(super) seeds: SeedStatus,
     pub(super) catching_up: CatchUpStatus,
+    pub(super) takeover: Arc<Takeover>,
 }
 
 #[async_trait::async_trait]
@@ -147,6 +149,11 @@ impl ClusterView for NodeView {
         self.catching_up.borrow().clone()
     }
 
+    fn missing_partitions(&self) -> Option<String> {
+        let map = self.driver.shards().borrow().clone()?;
+        self.takeover.missing_partitions(&map)
+    }
+
     fn partition_bytes(&self) -> Vec<u64> {
         let count = self.metrics.census.lock().expect("no holder panics");
         let bytes = count.as_ref().map(|count| count.partition_bytes.clone());
@@ -234,7 +241,7 @@ impl NodeView {
             let entry = || unheard_member(info.replica, &info.name, &info.http, &info.peer);
             members.entry(info.replica).or_insert_with(entry);
         }
-        let traffic = self.driver.traffic_by_peer();
+        let (traffic, conditions) = (self.driver.traffic_by_peer(), self.driver.conditions());
         for report in reports {
             let status = &report.status;
             let name = |relay| {
@@ -252,6 +259,10 @@ impl NodeView {
                 continue;
             };
             let traffic = traffic.get(&member.name).copied().unwrap_or_default();
+            member.condition = report
+                .info
+                .as_ref()
+                .and_then(|it| conditions.get(&it.store).copied());
             member.agrees = status.agrees;
             member.lag = status.backlog.map(|backlog| backlog.outgoing);
             member.clock_offset_ms = report.clock_offset_ms;
@@ -278,6 +289,7 @@ impl NodeView {
                 features: self.local.features,
                 secret_fingerprints: listed.map(|it| it.secret_fingerprints).unwrap_or_default(),
                 alive: true,
+                condition: conditions.get(&self.store.identity().store_id).copied(),
                 agrees: true,
                 lag: Some(0),
                 last_heard: Some(Duration::ZERO),
@@ -304,6 +316,7 @@ fn unheard_member(replica: ReplicaId, name: &str, http: &str, peer: &str) -> Mem
         features: FeatureSet::ALL,
         secret_fingerprints: Vec::new(),
         alive: false,
+        condition: None,
         agrees: false,
         lag: None,
         last_heard: None,

@@ -185,6 +185,7 @@ pub(super) mod tests {
             name: String::new(),
             peer: String::new(),
             is_up: up.contains(&store),
+            condition: grapevine_model::Condition::Healthy,
             is_evicted: false,
             layout: Some(id),
             present: if store < 4 {
@@ -281,6 +282,7 @@ pub(super) mod tests {
                 lag: None,
                 last_heard: None,
                 clock_offset_ms: None,
+                condition: None,
                 route: grapevine_cluster::Route::Direct,
                 transfer: grapevine_cluster::TransferStatus::default(),
             };

@@ -27,6 +27,7 @@ fn member(name: &str, agrees: bool) -> MemberStatus {
         lag: (!agrees).then_some(3),
         last_heard: agrees.then_some(Duration::from_millis(40)),
         clock_offset_ms: agrees.then_some(-12),
+        condition: None,
         route: Route::Direct,
         transfer: TransferStatus::default(),
     }
@@ -62,7 +63,7 @@ async fn the_cluster_has_the_promised_shape() {
         "name": "alpha", "replica": "07070707-0707-0707-0707-070707070707", "http": "127.0.0.1:1",
         "peer": "127.0.0.1:2", "alive": true, "agrees": true, "lag": null, "last_heard_ms": 40,
         "clock_offset_ms": -12, "route": "direct", "via": [], "received_bytes": 0, "sent_bytes": 0,
-        "missing": null, "remaining_ms": null, "stalled": false,
+        "missing": null, "remaining_ms": null, "stalled": false, "condition": null,
         "version": "1.2.3", "missing_features": [], "secret_fingerprints": ["8447fcd5"],
     });
     assert_eq!(cluster["members"][0], alpha);
@@ -70,7 +71,7 @@ async fn the_cluster_has_the_promised_shape() {
         "name": "beta", "replica": "07070707-0707-0707-0707-070707070707", "http": "127.0.0.1:1",
         "peer": "127.0.0.1:2", "alive": true, "agrees": false, "lag": 3, "last_heard_ms": null,
         "clock_offset_ms": null, "route": "relayed", "via": ["home", "port"], "received_bytes": 10,
-        "sent_bytes": 20, "missing": 30, "remaining_ms": 4_000, "stalled": true,
+        "sent_bytes": 20, "missing": 30, "remaining_ms": 4_000, "stalled": true, "condition": null,
         "version": "1.2.3", "missing_features": [], "secret_fingerprints": ["8447fcd5"],
     });
     assert_eq!(cluster["members"][1], beta);

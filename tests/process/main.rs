@@ -31,6 +31,7 @@ mod rebalance;
 mod recount;
 mod replace;
 mod secrets;
+mod sick;
 mod torn;
 #[cfg(feature = "otlp")]
 mod traces;

@@ -70,9 +70,14 @@ impl World {
             self.nodes[number].checkpointed.horizon = self.horizon(number);
             self.feed(number, Event::HorizonAdvanced);
         }
-        // Only one of all nodes does this, now and then.
+        // Nodes that see each other choose one for this. During faults, each may be the chosen one.
         let nodes = u32::try_from(self.nodes.len()).expect("few nodes");
-        if self.rng.random_ratio(nodes, nodes + 1) {
+        let is_chosen = if self.now_ms < self.settings.chaos_ms {
+            !self.rng.random_ratio(nodes, nodes + 1)
+        } else {
+            number == 0
+        };
+        if !is_chosen {
             return;
         }
         let node = &self.nodes[number];

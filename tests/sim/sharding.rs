@@ -119,6 +119,35 @@ impl World {
         );
     }
 
+    /// A node that owns nothing takes the place of an owner whose disk is lost, in the layout that it
+    /// knows. Returns false if there is none.
+    fn take_over(&mut self, number: usize) -> bool {
+        let store = store_id(self.nodes[number].store);
+        let Some(stored) = self.nodes[number].state.layout().cloned() else {
+            return false;
+        };
+        let is_lost = |it: &&LayoutMember| {
+            self.nodes
+                .iter()
+                .all(|node| store_id(node.store) != it.store)
+        };
+        let lost = stored.layout.members.iter().find(is_lost);
+        let Some(lost) = lost.filter(|_| stored.layout.partitions_of(store).is_empty()) else {
+            return false;
+        };
+        let new = LayoutMember {
+            store,
+            ..lost.clone()
+        };
+        let layout = stored.layout.with_replacement(lost.store, &new);
+        self.write(
+            number,
+            Layout::entity_id(),
+            Change::Layout(Arc::new(layout)),
+        );
+        true
+    }
+
     /// A node loses its disk, and starts again with a new store.
     pub(crate) fn lose_disk(&mut self, number: usize) {
         if self.nodes[number].up {
@@ -137,8 +166,8 @@ impl World {
         self.after(after, SimEvent::Rebalance(number));
     }
 
-    /// After the faults, the operator replaces owners that no longer exist, and gives up the
-    /// partitions that were lost with their disks.
+    /// After the faults, all idle nodes at once replace owners that no longer exist. Otherwise the
+    /// operator does so, and gives up the partitions that were lost with their disks.
     fn repair_layout(&mut self) {
         let first = &self.nodes[0];
         if (self.nodes.iter()).any(|node| node.layout_id() != first.layout_id()) {
@@ -160,7 +189,12 @@ impl World {
             self.errors
                 .push(format!("the partitions {lost:?} have no replica"));
         }
-        if !is_sound {
+        if !is_sound
+            && (0..self.nodes.len())
+                .filter(|it| self.take_over(*it))
+                .count()
+                == 0
+        {
             self.rebalance(0, lost);
         }
     }

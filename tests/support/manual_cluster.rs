@@ -141,6 +141,7 @@ impl ManualCluster {
             lag: None,
             last_heard: None,
             clock_offset_ms: None,
+            condition: None,
             route: grapevine_cluster::Route::Direct,
             transfer: grapevine_cluster::TransferStatus::default(),
         });

@@ -157,7 +157,7 @@
  *   null, route: "local" | "direct" | "relayed" | "bundle" | "unreachable",
  *   via: string[],
  *   received_bytes: number, sent_bytes: number, missing: number | null,
- *   remaining_ms: number | null, stalled: boolean, version: string,
+ *   remaining_ms: number | null, stalled: boolean, version: string, condition: string | null,
  *   missing_features: string[], secret_fingerprints: string[] }} Member
  */
 /**

@@ -87,6 +87,10 @@ pub struct Member {
     pub secret_fingerprints: Vec<String>,
     /// True if connections lead to the member, directly or through other members.
     pub alive: bool,
+    /// `healthy`, `stopping`, `catching_up`, `disk_full`, `disk_stalled` or `disk_failed`; null
+    /// without a connection to it.
+    #[schema(required)]
+    pub condition: Option<String>,
     /// True if it has the same data as the responding node, by digest. With a layout, only the
     /// partitions that both have count.
     pub agrees: bool,

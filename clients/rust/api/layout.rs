@@ -11,15 +11,15 @@ pub struct ShardingStatus {
     pub replication_factor: u8,
     /// The number of partitions that a live owner lacks, or that a live former owner still has.
     pub moving: usize,
-    /// The number of partitions with fewer live replicas than the replication factor, but with one
-    /// at least.
+    /// The number of partitions with a live replica, but with fewer that can write than the
+    /// replication factor.
     pub under_replicated: usize,
     /// The number of partitions without a live replica.
     pub unreachable: usize,
 }
 
 /// The partitions of each member.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct ClusterLayout {
     /// The state of the partitions; null without a layout, when every member has all data.
     #[schema(required)]
@@ -30,13 +30,52 @@ pub struct ClusterLayout {
     pub outdated: bool,
     /// The members, and the owners that are no longer members, by name.
     pub members: Vec<MemberPartitions>,
-    /// The names of a few live members that have all partitions together; empty if there are none.
-    /// A backup of each is a backup of the cluster.
+    /// The names of a few live members with good disks that have all partitions together; empty if
+    /// there are none. A backup of each is a backup of the cluster.
     pub backup: Vec<String>,
+    /// The five largest partitions, the largest first; empty for a limited access token.
+    pub largest: Vec<PartitionSize>,
+    /// The partitions with two owners in one zone; empty if no member has a zone.
+    #[schema(value_type = Vec<u32>)]
+    pub same_zone: Vec<u8>,
+    /// Settings of members that are probably wrong, as sentences.
+    pub warnings: Vec<String>,
+}
+
+/// The size of one copy of a partition.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct PartitionSize {
+    /// The number of the partition.
+    pub partition: u8,
+    /// Its estimated disk space. Nodes count their data in the background, so it may be old.
+    pub bytes: u64,
+}
+
+/// The nodes that store a key.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct KeyLocation {
+    /// The partition of the key, in every collection.
+    pub partition: u8,
+    /// Its owners, the primary first; then the former owners that still have it.
+    pub replicas: Vec<KeyReplica>,
+}
+
+/// A node that stores a key, or should.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct KeyReplica {
+    /// The name of the node.
+    pub name: String,
+    /// Its zone; empty for the default zone.
+    pub zone: String,
+    /// False for a former owner. Without a layout, all members are owners.
+    pub owner: bool,
+    /// `removed`, `down`, `evicted`, `bootstrapping`, `relayed`, or else the `condition` of the
+    /// member, such as `healthy`.
+    pub state: String,
 }
 
 /// The partitions of one member.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct MemberPartitions {
     /// The name of the node.
     pub name: String,
@@ -48,6 +87,13 @@ pub struct MemberPartitions {
     pub local: bool,
     /// True if the responding node can reach it.
     pub alive: bool,
+    /// Its `condition`, as in the status of the cluster; null without a connection to it.
+    #[schema(required)]
+    pub condition: Option<String>,
+    /// The estimated disk space of its partitions; null if it does not respond, and for a limited
+    /// access token.
+    #[schema(required)]
+    pub bytes: Option<u64>,
     /// The partitions that the layout gives to it.
     #[schema(value_type = Vec<u32>)]
     pub owns: Vec<u8>,
@@ -76,7 +122,7 @@ pub enum LayoutBlock {
     Evicted,
     /// It does not have the newest layout yet.
     OldLayout,
-    /// It lacks partitions and cannot write, for example because its disk is full.
+    /// Its disk is full, fails or hangs. So it can neither copy a partition nor confirm its copy.
     CannotWrite,
 }
 
@@ -95,6 +141,18 @@ pub struct RebalanceBody {
     #[schema(value_type = Vec<u32>)]
     #[serde(default)]
     pub accept_loss: Vec<u8>,
+    /// Give the partitions of a lost member to a new one, and move nothing else.
+    pub replace: Option<Replacement>,
+}
+
+/// A lost member, and the node that takes its place.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+pub struct Replacement {
+    /// The name of the lost member. It is removed from the cluster.
+    pub old: String,
+    /// The name of a running member that owns no partitions.
+    pub new: String,
 }
 
 /// The moves of a rebalance.
@@ -106,9 +164,14 @@ pub struct RebalancePlan {
     pub replication_factor: u8,
     /// The moves of each member, by name.
     pub members: Vec<MemberMoves>,
-    /// The partitions that no member has. Their primaries begin them empty.
+    /// The partitions that no member has. They begin empty only with `accept_loss`.
     #[schema(value_type = Vec<u32>)]
     pub lost: Vec<u8>,
+    /// The names of the members that are down, or whose disks do not work. They keep their
+    /// partitions. If they own any, only missing copies are made.
+    pub absent: Vec<String>,
+    /// Settings of members that are probably wrong, as sentences.
+    pub warnings: Vec<String>,
 }
 
 /// The moves of one member in a rebalance.

@@ -54,8 +54,8 @@ pub use import::{
 pub use invalid_field::InvalidField;
 pub use kv::{AddBody, KeyEntry, Number};
 pub use layout::{
-    ClusterLayout, LayoutBlock, MemberMoves, MemberPartitions, RebalanceBody, RebalancePlan,
-    ShardingStatus,
+    ClusterLayout, KeyLocation, KeyReplica, LayoutBlock, MemberMoves, MemberPartitions,
+    PartitionSize, RebalanceBody, RebalancePlan, Replacement, ShardingStatus,
 };
 pub use leases::{
     AcquireBody, BoundKey, DEFAULT_LEASE_TTL_S, Lease, LeaseState, OtherVoters, TokenBody,

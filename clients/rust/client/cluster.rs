@@ -2,7 +2,9 @@
 
 use std::time::Duration;
 
-use grapevine_api::{ClusterLayout, ClusterStatus, Hint, RebalanceBody, RebalancePlan};
+use grapevine_api::{
+    ClusterLayout, ClusterStatus, Hint, KeyLocation, RebalanceBody, RebalancePlan,
+};
 use hyper::Method;
 use serde::Serialize;
 use serde_json::Value;
@@ -29,6 +31,9 @@ pub struct Convergence {
     pub disagreeing: Vec<String>,
     /// The names of the members that could not be compared, because they are not alive.
     pub uncompared: Vec<String>,
+    /// What is missing, in the words of the node; `None` if the members have converged.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub reason: Option<String>,
 }
 
 /// The operations on the cluster.
@@ -52,6 +57,12 @@ impl Cluster<'_> {
     /// Returns the partitions of each member, and the progress of a rebalance.
     pub async fn layout(&self) -> Result<ClusterLayout, ClientError> {
         self.0.send(Call::get("/v1/cluster/layout")).await?.json()
+    }
+
+    /// Returns the partition of a key, and the nodes that store it.
+    pub async fn locate(&self, key: &str) -> Result<KeyLocation, ClientError> {
+        let call = Call::get("/v1/cluster/locate").parameter("key", key);
+        self.0.send(call).await?.json()
     }
 
     /// Spreads the partitions over the members. They move in the background, until
@@ -114,6 +125,7 @@ impl Cluster<'_> {
             converged: body["converged"] == true,
             disagreeing: names("disagreeing"),
             uncompared: names("uncompared"),
+            reason: body["detail"].as_str().map(str::to_owned),
         })
     }
 

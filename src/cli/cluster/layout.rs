@@ -1,12 +1,13 @@
-//! `grapevine cluster rebalance`, `layout` and `leave`: the commands that move partitions or show
-//! them.
+//! `grapevine cluster rebalance`, `replace`, `leave`, `layout` and `locate`: the commands that move
+//! partitions or show them.
 
 use std::time::Duration;
 
 use anyhow::bail;
 use clap::Args;
 use grapevine_api::{
-    ClusterLayout, LayoutBlock, MemberPartitions, RebalanceBody, RebalancePlan, ShardingStatus,
+    ClusterLayout, KeyLocation, LayoutBlock, MemberPartitions, RebalanceBody, RebalancePlan,
+    Replacement, ShardingStatus,
 };
 use grapevine_client::{Client, ClientError, ProblemKind};
 use grapevine_model::MAX_REPLICATION_FACTOR;
@@ -16,11 +17,13 @@ use tokio::time::{Instant, sleep};
 use crate::terminal::{
     output::{Output, counted, or_dash, printable, rendered, table, yes_no},
     progress,
-    prompt::prompt,
+    prompt::{Confirmation, prompt},
 };
 
 /// The time between two requests for the progress.
 const PROGRESS_PERIOD: Duration = Duration::from_millis(250);
+/// The command names the members that block when no partition has moved for this long.
+const NAME_BLOCKERS_AFTER: Duration = Duration::from_secs(5);
 /// The command gives up if a member blocks, and no partition has moved for this long.
 const BLOCKED_AFTER: Duration = Duration::from_secs(60);
 
@@ -30,15 +33,33 @@ pub(super) struct Rebalance {
     #[arg(long, value_name = "COPIES",
         value_parser = clap::value_parser!(u8).range(1..=i64::from(MAX_REPLICATION_FACTOR)))]
     replication_factor: Option<u8>,
-    /// Show the moves, and change nothing
-    #[arg(long)]
-    dry_run: bool,
     /// Give up the partitions that no member has; lists them and asks first
     #[arg(long)]
     accept_loss: bool,
+    #[command(flatten)]
+    change: LayoutChange,
+}
+
+#[derive(Debug, Args)]
+pub(super) struct Replace {
+    /// Name of the lost member
+    old: String,
+    /// Name of a running member that owns no partitions
+    new: String,
+    #[command(flatten)]
+    change: LayoutChange,
+}
+
+#[derive(Debug, Args)]
+struct LayoutChange {
+    /// Show the moves, and change nothing
+    #[arg(long)]
+    dry_run: bool,
     /// Do not wait until the partitions have moved
     #[arg(long, conflicts_with = "dry_run")]
     no_wait: bool,
+    #[command(flatten)]
+    confirmation: Confirmation,
 }
 
 impl Rebalance {
@@ -46,28 +67,121 @@ impl Rebalance {
         let mut body = RebalanceBody {
             replication_factor: self.replication_factor,
             dry_run: true,
-            accept_loss: Vec::new(),
+            ..RebalanceBody::default()
         };
-        if self.accept_loss && !self.dry_run {
-            body.accept_loss = client.cluster().rebalance(&body).await?.lost;
-            confirm_loss(&body.accept_loss).await?;
+        if !self.change.dry_run && (self.accept_loss || self.replication_factor.is_some()) {
+            let plan = client.cluster().rebalance(&body).await?;
+            self.confirm_copies(client, plan.replication_factor).await?;
+            if self.accept_loss {
+                confirm_loss(&plan.lost, self.change.confirmation).await?;
+                body.accept_loss = plan.lost;
+            }
         }
+        self.change.apply(client, output, body).await
+    }
+
+    async fn confirm_copies(&self, client: &Client, copies: u8) -> anyhow::Result<()> {
+        let (layout, confirmation) = (client.cluster().layout().await?, self.change.confirmation);
+        match layout.sharding.map(|it| it.replication_factor) {
+            None => {
+                let members = layout.members.len();
+                let text = format!(
+                    "each key will be on {copies} of {members} members, and a node that is cut off \
+                     will serve only its own keys; sharding cannot be undone"
+                );
+                confirmation.ask(&text).await
+            }
+            Some(before) if copies < before => {
+                let text = format!(
+                    "this deletes {} of the {before} copies of each key",
+                    before - copies
+                );
+                confirmation.require(&text).await
+            }
+            Some(_) => Ok(()),
+        }
+    }
+}
+
+impl Replace {
+    pub(super) async fn run(self, client: &Client, output: &mut Output) -> anyhow::Result<()> {
+        let Self { old, new, change } = self;
+        let consequence = removal_text(client, &old).await;
+        let body = RebalanceBody {
+            replace: Some(Replacement { old, new }),
+            dry_run: true,
+            ..RebalanceBody::default()
+        };
+        if !change.dry_run {
+            client.cluster().rebalance(&body).await?;
+            change.confirmation.ask(&consequence).await?;
+        }
+        change.apply(client, output, body).await
+    }
+}
+
+impl LayoutChange {
+    async fn apply(
+        &self,
+        client: &Client,
+        output: &mut Output,
+        mut body: RebalanceBody,
+    ) -> anyhow::Result<()> {
         body.dry_run = self.dry_run;
         let plan = client.cluster().rebalance(&body).await?;
         output.emit(&plan, plan_text)?;
         output.flush()?;
         let result = if self.dry_run {
-            "this was a dry run; nothing has changed"
+            "this was a dry run; nothing has changed".to_owned()
         } else if self.no_wait {
-            "`grapevine cluster layout` shows the progress"
+            "`grapevine cluster layout` shows the progress".to_owned()
         } else {
-            follow(client, |layout| layout.settled).await?;
-            "all partitions are on their owners"
+            match &blockers(&follow(client, |layout| has_moved(layout, &plan)).await?)[..] {
+                [] => "all partitions are on their owners".to_owned(),
+                others => format!("the moves are done, but {}", others.join("; ")),
+            }
         };
         if output.is_json() {
             return Ok(());
         }
-        output.line(result)
+        output.line(&result)
+    }
+}
+
+/// Returns true if the moves of `plan` are done. Members that had no part in them may still be sick.
+fn has_moved(layout: &ClusterLayout, plan: &RebalancePlan) -> bool {
+    let is_awaited = |member: &MemberPartitions| match member.blocks {
+        None | Some(LayoutBlock::Removed | LayoutBlock::CannotWrite) => false,
+        Some(LayoutBlock::Down) => !plan.absent.contains(&member.name),
+        Some(LayoutBlock::Evicted | LayoutBlock::OldLayout) => true,
+    };
+    layout.sharding.is_some_and(|it| it.moving == 0) && !layout.members.iter().any(is_awaited)
+}
+
+/// Says what is lost if the member with this name is removed.
+pub(super) async fn removal_text(client: &Client, name: &str) -> String {
+    let text = format!(
+        "writes that only {} has are lost, unless it comes back",
+        printable(name)
+    );
+    let layout = client.cluster().layout().await.unwrap_or_default();
+    let (live, absent): (Vec<_>, Vec<_>) = layout.members.iter().partition(|it| it.alive);
+    match absent
+        .iter()
+        .find(|it| it.name == name)
+        .zip(layout.sharding)
+    {
+        Some((MemberPartitions { owns, .. }, _)) if !owns.is_empty() => {
+            let last = owns
+                .iter()
+                .filter(|it| !live.iter().any(|other| other.has.contains(it)));
+            format!(
+                "{text}; {} partitions lose a copy, and {} of them have none on a live member",
+                owns.len(),
+                last.count()
+            )
+        }
+        Some(_) | None => text,
     }
 }
 
@@ -87,22 +201,25 @@ pub(super) async fn hand_over(client: &Client) -> anyhow::Result<()> {
         Err(ClientError::Problem(problem)) if problem.kind == Some(ProblemKind::NotConverged) => {}
         result => result?,
     }
-    follow(client, |layout| is_empty(layout) || is_owner(layout)).await?;
-    if is_owner(&client.cluster().layout().await?) {
+    if is_owner(&follow(client, |layout| is_empty(layout) || is_owner(layout)).await?) {
         bail!("another rebalance gave the node partitions again; let one node leave at a time");
     }
     Ok(())
 }
 
 /// Shows a progress bar until the layout `is_done`.
-async fn follow(client: &Client, is_done: impl Fn(&ClusterLayout) -> bool) -> anyhow::Result<()> {
+async fn follow(
+    client: &Client,
+    is_done: impl Fn(&ClusterLayout) -> bool,
+) -> anyhow::Result<ClusterLayout> {
+    let mut named = String::new();
     let bar = progress::items("moving partitions", 0);
     let (mut total, mut previous, mut changed_at) = (0, 0, Instant::now());
     loop {
         let layout = client.cluster().layout().await?;
         if layout.sharding.is_some() && is_done(&layout) {
             bar.finish_and_clear();
-            return Ok(());
+            return Ok(layout);
         }
         let remaining: u64 = layout.members.iter().map(remaining_moves).sum();
         if remaining != previous {
@@ -111,10 +228,15 @@ async fn follow(client: &Client, is_done: impl Fn(&ClusterLayout) -> bool) -> an
         total = remaining.max(total);
         bar.set_length(total);
         bar.set_position(total - remaining);
-        let blockers: Vec<String> = layout.members.iter().filter_map(block_text).collect();
+        let blockers = blockers(&layout).join("; ");
         if !blockers.is_empty() && changed_at.elapsed() >= BLOCKED_AFTER {
             bar.abandon();
-            bail!("the layout is stored, but blocked: {}", blockers.join("; "));
+            bail!("the layout is stored, but blocked: {blockers}");
+        }
+        if !blockers.is_empty() && blockers != named && changed_at.elapsed() >= NAME_BLOCKERS_AFTER
+        {
+            bar.suspend(|| eprintln!("grapevine: waiting: {blockers}"));
+            named = blockers;
         }
         sleep(PROGRESS_PERIOD).await;
     }
@@ -127,12 +249,12 @@ fn remaining_moves(MemberPartitions { owns, has, .. }: &MemberPartitions) -> u64
 }
 
 /// Asks on standard error, and reads the reply from standard input.
-async fn confirm_loss(lost: &[u8]) -> anyhow::Result<()> {
+async fn confirm_loss(lost: &[u8], confirmation: Confirmation) -> anyhow::Result<()> {
     if lost.is_empty() {
         return Ok(());
     }
     eprintln!("{}", loss_text(lost));
-    if !prompt("Give up their data?").await? {
+    if !confirmation.yes && !prompt("Give up their data?").await? {
         bail!("nothing has changed; to give up these partitions, enter yes on standard input");
     }
     Ok(())
@@ -176,6 +298,22 @@ fn plan_text(plan: &RebalancePlan) -> String {
     let summary = format!("replication factor {}; {moved}", plan.replication_factor);
     let mut lines = vec![rendered(&table), String::new(), summary];
     lines.extend((!plan.lost.is_empty()).then(|| loss_text(&plan.lost)));
+    for member in plan
+        .members
+        .iter()
+        .filter(|it| it.owns > 0 && plan.absent.contains(&it.name))
+    {
+        let name = printable(&member.name);
+        lines.push(format!(
+            "{name} is absent and keeps its partitions, so only missing copies are made; if it is \
+             lost, run `grapevine cluster replace {name} NEW`, or forget it and rebalance"
+        ));
+    }
+    lines.extend(
+        plan.warnings
+            .iter()
+            .map(|it| format!("warning: {}", printable(it))),
+    );
     lines.join("\n")
 }
 
@@ -189,6 +327,8 @@ pub(super) fn layout_text(layout: &ClusterLayout) -> String {
         "PRIMARY",
         "HAS",
         "BOOTSTRAPS",
+        "SIZE",
+        "CONDITION",
     ]);
     for member in &layout.members {
         table.add_row([
@@ -200,6 +340,8 @@ pub(super) fn layout_text(layout: &ClusterLayout) -> String {
             or_dash(layout.sharding.map(|_| member.primaries.to_string())),
             member.has.len().to_string(),
             member.bootstrapping.len().to_string(),
+            or_dash(member.bytes.map(|it| DecimalBytes(it).to_string())),
+            or_dash(member.condition.as_deref().map(printable)),
         ]);
     }
     let summary = layout.sharding.as_ref().map_or_else(
@@ -207,12 +349,32 @@ pub(super) fn layout_text(layout: &ClusterLayout) -> String {
         sharding_text,
     );
     let mut lines = vec![rendered(&table), String::new(), summary];
-    lines.extend(layout.members.iter().filter_map(block_text));
+    if !layout.largest.is_empty() {
+        let sizes = layout
+            .largest
+            .iter()
+            .map(|it| format!("{} ({})", it.partition, DecimalBytes(it.bytes)));
+        lines.push(format!(
+            "largest partitions: {}",
+            sizes.collect::<Vec<_>>().join(", ")
+        ));
+    }
+    if !layout.same_zone.is_empty() {
+        let count = counted(layout.same_zone.len(), "partition has", "partitions have");
+        lines.push(format!("{count} two copies in one zone; --json lists them"));
+    }
+    lines.extend(blockers(layout));
+    lines.extend(
+        layout
+            .warnings
+            .iter()
+            .map(|it| format!("warning: {}", printable(it))),
+    );
     if layout.outdated {
         lines.push("the members have changed; run `grapevine cluster rebalance`".to_owned());
     }
     lines.push(match &layout.backup[..] {
-        [] => "the live members do not have all partitions, so no backup is complete".to_owned(),
+        [] => "the healthy members do not have all partitions, so no backup is complete".to_owned(),
         names => format!("a complete backup needs: {}", printable(&names.join(", "))),
     });
     lines.join("\n")
@@ -225,13 +387,45 @@ pub(super) fn sharding_text(status: &ShardingStatus) -> String {
     )
 }
 
+pub(super) fn location_text(location: &KeyLocation) -> String {
+    let mut table = table(["NAME", "ZONE", "OWNER", "STATE"]);
+    for replica in &location.replicas {
+        table.add_row([
+            printable(&replica.name),
+            zone_text(&replica.zone),
+            yes_no(replica.owner),
+            printable(&replica.state),
+        ]);
+    }
+    format!("partition {}\n\n{}", location.partition, rendered(&table))
+}
+
+/// Returns the reasons why the layout cannot settle.
+fn blockers(layout: &ClusterLayout) -> Vec<String> {
+    let unreachable = layout
+        .sharding
+        .map(|it| it.unreachable)
+        .filter(|count| *count > 0);
+    let unreachable = unreachable.map(|count| {
+        format!("{count} partitions have no live copy; if they are lost, see `--accept-loss`")
+    });
+    layout
+        .members
+        .iter()
+        .filter_map(block_text)
+        .chain(unreachable)
+        .collect()
+}
+
 fn block_text(member: &MemberPartitions) -> Option<String> {
     let reason = match member.blocks? {
         LayoutBlock::Removed => "owns partitions, but is no longer a member",
         LayoutBlock::Down => "owns partitions, and cannot be reached",
         LayoutBlock::Evicted => "was evicted, and has not rejoined yet",
         LayoutBlock::OldLayout => "does not have the newest layout yet",
-        LayoutBlock::CannotWrite => "lacks partitions, and cannot write; check its disk",
+        LayoutBlock::CannotWrite => {
+            "cannot write, so it neither copies nor confirms partitions; check its disk"
+        }
     };
     Some(format!("{} {reason}", printable(&member.name)))
 }

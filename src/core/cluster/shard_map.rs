@@ -2,7 +2,9 @@
 
 use std::{collections::BTreeMap, sync::Arc};
 
-use grapevine_model::{FeatureSet, Layout, LayoutId, PartitionId, PartitionSet};
+use grapevine_model::{
+    Condition, FeatureSet, Layout, LayoutId, LayoutMember, PartitionId, PartitionSet,
+};
 use uuid::Uuid;
 
 /// The error of a metered node in a cluster with a layout.
@@ -18,6 +20,8 @@ pub struct ShardNode {
     pub peer: String,
     /// True if it is this node, or has a connection to this node.
     pub is_up: bool,
+    /// Its condition, while it is up.
+    pub condition: Condition,
     /// True if it was evicted and has not rejoined yet.
     pub is_evicted: bool,
     /// The layout that it has stored; `None` if it has none, or has not said so.
@@ -28,6 +32,14 @@ pub struct ShardNode {
     pub bootstrapping: PartitionSet,
     /// The present partitions that it is about to drop. Each write delays that.
     pub releasing: PartitionSet,
+}
+
+impl ShardNode {
+    /// Returns true if it is up and has the whole partition, whatever its condition.
+    #[must_use]
+    pub const fn is_live_replica(&self, partition: PartitionId) -> bool {
+        self.is_up && !self.is_evicted && self.present.contains(partition)
+    }
 }
 
 /// The layout of a sharded cluster, with the state of its members.
@@ -47,15 +59,19 @@ pub struct ShardMap {
 
 impl ShardMap {
     /// Returns the replicas of a partition that can serve requests, the best first: owners before
-    /// former owners; then this node, its zone, and the order of the layout. A replica that
-    /// releases the partition is left out, unless there is no other.
+    /// former owners; then this node, its zone, and the order of the layout. A replica that is not
+    /// healthy, or that releases the partition, is left out unless there is no other.
     #[must_use]
     pub fn replicas(&self, partition: PartitionId) -> Vec<Uuid> {
         let zone = |store| self.layout.member(store).map(|member| &member.zone);
-        let serves = |node: &ShardNode| node.is_up && !node.is_evicted;
-        let nodes = self.nodes.iter();
-        let nodes = nodes.filter(|(_, node)| serves(node) && node.present.contains(partition));
-        let mut replicas: Vec<Uuid> = nodes.map(|(store, _)| *store).collect();
+        let mut replicas: Vec<Uuid> = self
+            .live_replicas(partition)
+            .map(|(store, _)| *store)
+            .collect();
+        let is_healthy = |store: &Uuid| self.nodes[store].condition == Condition::Healthy;
+        if replicas.iter().any(is_healthy) {
+            replicas.retain(is_healthy);
+        }
         let stays = |store: &Uuid| !self.nodes[store].releasing.contains(partition);
         if replicas.iter().any(stays) {
             replicas.retain(stays);
@@ -66,8 +82,74 @@ impl ShardMap {
                 .owners(partition)
                 .position(|it| it.store == *store);
             let is_far = zone(*store) != zone(self.local);
-            (rank.is_none(), *store != self.local, is_far, rank)
+            (
+                self.nodes[store].condition,
+                rank.is_none(),
+                *store != self.local,
+                is_far,
+                rank,
+            )
         });
         replicas
+    }
+
+    /// Returns the nodes that are up and have the whole partition.
+    pub fn live_replicas(
+        &self,
+        partition: PartitionId,
+    ) -> impl Iterator<Item = (&Uuid, &ShardNode)> {
+        self.nodes
+            .iter()
+            .filter(move |(_, node)| node.is_live_replica(partition))
+    }
+
+    /// Counts the replicas that can confirm a write to the partition now.
+    #[must_use]
+    pub fn confirming(&self, partition: PartitionId) -> usize {
+        self.live_replicas(partition)
+            .filter(|(_, node)| node.condition.can_commit())
+            .count()
+    }
+
+    /// Names the owners of a partition, each with its [state](Self::state).
+    #[must_use]
+    pub fn describe_owners(&self, partition: PartitionId) -> String {
+        let describe = |owner: &LayoutMember| {
+            format!("{} ({})", owner.name, self.state(owner.store, partition))
+        };
+        self.layout
+            .owners(partition)
+            .map(describe)
+            .collect::<Vec<_>>()
+            .join(", ")
+    }
+
+    /// Returns the state of one copy of a partition, as the API names it.
+    #[must_use]
+    pub fn state(&self, store: Uuid, partition: PartitionId) -> &'static str {
+        match self.nodes.get(&store) {
+            None => "removed",
+            Some(node) if !node.is_up => "down",
+            Some(node) if node.is_evicted => "evicted",
+            Some(node) if node.condition.is_writable() && !node.present.contains(partition) => {
+                "bootstrapping"
+            }
+            Some(node) => node.condition.name(),
+        }
+    }
+
+    /// Returns the owner whose place this node takes, if this node owns nothing. That owner had its
+    /// name, and was either removed, or had its address too and is down.
+    #[must_use]
+    pub fn predecessor(&self) -> Option<&LayoutMember> {
+        let ours = self.nodes.get(&self.local)?;
+        let owns = |store| !self.layout.partitions_of(store).is_empty();
+        self.layout.members.iter().find(|member| {
+            let node = self.nodes.get(&member.store);
+            member.name == ours.name
+                && node.is_none_or(|node| node.peer == ours.peer && !node.is_up)
+                && owns(member.store)
+                && !owns(self.local)
+        })
     }
 }

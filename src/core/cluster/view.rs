@@ -6,7 +6,7 @@ use std::{
 };
 
 use grapevine_crdt::ReplicaId;
-use grapevine_model::{FeatureSet, Root};
+use grapevine_model::{Condition, FeatureSet, Root};
 use grapevine_telemetry::metrics::Exposition;
 
 use super::driver::{Driver, Health, RefusedStatus};
@@ -51,6 +51,8 @@ pub struct MemberStatus {
     /// True if connections lead to it, directly or through other members. The answering node is
     /// always alive.
     pub alive: bool,
+    /// Its condition; `None` without a connection to it.
+    pub condition: Option<Condition>,
     /// True if the root digest that it last sent equals ours.
     pub agrees: bool,
     /// How many of our writes it lacked when it last reported; `None` if it has not reported yet.
@@ -205,6 +207,12 @@ pub trait ClusterView: Send + Sync + 'static {
     /// Returns why this node has not caught up with its peers since its start. Returns `None` from
     /// the moment when it has.
     fn catching_up(&self) -> Option<String> {
+        None
+    }
+
+    /// Returns why this node does not have its partitions yet, after its start or after it became an
+    /// owner.
+    fn missing_partitions(&self) -> Option<String> {
         None
     }
 

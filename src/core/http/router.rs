@@ -87,7 +87,7 @@ fn core_routes() -> FeatureRoutes {
         recovery::{post},
         unbind::{post},
         members::{get, forget, convergence, leave},
-        layout::{get, rebalance},
+        layout::{get, locate, rebalance},
         hints::{list, delete},
         tokens::{list, create, create_first, revoke_all, confirm},
         tokens::{get_own, create_ticket, get, revoke},

@@ -117,6 +117,24 @@ impl Layout {
         partitions.filter(|it| self.is_owner(store, *it)).collect()
     }
 
+    /// Returns the layout in which `new`, which owns nothing, has the place of the store `old`.
+    #[must_use]
+    pub fn with_replacement(&self, old: Uuid, new: &LayoutMember) -> Self {
+        let mut layout = self.clone();
+        // A loss that the operator accepted earlier must not let `new` begin a partition empty.
+        layout.accepted_loss = PartitionSet::EMPTY;
+        if let Some(earlier) = self.members.iter().position(|it| it.store == new.store) {
+            layout.members.remove(earlier);
+            for index in layout.owners.iter_mut().flatten() {
+                *index -= u16::from(usize::from(*index) > earlier);
+            }
+        }
+        for member in layout.members.iter_mut().filter(|it| it.store == old) {
+            member.clone_from(new);
+        }
+        layout
+    }
+
     /// Returns the entry of `store`; `None` if it joined after the rebalance.
     #[must_use]
     pub fn member(&self, store: Uuid) -> Option<&LayoutMember> {

@@ -9,6 +9,7 @@ mod bearer;
 mod channel;
 mod cluster_mark;
 mod collection;
+mod condition;
 pub mod counter;
 mod exact_json;
 mod expiry_index;
@@ -52,6 +53,7 @@ pub use bearer::{Bearer, SECRET_BYTES};
 pub use channel::{Channel, InvalidChannel};
 pub use cluster_mark::ClusterMark;
 pub use collection::{Collection, CollectionRules, Deletions, GROUP_SEPARATOR, Partitioning};
+pub use condition::Condition;
 pub use counter::Direction;
 pub use exact_json::{InexactJson, check_exact_json};
 pub use expiry_index::ExpiryRow;
@@ -83,7 +85,7 @@ pub use offline_edit::{
 };
 pub use partition::{MAX_VECTOR_ENTRIES, PartitionState, root_term, vector_term};
 pub use partition_set::PartitionSet;
-pub use placement::{MAX_LAYOUT_MEMBERS, MAX_REPLICATION_FACTOR, PlacementError};
+pub use placement::{MAX_LAYOUT_MEMBERS, MAX_REPLICATION_FACTOR, PlacementError, PlacementLimits};
 pub use positions::checkpoint::{
     Checkpoint, CheckpointKey, CheckpointRetention, Horizon, StoredWrites, remove_checkpoint,
 };

@@ -5,6 +5,8 @@
 
 use std::{cmp::Reverse, collections::VecDeque};
 
+use uuid::Uuid;
+
 use super::{Layout, LayoutMember, PartitionId, PartitionSet};
 
 /// Maximum number of owners of a partition.
@@ -35,6 +37,15 @@ pub enum PlacementError {
     TooManyMembers,
 }
 
+/// What a new layout must leave as it is.
+#[derive(Clone, Debug, Default)]
+pub struct PlacementLimits {
+    /// The members that are absent or cannot write. They get a partition only if no other can.
+    pub unavailable: Vec<Uuid>,
+    /// True if only missing copies get owners, and no stored copy moves.
+    pub is_repair: bool,
+}
+
 impl Layout {
     /// Computes a layout for `members`, each with the partitions that it has now. It keeps the
     /// owners and primaries of `previous` where the goals allow that.
@@ -42,6 +53,7 @@ impl Layout {
         members: &[(LayoutMember, PartitionSet)],
         replication_factor: u8,
         previous: Option<&Self>,
+        limits: &PlacementLimits,
     ) -> Result<Self, PlacementError> {
         if !(1..=MAX_REPLICATION_FACTOR).contains(&replication_factor) {
             return Err(PlacementError::ReplicationFactor);
@@ -49,7 +61,7 @@ impl Layout {
         if members.len() > MAX_LAYOUT_MEMBERS {
             return Err(PlacementError::TooManyMembers);
         }
-        let mut placement = Placement::new(members, replication_factor.into());
+        let mut placement = Placement::new(members, replication_factor.into(), limits);
         if placement.weighted.len() < placement.copies {
             return Err(PlacementError::TooFewMembers {
                 copies: replication_factor,
@@ -77,6 +89,9 @@ impl Layout {
 /// A layout in the making. A member is its index in `members`.
 struct Placement<'a> {
     members: &'a [(LayoutMember, PartitionSet)],
+    limits: &'a PlacementLimits,
+    /// The partitions that each member owned in the previous layout.
+    previous: Vec<PartitionSet>,
     copies: usize,
     /// The members with a weight above 0.
     weighted: Vec<usize>,
@@ -90,7 +105,11 @@ struct Placement<'a> {
 }
 
 impl<'a> Placement<'a> {
-    fn new(members: &'a [(LayoutMember, PartitionSet)], copies: usize) -> Self {
+    fn new(
+        members: &'a [(LayoutMember, PartitionSet)],
+        copies: usize,
+        limits: &'a PlacementLimits,
+    ) -> Self {
         let count = members.len();
         let zone = |index: usize| {
             let is_same = |other: &usize| members[*other].0.zone == members[index].0.zone;
@@ -98,6 +117,8 @@ impl<'a> Placement<'a> {
         };
         Self {
             members,
+            limits,
+            previous: vec![PartitionSet::EMPTY; count],
             copies,
             weighted: (0..count).filter(|it| members[*it].0.weight > 0).collect(),
             zones: (0..count).map(zone).collect(),
@@ -113,6 +134,7 @@ impl<'a> Placement<'a> {
                 let mut weighted = self.weighted.iter().copied();
                 if let Some(member) = weighted.find(|it| self.members[*it].0.store == owner.store) {
                     self.add(partition, member);
+                    self.previous[member].insert(partition);
                 }
             }
         }
@@ -125,7 +147,12 @@ impl<'a> Placement<'a> {
             let dropped = owners.max_by_key(|owner| {
                 let fill = self.fill(*owner, self.loads[*owner] - 1);
                 let copies = self.copies_in_zone(partition, *owner);
-                (copies, !self.has(*owner, partition), fill)
+                (
+                    self.is_unavailable(*owner),
+                    copies,
+                    !self.has(*owner, partition),
+                    fill,
+                )
             });
             self.remove(partition, dropped.expect("there are too many owners"));
         }
@@ -150,6 +177,7 @@ impl<'a> Placement<'a> {
                 self.affinity(partition, member)
             };
             (
+                self.is_unavailable(member),
                 self.copies_in_zone(partition, member),
                 !self.has(member, partition),
                 is_full,
@@ -169,7 +197,9 @@ impl<'a> Placement<'a> {
                     (self.copies_in_zone(partition, *owner), fill)
                 });
                 let from = from.expect("a partition has an owner");
-                if self.copies_in_zone(partition, from) < self.copies_in_zone(partition, to) + 2 {
+                if self.copies_in_zone(partition, from) < self.copies_in_zone(partition, to) + 2
+                    || !self.may_move(partition, from, to)
+                {
                     break;
                 }
                 self.remove(partition, from);
@@ -213,13 +243,30 @@ impl<'a> Placement<'a> {
                 self.zones[from] == self.zones[to]
                     || self.copies_in_zone(partition, from) > self.copies_in_zone(partition, to)
             };
-            last_fill(from) > fill && keeps_zones()
+            last_fill(from) > fill && keeps_zones() && self.may_move(partition, from, to)
         });
         moves.max_by_key(|&(partition, from)| {
             let affinity = self.affinity(partition, to) - self.shared[to][from];
             let is_cheap = (self.has(to, partition), !self.has(from, partition));
             (last_fill(from), is_cheap, affinity)
         })
+    }
+
+    /// Returns true if the limits allow a move. A stored copy is released only when all owners
+    /// confirm, so it stays while one of them cannot.
+    fn may_move(&self, partition: PartitionId, from: usize, to: usize) -> bool {
+        let mut staying = self.owners[partition.index()]
+            .iter()
+            .filter(|it| **it != from);
+        let is_fixed = self.previous[from].contains(partition)
+            && (self.limits.is_repair || staying.any(|it| self.is_unavailable(*it)));
+        !is_fixed && !self.is_unavailable(to)
+    }
+
+    fn is_unavailable(&self, member: usize) -> bool {
+        self.limits
+            .unavailable
+            .contains(&self.members[member].0.store)
     }
 
     /// Reorders owners until the primaries are in proportion to the weights. That moves no data.

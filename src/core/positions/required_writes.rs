@@ -1,17 +1,38 @@
 //! The writes that a replica must have before it runs a call, as version vectors.
+//!
+//! In an old cluster, a vector has thousands of entries that are the same on all nodes. So a call
+//! names only the recent ones, and the replica takes the others from its own vector. If their hash
+//! differs there, the coordinator sends the call again with whole vectors.
 
-use std::collections::BTreeMap;
+use std::{cell::RefCell, collections::BTreeMap};
 
 use grapevine_crdt::VersionVector;
-use grapevine_model::{Cut, PartitionId, PartitionSet};
+use grapevine_model::{
+    CompactVector, Cut, HashedVector, MAX_VECTOR_ENTRIES, PartitionId, PartitionSet, PartitionState,
+};
 use grapevine_store::{Snapshot, State};
-use serde::{Deserialize, Serialize};
+use serde::{Deserialize, Deserializer, Serialize, Serializer, de::Error as _};
+
+/// A vector of at most this length is always sent whole.
+const SHORT_VECTOR_ENTRIES: usize = 64;
+
+thread_local! {
+    /// The argument of [`RequiredWrites::beside`], for which serde has no parameter, and its result.
+    static REFERENCE: RefCell<Option<(State, bool)>> = const { RefCell::new(None) };
+}
 
 /// The writes that a replica must have before it runs a call, for each partition.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct RequiredWrites(pub BTreeMap<PartitionId, VersionVector>);
 
 impl RequiredWrites {
+    /// Runs `code`, which encodes or decodes a call, with `state` as the source of the entries that
+    /// are left out. Also returns true if a vector needed it.
+    pub fn beside<T>(state: State, code: impl FnOnce() -> T) -> (T, bool) {
+        REFERENCE.set(Some((state, false)));
+        (code(), REFERENCE.take().is_some_and(|(_, is_used)| is_used))
+    }
+
     /// Collects the vectors of `partitions`.
     pub fn from_vectors<'a>(
         partitions: PartitionSet,
@@ -66,5 +87,114 @@ impl RequiredWrites {
     pub fn lacking_in(&self, state: &State) -> u64 {
         let lag = |(id, vector): (&PartitionId, _)| state.partition(*id).vector.lag_behind(vector);
         self.0.iter().map(lag).fold(0, u64::saturating_add)
+    }
+}
+
+#[derive(Serialize, Deserialize)]
+enum EncodedVector {
+    Whole(VersionVector),
+    Compact(CompactVector),
+}
+
+impl Serialize for RequiredWrites {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        serializer.collect_map(self.0.iter().map(|(id, vector)| {
+            let compact = |known: &PartitionState| {
+                let named = vector.recent().chain(known.vector.recent());
+                Some(CompactVector::naming(&hashed_beside(vector, known), named))
+            };
+            let compact =
+                (vector.len() > SHORT_VECTOR_ENTRIES).then(|| with_reference(*id, compact));
+            let whole = || EncodedVector::Whole(vector.clone());
+            (
+                id,
+                compact.flatten().map_or_else(whole, EncodedVector::Compact),
+            )
+        }))
+    }
+}
+
+impl<'de> Deserialize<'de> for RequiredWrites {
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        let decode = |(id, encoded)| match encoded {
+            EncodedVector::Whole(vector) => Some((id, vector)),
+            EncodedVector::Compact(compact) => with_reference(id, |ours| {
+                compact.check(MAX_VECTOR_ENTRIES).ok()?;
+                // The coordinator may not have heard of our newest writers.
+                let without_recent =
+                    || compact.resolve(&hashed_beside(&ours.vector.settled(), ours));
+                Some((
+                    id,
+                    compact
+                        .resolve(&ours.hashed())
+                        .or_else(without_recent)?
+                        .into_vector(),
+                ))
+            }),
+        };
+        let vectors: Option<_> = BTreeMap::deserialize(deserializer)?
+            .into_iter()
+            .map(decode)
+            .collect();
+        vectors
+            .map(Self)
+            .ok_or_else(|| D::Error::custom("a compact vector cannot be resolved"))
+    }
+}
+
+fn with_reference<T>(
+    id: PartitionId,
+    read: impl FnOnce(&PartitionState) -> Option<T>,
+) -> Option<T> {
+    REFERENCE.with_borrow_mut(|reference| {
+        let (state, is_used) = reference.as_mut()?;
+        *is_used = true;
+        read(state.partition(id))
+    })
+}
+
+/// Hashes only the entries of `vector` that differ from those of `similar`.
+fn hashed_beside(vector: &VersionVector, similar: &PartitionState) -> HashedVector {
+    let differing = vector
+        .raised_above(&similar.vector)
+        .chain(similar.vector.raised_above(vector));
+    let entries: Vec<_> = differing
+        .map(|(replica, _)| (replica, vector.get(replica)))
+        .collect();
+    similar.hashed().with(&entries)
+}
+
+#[cfg(test)]
+mod tests {
+    use grapevine_crdt::{ReplicaId, Seq};
+    use grapevine_util::codec;
+
+    use super::*;
+
+    #[test]
+    fn a_long_vector_arrives_exactly_or_not_at_all() {
+        let entry =
+            |replica: u128, seq| (ReplicaId::from_bytes(replica.to_be_bytes()), Seq::new(seq));
+        let (id, old): (_, VersionVector) = (
+            PartitionId::new(7),
+            (1..5_000).map(|it| entry(it, 3)).collect(),
+        );
+        let state = |entries: &[_]| {
+            let (mut state, mut partition) = (State::default(), PartitionState::default());
+            partition.join(&old.with(entries.iter().copied()));
+            state.set(id, partition);
+            state
+        };
+        let sent = RequiredWrites([(id, old.with([entry(9_000, 5)]))].into());
+        let (bytes, _) = RequiredWrites::beside(state(&[entry(9_000, 8)]), || codec::encode(&sent));
+        let bytes = bytes.expect("it can be encoded");
+        assert!(bytes.len() < 100);
+        let receive =
+            |entries| RequiredWrites::beside(state(entries), || codec::decode(&bytes).ok()).0;
+        let (ahead, behind) = ([entry(9_000, 9), entry(9_001, 1)], [entry(17, 2)]);
+        assert_eq!(
+            [receive(&[]), receive(&ahead), receive(&behind)],
+            [Some(sent.clone()), Some(sent), None]
+        );
     }
 }

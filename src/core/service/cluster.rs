@@ -1,6 +1,6 @@
 //! The cluster as this node sees it, and the node's own health, log level and metrics.
 
-use std::{collections::BTreeMap, time::Duration};
+use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use grapevine_api::{
     Alarms, Blocker, ClusterStatus, Divergence, GarbageCollection, LogLevel, Member, Namesakes,
@@ -10,12 +10,16 @@ use grapevine_cluster as cluster;
 use grapevine_cluster::{ForgetError, GcProgress, LeaveError, MemberStatus};
 use grapevine_config::logging::{self, LogLevelError};
 use grapevine_crdt::{ReplicaId, Timestamp};
-use grapevine_model::{Collection, EntityId, Role, rfc3339};
+use grapevine_model::{Collection, EntityId, FeatureName, Role, rfc3339};
 use grapevine_store::StoreError;
 use grapevine_telemetry::metrics::Exposition;
-use tokio::time::{Instant, sleep_until, timeout_at};
+use tokio::{
+    sync::watch,
+    time::{Instant, sleep_until, timeout_at},
+};
+use uuid::Uuid;
 
-use super::{Caller, Service, ServiceError};
+use super::{Caller, Service, ServiceError, long_read, sharding::missing_copies};
 
 /// The key that is read to test the store. It need not exist.
 const PROBE_KEY: &str = "readiness";
@@ -76,7 +80,8 @@ impl Service {
     }
 
     /// Waits until all members hold the same data as this node, at most for `wait`. With
-    /// `only_live`, it does not wait for members that are not alive.
+    /// `only_live`, it does not wait for members that are not alive. Fails if a partition still has
+    /// too few copies then.
     pub async fn convergence(
         &self,
         caller: &Caller,
@@ -87,7 +92,16 @@ impl Service {
         let until = Instant::now() + wait;
         self.unless_closing(async {
             loop {
+                let mut maps = self.router.changes();
+                let has_copies =
+                    maps.wait_for(|map| map.as_deref().and_then(missing_copies).is_none());
+                drop(timeout_at(until, has_copies).await);
                 let convergence = self.compare(caller, until).await?;
+                match self.router.map().as_deref().and_then(missing_copies) {
+                    Some(_) if Instant::now() < until && maps.has_changed().is_ok() => continue,
+                    Some(detail) => return Err(ServiceError::NotConverged(detail)),
+                    None => {}
+                }
                 if only_live || convergence.uncompared.is_empty() {
                     return Ok(convergence);
                 }
@@ -165,15 +179,20 @@ impl Service {
     }
 
     /// Makes this node leave its cluster. First waits, at most for `wait`, until the live members
-    /// have all of its data. With a layout, it rebalances without this node.
-    pub async fn leave_cluster(&self, caller: &Caller, wait: Duration) -> Result<(), ServiceError> {
+    /// have all of its data. Before that, `hand_over` gives its partitions to other members.
+    pub async fn leave_cluster(
+        &self,
+        caller: &Caller,
+        wait: Duration,
+        hand_over: impl Future<Output = Result<(), ServiceError>>,
+    ) -> Result<(), ServiceError> {
         caller.require(Role::Admin)?;
         self.require_cluster()?;
         self.check_clock()?;
         let audited = caller.begin(Role::Admin, "cluster leave");
         let until = Instant::now() + wait;
         let left = async {
-            Box::pin(self.hand_over_partitions(until)).await?;
+            hand_over.await?;
             self.leave(until - Instant::now()).await
         };
         let left = left.await;
@@ -205,6 +224,34 @@ impl Service {
             LeaveError::Behind(_) => ServiceError::NotConverged(error.to_string()),
             LeaveError::MemberList(_) => ServiceError::Unavailable(error.to_string()),
         })
+    }
+
+    /// Refuses a request that the owners of partitions must help with, unless all of them have
+    /// `feature`. They may lack it if this node has joined since the last rebalance.
+    pub fn require_on_owners(&self, feature: FeatureName) -> Result<(), ServiceError> {
+        if self
+            .router
+            .map()
+            .is_some_and(|map| !map.replica_features.contains(feature))
+        {
+            return Err(ServiceError::Unavailable(format!(
+                "some owners of partitions lack the feature `{}`; start them with a build that has it",
+                feature.as_str()
+            )));
+        }
+        Ok(())
+    }
+
+    /// Returns the newest entry of each store on the member list.
+    pub async fn member_entries(&self) -> Result<BTreeMap<Uuid, cluster::Member>, ServiceError> {
+        let member_list = cluster::MemberList::new(self.store.clone());
+        long_read(move || Ok(member_list.read()?.into_stores())).await
+    }
+
+    /// Returns a channel with the shard map, which is `None` without a layout.
+    #[must_use]
+    pub fn shard_maps(&self) -> watch::Receiver<Option<Arc<cluster::ShardMap>>> {
+        self.router.changes()
     }
 
     /// Returns the log level.
@@ -248,7 +295,7 @@ impl Service {
     }
 
     /// Checks whether this node should get requests. This needs no access token.
-    pub fn readiness(&self) -> Result<[HealthCheck; 7], ServiceError> {
+    pub fn readiness(&self) -> Result<[HealthCheck; 8], ServiceError> {
         let probe = EntityId::new(Collection::Members, PROBE_KEY);
         let read = self
             .store
@@ -258,12 +305,17 @@ impl Service {
         let leaving = "this node is leaving its cluster, or has left it; it takes no writes";
         let is_leaving = self.cluster.is_leaving();
         let clock = self.cluster.clock_fault();
+        let disk = self
+            .store
+            .disk_fault()
+            .map(|it| format!("the condition of this node is {}", it.name()));
         Ok([
             ("leaving", is_leaving.then(|| leaving.to_owned())),
             ("reads", read.err().map(|error| error.to_string())),
-            ("writes", self.store.write_fault()),
+            ("writes", self.store.write_fault().or(disk)),
             ("cluster", self.cluster.unmet()),
             ("caught_up", self.cluster.catching_up()),
+            ("partitions", self.cluster.missing_partitions()),
             ("link", self.router.link_fault()),
             (
                 "clock",
@@ -312,6 +364,7 @@ fn member(mut member: MemberStatus, caller: &Caller) -> Member {
         missing_features: member.features.missing().names(),
         secret_fingerprints: member.secret_fingerprints,
         alive: member.alive,
+        condition: member.condition.map(|it| it.name().to_owned()),
         agrees: member.agrees,
         lag: member.lag,
         last_heard_ms: member.last_heard.map(milliseconds),

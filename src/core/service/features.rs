@@ -135,7 +135,7 @@ impl Features {
         let operation = match change {
             HintedChange::Put(value) => offline_operation(Some(value.clone())),
             HintedChange::Delete => offline_operation(None),
-            HintedChange::Create(..) | HintedChange::Patch(_) => self
+            HintedChange::Create(..) | HintedChange::Patch(_) | HintedChange::Upsert(_) => self
                 .collection(target.collection())
                 .ok_or("this node lacks the feature of the hint")?
                 .read_hint(*id, change)?,

@@ -89,7 +89,7 @@ pub use request::{ClientAddress, RequestId, RequestSource};
 pub use service::{LeaseHook, Service, ServiceOptions};
 pub use session::{Session, behind};
 pub use sets::{SetCleanUp, first_members, read_set, sample_members};
-pub use sharding::Coordinator;
+pub use sharding::{Capacity, CapacityCall, Coordinator, count_partitions};
 pub use tag::Tag;
 
 pub use written::{WriteReceipt, Writes};

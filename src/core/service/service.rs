@@ -9,7 +9,7 @@ use std::{
     time::Duration,
 };
 
-use grapevine_cluster::{ClusterView, NodeStatus};
+use grapevine_cluster::{ClusterView, NodeStatus, calls::MAX_CLOCK_AHEAD_MS};
 use grapevine_config::{AuditLog, NodeConfig};
 use grapevine_crdt::{Fence, HybridClock};
 use grapevine_model::{PartitionId, Retention, WriteConcern};
@@ -76,6 +76,8 @@ pub struct ServiceOptions {
     pub retention: Retention,
     /// How long a request waits for the writes that its session token names.
     pub token_wait: Duration,
+    /// How far the clocks of two members may differ, in milliseconds.
+    pub max_clock_skew_ms: u64,
     /// The maximum number of clients that listen to changes.
     pub max_listeners: usize,
     /// The time between two heartbeats to them.
@@ -112,6 +114,7 @@ impl From<&NodeConfig> for ServiceOptions {
             region: config.default_region.as_deref().map(Arc::from),
             retention: config.topic_retention(),
             token_wait: Duration::from_millis(config.token_wait_ms),
+            max_clock_skew_ms: config.max_clock_skew_ms,
             max_listeners: config.max_listeners,
             heartbeat: Duration::from_millis(config.heartbeat_ms),
             write_concern: config.write_concern,
@@ -130,6 +133,8 @@ pub(crate) struct Settings {
     pub(crate) region: Option<Arc<str>>,
     pub(crate) retention: Retention,
     pub(crate) token_wait: Duration,
+    /// How far the time of a session can move the clock. Peers must still accept that clock.
+    pub(crate) max_session_lead_ms: u64,
     pub(crate) failover_urls: Vec<String>,
 }
 
@@ -196,6 +201,7 @@ impl Service {
                 region: options.region,
                 retention: options.retention,
                 token_wait: options.token_wait,
+                max_session_lead_ms: options.max_clock_skew_ms.min(MAX_CLOCK_AHEAD_MS / 5),
                 failover_urls: options.failover_urls,
             },
             limits: Limits::default(),

@@ -13,7 +13,8 @@
 
 use std::collections::BTreeSet;
 
-use grapevine_model::{Moment, PartitionId, SessionToken};
+use grapevine_crdt::Timestamp;
+use grapevine_model::{Moment, PartitionId, Role, SessionToken};
 use grapevine_store::Snapshot;
 use tokio::time::{Instant, sleep_until};
 
@@ -181,12 +182,28 @@ impl Service {
         u64::from(token.moments().any(lacks))
     }
 
+    /// Makes the next writes through this node later than those of `session`. A client can forge the
+    /// time, so it counts only as far as the clocks of two members may differ.
+    pub(super) fn observe_session(&self, caller: &Caller, session: &Session) {
+        let time = session.0.as_ref().and_then(SessionToken::time);
+        let is_public = caller
+            .grant()
+            .is_some_and(|grant| grant.role() == Role::Add);
+        if let Some(time) = time.filter(|_| !is_public) {
+            let limit = Timestamp::from_unix_ms(self.now_ms() + self.settings.max_session_lead_ms);
+            self.store.observe(time.min(limit));
+        }
+    }
+
     /// Returns the token of the session after `writes`. If it gets too long, one moment stands for
     /// everything that this node holds now.
     pub fn token_after(&self, session: Session, writes: Writes) -> String {
         let mut token = session.0.unwrap_or_default();
         for (partition, dot) in writes.into_dots() {
             token.insert(partition, dot);
+        }
+        if self.is_sharded() {
+            token.observe(self.store.clock());
         }
         token.to_short_text().unwrap_or_else(|| {
             self.checkpoints.shorten(&mut token);

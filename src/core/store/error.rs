@@ -2,6 +2,7 @@
 
 use std::{io::ErrorKind, path::PathBuf};
 
+use grapevine_model::Condition;
 use grapevine_util::codec::CodecError;
 
 /// The reason why the store could not do what was asked. Unless a variant says otherwise, no state
@@ -208,6 +209,14 @@ impl Fault {
     /// Returns true if the failure ends as soon as there is space.
     pub(super) const fn is_no_space(&self) -> bool {
         self.no_space
+    }
+
+    pub(super) const fn condition(&self) -> Condition {
+        if self.no_space {
+            Condition::DiskFull
+        } else {
+            Condition::DiskFailed
+        }
     }
 
     /// Returns the error for writes whose commit failed.

@@ -3,7 +3,7 @@
 use std::{os::unix::fs::MetadataExt as _, path::PathBuf, sync::Arc, time::Duration};
 
 use grapevine_crdt::{FieldCell, ReplicaId, Timestamp};
-use grapevine_model::{CommitRecord, EntityId, Op, Schema};
+use grapevine_model::{CommitRecord, Condition, EntityId, Op, Schema};
 use grapevine_telemetry::{
     metrics::{Exposition, to_f64},
     traces::WriteSpans,
@@ -192,7 +192,7 @@ impl Store {
         let rows = self.snapshot().memtable_rows();
         let help = "Rows in the write-ahead log that are not in data.redb yet";
         out.gauge("grapevine_store_memtable_rows", help, to_f64(rows));
-        let is_writable = self.write_fault().is_none();
+        let is_writable = self.disk_fault().is_none();
         let help = "1 if the store accepts writes";
         out.flag("grapevine_store_writable", help, is_writable);
         let sizes = [WAL, DATA].map(|name| {
@@ -236,7 +236,28 @@ impl Store {
         if self.has_ended() {
             return Some(StoreError::Closed.to_string());
         }
-        self.inner.publication.write_fault()
+        self.inner
+            .publication
+            .write_fault()
+            .map(|fault| fault.to_string())
+    }
+
+    /// Returns what is wrong with the disk now, or was in the last seconds. It never waits for the
+    /// disk.
+    #[must_use]
+    pub fn disk_fault(&self) -> Option<Condition> {
+        let publication = &self.inner.publication;
+        let refusal = publication.write_fault().map(|fault| fault.condition());
+        let ended = self.has_ended().then_some(Condition::DiskFailed);
+        publication.disk.fault().max(refusal).max(ended)
+    }
+
+    /// Lets an idle writer test the disk, so that [`Self::disk_fault`] shows a fault before a client
+    /// meets it.
+    pub fn probe_disk(&self) {
+        if self.queue().0 == 0 {
+            let _busy = self.inner.queue.try_send(Job::Probe);
+        }
     }
 
     /// Announces writes to the entities `ids`. If the disk is busy, their rows are read in parallel

@@ -10,8 +10,8 @@
 use bytes::Bytes;
 use grapevine_crdt::{Rank, ReplicaId, Timestamp};
 use grapevine_model::{
-    CommitRecord, CompactVector, Cursor, EntityCells, EntityId, EntityState, LayoutId, ListingPage,
-    PartitionId, PartitionSummary, Root, Table,
+    CommitRecord, CompactVector, Condition, Cursor, EntityCells, EntityId, EntityState, LayoutId,
+    ListingPage, PartitionId, PartitionSummary, Root, Table,
 };
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
@@ -327,6 +327,8 @@ pub enum Message {
         /// False if one of the two nodes has to rejoin the partition first.
         is_confirmed: bool,
     },
+    /// The condition of the sender. It follows [`Self::Hello`], and each change.
+    Condition(Condition),
 }
 
 /// The subject of the calls on a connection.

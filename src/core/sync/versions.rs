@@ -6,7 +6,7 @@
 use std::fmt;
 
 /// The newest version of the protocol that this build speaks.
-pub const PROTOCOL_VERSION: u8 = 12;
+pub const PROTOCOL_VERSION: u8 = 13;
 
 /// The versions that a node speaks, with both ends included.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -20,7 +20,7 @@ pub struct VersionRange {
 impl VersionRange {
     /// The range of this build. From 0.3.0 on, it must overlap that of the next release.
     pub const SUPPORTED: Self = Self {
-        min: 12,
+        min: 13,
         max: PROTOCOL_VERSION,
     };
 

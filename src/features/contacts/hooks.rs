@@ -3,8 +3,8 @@
 use std::{ops::ControlFlow, sync::Arc};
 
 use grapevine_contacts_model::{
-    IndexList, membership::MembershipChange, offline_creation, offline_patch, read_contact,
-    recovery,
+    IndexList, membership::MembershipChange, offline_creation, offline_patch, offline_upsert,
+    read_contact, recovery,
 };
 use grapevine_crdt::Entity;
 use grapevine_model::{Collection, EntityId, OfflineOperation};
@@ -88,6 +88,7 @@ impl FeatureCollection for Hooks {
                 let draft = draft.deserialized().ok();
                 draft.map(|draft| offline_creation(draft, request))
             }
+            HintedChange::Upsert(draft) => draft.deserialized().ok().map(offline_upsert),
             HintedChange::Patch(patch) => offline_patch(patch),
             HintedChange::Put(_) | HintedChange::Delete => None,
         };

@@ -42,12 +42,13 @@ const READ_BY_POST: [&str; 2] = ["exportBundleSince", "createTicket"];
 /// The operations that the role `add` allows beyond `read`. A batch refuses each write on its own.
 const ADD: [&str; 2] = ["postMessage", "batch"];
 /// The operations that the role `read` allows, and `add` does not.
-const HIDDEN_FROM_PAGES: [&str; 10] = [
+const HIDDEN_FROM_PAGES: [&str; 11] = [
     "exportBundle",
     "exportBundleSince",
     "getCluster",
     "getConvergence",
     "getLayout",
+    "locateKey",
     "getMetrics",
     "getVoters",
     "listLeases",
@@ -55,13 +56,14 @@ const HIDDEN_FROM_PAGES: [&str; 10] = [
     "streamLease",
 ];
 /// The operations that every token may use, however it is limited. They show only what it allows.
-const FILTERED: [&str; 10] = [
+const FILTERED: [&str; 11] = [
     "batch",
     "createTicket",
     "getChanges",
     "getCluster",
     "getConvergence",
     "getLayout",
+    "locateKey",
     "getOwnToken",
     "getVoters",
     "merge",

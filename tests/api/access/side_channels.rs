@@ -23,7 +23,7 @@ async fn a_limited_token_sees_no_size_and_no_digest() {
         }
         let mut sizes = text.split("bytes\":").skip(1);
         assert_eq!(
-            sizes.all(|rest| rest.starts_with('0')),
+            sizes.all(|rest| rest.starts_with('0') || rest.starts_with("null")),
             is_limited,
             "{text}"
         );

@@ -93,6 +93,7 @@ async fn a_lost_value_is_listed_with_its_writer_its_time_and_the_shown_value() {
             lag: None,
             last_heard: None,
             clock_offset_ms: None,
+            condition: None,
             route: grapevine_cluster::Route::Direct,
             transfer: grapevine_cluster::TransferStatus::default(),
         });

@@ -215,3 +215,49 @@ async fn a_reset_repairs_a_lease_that_an_invented_token_has_damaged() {
         assert_eq!(status(absent.request("PUT", path)).await, 409);
     }
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_late_fence_replaces_no_value_of_a_key_that_only_an_absent_node_had_bound() {
+    let sites = Sites::start(3, 1).await;
+    let [home, other, absent] = &sites.nodes[..] else {
+        panic!("there are three nodes")
+    };
+    let token = home.acquire("job", 600, 0).await.token();
+    accepted(home.under(token, "PUT", "/v1/kv/verified")).await;
+    let put =
+        |node: &Site, path, n: u8| accepted(node.request("PUT", path).json(&json!({ "n": n })));
+    let paths = [
+        "/v1/kv/a-old",
+        "/v1/maps/a-map",
+        "/v1/kv/a-new",
+        "/v1/kv/reset",
+    ];
+    put(home, paths[0], 1).await;
+    sites.settle().await;
+
+    sites.cut(&[0, 1], &[2]);
+    let fenced = paths[..3].iter().map(|path| {
+        accepted(
+            absent
+                .under(token, "PUT", path)
+                .json(&json!({"late": true})),
+        )
+    });
+    futures_util::future::join_all(fenced).await;
+    absent
+        .put_unverified("reset", Fence::new("damaged", MAX_TOKEN))
+        .await;
+    unbind(home, json!({"prefix": "a-"})).await;
+    unbind(home, json!({"reset": "damaged"})).await;
+    for path in &paths[1..] {
+        put(other, path, 1).await;
+    }
+    sites.heal();
+    sites.settle().await;
+    for path in paths {
+        for node in &sites.nodes {
+            assert_eq!(read(node, path).await, json!({"n": 1}), "{path}");
+        }
+        put(absent, path, 2).await;
+    }
+}

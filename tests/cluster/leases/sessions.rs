@@ -78,6 +78,7 @@ fn count_as_alive(node: &Site, member: &Site) {
         lag: None,
         last_heard: Some(Duration::ZERO),
         clock_offset_ms: None,
+        condition: None,
         route: Route::Direct,
         transfer: TransferStatus::default(),
     };

@@ -272,8 +272,12 @@ async fn with_a_layout_only_the_replicas_of_the_partition_count() {
     nodes.remove(2).shutdown().await;
     let put = |node, key: &str, concern| send(request(node, &format!("PUT /v1/kv/{key}"), concern));
     expect(put(&nodes[0], &on_ann_and_bob, "2").await, 204).await;
-    let problem = expect_problem(put(&hasty, &on_bob_and_eve, "2").await, 504, None).await;
-    assert!(problem["confirmed"].as_u64() < Some(2), "{problem}");
+    eventually("a refusal", async || {
+        let status = put(&hasty, &on_bob_and_eve, "2").await.status();
+        assert!(status.is_server_error(), "{status}");
+        (status == 503).then_some(())
+    })
+    .await;
     let mut redis = RedisClient::connect(hasty.redis_addr().expect("it serves Redis")).await;
     redis.request(&format!("SET {on_ann_and_bob} 1")).await;
     assert_eq!(redis.request("WAIT 1 0").await, ":1\r\n");

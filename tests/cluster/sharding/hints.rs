@@ -165,7 +165,10 @@ async fn only_safe_writes_of_clients_that_ask_become_hints() {
         any.kv().put_for("k", text, "1", 60, none).await.err(),
         any.kv().add("k", 1).await.err(),
         any.counters().increment("c", 1).await.err(),
-        any.contacts().put("ada", &ada(), none).await.err(),
+        any.contacts()
+            .put("ada", &ada(), &Condition::Absent)
+            .await
+            .err(),
         any.contacts().delete("ada").await.err(),
         patch(json!({"title": null})).await,
         patch(json!({"phones": []})).await,
@@ -335,5 +338,36 @@ async fn a_hint_keeps_the_bytes_of_its_value() {
     delivered(&gateway).await;
     let stored = replica.handle().get("k").await.expect("the key is read");
     assert_eq!(stored.as_deref(), Some(bytes));
+    close(vec![gateway, replica]).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_hint_follows_the_writes_that_its_session_made_through_a_node_with_a_fast_clock() {
+    let site = Site::new();
+    let fast = async |seeds: &[&Node]| {
+        let node = Node::start_with_clock(config(&site, "fast", seeds), Arc::new(FastClock));
+        node.await.expect("the node starts")
+    };
+    let put = |node: &Node, value| {
+        let request = http_client()
+            .put(format!("{}/v1/kv/k", url(node)))
+            .body(value);
+        request.header("grapevine-write-concern", "any")
+    };
+    let gateway = start(config(&site, "gateway", &[])).await;
+    let replica = fast(&[&gateway]).await;
+    apply(&[&replica], &[&gateway], 1).await;
+    gateway.shutdown().await;
+    let session = send(put(&replica, "earlier")).await.headers()["grapevine-token"].clone();
+    replica.shutdown().await;
+    let gateway = start(config(&site, "gateway", &[])).await;
+    expect(
+        send(put(&gateway, "hinted").header("grapevine-token", session)).await,
+        202,
+    )
+    .await;
+    let replica = fast(&[&gateway]).await;
+    delivered(&gateway).await;
+    assert_eq!(get(&replica, "k").await.as_deref(), Some("hinted"));
     close(vec![gateway, replica]).await;
 }

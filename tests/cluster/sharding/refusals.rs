@@ -31,7 +31,7 @@ async fn assert_refused(node: &Node, replication_factor: Option<u8>, reason: &st
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_rebalance_needs_enough_members_with_a_weight_and_all_must_respond() {
+async fn the_first_rebalance_needs_enough_members_with_a_weight_and_these_must_respond() {
     let site = Site::new();
     let ann = site.start("ann", &[]).await;
     let mut config = site.config("bob", &[&ann]);
@@ -45,7 +45,10 @@ async fn a_rebalance_needs_enough_members_with_a_weight_and_all_must_respond() {
     assert_refused(&ann, None, "give a replication factor").await;
     assert_refused(&ann, Some(2), "needs 2 members with a weight above 0").await;
     bob.shutdown().await;
-    assert_refused(&ann, Some(1), "the member bob does not respond").await;
+    let eve = site.start("eve", &[&ann]).await;
+    assert_refused(&ann, Some(3), "the layout would have 2").await;
+    eve.shutdown().await;
+    assert_refused(&ann, Some(1), "the member eve does not respond").await;
     ann.shutdown().await;
 }
 

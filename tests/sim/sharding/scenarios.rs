@@ -390,3 +390,31 @@ fn a_write_causes_no_message_to_a_node_without_a_shared_partition() {
     assert_eq!(world.shows(1, &id()), [("value".to_owned(), 2)]);
     assert!(world.take_packets(|packet| packet.to == 2).is_empty());
 }
+
+#[test]
+fn a_repair_needs_one_source_and_keeps_the_writes_of_an_owner_that_returns_with_the_old_layout() {
+    for deletes_last in [false, true] {
+        let mut world = world(None);
+        world.assign(0, &[0, 1, 2]);
+        world.run();
+        world.cut_off(&[2]);
+        world.lose_disk(1);
+        world.run();
+        assert!(world.take_over(1));
+        world.run();
+        assert_eq!(world.replica_numbers(), [0, 1, 2]);
+        assert!(world.nodes[2].layout_id() < world.nodes[1].layout_id());
+        world.write_durably(2, &id(), Change::Put(2));
+        world.run();
+        if deletes_last {
+            world.delete_and_collect(|_| false);
+        }
+        world.network.join();
+        world.run_long();
+        world.check(&Observation::Everything);
+        assert_eq!(world.first_failure(), Ok(()));
+        assert!(world.converged(), "{}", world.placement());
+        let value = world.shows(1, &id()).first().map(|(_, value)| *value);
+        assert_eq!(value, (!deletes_last).then_some(2));
+    }
+}

@@ -82,7 +82,7 @@ type DialState = watch::Receiver<Option<Result<Arc<PeerConnection>, CallError>>>
 struct PeerConnection {
     sender: LinkSender,
     /// The calls that wait for a response; `None` once the connection has ended. A call gets `None`
-    /// if the other node is too busy.
+    /// if the other node has not run it.
     waiting: Mutex<Option<BTreeMap<u64, oneshot::Sender<Option<Bytes>>>>>,
     next: AtomicU64,
     last_used: Mutex<Instant>,
@@ -284,7 +284,8 @@ impl PeerConnection {
         let sent = Envelope::Request(number, request).send(&self.sender);
         sent.map_err(CallError::NotRun)?;
         let response = response.await.map_err(|_| CallError::NoResponse(ended()))?;
-        response.ok_or_else(|| CallError::NotRun("it runs too many calls already".to_owned()))
+        response
+            .ok_or_else(|| CallError::NotRun("it stops, or runs too many calls already".to_owned()))
     }
 }
 
@@ -314,6 +315,12 @@ async fn read_responses(connection: Arc<PeerConnection>, mut receiver: LinkRecei
         let (number, response) = match Envelope::from_message(&received.message) {
             Some(Envelope::Response(number, response)) => (number, Some(response)),
             Some(Envelope::Busy(number)) => (number, None),
+            Some(Envelope::Closing) => {
+                for (_, waiting) in lock(&connection.waiting).take().into_iter().flatten() {
+                    let _gave_up = waiting.send(None);
+                }
+                break;
+            }
             Some(Envelope::Request(..) | Envelope::Cancel(_) | Envelope::Probe) | None => break,
         };
         let waiting = lock(&connection.waiting)

@@ -20,6 +20,8 @@ pub(super) enum Envelope {
     Cancel(u64),
     /// Asks for a keep-alive, which shows that the other node can still be reached.
     Probe,
+    /// The node stops. It has responded to all requests that it has run.
+    Closing,
 }
 
 impl Envelope {

@@ -14,7 +14,7 @@ use bytes::Bytes;
 use tokio::{
     sync::{Semaphore, mpsc},
     task::AbortHandle,
-    time::sleep,
+    time::{sleep, timeout},
 };
 use tokio_util::{sync::CancellationToken, task::TaskTracker};
 
@@ -38,6 +38,11 @@ const QUEUE_CHECK_PERIOD: Duration = Duration::from_millis(2);
 pub trait CallHandler: Send + Sync + 'static {
     /// Returns the response to `request`. The future is dropped if the caller stops waiting.
     async fn handle(&self, request: Bytes) -> Bytes;
+
+    /// Returns the time that running calls have to finish when the node stops.
+    fn drain_timeout(&self) -> Duration {
+        Duration::ZERO
+    }
 }
 
 /// The calls of one node that are running.
@@ -76,13 +81,42 @@ async fn wait_for_room(sender: &LinkSender, bytes: usize) {
 }
 
 async fn serve_link(mut link: Link, handler: &Arc<dyn CallHandler>, stopping: &CancellationToken) {
-    let running = InFlightCalls::default();
+    let (running, sender) = (InFlightCalls::default(), link.sender.clone());
+    let drained = async {
+        stopping.cancelled().await;
+        timeout(handler.drain_timeout(), drain(&running, &sender)).await
+    };
+    tokio::select! {
+        () = receive_calls(&mut link, &running, handler, stopping) => {}
+        _ = drained => {}
+    }
+    for (_, running) in std::mem::take(&mut *lock(&running)) {
+        running.abort();
+    }
+    sender.abort();
+}
+
+/// Waits for the running calls, and then lets the caller close the connection. So the caller knows
+/// of each request whether it has run, and can send the others to another node.
+async fn drain(running: &InFlightCalls, sender: &LinkSender) {
+    while !lock(running).is_empty() {
+        sleep(QUEUE_CHECK_PERIOD).await;
+    }
+    let _ended = Envelope::Closing.send(sender);
+    sender.ended().await;
+}
+
+async fn receive_calls(
+    link: &mut Link,
+    running: &InFlightCalls,
+    handler: &Arc<dyn CallHandler>,
+    stopping: &CancellationToken,
+) {
     let memory = Arc::new(Semaphore::new(MAX_CALLS_BYTES));
-    while let Some(Ok(Some(received))) = stopping.run_until_cancelled(link.receiver.receive()).await
-    {
+    while let Ok(Some(received)) = link.receiver.receive().await {
         match Envelope::from_message(&received.message) {
             Some(Envelope::Cancel(number)) => {
-                if let Some(cancelled) = lock(&running).remove(&number) {
+                if let Some(cancelled) = lock(running).remove(&number) {
                     cancelled.abort();
                 }
             }
@@ -92,8 +126,10 @@ async fn serve_link(mut link: Link, handler: &Arc<dyn CallHandler>, stopping: &C
             Some(Envelope::Request(number, request)) => {
                 let bytes = u32::try_from(request.len().min(MAX_CALLS_BYTES)).unwrap_or(u32::MAX);
                 let permit = memory.clone().try_acquire_many_owned(bytes).ok();
-                let mut calls = lock(&running);
-                let Some(permit) = permit.filter(|_| calls.len() < MAX_CALLS) else {
+                let mut calls = lock(running);
+                let Some(permit) =
+                    permit.filter(|_| calls.len() < MAX_CALLS && !stopping.is_cancelled())
+                else {
                     let _ended = Envelope::Busy(number).send(&link.sender);
                     continue;
                 };
@@ -104,22 +140,18 @@ async fn serve_link(mut link: Link, handler: &Arc<dyn CallHandler>, stopping: &C
                     let response = handler.handle(request).await;
                     wait_for_room(&sender, response.len()).await;
                     drop(permit);
-                    lock(&in_flight).remove(&number);
                     // The caller learns of a lost response from the end of the connection.
                     if Envelope::Response(number, response).send(&sender).is_err() {
                         sender.abort();
                     }
+                    lock(&in_flight).remove(&number);
                 });
                 calls.insert(number, task.abort_handle());
             }
-            Some(Envelope::Response(..) | Envelope::Busy(_)) | None => {
+            Some(Envelope::Response(..) | Envelope::Busy(_) | Envelope::Closing) | None => {
                 tracing::debug!(peer = link.remote, "a call cannot be read");
                 break;
             }
         }
     }
-    for (_, running) in std::mem::take(&mut *lock(&running)) {
-        running.abort();
-    }
-    link.sender.abort();
 }

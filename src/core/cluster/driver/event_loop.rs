@@ -9,7 +9,8 @@ use std::{
 
 use grapevine_crdt::{ReplicaId, Timestamp};
 use grapevine_model::{
-    CommitRecord, Inventory, PartitionId, PartitionState, PartitionSummary, Root, StoredLayout,
+    CommitRecord, Condition, Inventory, PartitionId, PartitionState, PartitionSummary, Root,
+    StoredLayout,
 };
 use grapevine_store::{Snapshot, Store};
 use grapevine_sync::{
@@ -26,6 +27,7 @@ use super::{
     PeerReport,
     apply::PendingOp,
     clocks::base_ms,
+    conditions::DiskMonitor,
     control::{Control, MemberListRead},
     peers::{Closed, Peers},
     serve::PageRequest,
@@ -90,6 +92,9 @@ pub(super) struct EventLoop {
     /// True if the log says that our clock is wrong.
     pub(super) clock_is_off: bool,
     pub(super) shard_map: ShardMapSource,
+    pub(super) disk: DiskMonitor,
+    /// The condition of this node, as its peers know it.
+    pub(super) condition: Condition,
 }
 
 /// The view of the local store that the engine gets.
@@ -140,7 +145,8 @@ impl EventLoop {
     pub(super) async fn run(mut self, mut sources: Sources) {
         let (mut next_tick, mut is_idle) = (pin!(sleep(Duration::ZERO)), false);
         let shared = Arc::clone(&self.shared);
-        let steps = self.steps.clone();
+        let (steps, mut phase) = (self.steps.clone(), shared.phase.subscribe());
+        self.publish_conditions();
         loop {
             if self.peers.is_empty() {
                 self.commits = None;
@@ -161,6 +167,7 @@ impl EventLoop {
                     let pause = (began.elapsed() * TICK_PAUSE_FACTOR).clamp(least, IDLE_TICK_PERIOD);
                     next_tick.as_mut().reset(time::Instant::now() + pause);
                 }
+                Ok(()) = phase.changed() => self.update_condition(),
                 Some(control) = sources.control.recv() => self.control(control),
                 Some(event) = sources.applied.recv() => self.step(event, None),
                 Some(event) = sources.done.recv() => self.step(event, None),
@@ -192,6 +199,7 @@ impl EventLoop {
         }
         self.peers.break_off_unaccepted(&self.shared.config.keyring);
         self.watch_clock();
+        self.update_condition();
         for event in self.tasks.take_deferred() {
             self.step(event, None);
         }
@@ -215,6 +223,45 @@ impl EventLoop {
             self.stalls_checked = Instant::now();
             self.warn_of_stalls();
         }
+    }
+
+    /// Tells the peers if the condition of this node has changed.
+    fn update_condition(&mut self) {
+        // A peer whose own disk hangs may never respond.
+        let has_caught_up = || {
+            let mut sources = self.peers.infos().filter(|(_, it)| it.can_commit());
+            sources.all(|(info, _)| self.engine.has_caught_up_with(info.replica))
+        };
+        if self.disk.update(&self.shared.store, has_caught_up) {
+            self.step(Event::DiskRecovered, None);
+        }
+        let condition = self.disk.condition(*self.shared.phase.borrow());
+        if std::mem::replace(&mut self.condition, condition) == condition {
+            return;
+        }
+        if condition == Condition::DiskStalled {
+            self.shared
+                .warn("the disk takes seconds for a write, or does not respond");
+        }
+        for (info, _) in self.peers.infos() {
+            self.send(info.replica, &Message::Condition(condition));
+        }
+        self.publish_conditions();
+    }
+
+    fn publish_conditions(&mut self) {
+        let peers = self
+            .peers
+            .infos()
+            .map(|(info, condition)| (info.store, condition));
+        let ours = (self.shared.store.identity().store_id, self.condition);
+        self.shared
+            .conditions
+            .store(Arc::new(peers.chain([ours]).collect()));
+        self.shard_map.invalidate();
+        let snapshot = self.shared.store.snapshot();
+        self.shard_map
+            .update(&self.shared, &self.engine, snapshot.state());
     }
 
     fn warn_of_stalls(&self) {
@@ -336,6 +383,8 @@ impl EventLoop {
                         .get_or_insert_with(|| self.shared.store.subscribe(MAX_COMMITS_WAITING));
                     tracing::info!(peer = name, %replica, protocol, "a peer is connected");
                     self.step(event, None);
+                    // It follows our report, so that the peer knows our partitions when it trusts us.
+                    self.send(replica, &Message::Condition(self.condition));
                     self.peers_changed();
                 }
             }
@@ -352,6 +401,10 @@ impl EventLoop {
                         self.receive_gossip(&info.peer, message);
                     }
                     return;
+                }
+                if let Message::Condition(condition) = message {
+                    self.peers.set_condition(replica, condition);
+                    return self.publish_conditions();
                 }
                 if matches!(message, Message::Pull { .. } | Message::InSync { .. })
                     && let Some(sender) = self.peers.sender(replica)
@@ -370,13 +423,17 @@ impl EventLoop {
                     self.step(Event::PeerDown(replica), None);
                     self.peers_changed();
                 }
-                Some(Closed::SendingLink(replica)) => self.step(Event::MessagesLost(replica), None),
+                Some(Closed::SendingLink(replica)) => {
+                    self.step(Event::MessagesLost(replica), None);
+                    self.send(replica, &Message::Condition(self.condition));
+                }
                 None => {}
             },
         }
     }
 
-    fn peers_changed(&self) {
+    fn peers_changed(&mut self) {
+        self.publish_conditions();
         self.shared.up.send_replace(self.peers.up());
         self.changes.send_modify(|number| *number += 1);
     }
@@ -401,12 +458,8 @@ impl EventLoop {
         let now = self.shared.now();
         self.engine
             .step(now, event, &view, &mut self.rng, &mut commands);
-        self.shard_map.update(
-            &self.shared,
-            &self.engine,
-            &self.peers,
-            view.snapshot.state(),
-        );
+        self.shard_map
+            .update(&self.shared, &self.engine, view.snapshot.state());
         for command in commands.drain(..) {
             self.execute(command, &view, memory);
         }

@@ -14,7 +14,7 @@ use std::{
 use arc_swap::ArcSwap;
 use bytes::Bytes;
 use grapevine_crdt::{ReplicaId, VersionVector};
-use grapevine_model::{Collection, EntityId, Horizon, PartitionId};
+use grapevine_model::{Collection, Condition, EntityId, Horizon, PartitionId};
 use grapevine_store::{Edit, Store};
 use grapevine_sync::{
     Channel, PeerInfo, Report,
@@ -27,6 +27,7 @@ use tokio::{
     time::timeout,
 };
 use tokio_util::{sync::CancellationToken, task::TaskTracker};
+use uuid::Uuid;
 
 use super::{
     Alarms, DriverConfig, DriverTotals, Guard, Health, LocalPeer, MAX_FALLBACK_BYTES, accept,
@@ -34,6 +35,7 @@ use super::{
     apply,
     call_links::{MAX_CALL_LINKS_WAITING, guard},
     clocks::Clocks,
+    conditions::DiskMonitor,
     control::{Control, MemberListRead, PeerReport},
     dialer::{self, Addresses},
     event_loop::{EventLoop, Sources},
@@ -117,6 +119,8 @@ impl Driver {
             gossip_sender,
             call_links: [lease_sender, replica_sender],
             shards: watch::Sender::default(),
+            phase: watch::Sender::new(Condition::CatchingUp),
+            conditions: ArcSwap::default(),
             inbound: inbound_sender,
             memory: Arc::new(Semaphore::new(MAX_ROOM_OF_ALL_BYTES)),
             up: watch::Sender::new(Arc::new(UpPeers::new())),
@@ -149,6 +153,8 @@ impl Driver {
             clock_is_off: false,
             shard_map: ShardMapSource::new(&shared),
             commits: None,
+            disk: DiskMonitor::default(),
+            condition: Condition::CatchingUp,
         };
         tasks.spawn(event_loop.run(Sources {
             control,
@@ -205,16 +211,7 @@ impl Driver {
     /// Returns a new report of this node and the newest ones of the other members, for a bundle.
     /// Empty once the driver has stopped.
     pub async fn export_reports(&self) -> Vec<Report> {
-        let (reply, reports) = oneshot::channel();
-        if self
-            .control
-            .send(Control::ExportReports(reply))
-            .await
-            .is_err()
-        {
-            return Vec::new();
-        }
-        reports.await.unwrap_or_default()
+        self.request(Control::ExportReports).await
     }
 
     /// Takes the reports of an imported bundle.
@@ -282,6 +279,22 @@ impl Driver {
         self.shared.shards.subscribe()
     }
 
+    /// Tells the peers that this node has caught up since its start, or that it stops. A node that
+    /// stops stays so.
+    pub fn set_phase(&self, phase: Condition) {
+        self.shared.phase.send_modify(|current| {
+            if *current != Condition::Stopping {
+                *current = phase;
+            }
+        });
+    }
+
+    /// Returns the conditions of this node and of the peers that are up, by the ids of their stores.
+    #[must_use]
+    pub fn conditions(&self) -> Arc<BTreeMap<Uuid, Condition>> {
+        self.shared.conditions.load_full()
+    }
+
     pub(crate) fn member_list(&self) -> MemberList {
         MemberList::new(self.shared.store.clone())
     }
@@ -294,20 +307,12 @@ impl Driver {
     /// Returns the state of all nodes that were up since the start or have reported. Empty once the
     /// driver has stopped.
     pub async fn peers(&self) -> Vec<PeerReport> {
-        let (reply, reports) = oneshot::channel();
-        if self.control.send(Control::Peers(reply)).await.is_err() {
-            return Vec::new();
-        }
-        reports.await.unwrap_or_default()
+        self.request(Control::Peers).await
     }
 
     /// Returns the nodes to which links lead, directly or through others.
     pub async fn reachable(&self) -> BTreeSet<ReplicaId> {
-        let (reply, reachable) = oneshot::channel();
-        if self.control.send(Control::Reachable(reply)).await.is_err() {
-            return BTreeSet::new();
-        }
-        reachable.await.unwrap_or_default()
+        self.request(Control::Reachable).await
     }
 
     /// Sets the content of the member list. Nothing is garbage-collected before the first call.
@@ -341,9 +346,7 @@ impl Driver {
 
     /// Returns the state of the partitions. A stopped driver reports only the alarms.
     pub async fn health(&self) -> Health {
-        let (reply, state) = oneshot::channel();
-        let _stopped = self.control.send(Control::Health(reply)).await.is_err();
-        let (collection, divergences) = state.await.unwrap_or_default();
+        let (collection, divergences) = self.request(Control::Health).await;
         let totals = *self.shared.counters();
         Health {
             collection,
@@ -429,6 +432,13 @@ impl Driver {
 }
 
 impl Driver {
+    /// Asks the event loop. Returns the default once it has stopped.
+    async fn request<T: Default>(&self, request: fn(oneshot::Sender<T>) -> Control) -> T {
+        let (sender, response) = oneshot::channel();
+        drop(self.control.send(request(sender)).await);
+        response.await.unwrap_or_default()
+    }
+
     /// Waits until the event loop has received every acknowledged write. The writer thread
     /// acknowledges a write, then passes it to the loop, and only then takes the next one. So an
     /// empty write is answered after all earlier ones were passed on.

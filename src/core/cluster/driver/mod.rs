@@ -29,6 +29,7 @@ mod accounts;
 mod apply;
 mod call_links;
 mod clocks;
+mod conditions;
 mod config;
 mod control;
 mod counters;

@@ -3,6 +3,7 @@
 use std::{collections::BTreeMap, sync::Arc};
 
 use grapevine_crdt::ReplicaId;
+use grapevine_model::Condition;
 use grapevine_secret::{Fingerprint, Keyring};
 use grapevine_sync::{PeerInfo, engine::Activity};
 
@@ -24,6 +25,7 @@ struct OpenLink {
 #[derive(Debug)]
 struct Peer {
     info: PeerInfo,
+    condition: Condition,
     links: Vec<LinkId>,
 }
 
@@ -58,6 +60,7 @@ impl Peers {
         let replica = info.replica;
         let peer = self.peers.entry(replica).or_insert_with(|| Peer {
             info,
+            condition: Condition::CatchingUp,
             links: Vec::new(),
         });
         if peer.links.len() >= MAX_LINKS_PER_PEER {
@@ -201,8 +204,18 @@ impl Peers {
     }
 
     /// Returns the introductions of the peers that are up.
-    pub(super) fn infos(&self) -> impl Iterator<Item = &PeerInfo> {
-        self.peers.values().map(|peer| &peer.info)
+    pub(super) fn infos(&self) -> impl Iterator<Item = (&PeerInfo, Condition)> {
+        self.peers.values().map(|peer| (&peer.info, peer.condition))
+    }
+
+    pub(super) fn set_condition(&mut self, replica: ReplicaId, condition: Condition) {
+        if let Some(peer) = self.peers.get_mut(&replica) {
+            if !condition.is_writable() && condition != peer.condition {
+                let (peer, condition) = (&peer.info.name, condition.name());
+                tracing::warn!(peer, condition, "a peer cannot store writes");
+            }
+            peer.condition = condition;
+        }
     }
 
     /// Returns the peers that are up, with the addresses at which they listen.

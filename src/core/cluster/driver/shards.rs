@@ -2,12 +2,12 @@
 
 use std::{collections::BTreeMap, sync::Arc};
 
-use grapevine_model::{FeatureSet, Layout, PartitionId, PartitionSet};
+use grapevine_model::{Condition, FeatureSet, Layout, PartitionId, PartitionSet};
 use grapevine_store::State;
 use grapevine_sync::{ShardStatus, engine::Engine};
 use uuid::Uuid;
 
-use super::{peers::Peers, shared::Shared};
+use super::shared::Shared;
 use crate::{MemberList, MemberListSnapshot, ShardMap, ShardNode};
 
 /// The inputs of the last shard map.
@@ -55,7 +55,7 @@ impl ShardMapSource {
         true
     }
 
-    /// Returns the members and this node, as if no peer were up.
+    /// Returns the members and this node.
     fn nodes(
         &self,
         shared: &Shared,
@@ -64,12 +64,17 @@ impl ShardMapSource {
         let (us, local) = (shared.store.identity().store_id, shared.local.load());
         let members = self.members.members.values();
         let members = members.map(|member| (member.store_id, &member.name, &member.peer));
+        let conditions = shared.conditions.load();
         let node = |(store, name, peer): (Uuid, &String, &String)| {
             let status = statuses.get(&store);
             let node = ShardNode {
                 name: name.clone(),
                 peer: peer.clone(),
-                is_up: store == us,
+                is_up: store == us || conditions.contains_key(&store),
+                condition: conditions
+                    .get(&store)
+                    .copied()
+                    .unwrap_or(Condition::CatchingUp),
                 is_evicted: self.members.evictions.iter().any(|it| it.store == store),
                 layout: status.map(|status| status.layout),
                 present: status.map_or(PartitionSet::EMPTY, ShardStatus::whole),
@@ -84,14 +89,13 @@ impl ShardMapSource {
             .collect()
     }
 
+    /// Makes the next update publish a map, because a condition has changed.
+    pub(super) const fn invalidate(&mut self) {
+        self.version = None;
+    }
+
     /// Publishes a new map if the last step of the engine, or the member list, has changed it.
-    pub(super) fn update(
-        &mut self,
-        shared: &Shared,
-        engine: &Engine,
-        peers: &Peers,
-        state: &State,
-    ) {
+    pub(super) fn update(&mut self, shared: &Shared, engine: &Engine, state: &State) {
         let Some(ours) = engine.shard_status() else {
             return;
         };
@@ -102,12 +106,7 @@ impl ShardMapSource {
         self.version = version;
         let mut statuses = engine.shard_statuses();
         statuses.insert(shared.store.identity().store_id, ours);
-        let mut nodes = self.nodes(shared, &statuses);
-        for info in peers.infos() {
-            if let Some(node) = nodes.get_mut(&info.store) {
-                node.is_up = true;
-            }
-        }
+        let nodes = self.nodes(shared, &statuses);
         publish(shared, state, &self.members, nodes);
     }
 }

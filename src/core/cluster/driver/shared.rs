@@ -10,7 +10,7 @@ use std::{
 use arc_swap::ArcSwap;
 use bytes::Bytes;
 use grapevine_crdt::{ReplicaId, VersionVector};
-use grapevine_model::{Horizon, PartitionId};
+use grapevine_model::{Condition, Horizon, PartitionId};
 use grapevine_secret::Fingerprint;
 use grapevine_store::Store;
 use grapevine_sync::{
@@ -20,6 +20,7 @@ use grapevine_sync::{
 use grapevine_util::{clock::WallClock, warnings::Warnings};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc, watch};
 use tokio_util::sync::CancellationToken;
+use uuid::Uuid;
 
 use super::{
     DriverConfig, DriverTotals, LocalPeer, accounts::TrafficStats, clocks::Clocks, guards::Guards,
@@ -87,6 +88,10 @@ pub(super) struct Shared {
     pub(super) call_links: [mpsc::Sender<Link>; 2],
     /// The shard map; `None` without a layout.
     pub(super) shards: watch::Sender<Option<Arc<ShardMap>>>,
+    /// The condition of this node apart from its disk.
+    pub(super) phase: watch::Sender<Condition>,
+    /// The conditions of this node and of the peers that are up, by the ids of their stores.
+    pub(super) conditions: ArcSwap<BTreeMap<Uuid, Condition>>,
     pub(super) inbound: mpsc::Sender<Inbound>,
     /// The memory for received messages of all links that are not stored yet.
     pub(super) memory: Arc<Semaphore>,

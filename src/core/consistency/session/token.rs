@@ -8,7 +8,7 @@
 
 use std::collections::BTreeMap;
 
-use grapevine_crdt::{Dot, Origin, VersionVector};
+use grapevine_crdt::{Dot, Origin, Timestamp, VersionVector};
 use serde::{Deserialize, Serialize};
 
 use super::{
@@ -17,6 +17,8 @@ use super::{
 };
 
 const FORMAT: u8 = 1;
+/// The format of a token with a time, which follows the rest.
+const TIMED_FORMAT: u8 = 129;
 
 /// The maximum length of a session token, in bytes before base64. These are 500 characters, so
 /// that an answer fits the buffer of every proxy.
@@ -41,6 +43,7 @@ pub const MAX_SESSION_TOKEN_BYTES: usize = 375;
 pub struct SessionToken {
     writes: Vectors,
     moments: BTreeMap<Origin, Moment>,
+    time: Option<Timestamp>,
 }
 
 #[derive(Serialize, Deserialize)]
@@ -52,12 +55,17 @@ struct Stored {
 impl SessionToken {
     /// Reads the text that [`Self::to_text`] writes.
     pub fn from_text(text: &str) -> Result<Self, InvalidToken> {
-        let stored: Stored = token_text::read(FORMAT, text, MAX_SESSION_TOKEN_BYTES)?;
+        let (stored, time): (Stored, _) =
+            match token_text::read(FORMAT, text, MAX_SESSION_TOKEN_BYTES) {
+                Ok(stored) => (stored, None),
+                Err(_) => token_text::read(TIMED_FORMAT, text, MAX_SESSION_TOKEN_BYTES)?,
+            };
         let mut writes = stored.writes.unpack()?;
         writes.retain(|_, vector| !vector.is_empty());
         let moments = stored.moments.into_iter();
         Ok(Self {
             writes,
+            time,
             moments: moments.map(|moment| (moment.origin, moment)).collect(),
         })
     }
@@ -69,7 +77,22 @@ impl SessionToken {
             writes: Packed::pack(&self.writes),
             moments: self.moments().collect(),
         };
-        token_text::write(FORMAT, &stored)
+        match self.time {
+            Some(_) => token_text::write(TIMED_FORMAT, &(stored, self.time)),
+            None => token_text::write(FORMAT, &stored),
+        }
+    }
+
+    /// Returns a time that no write of the session exceeds. Only a sharded cluster records it: there,
+    /// a write can wait as a hint on a node that has none of the earlier writes.
+    #[must_use]
+    pub const fn time(&self) -> Option<Timestamp> {
+        self.time
+    }
+
+    /// Raises [`Self::time`].
+    pub fn observe(&mut self, time: Timestamp) {
+        self.time = self.time.max(Some(time));
     }
 
     /// Returns the text of the token, unless it is too long.
@@ -117,6 +140,7 @@ impl SessionToken {
 
     /// Adds the writes of another session.
     pub fn join(&mut self, other: &Self) {
+        self.time = self.time.max(other.time);
         for (partition, vector) in &other.writes {
             self.writes.entry(*partition).or_default().join(vector);
         }

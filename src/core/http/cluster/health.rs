@@ -47,7 +47,7 @@ pub(crate) async fn live(State(state): State<Arc<HttpState>>) -> Result<Response
 /// Check whether the node is ready for requests
 ///
 /// A node is ready if its store reads and writes, it has met its cluster, it has caught up since its
-/// start, its clock is right, and it is neither stopping nor leaving the cluster.
+/// start and has its partitions, its clock is right, and it is neither stopping nor leaving.
 #[utoipa::path(
     get, path = "/readyz", tag = "health", operation_id = "getReadiness",
     responses((

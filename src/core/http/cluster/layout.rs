@@ -1,7 +1,9 @@
-//! `/v1/cluster/layout` and `/v1/cluster/rebalance`: the owners of the partitions.
+//! `/v1/cluster/layout`, `locate` and `rebalance`: the owners of the partitions.
 
 use axum::http::StatusCode;
-use grapevine_api::{ClusterLayout, RebalanceBody, RebalancePlan};
+use grapevine_api::{ClusterLayout, KeyLocation, RebalanceBody, RebalancePlan};
+use serde::Deserialize;
+use utoipa::IntoParams;
 
 use crate::request::{
     api_request::{ApiRequest, ApiResult},
@@ -16,8 +18,28 @@ use crate::request::{
     responses((status = 200, description = "The layout as this node sees it", body = ClusterLayout))
 )]
 pub(crate) async fn get(request: ApiRequest) -> ApiResult {
-    let layout = request.state.cluster_layout(&request.caller).await?;
+    let layout = grapevine_rebalance::cluster_layout(&request.state, &request.caller).await?;
     json(StatusCode::OK, &layout)
+}
+
+#[derive(Deserialize, IntoParams)]
+#[serde(deny_unknown_fields)]
+#[into_params(parameter_in = Query)]
+pub(crate) struct LocateQuery {
+    /// A key, the id of a contact, or the name of a counter, set or topic. It need not exist.
+    #[param(example = "greeting", min_length = 1)]
+    key: String,
+}
+
+/// Show the nodes that store a key
+#[utoipa::path(
+    get, path = "/v1/cluster/locate", tag = "cluster", operation_id = "locateKey",
+    params(LocateQuery),
+    responses((status = 200, description = "Its partition and its owners", body = KeyLocation))
+)]
+pub(crate) async fn locate(request: ApiRequest<LocateQuery>) -> ApiResult {
+    let location = grapevine_rebalance::locate(&request.state, &request.caller, &request.query.key);
+    json(StatusCode::OK, &location.await?)
 }
 
 /// Spread the partitions over the members
@@ -36,6 +58,6 @@ pub(crate) async fn get(request: ApiRequest) -> ApiResult {
 )]
 pub(crate) async fn rebalance(mut request: ApiRequest) -> ApiResult {
     let body: RebalanceBody = request.json().await?;
-    let plan = request.state.rebalance(&request.caller, &body).await?;
+    let plan = grapevine_rebalance::rebalance(&request.state, &request.caller, &body).await?;
     json(StatusCode::OK, &plan)
 }

@@ -69,7 +69,8 @@ pub(crate) struct ConvergenceQuery {
         (
             status = 504,
             description = "`disagreeing` lists the live members that do not agree, and \
-                `uncompared` those that are not alive; or the node has not met its cluster"
+                `uncompared` those that are not alive; or the node has not met its cluster; or \
+                partitions have too few copies"
         )
     )
 )]
@@ -184,6 +185,6 @@ pub(crate) async fn leave(mut request: ApiRequest<LeaveQuery>) -> ApiResult {
     let wait = request.query.wait.at_most(MAX_LEAVE_WAIT)?;
     let Nothing {} = request.json_or_default().await?;
     let wait = wait.unwrap_or(DEFAULT_LEAVE_WAIT);
-    request.state.leave_cluster(&request.caller, wait).await?;
+    grapevine_rebalance::leave_cluster(&request.state, &request.caller, wait).await?;
     json(StatusCode::OK, &LeaveResult { left: true })
 }

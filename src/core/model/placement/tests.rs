@@ -25,7 +25,8 @@ fn compute_layout(members: &[LayoutMember], copies: u8, previous: Option<&Layout
         (member.clone(), present)
     };
     let members: Vec<_> = members.iter().map(with_data).collect();
-    Layout::compute(&members, copies, previous).expect("there are enough members")
+    Layout::compute(&members, copies, previous, &PlacementLimits::default())
+        .expect("there are enough members")
 }
 
 fn loads(layout: &Layout) -> Vec<usize> {
@@ -82,7 +83,8 @@ fn nodes_with_the_data_of_the_old_members_own_it_without_a_move() {
     let old = compute_layout(&all[..5], 2, None);
     let data = all.iter().map(|member| old.partitions_of(member.store));
     let restored: Vec<_> = all[5..].iter().cloned().zip(data).collect();
-    let new = Layout::compute(&restored, 2, Some(&old)).expect("there are enough members");
+    let new = Layout::compute(&restored, 2, Some(&old), &PlacementLimits::default())
+        .expect("there are enough members");
     for (member, present) in restored {
         assert_eq!(new.partitions_of(member.store), present);
     }
@@ -104,9 +106,12 @@ fn an_impossible_layout_is_refused() {
         copies: 3,
         members: 2,
     };
-    assert_eq!(Layout::compute(&all, 3, None), Err(too_few));
     assert_eq!(
-        Layout::compute(&all, 0, None),
+        Layout::compute(&all, 3, None, &PlacementLimits::default()),
+        Err(too_few)
+    );
+    assert_eq!(
+        Layout::compute(&all, 0, None, &PlacementLimits::default()),
         Err(PlacementError::ReplicationFactor)
     );
 }
@@ -169,4 +174,45 @@ proptest! {
         }
         prop_assert_eq!(moved(&old, &new), loads(&new)[count]);
     }
+}
+
+#[test]
+fn a_repair_makes_the_lost_copies_on_available_members_and_moves_nothing_else() {
+    for count in 5..=8 {
+        let all = members(&vec![(0, 100); count]);
+        let old = compute_layout(&all, 3, None);
+        let staying = all[1..]
+            .iter()
+            .map(|it| (it.clone(), old.partitions_of(it.store)));
+        let staying: Vec<_> = staying.collect();
+        let limits = PlacementLimits {
+            unavailable: vec![all[1].store],
+            is_repair: true,
+        };
+        let new =
+            Layout::compute(&staying, 3, Some(&old), &limits).expect("there are enough members");
+        assert!(
+            staying
+                .iter()
+                .all(|(it, before)| new.partitions_of(it.store).includes(*before))
+        );
+        assert_eq!(new.partitions_of(all[1].store), staying[0].1);
+    }
+}
+
+#[test]
+fn a_replacement_changes_one_owner_and_accepts_no_loss() {
+    let all = members(&[(0, 100), (0, 0), (0, 100), (0, 100)]);
+    let old = Layout {
+        accepted_loss: PartitionSet::USER,
+        ..compute_layout(&all, 2, None)
+    };
+    let new = old.with_replacement(all[2].store, &all[1]);
+    for (before, after) in [(0, 0), (2, 1), (1, 2), (3, 3)] {
+        assert_eq!(
+            old.partitions_of(all[before].store),
+            new.partitions_of(all[after].store)
+        );
+    }
+    assert_eq!(new.accepted_loss, PartitionSet::EMPTY);
 }

@@ -14,11 +14,14 @@ use tokio::time::Instant;
 use uuid::Uuid;
 
 use super::CallFailure;
-use crate::{Service, ServiceError, cbor::encode, sharding::Attempts};
+use crate::{RequiredWrites, Service, ServiceError, cbor::encode, sharding::Attempts};
 
 /// The time that a replica has for a call, after it has the writes that the call needs. The
 /// connection to a node that is cut off ends much earlier.
 const CALL_TIMEOUT: Duration = Duration::from_secs(25);
+
+/// The refusal of a call whose vectors leave out entries that the replica has differently.
+const UNKNOWN_VECTOR: &str = "this node needs the whole version vectors";
 
 /// The first byte of a request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -53,35 +56,71 @@ pub trait Call: Serialize + DeserializeOwned + Send + Sync + 'static {
 impl Service {
     /// Runs `call` on the member with this store, which may be this node. Waits at most `within`.
     /// Works without a layout too.
-    pub(crate) async fn call<C: Call>(
+    pub async fn call<C: Call>(
         &self,
         store: Uuid,
         call: &C,
         within: Duration,
     ) -> Result<C::Response, CallFailure> {
-        if store != self.store.identity().store_id {
-            return self.call_member(store, C::KIND, call, within).await;
-        }
-        let mut request = Vec::new();
-        encode(&(self.store.clock(), call), &mut request)?;
-        self.read_response(&Box::pin(self.respond::<C>(&request)).await)
+        self.encode_and_send(C::KIND, call, |request| async move {
+            if store == self.store.identity().store_id {
+                return Ok(Box::pin(self.respond::<C>(&request[1..])).await);
+            }
+            self.send(store, request, within).await
+        })
+        .await
     }
 
     /// Sends a request of this kind to another member. Waits at most `within`.
     pub async fn call_member<T: DeserializeOwned>(
         &self,
         store: Uuid,
-        CallKind(kind): CallKind,
+        kind: CallKind,
         call: &(dyn erased_serde::Serialize + Sync),
         within: Duration,
     ) -> Result<T, CallFailure> {
-        let mut request = vec![kind];
-        encode(&(self.store.clock(), call), &mut request)?;
-        let response = self.router.send(store, request.into(), within).await;
-        self.read_response(&response.map_err(|(name, error)| match error {
+        self.encode_and_send(kind, call, |request| self.send(store, request, within))
+            .await
+    }
+
+    /// Sends a call with compact vectors, and if the replica cannot resolve them, with whole ones.
+    async fn encode_and_send<
+        T: DeserializeOwned,
+        F: Future<Output = Result<Bytes, CallFailure>>,
+    >(
+        &self,
+        CallKind(kind): CallKind,
+        call: &(dyn erased_serde::Serialize + Sync),
+        send: impl Fn(Bytes) -> F,
+    ) -> Result<T, CallFailure> {
+        let request = || {
+            let mut request = vec![kind];
+            encode(&(self.store.clock(), call), &mut request).map(|()| request.into())
+        };
+        let known = if self.is_sharded() {
+            self.router.known.state().0
+        } else {
+            self.store.snapshot().state().clone()
+        };
+        let (compact, _) = RequiredWrites::beside(known, request);
+        match self.read_response(&send(compact?).await?) {
+            Err(CallFailure::NotRun(detail)) if detail == UNKNOWN_VECTOR => {}
+            result => return result,
+        }
+        self.read_response(&send(request()?).await?)
+    }
+
+    async fn send(
+        &self,
+        store: Uuid,
+        request: Bytes,
+        within: Duration,
+    ) -> Result<Bytes, CallFailure> {
+        let response = self.router.send(store, request, within).await;
+        response.map_err(|(name, error)| match error {
             CallError::NotRun(why) => CallFailure::NotRun(format!("{name}: {why}")),
             CallError::NoResponse(why) => CallFailure::NoResponse(format!("{name}: {why}")),
-        })?)
+        })
     }
 
     /// Runs the call that `for_partitions` returns once for each partition of users: here, or with
@@ -142,7 +181,16 @@ impl Service {
 
     /// Decodes and runs a request, and returns the encoded response.
     pub async fn respond<C: Call>(&self, request: &[u8]) -> Bytes {
-        self.respond_with(request, |call: C| call.run(self)).await
+        let run = |call: C| async {
+            match call.run(self).await {
+                // The stop has ended a wait before the call could write. Another replica can run it.
+                Err(ServiceError::Unavailable(detail)) if self.closing.is_cancelled() => {
+                    Err(ServiceError::NotReplica(detail))
+                }
+                result => result,
+            }
+        };
+        self.respond_with(request, run).await
     }
 
     /// Like [`Self::respond`], for a request that `run` serves.
@@ -155,7 +203,12 @@ impl Service {
         F: Future<Output = Result<T, ServiceError>>,
     {
         let response = async {
-            let (time, call) = self.features.decode(request)?;
+            let ours = self.store.snapshot().state().clone();
+            let (time, call) = match RequiredWrites::beside(ours, || self.features.decode(request))
+            {
+                (Err(_), true) => return Err(ServiceError::NotReplica(UNKNOWN_VECTOR.to_owned())),
+                (decoded, _) => decoded?,
+            };
             self.observe_time(time)?;
             run(call).await
         };

@@ -66,10 +66,14 @@ impl Router {
     /// Returns the replicas of a partition in the order in which a request tries them. The
     /// source of the known vector comes first, until the preferred replica has caught up with it.
     pub(crate) fn candidates(&self, partition: PartitionId) -> Vec<Uuid> {
-        let map = self.map();
-        let mut replicas = map.map_or_else(Vec::new, |map| map.replicas(partition));
-        let source = self.known.source(partition);
-        if let Some(index) = replicas.iter().position(|it| Some(*it) == source) {
+        let Some(map) = self.map() else {
+            return Vec::new();
+        };
+        let (mut replicas, source) = (map.replicas(partition), self.known.source(partition));
+        let condition = |store| map.nodes[store].condition;
+        if let Some(index) = replicas.iter().position(|it| Some(*it) == source)
+            && condition(&replicas[index]) == condition(&replicas[0])
+        {
             replicas[..=index].rotate_right(1);
         }
         replicas
@@ -113,12 +117,10 @@ impl Router {
         if let Some(fault) = self.link_fault() {
             return ServiceError::NoReplica(fault);
         }
-        let map = self.map();
-        let owners = map.iter().flat_map(|map| map.layout.owners(partition));
-        let names: Vec<&str> = owners.map(|owner| owner.name.as_str()).collect();
+        let owners = self.map().map(|map| map.describe_owners(partition));
         ServiceError::NoReplica(format!(
             "no replica of partition {partition} can be reached over a direct link; its owners are {}",
-            names.join(", ")
+            owners.unwrap_or_default()
         ))
     }
 

@@ -19,6 +19,9 @@ use crate::{
 /// The time between two checks for connections that nobody uses.
 const IDLE_CHECK_PERIOD: Duration = Duration::from_secs(5);
 
+/// The time that running calls have to finish when the node stops.
+const DRAIN_TIMEOUT: Duration = Duration::from_secs(2);
+
 /// The calls that a feature serves.
 #[async_trait::async_trait]
 pub trait FeatureCalls: Send + Sync {
@@ -76,6 +79,10 @@ impl Service {
 
 #[async_trait::async_trait]
 impl CallHandler for Server {
+    fn drain_timeout(&self) -> Duration {
+        DRAIN_TIMEOUT
+    }
+
     async fn handle(&self, request: Bytes) -> Bytes {
         let Some((&kind, request)) = request.split_first() else {
             return Bytes::new();

@@ -142,16 +142,21 @@ impl Write {
         }
     }
 
-    /// Returns the change as a hint. Returns `None` if it needs the stored data, or has a
-    /// condition, a lease or a lifetime.
-    pub(crate) fn hint(&self) -> Option<HintedChange> {
+    /// Returns the change that can wait as a hint, or the reason why this write cannot wait.
+    pub(crate) fn hint(&self) -> Result<HintedChange, &'static str> {
         match &self.command {
-            _ if self.preconditions != Preconditions::default() => None,
-            Command::Kv(KvCommand::Put(value)) if value.expires_ms.is_none() => {
-                Some(HintedChange::Put(value.clone()))
+            _ if self.preconditions != Preconditions::default() => {
+                Err("only a replica can check its condition or its lease")
             }
-            Command::Kv(KvCommand::Delete) => Some(HintedChange::Delete),
-            command => command.feature()?.hint(),
+            Command::Kv(KvCommand::Put(value)) if value.expires_ms.is_some() => {
+                Err("it has a lifetime")
+            }
+            Command::Kv(KvCommand::Put(value)) => Ok(HintedChange::Put(value.clone())),
+            Command::Kv(KvCommand::Delete) => Ok(HintedChange::Delete),
+            command => command
+                .feature()
+                .and_then(FeatureCommand::hint)
+                .ok_or("its result depends on the stored data"),
         }
     }
 

@@ -207,6 +207,7 @@ impl Service {
         partitions: &BTreeSet<PartitionId>,
     ) -> Result<Option<RequiredWrites>, ServiceError> {
         if self.is_sharded() {
+            self.observe_session(caller, session);
             let partitions = partitions.iter().copied().collect();
             return Box::pin(Coordinator::new(self).required_writes(caller, session, partitions))
                 .await
@@ -246,13 +247,14 @@ impl Service {
         &self,
         caller: &Caller,
         needs: Option<&RequiredWrites>,
-        writes: WriteList,
+        mut writes: WriteList,
         commits: Commits,
         commit_here: impl FnOnce(WriteList, CommitContext) -> F,
     ) -> Result<CommitResult, ServiceError> {
         self.track_writes(caller, &writes, needs.is_some())?;
         let audited = begin_audit(caller, &writes);
         let result = if let Some(needs) = needs {
+            self.refuse_unconfirmable(caller, &mut writes);
             let outcomes = self.forward(caller, needs, writes, commits).await;
             CommitResult {
                 replies: outcomes.into_iter().flatten().collect(),

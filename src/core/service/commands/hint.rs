@@ -16,6 +16,8 @@ pub enum HintedChange {
     Create(ciborium::Value, Option<[u8; 32]>),
     /// Sets fields of an entity of a feature, as this JSON merge patch says.
     Patch(serde_json::Value),
+    /// Sets the fields of this draft in an entity of a feature, or creates it.
+    Upsert(ciborium::Value),
 }
 
 /// A hint as it is sent to a replica.

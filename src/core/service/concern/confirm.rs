@@ -44,7 +44,12 @@ impl Call for ConfirmCall {
             drop(snapshot);
             tokio::select! {
                 changed = commits.changed() => changed.map_err(|_| ServiceError::closing())?,
-                _ = probes.tick() => service.limits.sessions.request_sync(&*service.cluster, None),
+                _ = probes.tick() => match service.store.disk_fault() {
+                    None if service.closing.is_cancelled() => return Err(ServiceError::closing()),
+                    None => service.limits.sessions.request_sync(&*service.cluster, None),
+                    // What a probe finds could not be stored.
+                    Some(_) => {}
+                },
             }
         }
     }

@@ -12,6 +12,8 @@ use crate::WriteReceipt;
 #[derive(Clone, Debug)]
 pub struct WriteTracker {
     concern: WriteConcern,
+    /// True if the request names the concern, and false if it is the default of the node.
+    pub(super) is_explicit: bool,
     state: Arc<Mutex<TrackerState>>,
 }
 
@@ -49,6 +51,7 @@ impl WriteTracker {
     pub fn new(concern: WriteConcern) -> Self {
         Self {
             concern,
+            is_explicit: false,
             state: Arc::default(),
         }
     }

@@ -23,7 +23,7 @@ use super::{
     replicas::{RETRY_AFTER, Replicas},
     tracker::TrackedWrites,
 };
-use crate::{Call as _, Caller, Service, ServiceError};
+use crate::{Call as _, Caller, Service, ServiceError, WriteList};
 
 impl Service {
     /// Returns the write concern of requests that name none.
@@ -36,8 +36,13 @@ impl Service {
     /// to the caller, and call [`Self::confirm`] before the response.
     #[must_use]
     pub fn write_tracker(&self, concern: Option<WriteConcern>) -> Option<WriteTracker> {
-        let concern = concern.unwrap_or(self.confirmations.default);
-        (concern != WriteConcern::ONE).then(|| WriteTracker::new(concern))
+        let (is_explicit, concern) = (
+            concern.is_some(),
+            concern.unwrap_or(self.confirmations.default),
+        );
+        let mut tracker = (concern != WriteConcern::ONE).then(|| WriteTracker::new(concern))?;
+        tracker.is_explicit = is_explicit;
+        Some(tracker)
     }
 
     /// Chooses the stores that confirm writes: all members, or with a layout the replicas.
@@ -71,6 +76,58 @@ impl Service {
         Ok(())
     }
 
+    /// With a layout, refuses the writes whose live replicas are too few for the concern that their
+    /// request names.
+    pub(crate) fn refuse_unconfirmable(&self, caller: &Caller, writes: &mut WriteList) {
+        let tracker = caller
+            .tracker()
+            .filter(|it| it.is_explicit && it.needs_confirmation());
+        let Some((tracker, map)) = tracker.zip(self.router.map()) else {
+            return;
+        };
+        let required = tracker
+            .concern()
+            .required(map.layout.replication_factor.into());
+        for write in writes {
+            let is_short = |it: &PartitionId| {
+                PartitionSet::USER.contains(*it) && map.confirming(*it) < required
+            };
+            let short = write
+                .as_ref()
+                .ok()
+                .and_then(|it| it.partitions().find(is_short));
+            if let Some(partition) = short {
+                self.confirmations.refused.fetch_add(1, Ordering::Relaxed);
+                *write = Err(ServiceError::NoReplica(format!(
+                    "the write concern needs {required} replicas, but the owners of partition \
+                     {partition} are {}; this attempt wrote nothing",
+                    map.describe_owners(partition)
+                )));
+            }
+        }
+    }
+
+    /// Returns the number of stores that can confirm `writes` now; `None` while this node has just
+    /// started, and does not know that yet.
+    fn live_stores(&self, replicas: &Replicas, writes: &TrackedWrites) -> Option<usize> {
+        let driver = self
+            .cluster
+            .driver()
+            .filter(|_| self.cluster.catching_up().is_none())?;
+        match replicas {
+            Replicas::Members(stores) => {
+                let conditions = driver.conditions();
+                let live = stores.iter().filter_map(|store| conditions.get(store));
+                Some(live.filter(|it| it.can_commit()).count())
+            }
+            Replicas::Shards(map) => {
+                let partitions = writes.needs.partitions().union(writes.unread);
+                let partitions = partitions.intersection(PartitionSet::USER).iter();
+                partitions.map(|it| map.confirming(it)).min()
+            }
+        }
+    }
+
     /// Checks the concern of a request whose result depends on what it reads in `partitions`. The
     /// response then waits for that data, even if the request writes nothing.
     pub fn confirm_later(
@@ -99,9 +156,13 @@ impl Service {
             return Ok(());
         }
         let (began, state) = (Instant::now(), &self.confirmations);
-        let copies = self.confirming_replicas()?.copies();
-        let required = tracker.concern().required(copies);
-        let counted = self.count_stores(&mut writes, required, began + state.timeout);
+        let replicas = self.confirming_replicas()?;
+        let required = tracker.concern().required(replicas.copies());
+        // The response does not wait for replicas that are known to be down.
+        let awaited = self
+            .live_stores(&replicas, &writes)
+            .map_or(required, |live| required.min(live.max(1)));
+        let counted = self.count_stores(&mut writes, awaited, began + state.timeout);
         let confirmed = counted.await;
         tracker.put_back(&writes, confirmed);
         state.seconds.observe(began.elapsed().as_secs_f64());

@@ -14,6 +14,9 @@ use crate::{Caller, Page, PageRequest, Replies, Reply, Service, ServiceError, Wr
 /// The longest wait for the time of a new hint to pass.
 const MAX_CLOCK_WAIT: Duration = Duration::from_secs(2);
 
+/// The index of each write in its request, with its hint or the reason why it cannot be one.
+type HintCandidates = Vec<(usize, Result<HintedWrite, &'static str>)>;
+
 impl Service {
     /// Returns the writes that may become hints, each with its index. Call it before they are
     /// forwarded.
@@ -21,7 +24,7 @@ impl Service {
         &self,
         caller: &Caller,
         writes: &[Result<Write, ServiceError>],
-    ) -> Vec<(usize, HintedWrite)> {
+    ) -> HintCandidates {
         let allows_hints = caller
             .tracker()
             .is_some_and(|it| it.concern() == WriteConcern::Any);
@@ -32,23 +35,31 @@ impl Service {
         let hinted = writes.iter().enumerate().filter_map(|(index, write)| {
             Some((
                 index,
-                HintedWrite::from_write(write.as_ref().ok()?, &origin)?,
+                HintedWrite::from_write(write.as_ref().ok()?, &origin),
             ))
         });
         hinted.collect()
     }
 
-    /// Stores those of the `prepared` writes that no replica has run, and replaces their replies.
+    /// Stores those of the `candidates` that no replica has run, and replaces their replies.
     pub(crate) async fn store_hints(
         &self,
         caller: &Caller,
-        mut prepared: Vec<(usize, HintedWrite)>,
+        candidates: HintCandidates,
         replies: &mut Replies,
     ) {
-        // After a timeout, a replica may have the write (invariant 27).
-        prepared.retain(|(index, _)| {
-            matches!(replies.get(*index), Some(Err(ServiceError::NoReplica(_))))
-        });
+        let mut prepared = Vec::new();
+        for (index, hint) in candidates {
+            // After a timeout, a replica may have the write (invariant 27).
+            if let Some(Err(ServiceError::NoReplica(detail))) = replies.get_mut(index) {
+                match hint {
+                    Ok(hint) => prepared.push((index, hint)),
+                    Err(reason) => {
+                        detail.extend(["; this write cannot wait as a hint, because ", reason]);
+                    }
+                }
+            }
+        }
         if prepared.is_empty() {
             return;
         }

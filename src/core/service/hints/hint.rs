@@ -16,10 +16,9 @@ pub(crate) struct HintedWrite {
 }
 
 impl HintedWrite {
-    /// Returns `None` if the write needs the stored data, or has a condition, a lease or a
-    /// lifetime.
-    pub(crate) fn from_write(write: &Write, origin: &Origin) -> Option<Self> {
-        Some(Self {
+    /// Returns the hint for a write, or the reason why it cannot be one.
+    pub(crate) fn from_write(write: &Write, origin: &Origin) -> Result<Self, &'static str> {
+        Ok(Self {
             target: write.id.clone(),
             change: write.hint()?,
             origin: origin.clone(),
@@ -29,7 +28,7 @@ impl HintedWrite {
     /// Returns the name of the operation, as in an offline edit.
     pub(super) const fn operation(&self) -> &'static str {
         match self.change {
-            HintedChange::Put(_) => "put",
+            HintedChange::Put(_) | HintedChange::Upsert(_) => "put",
             HintedChange::Delete => "delete",
             HintedChange::Create(..) => "create",
             HintedChange::Patch(_) => "patch",

@@ -1,47 +1,44 @@
 //! The call that asks a member for its partitions, its disk space and its links.
 
-use std::time::Duration;
-
 use grapevine_cluster::Route;
 use grapevine_model::{LayoutId, PartitionId, PartitionSet};
 use serde::{Deserialize, Serialize};
 
 use crate::{Call, CallKind, Service, ServiceError};
 
-/// The longest wait for the response of a member to a rebalance.
-pub(super) const CAPACITY_TIMEOUT: Duration = Duration::from_secs(5);
-
 /// Asks a member for its [`Capacity`].
 #[derive(Debug, Serialize, Deserialize)]
-pub(crate) struct CapacityCall;
+pub struct CapacityCall;
 
 /// The facts about one member that a rebalance needs.
 #[derive(Debug, Serialize, Deserialize)]
-pub(crate) struct Capacity {
+pub struct Capacity {
     /// The partitions of user data that it has in full.
-    pub(super) present: PartitionSet,
+    pub present: PartitionSet,
     /// The layout that it has stored.
-    pub(super) layout: Option<LayoutId>,
+    pub layout: Option<LayoutId>,
     /// The bytes of the rows of each partition, by its last census; empty before the first one.
     row_bytes: Vec<u64>,
     /// The space that its data file has or can get; `None` if that is not known.
     total_bytes: Option<u64>,
     /// The reason why it refuses writes, if it does.
-    pub(super) write_fault: Option<String>,
+    pub write_fault: Option<String>,
     /// The names of the members that it reaches only through others.
-    pub(super) relayed: Vec<String>,
+    pub relayed: Vec<String>,
 }
 
 impl Capacity {
     /// Estimates the disk space of one partition. Pages and indexes add a quarter at least.
-    pub(super) fn disk_bytes(&self, partition: PartitionId) -> u64 {
+    #[must_use]
+    pub fn disk_bytes(&self, partition: PartitionId) -> u64 {
         let rows = self.row_bytes.get(partition.index());
         rows.map_or(0, |rows| rows.saturating_add(rows / 4))
     }
 
     /// Estimates the space for further partitions. A file does not shrink after a release, so its
     /// free pages count.
-    pub(super) fn available_bytes(&self) -> Option<u64> {
+    #[must_use]
+    pub fn available_bytes(&self) -> Option<u64> {
         let used = self
             .present
             .iter()
@@ -60,7 +57,12 @@ impl Call for CapacityCall {
         let present = service.store.snapshot().state().whole();
         Ok(Capacity {
             present: present.intersection(PartitionSet::USER),
-            layout: service.stored_layout().map(|stored| stored.id),
+            layout: service
+                .store
+                .snapshot()
+                .state()
+                .layout()
+                .map(|stored| stored.id),
             row_bytes: service.cluster.partition_bytes(),
             total_bytes: service.store.capacity_bytes(),
             write_fault: service.store.write_fault(),

@@ -12,7 +12,7 @@ use std::{
 };
 
 use grapevine_crdt::Rank;
-use grapevine_model::{EntityId, PartitionSet};
+use grapevine_model::{Condition, EntityId, PartitionSet};
 use grapevine_store::{BatchWriter, Rows, Snapshot};
 use serde::{Deserialize, Serialize};
 
@@ -117,6 +117,9 @@ impl Call for WriteCall {
             return self.read(service, caller, partitions);
         }
         // Another replica may accept the writes.
+        if service.store.disk_fault() == Some(Condition::DiskFailed) {
+            return Err(ServiceError::NotReplica("its disk fails".to_owned()));
+        }
         let writing = service.begin_writing();
         let _writing = writing.map_err(|error| ServiceError::NotReplica(error.to_string()))?;
         service
@@ -244,7 +247,9 @@ impl Service {
                 Err(error) => {
                     // An error for a single write would say that nothing was written.
                     let error = match error {
-                        ServiceError::NoSpace(detail) => ServiceError::Unavailable(detail),
+                        ServiceError::NoSpace(detail) | ServiceError::Unavailable(detail) => {
+                            ServiceError::Unavailable(format!("{}: {detail}", self.node().name))
+                        }
                         error => error,
                     };
                     for index in indexes {

@@ -3,5 +3,6 @@
 pub(crate) mod alarm;
 pub(crate) mod check;
 pub(crate) mod clock_watch;
+pub(crate) mod disk_health;
 pub(crate) mod offline;
 pub(crate) mod watched_clock;

@@ -20,6 +20,7 @@ use crate::{
     Changes, EntityCache, Snapshot, State,
     error::Fault,
     files::{data::Mark, data_view::DataView, memtable::Generation},
+    maintenance::disk_health::DiskHealth,
     options::BatchLimits,
     snapshot::FrozenGeneration,
     stats::{StoreHistograms, StoreStats},
@@ -144,12 +145,13 @@ pub(crate) struct Publication {
     limits: BatchLimits,
     replica: Mutex<Option<ReplicaId>>,
     /// The reason why writes are refused now.
-    write_fault: Mutex<Option<String>>,
+    write_fault: Mutex<Option<Fault>>,
     subscribers: Mutex<Vec<mpsc::Sender<Arc<[CommitRecord]>>>>,
     watchers: Mutex<Vec<mpsc::Sender<Commit>>>,
     changes: watch::Sender<()>,
     stats: Mutex<StoreStats>,
     pub(crate) histograms: StoreHistograms,
+    pub(crate) disk: DiskHealth,
 }
 
 impl Publication {
@@ -167,6 +169,7 @@ impl Publication {
             watchers: Mutex::new(Vec::new()),
             stats: Mutex::default(),
             histograms: StoreHistograms::default(),
+            disk: DiskHealth::default(),
         }
     }
 
@@ -358,11 +361,11 @@ impl Publication {
     }
 
     /// Returns the reason why writes are refused now, if they are.
-    pub(crate) fn write_fault(&self) -> Option<String> {
+    pub(crate) fn write_fault(&self) -> Option<Fault> {
         self.write_fault.lock().expect(NOT_POISONED).clone()
     }
 
-    pub(crate) fn set_write_fault(&self, fault: Option<String>) {
+    pub(crate) fn set_write_fault(&self, fault: Option<Fault>) {
         *self.write_fault.lock().expect(NOT_POISONED) = fault;
     }
 

@@ -11,6 +11,7 @@
 //! tries. Meanwhile, writes are refused, and reads continue.
 
 use std::{
+    fs::File,
     sync::Arc,
     time::{Duration, Instant},
 };
@@ -30,7 +31,7 @@ use crate::{
     files::{
         data::{Data, Mark},
         flusher::Flusher,
-        recovery::{Files, Opener, RecoveredState},
+        recovery::{Files, Opener, RecoveredState, WAL},
         wal::Wal,
     },
     kernel::ONLY_DELETIONS,
@@ -118,11 +119,12 @@ impl Writer {
         first: Box<dyn QueuedWrite>,
         more: &mut dyn FnMut() -> Option<Box<dyn QueuedWrite>>,
     ) {
-        if let Err(fault) = self.prepare_storage() {
-            first.complete(Err(&|| fault.to_failed_error()));
-            return;
-        }
-        let has_space = self.refresh_space();
+        let publication = Arc::clone(&self.publication);
+        let prepare = || self.prepare_storage().map(|()| self.refresh_space());
+        let has_space = match publication.disk.time(prepare) {
+            Ok(has_space) => has_space,
+            Err(fault) => return first.complete(Err(&|| fault.to_failed_error())),
+        };
         let snapshot = self.publication.snapshot();
         let mut write_batch = WriteBatch::new(
             &*snapshot,
@@ -207,7 +209,8 @@ impl Writer {
         let (group, changes) = write_batch.finish(number);
         let steps = u32::try_from(local.len()).unwrap_or(u32::MAX);
         let began = Instant::now();
-        let chain = storage.wal.append(&group, mark.chain, applied)?;
+        let append = || storage.wal.append(&group, mark.chain, applied);
+        let chain = self.publication.disk.time(append)?;
         let histograms = &self.publication.histograms;
         let took = began.elapsed();
         self.commit_time = (self.commit_time * 7 + took) / 8;
@@ -263,10 +266,31 @@ impl Writer {
         } else if before && !self.has_space {
             tracing::error!("the disk is nearly full: {ONLY_DELETIONS}");
             let fault = StoreError::NoSpace(ONLY_DELETIONS.to_owned());
-            self.publication.set_write_fault(Some(fault.to_string()));
+            self.publication.set_write_fault(Some(Fault::from(&fault)));
             self.retry_later();
         }
         self.has_space
+    }
+
+    /// Tests the disk without a write of a client: writes and syncs the metadata of the log.
+    pub(super) fn probe_disk(&mut self) {
+        if !matches!(self.storage, Storage::Open(_)) {
+            return;
+        }
+        let synced = Arc::clone(&self.publication).disk.time(|| {
+            self.refresh_space();
+            // For example, the process has too many open files. That says nothing about the disk.
+            let Ok(log) = File::open(self.opener.options.directory.join(WAL)) else {
+                return Ok(());
+            };
+            let _not_the_owner = log
+                .metadata()
+                .and_then(|it| log.set_modified(it.modified()?));
+            log.sync_all()
+        });
+        if let Err(error) = synced {
+            self.recover(Fault::from(&StoreError::storage(error)));
+        }
     }
 
     /// Wakes the writer after a while.
@@ -312,6 +336,7 @@ impl Writer {
     /// Closes the failed files and reopens them: at once, unless that would only fail again.
     fn recover(&mut self, fault: Fault) {
         tracing::error!(%fault, "the storage failed");
+        self.publication.disk.record(fault.condition());
         // The reserve can give a full disk space again.
         let at_once = self.reopened_at.is_none_or(|before| self.is_due(before))
             && (!fault.is_no_space()
@@ -358,7 +383,7 @@ impl Writer {
                 }
             });
         self.opener.alarm.lower();
-        self.publication.set_write_fault(Some(fault.to_string()));
+        self.publication.set_write_fault(Some(fault.clone()));
         self.storage = Storage::Failed {
             fault,
             data,

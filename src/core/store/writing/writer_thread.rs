@@ -20,6 +20,8 @@ pub(crate) enum Job {
     QueuedWrite(Box<dyn QueuedWrite>),
     /// Wakes the writer, so that it checks the alarm for failed files.
     Wake,
+    /// Tests the disk, unless a commit does.
+    Probe,
     /// Accept no more writes, and end when the queue is empty.
     Close,
 }
@@ -71,6 +73,7 @@ fn run(shared: &Mutex<Option<Writer>>, mut queue: mpsc::Receiver<Job>) {
         match job {
             Job::QueuedWrite(write) => writer.commit_group(write, &mut || next_write(&mut queue)),
             Job::Wake => {}
+            Job::Probe => writer.probe_disk(),
             Job::Close => queue.close(),
         }
         if writer.opener.alarm.is_raised() {
@@ -87,7 +90,7 @@ fn next_write(queue: &mut mpsc::Receiver<Job>) -> Option<Box<dyn QueuedWrite>> {
     loop {
         match queue.try_recv() {
             Ok(Job::QueuedWrite(write)) => return Some(write),
-            Ok(Job::Wake) => {}
+            Ok(Job::Wake | Job::Probe) => {}
             Ok(Job::Close) => queue.close(),
             Err(_empty) => return None,
         }

@@ -59,6 +59,7 @@ impl Engine {
             }
             Event::PushesDropped(peer) => self.probe(step, peer),
             Event::ProbeAll => self.probe_all(step),
+            Event::DiskRecovered => self.catch_up(step),
             Event::Poll(number) => self.poll(step, number),
             Event::Reports(reports) => self.import_reports(step, reports),
             Event::MemberList {
@@ -210,7 +211,7 @@ impl Engine {
     ) -> Result<(), Violation> {
         match message {
             Message::Hello(_) | Message::CallHello(..) => return Err(Violation::Hello),
-            Message::Gossip { .. } | Message::Call { .. } => {}
+            Message::Gossip { .. } | Message::Call { .. } | Message::Condition(_) => {}
             Message::Pull { partition, .. }
             | Message::RejoinPull { partition, .. }
             | Message::List { partition, .. }
@@ -446,6 +447,7 @@ impl Engine {
         }
         if self.repair.is_none()
             && let Some(partition) = self.divergences.due(step, sender)
+            && !self.backoff.is_paused(partition, step.now.monotonic_ms)
         {
             self.begin_repair(step, sender, partition);
         }
@@ -525,6 +527,9 @@ impl Engine {
 
     fn tick(&mut self, step: &mut Step<'_>, rng: &mut dyn Rng) {
         self.shards.wake();
+        if self.backoff.waits_for_space() && step.view.has_space() {
+            self.catch_up(step);
+        }
         self.interrupt_stalled(step);
         self.report(step);
         self.reconcile(step);

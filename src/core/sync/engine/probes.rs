@@ -7,7 +7,7 @@
 use grapevine_crdt::ReplicaId;
 use rand::{Rng, RngExt};
 
-use super::{Now, core::Engine, peer::Peer, step::Step};
+use super::{Now, core::Engine, peer::Peer, state::backoff::Backoff, step::Step};
 use crate::Message;
 
 /// After a pull, a peer is probed again only if its last probe is at least this old, in
@@ -40,6 +40,24 @@ impl Engine {
                 Some(_) | None => self.probe(step, replica),
             }
         }
+    }
+
+    /// Ends all pauses, and compares the data with that of each peer again.
+    pub(super) fn catch_up(&mut self, step: &mut Step<'_>) {
+        self.backoff = Backoff::default();
+        for peer in self.peers.iter_up() {
+            peer.has_compared = false;
+        }
+        for replica in self.peers.all_up() {
+            self.probe(step, replica);
+        }
+    }
+
+    /// Returns true if this node has fetched all that a comparison with the peer has found.
+    #[must_use]
+    pub fn has_caught_up_with(&self, replica: ReplicaId) -> bool {
+        let peer = self.peers.get(replica);
+        peer.is_none_or(|peer| peer.has_compared && peer.transfers() == 0)
     }
 
     /// Probes a peer after all data that this node wanted from it has arrived. So both sides notice

@@ -99,7 +99,9 @@ impl Engine {
         reason: PullReason,
     ) -> bool {
         let holds_nothing = self.holds_nothing(step.view, partition);
-        if !self.may_pull(replica, partition, holds_nothing) {
+        if self.backoff.is_paused(partition, step.now.monotonic_ms)
+            || !self.may_pull(replica, partition, holds_nothing)
+        {
             return false;
         }
         let Some(peer) = self.peers.up(replica) else {

@@ -50,11 +50,13 @@ impl Engine {
         match purpose {
             Some(Purpose::Page(pull, _)) => self.page_applied(step, pull),
             Some(Purpose::Claim(pull, partition)) => {
+                self.backoff.record_success(partition);
                 self.met_by(partition);
                 self.completed(step, pull, has_gained);
             }
             Some(Purpose::StatePage(rejoin, _)) => self.state_applied(step, rejoin),
             Some(Purpose::Rejoin(rejoin, partition)) => {
+                self.backoff.record_success(partition);
                 self.met_by(partition);
                 if self.is_eviction_rejoin(rejoin) {
                     self.returned(step, partition);
@@ -79,7 +81,19 @@ impl Engine {
 
     pub(super) fn on_apply_failed(&mut self, step: &mut Step<'_>, ticket: Ticket) {
         self.tickets.forwarded.remove(&ticket);
-        match self.tickets.open.remove(&ticket) {
+        let purpose = self.tickets.open.remove(&ticket);
+        if let Some(
+            Purpose::Page(_, partition)
+            | Purpose::Claim(_, partition)
+            | Purpose::StatePage(_, partition)
+            | Purpose::Rejoin(_, partition)
+            | Purpose::Repair(_, partition),
+        ) = purpose
+        {
+            self.backoff
+                .record_failure(partition, step.now.monotonic_ms, step.view.has_space());
+        }
+        match purpose {
             Some(Purpose::Page(pull, partition) | Purpose::Claim(pull, partition)) => {
                 self.abandon(pull);
                 if self.shards.is_bootstrapping(partition) {

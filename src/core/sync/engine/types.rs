@@ -121,6 +121,8 @@ pub enum Event {
     PushesDropped(ReplicaId),
     /// Every peer has to be probed now, because a caller waits for a write.
     ProbeAll,
+    /// The disk works again, and this node has to find out which writes it has missed.
+    DiskRecovered,
     /// A caller waits for new reports of all members. A higher number begins a new poll. The same
     /// number renews it, for [`POLL_ENDS_AFTER_MS`](super::POLL_ENDS_AFTER_MS).
     Poll(u64),

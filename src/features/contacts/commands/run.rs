@@ -89,6 +89,9 @@ impl FeatureCommand for ContactCommand {
                 let draft = ciborium::Value::serialized(draft).ok()?;
                 Some(HintedChange::Create(draft, *request))
             }
+            Self::Put(draft) => ciborium::Value::serialized(draft)
+                .ok()
+                .map(HintedChange::Upsert),
             Self::Patch(patch) => offline_patch(patch).map(|_| HintedChange::Patch(patch.clone())),
             _ => None,
         }

@@ -77,8 +77,8 @@ fn path_rules(method: &Method, path: &str) -> Option<PathRules> {
 
 fn amend(operation: &mut Value, schemas: &Value) {
     let id = &operation["operationId"];
-    let (is_create, is_patch) = (id == "createContact", id == "patchContact");
-    if is_create || is_patch {
+    let is_patch = id == "patchContact";
+    if is_patch || id == "createContact" || id == "putContact" {
         describe_hinted(operation);
     }
     if is_patch {

@@ -57,7 +57,7 @@ pub use identity::{CardIdentity, ImportedCards};
 pub use index::{ContactTerms, IndexList, IndexRow};
 pub use merge::{has_merged, is_alias, merge_into, release_merged, unmerge};
 pub use name_parts::NameParts;
-pub use offline::{offline_creation, offline_patch};
+pub use offline::{offline_creation, offline_patch, offline_upsert};
 pub use order::{ContactOrder, OrderRow, SortBy, SortLocale};
 pub use photo::image_type::sniffed as sniffed_image;
 pub use photo::{InvalidPhoto, MAX_PHOTO_BYTES, NewPhoto, Photo, PhotoContent};

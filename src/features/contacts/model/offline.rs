@@ -24,6 +24,8 @@ enum Operation {
     /// Creates the contact. The hash identifies the request.
     Create(Box<ContactDraft>, [u8; 32]),
     Patch(ContactPatch),
+    /// Creates the contact, or sets the fields that the draft has.
+    Upsert(Box<ContactDraft>),
     Remove,
 }
 
@@ -32,6 +34,13 @@ enum Operation {
 #[must_use]
 pub fn offline_creation(draft: Box<ContactDraft>, request: [u8; 32]) -> Arc<dyn OfflineOperation> {
     Arc::new(Operation::Create(draft, request))
+}
+
+/// Returns the operation for a `PUT` whose client has no version. It removes no field, because it
+/// cannot say which values the client has seen.
+#[must_use]
+pub fn offline_upsert(draft: Box<ContactDraft>) -> Arc<dyn OfflineOperation> {
+    Arc::new(Operation::Upsert(draft))
 }
 
 /// Returns the operation for a JSON merge patch that only sets fields or entries; otherwise `None`.
@@ -97,27 +106,44 @@ impl OfflineOperation for Operation {
     ) -> (Vec<FieldCell>, EditOutcome) {
         let (dot, region) = (context.dot, context.region.and_then(Region::from_name));
         let trace = FieldKey::Attribute(edit.trace());
+        let stamp = WriteStamp {
+            dot,
+            time: offline.rank(&FieldKey::Attribute(NAME.to_owned())).time(),
+            // Fields that were collected under the same key must not come back.
+            collected: Some(&context.frontier.vector),
+            region,
+        };
         match self {
-            Self::Create(draft, hash) => {
-                let stamp = WriteStamp {
-                    dot,
-                    time: offline.rank(&FieldKey::Attribute(NAME.to_owned())).time(),
-                    // Fields that were collected under the same key must not come back.
-                    collected: Some(&context.frontier.vector),
-                    region,
-                };
-                match edits::create(offline.entity, draft, hash, stamp) {
-                    Creation::Created(cells) => (cells, EditOutcome::Applied(Vec::new())),
-                    Creation::Repeated => (Vec::new(), EditOutcome::AlreadyThere),
-                    Creation::Deleted => (Vec::new(), EditOutcome::Gone),
-                    Creation::KeyReused => {
-                        let why = "another contact has this key".to_owned();
-                        (Vec::new(), EditOutcome::Rejected(why))
-                    }
+            Self::Create(draft, hash) => match edits::create(offline.entity, draft, hash, stamp) {
+                Creation::Created(cells) => (cells, EditOutcome::Applied(Vec::new())),
+                Creation::Repeated => (Vec::new(), EditOutcome::AlreadyThere),
+                Creation::Deleted => (Vec::new(), EditOutcome::Gone),
+                Creation::KeyReused => {
+                    let why = "another contact has this key".to_owned();
+                    (Vec::new(), EditOutcome::Rejected(why))
                 }
-            }
+            },
             Self::Patch(patch) => traced(offline, trace, dot, || {
                 patch.decide(offline, edit.at_ms, (dot, region))
+            }),
+            Self::Upsert(draft) => traced(offline, trace, dot, || {
+                let entity = offline.entity;
+                if entity.is_visible() {
+                    let patch =
+                        ContactPatch::setting(edits::draft_attributes(entity, draft, region));
+                    return patch.decide(offline, edit.at_ms, (dot, region));
+                }
+                // The contact was deleted after this edit.
+                if entity
+                    .cells()
+                    .any(|(_, cell)| cell.rank.time() >= stamp.time)
+                {
+                    return (Vec::new(), EditOutcome::Gone);
+                }
+                (
+                    edits::put(entity, draft, stamp).0,
+                    EditOutcome::Applied(Vec::new()),
+                )
             }),
             Self::Remove if !offline.entity.is_visible() => (Vec::new(), EditOutcome::AlreadyThere),
             Self::Remove => traced(offline, trace, dot, || {

@@ -10,7 +10,7 @@ use serde_json::{Map, Value};
 
 use super::{
     Region,
-    attributes::{GROUP_PREFIX, NAME, SCALARS, TOUCHED},
+    attributes::{Attributes, GROUP_PREFIX, NAME, SCALARS, TOUCHED},
     conflicts,
     draft::{check_element_id, check_group, check_scalar, element, read_json},
     element::{Element, ElementDraft, Kind},
@@ -116,6 +116,14 @@ impl ContactPatch {
             return Err(InvalidField::new("patch", "must change at least one field"));
         }
         Ok(Self(changes))
+    }
+
+    /// Returns the patch that sets these attributes.
+    pub(crate) fn setting(attributes: Attributes) -> Self {
+        let changes = attributes
+            .into_iter()
+            .map(|(name, bytes)| (name, Change::Set(bytes)));
+        Self(changes.collect())
     }
 
     /// Returns true if the patch removes nothing, and changes no groups.

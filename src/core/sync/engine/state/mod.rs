@@ -3,6 +3,7 @@
 //! Each file has the data of one part, and the methods that need nothing else. What the part does
 //! in a step involves other parts too. That is in the file of the same name one level up.
 
+pub(crate) mod backoff;
 pub(crate) mod evictions;
 pub(crate) mod gc;
 pub(crate) mod progress;

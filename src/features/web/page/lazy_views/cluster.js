@@ -67,6 +67,16 @@ function shardingTrouble({ moving, under_replicated, unreachable }) {
   return moving > 0 && t.layout.moving(moving);
 }
 
+/**
+ * Returns the warning for a member whose disk is sick.
+ * @param {string} name
+ * @param {string | null} condition
+ */
+function diskFault(name, condition) {
+  const isSick = condition === "disk_full" || condition === "disk_stalled" || condition === "disk_failed";
+  return isSick && t.cluster[condition](name);
+}
+
 /** @param {{ member: Member, isHere: boolean, remove: () => void }} properties */
 function Row({ member, isHere, remove }) {
   const { name, http, alive, agrees, lag, last_heard_ms, clock_offset_ms } = member;
@@ -126,6 +136,7 @@ function Problems({ status: { node, members, sharding, refused, namesakes, alarm
     sharding?.under_replicated && t.layout.underReplicated(sharding.under_replicated),
     node.unmet,
     node.clock_fault && `${t.cluster.clockFault}: ${node.clock_fault}`,
+    ...members.map(({ name, condition }) => diskFault(name, condition)),
     ...members.filter(({ stalled }) => stalled).map(({ name }) => t.cluster.stalledWith(name)),
     ...namesakes.map(({ name }) => t.cluster.namesakes(name)),
     alarms.damaged > 0 && t.cluster.damaged(alarms.damaged),

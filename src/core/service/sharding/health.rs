@@ -1,0 +1,103 @@
+//! Counts the partitions that move, or have too few copies.
+
+use grapevine_api::ShardingStatus;
+use grapevine_cluster::ShardMap;
+use grapevine_model::{PartitionId, PartitionSet};
+use grapevine_telemetry::metrics::{Exposition, to_f64};
+
+use crate::Service;
+
+impl Service {
+    /// Counts the partitions that need attention; `None` without a layout.
+    pub(crate) fn sharding_status(&self) -> Option<ShardingStatus> {
+        self.router.map().as_deref().map(count_partitions)
+    }
+
+    /// Adds the metrics of the layout. Without one, all are 0.
+    pub(crate) fn measure_sharding(&self, out: &mut Exposition) {
+        let status = self.sharding_status().unwrap_or_default();
+        let gauges = [
+            (
+                "grapevine_replication_factor",
+                "Owners of each partition; 0 without a layout",
+                status.replication_factor.into(),
+            ),
+            (
+                "grapevine_partitions_moving",
+                "Partitions that a live owner lacks, or that a live former owner still has",
+                status.moving,
+            ),
+            (
+                "grapevine_partitions_under_replicated",
+                "Partitions with live replicas, but fewer that can write than the replication factor",
+                status.under_replicated,
+            ),
+            (
+                "grapevine_partitions_unreachable",
+                "Partitions without a live replica",
+                status.unreachable,
+            ),
+        ];
+        for (name, help, value) in gauges {
+            out.gauge(name, help, to_f64(value));
+        }
+    }
+}
+
+/// Counts the partitions of `map` that need attention.
+#[must_use]
+pub fn count_partitions(map: &ShardMap) -> ShardingStatus {
+    let mut status = ShardingStatus {
+        replication_factor: map.layout.replication_factor,
+        ..ShardingStatus::default()
+    };
+    for partition in PartitionId::user_partitions() {
+        let mut live = map.nodes.iter().filter(|(_, node)| node.is_up);
+        status.moving += usize::from(live.any(|(store, node)| {
+            node.present.contains(partition) != map.layout.is_owner(*store, partition)
+                || node.bootstrapping.contains(partition)
+        }));
+        let writable = map
+            .live_replicas(partition)
+            .filter(|(_, it)| it.condition.is_writable());
+        if map.live_replicas(partition).next().is_none() {
+            status.unreachable += 1;
+        } else if writable.count() < status.replication_factor.into() {
+            status.under_replicated += 1;
+        }
+    }
+    status
+}
+
+/// Says which partitions have too few copies, and what the operator can do. A member that is only
+/// down still has its copies.
+pub(crate) fn missing_copies(map: &ShardMap) -> Option<String> {
+    let copies = |partition: PartitionId| {
+        let owners = map
+            .layout
+            .owners(partition)
+            .filter_map(|it| map.nodes.get(&it.store));
+        map.live_replicas(partition).count() + owners.filter(|node| !node.is_up).count()
+    };
+    let required = usize::from(map.layout.replication_factor);
+    let lacking: PartitionSet = PartitionId::user_partitions()
+        .filter(|it| copies(*it) < required)
+        .collect();
+    let worst = lacking.iter().min_by_key(|it| copies(*it))?;
+    let mut owners = lacking.iter().flat_map(|it| map.layout.owners(it));
+    let advice = match owners.find(|it| !map.nodes.contains_key(&it.store)) {
+        _ if copies(worst) == 0 => {
+            "restore a backup, or run `grapevine cluster rebalance --accept-loss`".to_owned()
+        }
+        Some(removed) => format!(
+            "run `grapevine cluster rebalance`, or `grapevine cluster replace {} NEW`",
+            removed.name
+        ),
+        None => "`grapevine cluster layout` shows the progress of the copies".to_owned(),
+    };
+    Some(format!(
+        "{} partitions have fewer than {required} copies, such as partition {worst} on {}; {advice}",
+        lacking.len(),
+        map.describe_owners(worst)
+    ))
+}
