@@ -19,7 +19,7 @@ use std::{
 };
 
 use grapevine_config::NodeConfig;
-use grapevine_crdt::{CausalContext, Cell, FieldCell, FieldKey, Rank, Value};
+use grapevine_crdt::raw::{CausalContext, Cell, FieldCell, FieldKey, Rank, Value};
 use grapevine_node::Node;
 use grapevine_secret::{Secret, Secrets};
 use reqwest::Client;

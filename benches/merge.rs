@@ -6,7 +6,9 @@
 use std::hint::black_box;
 
 use criterion::{BatchSize, BenchmarkId, Criterion, criterion_group, criterion_main};
-use grapevine_crdt::{Dot, Entity, LwwMap, PnCounter, ReplicaId, Seq, Timestamp, VersionVector};
+use grapevine_crdt::raw::{
+    Dot, Entity, LwwMap, PnCounter, ReplicaId, Seq, Timestamp, VersionVector,
+};
 
 fn replica(number: u128) -> ReplicaId {
     ReplicaId::from_bytes(number.to_be_bytes())

@@ -89,7 +89,7 @@ async fn fill(store: &Store) {
 
 fn one_page(snapshot: &Snapshot, query: Option<&ContactQuery>, group: Option<&str>) -> usize {
     let mut count = 0;
-    let mut visit = |_: &EntityId, entity: &grapevine_crdt::Entity| {
+    let mut visit = |_: &EntityId, entity: &grapevine_crdt::raw::Entity| {
         if count == PAGE {
             return Ok::<_, StoreError>(VisitOutcome::Full);
         }

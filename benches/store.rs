@@ -9,7 +9,7 @@ use std::{
 
 use criterion::{BenchmarkId, Criterion, Throughput, criterion_group, criterion_main};
 use grapevine_contacts::SCHEMA;
-use grapevine_crdt::{CausalContext, Cell, FieldCell, FieldKey, Rank, Value};
+use grapevine_crdt::raw::{CausalContext, Cell, FieldCell, FieldKey, Rank, Value};
 use grapevine_model::{Collection, EntityId};
 use grapevine_store::{Edit, Store, StoreOptions};
 use grapevine_util::clock::SystemClock;

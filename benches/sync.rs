@@ -9,7 +9,7 @@ use std::{collections::VecDeque, hint::black_box, sync::Arc};
 
 use criterion::{BatchSize, BenchmarkId, Criterion, Throughput, criterion_group, criterion_main};
 use grapevine_contacts::SCHEMA;
-use grapevine_crdt::{FieldCell, LwwMap, ReplicaId, Timestamp};
+use grapevine_crdt::raw::{FieldCell, LwwMap, ReplicaId, Timestamp};
 use grapevine_model::{
     Collection, EntityId, Op, PartitionId, PartitionState, PartitionSummary, Root,
 };

@@ -17,7 +17,7 @@ use grapevine_config::NodeConfig;
 use grapevine_contacts::{
     CardFile, Contact, ContactDraft, WriteStamp, edits, read_contact, vcard::edit,
 };
-use grapevine_crdt::PnCounter;
+use grapevine_crdt::raw::PnCounter;
 use grapevine_model::{Collection, Direction, EntityId};
 use grapevine_node::Node;
 use grapevine_store::{Edit, Listing};

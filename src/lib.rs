@@ -1,52 +1,42 @@
 //! Grapevine: a gossip-based, eventually consistent CRDT store that accepts writes while the
-//! network is down.
+//! network is down. With this crate, your program is a [`Node`] itself.
 //!
-//! A program can be a node itself. This one joins a cluster through a seed, writes a contact and a
-//! counter, and watches the changes of all nodes. It opens no HTTP port.
+//! ```
+//! use grapevine::{Node, Record};
 //!
-//! ```no_run
-//! use grapevine::{EmbeddedNode, NodeConfig, api::ContactBody};
+//! #[derive(Debug, PartialEq, serde::Serialize, serde::Deserialize)]
+//! struct Tool { shelf: String, stock: i64 }
 //!
-//! # async fn example() -> Result<(), Box<dyn std::error::Error>> {
-//! let (name, data, peer) = ("kiosk".into(), "kiosk-data".into(), "127.0.0.1:0".parse()?);
-//! let seeds = vec!["127.0.0.1:7901".into()];
-//! let config = NodeConfig { name, data, peer, seeds, ..NodeConfig::default() };
-//! let node = EmbeddedNode::start(config).await?;
-//! let (store, mut changes) = (node.handle(), node.handle().watch().await?);
-//! store.put_contact("ada", ContactBody { name: Some("Ada".into()), ..Default::default() }).await?;
-//! store.increment("visits", 1).await?;
-//! while let Some(change) = changes.next().await? {
-//!     println!("{} {} has changed", change.collection, change.key);
-//! }
-//! # Ok(())
-//! # }
+//! # #[tokio::main] async fn main() -> Result<(), Box<dyn std::error::Error>> {
+//! let office = Node::temporary().await?;
+//! let mut changes = office.table::<Tool>("tools/").watch(None).await?;
+//!
+//! let kiosk = Node::builder("kiosk").temporary().seed(office.peer_addr()).start().await?;
+//! let saw = Tool { shelf: "A1".into(), stock: 10 };
+//! kiosk.table("tools/").put("saw", &saw).await?;
+//!
+//! let change = changes.next().await.ok_or("the office has stopped")??;
+//! assert_eq!(change.record, Some(Record::Whole(saw)));
+//! # Ok(()) }
 //! ```
 //!
-//! If the cluster has a secret, put it into [`NodeConfig::cluster_secrets`] with [`Secrets::read`].
-//! If the data is larger than the memory, make the runtime with [`runtime_builder`].
-//! To use a cluster over HTTP without being a node, take the crate `grapevine-client`.
+//! A node has all methods of the [`Client`] of the crate `grapevine-client`, with the same types and
+//! errors. So the same code works with a cluster over HTTP. `docs/embedding.md` is the guide.
 //!
 //! | feature | what it adds |
 //! |---|---|
-//! | `cli` (default) | the program `grapevine`, and `servers` |
-//! | `servers` | `Node`, which serves HTTP |
 //! | `contacts` (default) | the address book |
-//! | `carddav` (default) | the address book for phones, and `servers` |
-//! | `redis` (default) | the Redis protocol, and `servers` |
 //! | `lease` (default) | leases |
-//! | `web` (default) | the web page, and `servers` |
+//! | `carddav`, `web` (default) | the address book for phones, and the web page |
+//! | `cli`, `redis` (default) | the program `grapevine`, and its Redis protocol |
 //! | `otlp` | traces |
 //!
-//! With `default-features = false`, the build has no axum, clap, ICU, phonenumber or openraft. Such
-//! a node still stores and passes on all data of its cluster. [`NodeConfig::features`] turns
-//! features off at run time.
+//! With `default-features = false`, the build has no clap, ICU, phonenumber or openraft. Such a node
+//! still stores and passes on all data of its cluster.
 
-pub use grapevine_api as api;
-pub use grapevine_api::WriteConcern;
-pub use grapevine_config::{ConfigError, LinkKind, NodeConfig};
-pub use grapevine_model::{FeatureName, FeatureSet};
-#[cfg(feature = "servers")]
-pub use grapevine_node::Node;
-pub use grapevine_node::{EmbeddedNode, Handle, NodeCore, NodeError, Watcher, runtime_builder};
-pub use grapevine_secret::Secrets;
-pub use grapevine_service::ServiceError;
+mod builder;
+mod embedded;
+
+pub use builder::{NodeBuilder, new_secret};
+pub use embedded::{Node, SetupError};
+pub use grapevine_client::*;

@@ -1,64 +1,21 @@
-//! The CRDTs of Grapevine: pure code without I/O, async, a clock or randomness.
-//!
-//! A [`Dot`] names a write. A write consists of [`Cell`]s, the smallest things that merge. Cells
-//! are in the [`Field`]s of an [`Entity`], and the [`FieldKey`] selects one of four merge rules
-//! ([`MergeRule`]). Three typed views give an entity its meaning: [`LwwMap`] (contacts), [`OrMap`]
-//! (key-values, maps) and [`PnCounter`] (counters; a G-counter is one that is never decremented). A
-//! [`VersionVector`] says which writes a replica has received. [`Entity::delta`] returns exactly
-//! the cells that another replica lacks. A [`Fence`] binds an entity to a lease.
-//!
-//! Laws, each tested as a property:
-//! - Merging is commutative, associative and idempotent, in whatever order the cells arrive.
-//! - Merging the delta against a version vector gives the same result as merging the whole state.
-//! - A cell is merged as a whole or not at all.
-//!
-//! The caller passes in the time: [`HybridClock::tick`] takes `now`. This crate must not know about
-//! storage, the network, the collections or the encoding.
-//!
-//! Sources: Shapiro et al., "Conflict-free Replicated Data Types" (2011); Almeida, Shoker, Baquero,
-//! "Delta State Replicated Data Types" (2018); Kulkarni et al., "Logical Physical Clocks" (2014).
+#![doc = include_str!("../README.md")]
 
-mod cell;
-mod cell_index;
-mod context;
-mod dot;
-mod entity;
-mod entity_gc;
-mod fence;
-mod field;
-mod field_cell;
-mod hlc;
-mod legacy_counter;
+mod g_counter;
 mod lww_map;
-mod malformed;
-mod observation;
-mod offline_write;
-mod or_map;
+mod lww_register;
+mod or_set;
 mod pn_counter;
-mod raw_bytes;
-mod request_key;
-mod shared_fields;
-mod version_vector;
+pub mod raw;
+mod replica;
+mod state;
+mod traits;
+mod version;
 
-pub use cell::{Cell, Rank, Value};
-pub use context::CausalContext;
-pub use dot::{Dot, Origin, ReplicaId, Seq};
-pub use entity::Entity;
-pub use fence::{Fence, MAX_LEASE_BYTES};
-pub use field::MAX_WRITER_BYTES;
-pub use field::{Field, FieldKey, MergeRule};
-pub use field_cell::FieldCell;
-pub use hlc::{ClockError, HybridClock, Timestamp};
+pub use g_counter::GCounter;
 pub use lww_map::LwwMap;
-pub use malformed::Malformed;
-pub use observation::Observation;
-pub use offline_write::{FieldOutcome, OfflineWrite};
-pub use or_map::{
-    Deadline, Entry, GenerationId, LazyOrMap, LiveField, OrMap, OrMapWrite, Part, SharedLifetimes,
-};
-pub use pn_counter::{
-    Acceptance, CounterError, MAX_COUNT, MAX_DELETED_TALLIES, MAX_TALLIES, PnCounter, TallyCount,
-};
-pub use request_key::{Direction, KeyedCount, RequestKey};
-pub use shared_fields::LARGE_ENTITY_FIELDS;
-pub use version_vector::VersionVector;
+pub use lww_register::LwwRegister;
+pub use or_set::OrSet;
+pub use pn_counter::{OverflowError, PnCounter};
+pub use replica::Replica;
+pub use traits::Crdt;
+pub use version::Version;

@@ -7,7 +7,7 @@
 use core::fmt::{Debug, Write};
 
 use bincode::{config::standard, serde::decode_from_slice, serde::encode_to_vec};
-use grapevine_crdt::{
+use grapevine_crdt::raw::{
     CausalContext, Cell, Direction, Dot, Entity, Fence, Field, FieldCell, FieldKey, KeyedCount,
     MergeRule, Rank, ReplicaId, RequestKey, Seq, Timestamp, Value, VersionVector,
 };

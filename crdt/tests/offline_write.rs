@@ -1,7 +1,7 @@
 //! The rank of an offline edit must be above everything that its writer had seen, and not above the
 //! latest time allowed. An edit that arrives twice takes effect once.
 
-use grapevine_crdt::{
+use grapevine_crdt::raw::{
     CausalContext, Dot, Entity, FieldKey, FieldOutcome, LwwMap, OfflineWrite, Rank, ReplicaId, Seq,
     Timestamp, Value,
 };
@@ -75,7 +75,7 @@ proptest! {
             mark,
         };
         let dot = Dot::new(replica(9), Seq::new(1));
-        let stored: Vec<_> = entity.field(&field()).into_iter().flat_map(grapevine_crdt::Field::cells).collect();
+        let stored: Vec<_> = entity.field(&field()).into_iter().flat_map(grapevine_crdt::raw::Field::cells).collect();
         let (cell, beaten_by) = match edit.decide(field(), bytes("mine"), dot) {
             FieldOutcome::Written(cell) => (cell, None),
             FieldOutcome::Beaten(cell, winner) => (cell, Some(winner)),

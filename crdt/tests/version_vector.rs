@@ -6,7 +6,7 @@ use std::{
 };
 
 use bincode::{config::standard, serde::decode_from_slice, serde::encode_to_vec};
-use grapevine_crdt::{ReplicaId, Seq, VersionVector};
+use grapevine_crdt::raw::{ReplicaId, Seq, VersionVector};
 use proptest::{collection::vec, prelude::*};
 
 type Plain = BTreeMap<ReplicaId, Seq>;

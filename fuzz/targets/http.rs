@@ -16,7 +16,7 @@ use axum::{
 use grapevine_carddav::CardDav;
 use grapevine_cluster::{ClusterView, ForgetError, Health, MemberStatus, NodeStatus};
 use grapevine_contacts::{Contacts, SCHEMA, SortLocale};
-use grapevine_crdt::ReplicaId;
+use grapevine_crdt::raw::ReplicaId;
 use grapevine_http::{HttpLimits, HttpState, router};
 use grapevine_model::Root;
 use grapevine_service::{Service, ServiceOptions};

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use grapevine_cluster::transport::{Connection, Link, LinkConfig};
 use grapevine_contacts::SCHEMA;
-use grapevine_crdt::{ReplicaId, Timestamp};
+use grapevine_crdt::raw::{ReplicaId, Timestamp};
 use grapevine_model::{PartitionId, PartitionState, PartitionSummary, Root};
 use grapevine_store::{MemoryRows, State, WriteBatch};
 use grapevine_sync::{

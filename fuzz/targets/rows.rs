@@ -1,6 +1,6 @@
 //! The data on disk: rows of entities, groups of the write-ahead log, and their parts.
 
-use grapevine_crdt::{Entity, VersionVector};
+use grapevine_crdt::raw::{Entity, VersionVector};
 use grapevine_model::{Collection, CommitRecord, EntityCells, EntityId};
 use grapevine_store::{CommitGroup, MemoryRows, Table, entity_hash, read_entity};
 use grapevine_util::codec;

@@ -1,7 +1,7 @@
 //! A vCard file. Each card is imported into a new contact.
 
 use grapevine_contacts::{Card, CardFile, WriteStamp, read_contact, vcard::edit::import_alone};
-use grapevine_crdt::{Dot, Entity, ReplicaId, Seq, Timestamp};
+use grapevine_crdt::raw::{Dot, Entity, ReplicaId, Seq, Timestamp};
 
 const MAX_CARDS: usize = 100;
 

@@ -218,6 +218,7 @@ pub(super) async fn save_verified(
     let written = write(&mut file, &bar).await;
     bar.finish_and_clear();
     written?;
+    file.sync_all().await.with_context(cannot_write)?;
     let verified = verify(partial.path()).await?;
     partial.persist(output).with_context(cannot_write)?;
     Ok(verified)

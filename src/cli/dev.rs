@@ -301,13 +301,13 @@ async fn shard(node: &Node, copies: u8) -> anyhow::Result<()> {
     };
     let (handle, deadline) = (node.handle(), Instant::now() + JOIN_WAIT);
     // The last links between the nodes may still be opening.
-    while let Err(error) = handle.rebalance(&body).await {
+    while let Err(error) = handle.cluster().rebalance(&body).await {
         if Instant::now() >= deadline {
             return Err(error.into());
         }
         sleep(JOIN_POLL_INTERVAL).await;
     }
-    while !handle.layout().await?.settled && Instant::now() < deadline {
+    while !handle.cluster().layout().await?.settled && Instant::now() < deadline {
         sleep(JOIN_POLL_INTERVAL).await;
     }
     Ok(())

@@ -88,7 +88,7 @@ async fn write(client: &Client, out: impl Write) -> anyhow::Result<Counts> {
         bar,
     };
     let status = client.cluster().status().await?;
-    let at = grapevine_crdt::Timestamp::from_unix_ms(SystemClock.unix_ms());
+    let at = grapevine_crdt::raw::Timestamp::from_unix_ms(SystemClock.unix_ms());
     dumper.line(&json!({
         "grapevine_dump": DUMP_VERSION,
         "id": Uuid::now_v7().to_string(),

@@ -119,7 +119,7 @@ impl Topic {
                 .await?;
             }
             Action::Follow { topic, since } => {
-                let mut feed = topics.follow(&topic, since.as_deref());
+                let mut feed = topics.follow(&topic, since.as_deref()).await?;
                 loop {
                     let message: Message = following::next(&mut feed).await?;
                     output.emit(&message, |message| {

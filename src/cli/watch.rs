@@ -54,7 +54,9 @@ impl Watch {
         let client = self.nodes.client()?;
         let mut output = self.nodes.output();
         let collection = self.collection.map(CollectionArg::name);
-        let mut feed = client.topics().watch(collection, self.prefix.as_deref());
+        let mut feed = client
+            .watch(collection, self.prefix.as_deref(), None)
+            .await?;
         loop {
             let change: Change = following::next(&mut feed).await?;
             output.emit(&change, |change| {

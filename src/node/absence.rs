@@ -12,7 +12,7 @@ use std::{
     time::Duration,
 };
 
-use grapevine_crdt::ReplicaId;
+use grapevine_crdt::raw::ReplicaId;
 use grapevine_sync::engine::BundleLiveness;
 use uuid::Uuid;
 

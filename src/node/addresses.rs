@@ -42,7 +42,6 @@ impl PeerAddresses {
 
 /// All sockets and addresses of a node.
 #[derive(Debug)]
-#[cfg(feature = "servers")]
 pub(super) struct Addresses {
     pub(super) peers: PeerAddresses,
     /// The HTTP listener.
@@ -55,7 +54,6 @@ pub(super) struct Addresses {
     pub(super) redis_addr: Option<SocketAddr>,
 }
 
-#[cfg(feature = "servers")]
 impl Addresses {
     /// Binds the addresses of `config`.
     pub(super) async fn bind(config: &NodeConfig) -> Result<Self, NodeError> {
@@ -130,7 +128,6 @@ async fn bind_peer(address: SocketAddr) -> io::Result<(TcpListener, UdpSocket)> 
     }
 }
 
-#[cfg(feature = "servers")]
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -15,6 +15,9 @@ pub enum NodeError {
     /// A setting is invalid.
     #[error("{0}")]
     Config(#[from] ConfigError),
+    /// The file of the cluster secret cannot be used.
+    #[error("{0}")]
+    SecretFile(#[from] grapevine_secret::SecretFileError),
     /// Another process uses an address.
     #[error(
         "the address {address} for {what} is in use; stop the process that uses it, or choose another address with the setting `{what}`"
@@ -47,7 +50,6 @@ pub enum NodeError {
     DataInUse(PathBuf),
     /// The certificate and key of the settings cannot be used.
     #[error("{0}")]
-    #[cfg(feature = "servers")]
     Tls(#[from] grapevine_server::TlsError),
     /// There are access tokens, but any node may join without a secret.
     #[error(

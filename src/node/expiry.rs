@@ -23,7 +23,7 @@ use std::{
 
 use grapevine_cluster::ClusterView;
 use grapevine_config::NodeConfig;
-use grapevine_crdt::{Dot, FieldCell, OrMap, PnCounter, VersionVector};
+use grapevine_crdt::raw::{Dot, FieldCell, OrMap, PnCounter, VersionVector};
 use grapevine_model::{Collection, ExpiryRow, PartitionId, set::SetKey};
 use grapevine_service::SetCleanUp;
 use grapevine_store::{Edit, Rows as _, Store, StoreError, Table, WriteError};

@@ -1,6 +1,6 @@
 //! A node: this crate connects the store, sync, the cluster and the servers for clients.
 //!
-//! A `Node` serves clients, and an [`EmbeddedNode`] does not. Both have a [`Handle`].
+//! A [`Node`] serves clients over the network, and a [`NodeCore`] only through its handle.
 //!
 //! A node binds every address before it opens the store, so a port that is in use is reported at
 //! once. It waits for no other node.
@@ -26,7 +26,6 @@ mod advertiser;
 mod catching_up;
 mod census;
 mod checkpoints;
-mod embedded;
 mod error;
 mod expiry;
 mod features;
@@ -42,7 +41,6 @@ mod retention;
 mod running;
 mod secret_file;
 mod seed_check;
-#[cfg(feature = "servers")]
 mod servers;
 mod takeover;
 mod tcp_fallback;
@@ -50,11 +48,8 @@ mod trimming;
 mod view;
 mod worker;
 
-pub use embedded::EmbeddedNode;
 pub use error::NodeError;
 pub use features::{BUILT_FEATURES, schema};
 pub use grapevine_store::runtime_builder;
-pub use handle::{Handle, Watcher};
 pub use running::NodeCore;
-#[cfg(feature = "servers")]
 pub use servers::Node;

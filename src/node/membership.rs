@@ -13,7 +13,7 @@ use grapevine_cluster::{
     MemberListError, MemberListSnapshot,
     driver::{Driver, MemberListRead},
 };
-use grapevine_crdt::{ReplicaId, VersionVector};
+use grapevine_crdt::raw::{ReplicaId, VersionVector};
 use grapevine_model::{PartitionId, Root, root_term};
 use grapevine_secret::Keyring;
 use grapevine_store::{Store, StoreError};
@@ -64,7 +64,7 @@ pub(super) struct KnownMembers {
 pub(super) struct Membership {
     pub(super) ourselves: Member,
     pub(super) replica: ReplicaId,
-    pub(super) seeds: Vec<String>,
+    pub(super) seeds: watch::Receiver<Vec<String>>,
     pub(super) keyring: Keyring,
     pub(super) store: Store,
     pub(super) member_list: MemberList,
@@ -106,6 +106,7 @@ impl Membership {
                     () = stopping.cancelled() => return,
                     _ = commits.changed() => {}
                     _ = links.changed() => {}
+                    Ok(()) = self.seeds.changed() => {}
                     () = sleep(IDLE_ROUND_PERIOD) => {}
                 }
             }
@@ -131,7 +132,7 @@ impl Membership {
 
     fn is_alone(&self) -> bool {
         let known = self.known.borrow();
-        self.seeds.is_empty() && known.incarnations.iter().eq([&self.replica])
+        self.seeds.borrow().is_empty() && known.incarnations.iter().eq([&self.replica])
     }
 
     async fn round(
@@ -181,7 +182,7 @@ impl Membership {
                 members: Arc::new(known.incarnations.clone()),
                 evicted: Arc::new(evicted(&known.evictions)),
                 read,
-                alone: self.seeds.is_empty(),
+                alone: self.seeds.borrow().is_empty(),
             };
             self.driver.set_member_list(member_list).await;
             if may_write {
@@ -253,8 +254,8 @@ impl Membership {
             let is_valid = (1..=MAX_ADDRESS_BYTES).contains(&address.len());
             is_valid && !is_ours && !metered.contains(*address)
         };
-        let seeds = self.seeds.iter();
-        let seeds = seeds.filter(|seed| ours.metered || is_dialled(seed));
+        let seeds = self.seeds.borrow().clone();
+        let seeds = seeds.iter().filter(|seed| ours.metered || is_dialled(seed));
         let member_list = known.member_list.values().map(|member| &member.peer);
         let gossip = known.gossip.iter().map(|peer| &peer.peer);
         let members = member_list.chain(gossip).filter(is_dialled);

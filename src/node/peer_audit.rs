@@ -14,7 +14,7 @@ use std::{
 
 use grapevine_cluster::Member;
 use grapevine_config::{AuditLog, NodeConfig};
-use grapevine_crdt::{Entity, ReplicaId};
+use grapevine_crdt::raw::{Entity, ReplicaId};
 use grapevine_model::{Collection, EntityId, Grant, GrantId, PartitionId, TokenEpoch};
 use grapevine_store::{Listing, PartitionState, Snapshot, Store, StoreError};
 use grapevine_util::codec;

@@ -8,7 +8,7 @@ use grapevine_cluster::{
     transport::{LinkConfig, TcpConnector, TcpTransport},
 };
 use grapevine_config::{LinkKind, NodeConfig};
-use grapevine_crdt::ReplicaId;
+use grapevine_crdt::raw::ReplicaId;
 use grapevine_secret::Keyring;
 use grapevine_store::Store;
 use grapevine_sync::engine::EngineConfig;
@@ -37,6 +37,7 @@ use super::{
 pub(super) struct Peering {
     /// How the node introduced itself at its start.
     pub(super) local: LocalPeer,
+    pub(super) seeds: watch::Sender<Vec<String>>,
     pub(super) keyring: Keyring,
     pub(super) member_list: MemberList,
     pub(super) driver: Driver,
@@ -84,10 +85,11 @@ impl Peering {
         let secrets = SecretFile::watch(config, keys, &stopping);
         let (known_sender, known) = watch::channel(Arc::new(KnownMembers::default()));
         let leaving = LeaveState::default();
+        let seeds = watch::Sender::new(config.seeds.clone());
         let membership = Membership {
             ourselves: member,
             replica,
-            seeds: config.seeds.clone(),
+            seeds: seeds.subscribe(),
             keyring: keyring.clone(),
             store: store.clone(),
             member_list: member_list.clone(),
@@ -104,6 +106,7 @@ impl Peering {
         };
         let peering = Self {
             local,
+            seeds,
             keyring,
             member_list,
             driver,

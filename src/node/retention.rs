@@ -16,7 +16,7 @@ use std::{
 };
 
 use grapevine_cluster::ClusterView;
-use grapevine_crdt::{LwwMap, Timestamp};
+use grapevine_crdt::raw::{LwwMap, Timestamp};
 use grapevine_model::{
     Collection, EntityId, ExpiryRow, MessageDraft, MessageId, PartitionId, PostRecord, Retention,
     Topic, TopicEntity, read_topic_key,
@@ -284,7 +284,7 @@ pub(super) async fn remove(store: &Store, ids: &[EntityId]) -> Result<(), StoreE
 
 #[cfg(test)]
 mod tests {
-    use grapevine_crdt::ReplicaId;
+    use grapevine_crdt::raw::ReplicaId;
     use std::convert::Infallible;
 
     use grapevine_store::StoreOptions;

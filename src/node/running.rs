@@ -2,7 +2,7 @@
 
 use std::{
     net::SocketAddr,
-    sync::Arc,
+    sync::{Arc, OnceLock},
     time::{Duration, Instant},
 };
 
@@ -10,12 +10,17 @@ use grapevine_cluster::{
     ClusterView, GossipTotals, cluster_of_copy, driver::DriverTotals, expect_cluster, found_cluster,
 };
 use grapevine_config::NodeConfig;
-use grapevine_model::Condition;
+use grapevine_http::InProcessApi;
+use grapevine_model::{ClusterMark, Condition};
+use grapevine_secret::Secrets;
 use grapevine_service::{Checkpoints, Hints, Service, ServiceOptions, access::Grants};
 use grapevine_store::{HistoryLimits, Store, StoreError, StoreOptions};
-use grapevine_util::clock::WallClock;
+use grapevine_util::{
+    clock::{SystemClock, WallClock},
+    future::BoxFuture,
+};
 use tokio::{
-    sync::Mutex,
+    sync::{Mutex, watch},
     task::{JoinHandle, spawn_blocking},
 };
 
@@ -45,7 +50,9 @@ const STOP_NOTICE: Duration = Duration::from_millis(100);
 
 /// The parts that every running node has, whether it serves clients or is embedded.
 pub struct NodeCore {
-    name: String,
+    pub(super) config: NodeConfig,
+    /// The API behind the handles.
+    pub(super) api: OnceLock<Arc<InProcessApi>>,
     peer_addr: SocketAddr,
     store: Store,
     peering: Peering,
@@ -61,8 +68,26 @@ pub struct NodeCore {
 }
 
 impl NodeCore {
+    /// Starts a node that binds only the address `peer`.
+    #[must_use]
+    pub fn start_without_servers(
+        mut config: NodeConfig,
+    ) -> BoxFuture<'static, Result<Self, NodeError>> {
+        Box::pin(async move {
+            prepare(&mut config)?;
+            let addresses = PeerAddresses::bind(&config).await?;
+            Self::start(&config, addresses, None, Arc::new(SystemClock)).await
+        })
+    }
+
+    /// Returns the seeds, which can change while the node runs.
+    #[must_use]
+    pub fn seeds(&self) -> watch::Sender<Vec<String>> {
+        self.peering.seeds.clone()
+    }
+
     /// Opens the store and starts everything above it. `http` is the address on which the node serves
-    /// HTTP, if it does. `config` has passed [`features::select`].
+    /// HTTP, if it does. `config` has passed [`prepare`].
     pub(super) async fn start(
         config: &NodeConfig,
         addresses: PeerAddresses,
@@ -87,7 +112,7 @@ impl NodeCore {
     /// The name of the node.
     #[must_use]
     pub fn name(&self) -> &str {
-        &self.name
+        &self.config.name
     }
 
     /// The address on which it listens for peers. A metered node does not listen there.
@@ -140,7 +165,7 @@ impl NodeCore {
 
     /// Stops the node: listeners end, sync sends the committed writes, and the store
     /// closes its files.
-    pub(super) async fn shutdown(self) {
+    pub async fn shutdown(self) {
         self.announce_stop();
         if self.service.is_sharded() {
             tokio::time::sleep(STOP_NOTICE).await;
@@ -176,6 +201,7 @@ impl NodeCore {
         store: Store,
         clock: Arc<dyn WallClock>,
     ) -> Result<Self, NodeError> {
+        let is_new = store.snapshot().state().cluster_mark() != ClusterMark::Founded;
         let is_founder = config.seeds.is_empty() || config.new_cluster;
         if is_founder {
             found_cluster(&store).await?;
@@ -207,7 +233,7 @@ impl NodeCore {
             features: features.metrics(),
         };
         let (census, expiry_metrics) = (Arc::clone(&metrics.census), Arc::clone(&metrics.expiry));
-        let takeover = Takeover::new(config.weight);
+        let takeover = Takeover::new(config.weight, is_new && !config.new_cluster);
         let cluster: Arc<dyn ClusterView> = Arc::new(NodeView {
             takeover: Arc::clone(&takeover),
             local: peering.local.clone(),
@@ -259,7 +285,8 @@ impl NodeCore {
         workers.extend(peering.audit.clone().map(WorkerHandle::start));
         let calls = Arc::clone(&service).serve_calls(features.calls.clone(), stopping.clone());
         Ok(Self {
-            name: config.name.clone(),
+            config: config.clone(),
+            api: OnceLock::new(),
             peer_addr,
             store,
             peering,
@@ -276,10 +303,23 @@ impl NodeCore {
 impl std::fmt::Debug for NodeCore {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.debug_struct("Node")
-            .field("name", &self.name)
+            .field("name", &self.config.name)
             .field("peer_addr", &self.peer_addr)
             .finish_non_exhaustive()
     }
+}
+
+/// Reads the cluster secrets unless `config` has them, checks the settings, and chooses the features.
+pub(super) fn prepare(config: &mut NodeConfig) -> Result<(), NodeError> {
+    if let Some(path) = config
+        .cluster_secret_file
+        .as_ref()
+        .filter(|_| config.cluster_secrets.is_empty())
+    {
+        config.cluster_secrets = Secrets::read(path)?;
+    }
+    config.validate()?;
+    Ok(features::select(config)?)
 }
 
 /// Starts the workers that trim conflicts, apply the limits of topics, and count entities.

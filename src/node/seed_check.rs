@@ -7,7 +7,7 @@ use std::{collections::BTreeSet, net::SocketAddr, time::Duration};
 use futures_util::future::join_all;
 use grapevine_cluster::{MemberList, driver::Driver, found_with_seeds};
 use grapevine_config::NodeConfig;
-use grapevine_crdt::ReplicaId;
+use grapevine_crdt::raw::ReplicaId;
 use grapevine_store::{Store, StoreError};
 use tokio::{
     net::lookup_host,

@@ -4,7 +4,6 @@ use std::{net::SocketAddr, ops::Deref, sync::Arc};
 
 use grapevine_config::NodeConfig;
 use grapevine_http as http;
-use grapevine_http::{HttpLimits, HttpState};
 use grapevine_server::{Tls, TlsError, max_connections};
 use grapevine_util::{
     clock::{SystemClock, WallClock},
@@ -13,7 +12,7 @@ use grapevine_util::{
 use tokio::{net::TcpListener, task::JoinHandle};
 use tokio_util::sync::CancellationToken;
 
-use super::{NodeCore, NodeError, addresses::Addresses, features};
+use super::{NodeCore, NodeError, addresses::Addresses, running::prepare};
 
 /// A running node that serves clients. Stop it with [`Self::shutdown`].
 #[derive(Debug)]
@@ -42,8 +41,7 @@ impl Node {
         mut config: NodeConfig,
         clock: Arc<dyn WallClock>,
     ) -> Result<Self, NodeError> {
-        config.validate()?;
-        features::select(&mut config)?;
+        prepare(&mut config)?;
         // A listener is never idle, so listeners must not get all connections.
         config.max_listeners = config.max_listeners.min(max_connections() * 15 / 16);
         let tls = tls(&config)?;
@@ -127,19 +125,16 @@ impl Servers {
         core: &NodeCore,
         tls: Option<Arc<Tls>>,
     ) -> Self {
-        let service = &core.service;
         let stopping = CancellationToken::new();
         let mut running = Vec::new();
         if let Some(listener) = redis {
             let (tls, stopping) = (tls.clone(), stopping.clone());
             running.extend(core.features.serve_redis(listener, &config, tls, stopping));
         }
-        let routes = features::routes(&config, service, &core.features);
-        let state = HttpState::new(Arc::clone(service), HttpLimits::from(&config))
-            .without(features::missing_features(config.features))
+        let (state, routes) = core.http_parts();
+        let state = state
             .allowing(config.cors_origins)
-            .trusting(config.trusted_proxies)
-            .spooling_in(config.data);
+            .trusting(config.trusted_proxies);
         let state = match tls {
             Some(tls) => state.with_tls(tls),
             None => state,

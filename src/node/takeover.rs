@@ -16,17 +16,21 @@ use grapevine_api::{RebalanceBody, Replacement};
 use grapevine_cluster::ShardMap;
 use grapevine_model::{PartitionId, PartitionSet};
 use grapevine_service::Service;
-use tokio::time::sleep;
+use tokio::time::{Instant, sleep};
 
 /// The pause after a refused takeover doubles from the first value to the second.
 const MIN_RETRY_DELAY: Duration = Duration::from_millis(500);
 const MAX_RETRY_DELAY: Duration = Duration::from_secs(30);
+/// Members dial the address of a lost member at least once in this time.
+const REDIAL_TIME: Duration = Duration::from_secs(7);
 
 /// The progress of this node towards having its partitions.
 #[derive(Debug)]
 pub(super) struct Takeover {
     /// False for a node of weight 0, which takes nothing over.
     can_own: bool,
+    /// When the node started, if its disk was empty and the operator has not asked for a new cluster.
+    empty_start: Option<Instant>,
     progress: Mutex<Progress>,
 }
 
@@ -39,9 +43,10 @@ struct Progress {
 }
 
 impl Takeover {
-    pub(super) fn new(weight: u16) -> Arc<Self> {
+    pub(super) fn new(weight: u16, may_replace: bool) -> Arc<Self> {
         Arc::new(Self {
             can_own: weight > 0,
+            empty_start: may_replace.then(Instant::now),
             progress: Mutex::default(),
         })
     }
@@ -81,6 +86,14 @@ impl Takeover {
         progress.was_complete = is_owner && (progress.was_complete || missing(map).is_empty());
         let predecessor = map.predecessor().filter(|_| self.can_own)?;
         (!map.nodes.contains_key(&predecessor.store)).then(|| predecessor.name.clone())
+    }
+
+    /// Returns why a node that knows no other member is not ready. Without seeds, it learns only
+    /// from a call of the others that it has the address of a lost member.
+    pub(super) fn awaited_members(&self) -> Option<String> {
+        let reason = "this node is new, and waits a few seconds to learn whether it replaces a \
+                      member; --new-cluster skips that";
+        (self.empty_start?.elapsed() < REDIAL_TIME).then(|| reason.to_owned())
     }
 
     /// Returns why this node is not ready.

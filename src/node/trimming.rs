@@ -8,7 +8,7 @@
 use std::{ops::ControlFlow, sync::Arc, time::Duration};
 
 use grapevine_cluster::ClusterView;
-use grapevine_crdt::{Dot, Entity, FieldCell, OrMap, Seq, Timestamp};
+use grapevine_crdt::raw::{Dot, Entity, FieldCell, OrMap, Seq, Timestamp};
 use grapevine_model::{Collection, EntityId, generations};
 use grapevine_store::{Store, StoreError};
 use grapevine_util::clock::WallClock;
@@ -128,7 +128,7 @@ impl TrimWorker {
 
 #[cfg(test)]
 mod tests {
-    use grapevine_crdt::{CausalContext, LwwMap, ReplicaId};
+    use grapevine_crdt::raw::{CausalContext, LwwMap, ReplicaId};
     use grapevine_model::{Claim, EntityCells, FeatureSet, MAX_CONFLICTS_PER_FIELD, Op, Schema};
     use grapevine_store::StoreOptions;
     use grapevine_util::clock::SystemClock;

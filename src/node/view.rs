@@ -11,7 +11,7 @@ use grapevine_cluster::{
     MemberStatus, NodeStatus, RefusedStatus, Route, TransferStatus,
     driver::{Driver, LocalPeer, PeerReport},
 };
-use grapevine_crdt::ReplicaId;
+use grapevine_crdt::raw::ReplicaId;
 use grapevine_model::{FeatureSet, Root};
 use grapevine_store::Store;
 use grapevine_telemetry::metrics::Exposition;
@@ -150,8 +150,11 @@ impl ClusterView for NodeView {
     }
 
     fn missing_partitions(&self) -> Option<String> {
-        let map = self.driver.shards().borrow().clone()?;
-        self.takeover.missing_partitions(&map)
+        let is_alone = self.known.borrow().incarnations.len() <= 1;
+        match self.driver.shards().borrow().as_deref() {
+            Some(map) => self.takeover.missing_partitions(map),
+            None => self.takeover.awaited_members().filter(|_| is_alone),
+        }
     }
 
     fn partition_bytes(&self) -> Vec<u64> {

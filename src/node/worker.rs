@@ -4,7 +4,7 @@
 use std::{convert::Infallible, sync::Arc};
 
 use grapevine_cluster::{ClusterView, ShardMap};
-use grapevine_crdt::{FieldCell, ReplicaId};
+use grapevine_crdt::raw::{FieldCell, ReplicaId};
 use grapevine_model::{EntityId, FeatureName, PartitionId, short_hash};
 pub(super) use grapevine_service::worker::{Worker, blocking};
 use grapevine_store::{Edit, Store, StoreError, WriteError};
@@ -142,7 +142,7 @@ pub(super) mod tests {
     use std::{collections::BTreeSet, sync::Mutex, time::Duration};
 
     use grapevine_cluster::{ForgetError, Health, MemberStatus, NodeStatus, ShardNode};
-    use grapevine_crdt::{Dot, Seq, Timestamp};
+    use grapevine_crdt::raw::{Dot, Seq, Timestamp};
     use grapevine_model::{FeatureSet, Layout, LayoutId, LayoutMember, PartitionSet, Root};
 
     use super::*;

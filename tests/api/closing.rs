@@ -2,7 +2,7 @@
 
 use std::time::{Duration, Instant};
 
-use grapevine_crdt::{Dot, ReplicaId, Seq};
+use grapevine_crdt::raw::{Dot, ReplicaId, Seq};
 use grapevine_model::{Collection, EntityId, SessionToken};
 
 use crate::{

@@ -4,7 +4,7 @@ use grapevine_cluster::{
     Alarms, BlockCause, BlockedBy, Divergence, GcProgress, Health, MemberStatus, Route,
     TransferStatus,
 };
-use grapevine_crdt::ReplicaId;
+use grapevine_crdt::raw::ReplicaId;
 use grapevine_model::{FeatureSet, PartitionId};
 use serde_json::json;
 

@@ -1,4 +1,4 @@
-use grapevine_crdt::{Dot, Entity, PnCounter, ReplicaId, Seq, Timestamp};
+use grapevine_crdt::raw::{Dot, Entity, PnCounter, ReplicaId, Seq, Timestamp};
 use grapevine_model::{Collection, EntityId};
 use serde_json::{Value, json};
 

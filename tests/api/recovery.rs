@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use grapevine_crdt::{Entity, Fence};
+use grapevine_crdt::raw::{Entity, Fence};
 use grapevine_model::{Collection, EntityId, kv};
 use serde_json::{Value, json};
 

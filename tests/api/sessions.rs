@@ -1,6 +1,6 @@
 use std::{sync::atomic::Ordering, time::Instant};
 
-use grapevine_crdt::{Dot, ReplicaId, Seq};
+use grapevine_crdt::raw::{Dot, ReplicaId, Seq};
 use grapevine_model::{Collection, EntityId, Moment, Origin, PartitionId, SessionToken};
 use reqwest::Response;
 use serde_json::json;

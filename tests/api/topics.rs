@@ -1,7 +1,7 @@
 //! Topics: messages are posted, listed in one order and removed, and a topic keeps a limited number
 //! of them.
 
-use grapevine_crdt::{FieldKey, LwwMap};
+use grapevine_crdt::raw::{FieldKey, LwwMap};
 use serde_json::{Value, json};
 
 use crate::support::{
@@ -344,7 +344,7 @@ async fn a_post_under_one_key_on_two_separated_nodes_is_listed_once() {
     // names.
     assert_eq!(bodies(&server, "/v1/topics/news/messages").await, ["one"]);
     let other = grapevine_model::PostRecord {
-        id: grapevine_model::MessageId::new(grapevine_crdt::Timestamp::from_unix_ms(1), 1),
+        id: grapevine_model::MessageId::new(grapevine_crdt::raw::Timestamp::from_unix_ms(1), 1),
         digest: [0; 16],
     };
     let renamed = store.write(record, move |edit| {

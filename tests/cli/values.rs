@@ -6,6 +6,7 @@ use std::{collections::BTreeMap, fs};
 
 use anyhow::{Context as _, Result};
 use base64::{Engine as _, engine::general_purpose::STANDARD};
+use grapevine_client::Condition;
 use grapevine_node::Node;
 use proptest::{
     collection::{btree_map, vec},
@@ -171,8 +172,11 @@ impl Sample {
         redis(node, &[b"PUBLISH", b"a/b", bytes]).await;
 
         let ([map, kv], handle) = (self.keys("embedded"), node.handle());
-        handle.patch_map(&map, object.clone()).await?;
-        handle.put(&kv, "application/json", bytes, None).await?;
+        handle.maps().patch(&map, object, &Condition::None).await?;
+        handle
+            .kv()
+            .put(&kv, "application/json", bytes.clone())
+            .await?;
 
         let ([map, kv], url) = (self.keys("cli"), url(node));
         text_of(&url, &["map", "put", &map, &fields.to_string()]);
@@ -192,9 +196,17 @@ impl Sample {
         for [map, kv] in WAYS.map(|way| self.keys(way)) {
             let stored = get(node, &format!("/v1/maps/{map}")).await?;
             assert_eq!(String::from_utf8(stored)?, json, "{map}");
-            assert_eq!(json!(handle.map(&map).await?).to_string(), json, "{map}");
+            assert_eq!(
+                json!(handle.maps().get(&map).await?.map(|it| it.value)).to_string(),
+                json,
+                "{map}"
+            );
             assert_eq!(get(node, &format!("/v1/kv/{kv}")).await?, *bytes, "{kv}");
-            assert_eq!(handle.get(&kv).await?.as_ref(), Some(bytes), "{kv}");
+            assert_eq!(
+                handle.kv().get(&kv).await?.context("no value")?.value.bytes,
+                *bytes,
+                "{kv}"
+            );
             assert_eq!(redis(node, &[b"GET", kv.as_bytes()]).await, reply, "{kv}");
         }
         let [map, _] = self.keys("http");
@@ -305,10 +317,16 @@ async fn json_that_would_change_is_refused_on_every_way_in() -> Result<()> {
     let response = request(&node, Method::PUT, "/v1/maps/m/fields/f", "1e400").await;
     expect(response, 400).await;
     let patch = Map::from_iter([("f".to_owned(), json!([{RESERVED: "1"}]))]);
-    assert!(node.handle().patch_map("m", patch).await.is_err());
+    assert!(
+        node.handle()
+            .maps()
+            .patch("m", &patch, &Condition::None)
+            .await
+            .is_err()
+    );
     let reply = redis(&node, &[b"HSET", b"m", RESERVED.as_bytes(), b"1"]).await;
     assert!(reply.contains("reserved name"), "{reply}");
-    assert_eq!(node.handle().map("m").await?, None);
+    assert_eq!(node.handle().maps().get("m").await?, None);
 
     for (name, value, field) in [
         ("encoding", "hex", "encoding"),

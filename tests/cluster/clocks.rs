@@ -211,7 +211,7 @@ async fn a_clock_jumps(offset_ms: i64) {
     clock.move_to(0);
     wait_until_writable(carol, "again").await;
     assert_eq!(get(carol.store(), "wrong"), None);
-    three.agree_again().await;
+    Box::pin(three.agree_again()).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -249,7 +249,7 @@ async fn a_clock_that_drifts_is_compared_again_and_again() {
     refused(ann, "carol").await;
     clock.move_to(0);
     wait_until_writable(carol, "again").await;
-    three.agree_again().await;
+    Box::pin(three.agree_again()).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -1,150 +1,170 @@
-//! A node inside a program is a full member of its cluster.
+//! A node inside a program: its start, its end, and its place in a cluster.
 
-use grapevine::{
-    EmbeddedNode, NodeError,
-    api::{ContactBody, MessageBody},
+mod histories;
+mod table;
+
+use std::{
+    fs,
+    net::TcpListener,
+    pin::pin,
+    sync::Arc,
+    task::{Context, Poll, Wake},
+    thread::{self, Thread},
+    time::Duration,
 };
-use serde_json::{Map, json};
+
+use anyhow::{Context as _, Result};
+use grapevine::{ClientError, Condition, ContactBody, Node, NodeBuilder, ProblemKind, new_secret};
+use serde_json::json;
 
 use crate::support::{
-    client::http_client,
-    nodes::{Site, secrets, start, url},
-    wait::{DEADLINE, eventually},
+    nodes::Site,
+    wait::{DEADLINE, cancel_at},
 };
 
-#[tokio::test(flavor = "multi_thread")]
-async fn an_embedded_node_shares_its_data_and_needs_no_port_and_no_access_token()
--> anyhow::Result<()> {
-    let site = Site::new();
-    let mut config = site.config("office", &[]);
-    config.cluster_secrets = secrets();
-    let office = start(config).await;
-    let token = http_client().post(url(&office) + "/v1/tokens");
-    token
-        .json(&json!({"name": "first", "role": "admin"}))
-        .send()
-        .await?
-        .error_for_status()?;
-    let mut config = site.config("kiosk", &[&office]);
-    // The port is in use, so the start would fail if the node bound it.
-    (config.http, config.cluster_secrets) = (office.http_addr(), secrets());
-    let kiosk = EmbeddedNode::start(config).await?;
-    let (here, there) = (kiosk.handle(), office.handle());
+fn builder(site: &Site, name: &str) -> NodeBuilder {
+    let config = site.config(name, &[]);
+    Node::builder(name)
+        .cluster(&config.cluster)
+        .data(config.data)
+}
 
-    let mut changes = there.watch().await?;
-    assert_eq!(here.increment("visits", -2).await?, -2);
-    let change = tokio::time::timeout(DEADLINE, changes.next()).await??;
-    assert_eq!(change.map(|it| it.key).as_deref(), Some("visits"));
-    assert_eq!(there.counter("visits").await?, -2);
-
-    let ada = ContactBody {
-        name: Some("Ada".to_owned()),
-        ..ContactBody::default()
-    };
-    let ada = here.put_contact("ada", ada).await?;
-    let fields = Map::from_iter([("theme".to_owned(), json!("dark"))]);
-    here.put("k", "text/plain", b"v", None).await?;
-    here.patch_map("k", fields.clone()).await?;
-    here.add_member("k", "bo").await?;
-    let read = async || {
-        anyhow::Ok((
-            there.contact("ada").await?,
-            there.get("k").await?,
-            there.map("k").await?,
-            there.has_member("k", "bo").await?,
-        ))
-    };
-    let written = (Some(ada), Some(b"v".to_vec()), Some(fields), true);
-    eventually("the writes", async || {
-        read().await.ok().filter(|it| *it == written)
-    })
-    .await;
-
-    there.delete_contact("ada").await?;
-    there.delete("k").await?;
-    there.delete_map("k").await?;
-    there.remove_member("k", "bo").await?;
-    assert_eq!(read().await?, (None, None, None, false));
-
-    let mut changes = here.watch().await?;
-    kiosk.shutdown().await;
-    while tokio::time::timeout(DEADLINE, changes.next())
-        .await??
-        .is_some()
-    {}
-    assert!(here.increment("visits", 1).await.is_err());
-    office.shutdown().await;
+/// Connects two nodes, and waits until each has the writes of the other.
+async fn connect(one: &Node, other: &Node) -> Result<()> {
+    one.add_seed(other.peer_addr())?;
+    for node in [one, other] {
+        assert!(node.wait_until_synced(DEADLINE).await);
+    }
     Ok(())
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn a_handle_lists_every_collection_page_by_page() -> anyhow::Result<()> {
-    let site = Site::new();
-    let node = EmbeddedNode::start(site.config("kiosk", &[])).await?;
-    let handle = node.handle();
-    let mut posted = Vec::new();
-    for key in ["a1", "b1"] {
-        handle.increment(key, -2).await?;
-        handle.put(key, "text/plain", b"v", None).await?;
-        handle
-            .patch_map(key, Map::from_iter([("f".into(), json!(1))]))
-            .await?;
-        handle.add_member(key, "bo").await?;
-        posted.push(handle.post("news", MessageBody::new("ada", key)).await?);
-    }
-    assert_eq!(
-        handle.counters("a", None).await?.items,
-        [("a1".to_owned(), -2)]
-    );
-    assert_eq!(handle.keys("b", None).await?.items, ["b1"]);
-    assert_eq!(handle.keys("", Some("a1".into())).await?.items, ["b1"]);
-    assert_eq!(handle.maps("b", None).await?.items[0].key, "b1");
-    assert_eq!(handle.sets("b", None).await?.items[0].key, "b1");
-    assert_eq!(handle.members("a1", None).await?.items, [b"bo"]);
-    assert_eq!(handle.messages("news", None).await?.items, posted);
+async fn visits(node: &Node) -> Result<i128> {
+    Ok(node.counters().get("visits").await?.value.value)
+}
 
-    let handle = &handle;
-    let puts = (0..1_001).map(|number| async move {
-        let name = Some(format!("Person {number:04}"));
-        let body = ContactBody {
-            name,
-            ..ContactBody::default()
-        };
-        handle.put_contact(&format!("p{number}"), body).await
-    });
-    let contacts = futures_util::future::try_join_all(puts).await?;
-    let first = handle.contacts("", None).await?;
-    assert_eq!(first.items, contacts[..1_000]);
-    let last = handle.contacts("", first.next).await?;
-    assert_eq!((&*last.items, last.next), (&contacts[1_000..], None));
-    assert_eq!(handle.contacts("0007", None).await?.items[0], contacts[7]);
-    node.shutdown().await;
+/// An executor that is not Tokio.
+fn block_on<F: Future>(future: F) -> F::Output {
+    struct Unpark(Thread);
+    impl Wake for Unpark {
+        fn wake(self: Arc<Self>) {
+            self.0.unpark();
+        }
+    }
+    let (mut future, waker) = (pin!(future), Arc::new(Unpark(thread::current())).into());
+    loop {
+        match future.as_mut().poll(&mut Context::from_waker(&waker)) {
+            Poll::Ready(output) => return output,
+            Poll::Pending => thread::park(),
+        }
+    }
+}
+
+#[test]
+fn a_node_does_what_http_does_on_any_executor_and_without_an_access_token() -> Result<()> {
+    block_on(async {
+        let (site, secret) = (Site::new(), new_secret());
+        let node = builder(&site, "office").secret(&secret).start().await?;
+        node.tokens().create_first().await?;
+        let mut changes = node.watch(Some("kv"), None, None).await?;
+        let kv = node.kv();
+        let create = || kv.put_for("k", "text/plain", "v", 600, &Condition::Absent);
+        create().await?;
+        assert!(
+            create()
+                .await
+                .is_err_and(|it| it.is(ProblemKind::PreconditionFailed))
+        );
+        assert!(changes.next().await.context("no change")??.local);
+        node.batch(&[
+            json!({"collection": "counters", "op": "increment", "key": "visits", "by": 2}),
+        ])
+        .await?;
+        node.topics().post("news", "ada", "hello").await?;
+        let ada: ContactBody = serde_json::from_value(json!({"name": "Ada"}))?;
+        let ada = node.contacts().create(&ada).await?;
+        node.leases().set_voters(&["office".into()], false).await?;
+        node.leases()
+            .elect("job", "me", DEADLINE)
+            .await?
+            .resign()
+            .await?;
+
+        let (mut bundle, file) = (Vec::new(), site.data("bundle"));
+        node.bundles().export(None, &mut bundle, drop).await?;
+        fs::write(&file, bundle)?;
+        assert!(!node.shutdown().await);
+        while changes.next().await.transpose()?.is_some() {}
+
+        let ship = builder(&site, "ship").secret(&secret).start().await?;
+        ship.bundles().import(&file).await?;
+        assert_eq!(visits(&ship).await?, 2);
+        assert_eq!(ship.contacts().list().take(2).await?, [ada]);
+        assert_eq!(ship.topics().messages("news", None).take(2).await?.len(), 1);
+        Ok(())
+    })
+}
+
+#[tokio::test]
+async fn a_node_does_not_start_with_a_wrong_setting() {
+    let site = Site::new();
+    for (builder, cause) in [
+        (builder(&site, "a").secret_file("mistyped"), "mistyped"),
+        (builder(&site, "a").secret(""), "secret"),
+        (builder(&site, "a").listen(([0; 4], 0).into()), "secret"),
+        (builder(&site, "a").cache_mib(1), "cache"),
+        (Node::builder("a"), "directory"),
+    ] {
+        let error = builder.start().await.expect_err(cause).to_string();
+        assert!(error.contains(cause), "{error}");
+    }
+}
+
+#[tokio::test]
+async fn a_node_is_small_and_frees_everything_wherever_its_start_or_shutdown_is_dropped()
+-> Result<()> {
+    let site = Site::new();
+    for point in 0.. {
+        drop(cancel_at(point, builder(&site, "kiosk").start()).await);
+        let node = builder(&site, "kiosk").start().await?;
+        let (client, address) = (node.client(), node.peer_addr());
+        let _unread = client.watch(None, None, None).await?;
+        let counter = client.counters().increment("visits", 1).await?;
+        assert_eq!(counter.value, i128::from(point) + 1);
+        let has_ended = cancel_at(point, node.shutdown()).await.is_some();
+
+        TcpListener::bind(address)?;
+        assert!(matches!(client.ping().await, Err(ClientError::Stopped)));
+        let _reopened = builder(&site, "kiosk").start().await?;
+        let sizes = fs::read_dir(site.data("kiosk"))?.map(|file| Ok(file?.metadata()?.len()));
+        let bytes = sizes.sum::<Result<u64>>()?;
+        assert!(bytes < 4 << 20, "{bytes}");
+        if has_ended {
+            break;
+        }
+    }
     Ok(())
 }
 
 #[tokio::test]
-async fn an_embedded_node_refuses_a_setting_that_is_out_of_range() {
+async fn a_node_is_synced_only_when_another_has_its_writes() -> Result<()> {
     let site = Site::new();
-    let mut config = site.config("kiosk", &[]);
-    config.cache_mib = 1;
-    assert!(matches!(
-        EmbeddedNode::start(config).await,
-        Err(NodeError::Config(_))
-    ));
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn convergence_waits_for_the_seed_at_the_first_start_and_at_later_ones() -> anyhow::Result<()>
-{
-    let site = Site::new();
-    let office = site.start("office", &[]).await;
+    let office = builder(&site, "office").start().await?;
+    let kiosk = builder(&site, "kiosk").seed(office.peer_addr());
     for starts in 1..=2 {
-        office.handle().increment("visits", 1).await?;
-        let kiosk = EmbeddedNode::start(site.config("kiosk", &[&office])).await?;
-        assert_eq!(kiosk.cluster().converged(DEADLINE).await, Ok(()));
-        assert_eq!(kiosk.handle().counter("visits").await?, starts);
-        kiosk.shutdown().await;
+        let kiosk = kiosk.clone().start().await?;
+        kiosk.counters().increment("visits", 1).await?;
+        assert!(kiosk.shutdown().await);
+        assert_eq!(visits(&office).await?, starts);
     }
-    office.shutdown().await;
+    office.counters().increment("visits", 1).await?;
+    assert!(!office.wait_until_synced(Duration::from_millis(100)).await);
+    assert!(office.add_seed("no port").is_err());
+
+    let kiosk = kiosk.start().await?;
+    assert!(kiosk.cluster().converged(DEADLINE).await?.converged);
+    assert_eq!(visits(&kiosk).await?, 3);
+    assert!(office.wait_until_synced(DEADLINE).await);
+    drop(kiosk);
+    assert!(office.is_synced().await);
     Ok(())
 }

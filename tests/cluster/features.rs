@@ -5,8 +5,10 @@
 
 use std::time::{Duration, Instant};
 
-use grapevine::{FeatureName, FeatureSet, Node, NodeConfig, NodeError, api::RebalanceBody};
-use grapevine_model::{Collection, EntityId};
+use grapevine_api::RebalanceBody;
+use grapevine_config::NodeConfig;
+use grapevine_model::{Collection, EntityId, FeatureName, FeatureSet};
+use grapevine_node::{Node, NodeError};
 use grapevine_util::clock::{SystemClock, WallClock as _};
 use reqwest::{Client, Method, RequestBuilder};
 use serde_json::{Value, json};
@@ -50,8 +52,13 @@ async fn put_contact(node: &Node, id: &str, name: &str) {
 
 /// Returns the ids of the contacts that a search finds.
 async fn search(node: &Node, text: &str) -> Vec<String> {
-    let page = node.handle().contacts(text, None).await;
-    let contacts = page.expect("the node searches").items;
+    let page = node
+        .handle()
+        .contacts()
+        .find(Some(text), None)
+        .take(1_000)
+        .await;
+    let contacts = page.expect("the node searches");
     contacts.into_iter().map(|contact| contact.id).collect()
 }
 
@@ -117,7 +124,7 @@ async fn a_node_refuses_the_requests_of_a_feature_that_it_lacks() {
         "contacts",
     )
     .await;
-    let error = node.handle().contact("ada").await;
+    let error = node.handle().contacts().get("ada").await;
     let error = error.expect_err("the handle has no contacts").to_string();
     assert!(error.contains("`contacts`"), "{error}");
 
@@ -292,7 +299,7 @@ async fn an_owner_needs_the_features_of_the_other_members() {
     let mut config = slim(site.config("slim", &[&full]));
     let gateway = start(config.clone()).await;
     all_equal(&[&full, &gateway]).await;
-    let error = full.handle().rebalance(&body).await;
+    let error = full.handle().cluster().rebalance(&body).await;
     let error = error.expect_err("the layout is refused").to_string();
     assert!(error.contains("slim cannot own partitions"), "{error}");
     gateway.shutdown().await;
@@ -300,7 +307,7 @@ async fn an_owner_needs_the_features_of_the_other_members() {
     config.weight = 0;
     let gateway = start(config).await;
     all_equal(&[&full, &gateway]).await;
-    let plan = full.handle().rebalance(&body).await;
+    let plan = full.handle().cluster().rebalance(&body).await;
     assert!(plan.expect("the layout is stored").applied);
     eventually("the layout on the gateway", async || {
         gateway.store().snapshot().state().layout().map(drop)

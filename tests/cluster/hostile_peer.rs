@@ -4,7 +4,7 @@
 use std::time::{Duration, Instant};
 
 use grapevine_cluster::transport::{Frame, Link, LinkConfig};
-use grapevine_crdt::{CausalContext, Seq, Timestamp};
+use grapevine_crdt::raw::{CausalContext, Seq, Timestamp};
 use grapevine_model::{CommitRecord, PARTITIONS, PartitionId, PartitionSummary, Root};
 use grapevine_secret::Keyring;
 use grapevine_sync::{MAX_FRAME_BYTES, Message, PROTOCOL_VERSION, PeerInfo};

@@ -11,7 +11,7 @@ use std::{sync::Arc, time::Instant};
 
 use exchange::{Side, Traffic, exchange_until_equal};
 use grapevine_contacts::SCHEMA;
-use grapevine_crdt::{FieldCell, LwwMap, ReplicaId, Seq, Timestamp, VersionVector};
+use grapevine_crdt::raw::{FieldCell, LwwMap, ReplicaId, Seq, Timestamp, VersionVector};
 use grapevine_model::{Claim, Collection, EntityId, Frontier, Op, PartitionId, PartitionState};
 use grapevine_store::{Edit, MemoryRows, State, Store, StoreOptions, WriteBatch};
 use grapevine_util::clock::SystemClock;

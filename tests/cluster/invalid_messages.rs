@@ -3,7 +3,7 @@
 //! changes the data.
 
 use grapevine_cluster::transport::PREFACE_BYTES;
-use grapevine_crdt::{
+use grapevine_crdt::raw::{
     CausalContext, Cell, Dot, FieldCell, FieldKey, Rank, ReplicaId, Seq, Timestamp, Value,
     VersionVector,
 };

@@ -6,7 +6,7 @@ use std::{
 };
 
 use grapevine_config::NodeConfig;
-use grapevine_crdt::LwwMap;
+use grapevine_crdt::raw::LwwMap;
 use grapevine_model::{Collection, EntityId};
 use grapevine_node::{Node, NodeError};
 use grapevine_secret::{Secret, Secrets};

@@ -5,7 +5,7 @@ pub(crate) mod client;
 
 use std::{convert::Infallible, time::Duration};
 
-use grapevine_crdt::VersionVector;
+use grapevine_crdt::raw::VersionVector;
 use grapevine_model::{Claim, Collection, EntityId, Op, PartitionId};
 use grapevine_store::DeltaBudget;
 use grapevine_util::clock::WallClock;
@@ -39,8 +39,8 @@ async fn expire(cluster: &ManualCluster, key: &str) {
     let removal = cluster.nodes[0]
         .store
         .write(id(Collection::Kv, key), move |edit| {
-            let cells =
-                grapevine_crdt::OrMap::new(edit.entity).remove_expired(now_ms, edit.dot, edit.time);
+            let cells = grapevine_crdt::raw::OrMap::new(edit.entity)
+                .remove_expired(now_ms, edit.dot, edit.time);
             Ok::<_, Infallible>((cells, ()))
         });
     removal.await.expect("the store writes");

@@ -12,7 +12,7 @@ use grapevine_cluster::{
 };
 use grapevine_config::{Layers, NodeConfig};
 use grapevine_contacts::CardFile;
-use grapevine_crdt::{
+use grapevine_crdt::raw::{
     CausalContext, Cell, Dot, Entity, FieldCell, FieldKey, Rank, ReplicaId, Seq, Timestamp, Value,
     VersionVector,
 };

@@ -153,7 +153,7 @@ fn tree(package: &str, arguments: &[&str]) -> BTreeSet<String> {
 fn no_crate_depends_on_what_it_must_not_know() {
     let data = ["grapevine-store", "grapevine-sync", "grapevine-cluster"];
     for (package, depth, forbidden) in [
-        ("grapevine", "99", &["grapevine-cli", "axum", "clap"][..]),
+        ("grapevine", "99", &["grapevine-cli", "clap"][..]),
         ("grapevine-config", "99", &["clap"]),
         ("grapevine-client", "99", &["grapevine-model", "axum"]),
         ("grapevine-service", "99", &["axum", "hyper"]),

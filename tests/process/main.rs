@@ -10,6 +10,7 @@ mod audit_log;
 mod backup;
 mod balancer;
 mod bundle;
+mod cancellation;
 mod conflicts;
 mod copies;
 mod disk_full;

@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeSet, sync::Arc};
 
-use grapevine_crdt::FieldKey;
+use grapevine_crdt::raw::FieldKey;
 use grapevine_model::{Cut, EntityCells, PartitionId};
 use grapevine_store::{
     bundle::{PartitionHead, PartitionImport},

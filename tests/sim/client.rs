@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use grapevine_contacts::{Settlement, conflicts};
-use grapevine_crdt::{
+use grapevine_crdt::raw::{
     CausalContext, Cell, CounterError, Dot, Fence, FieldCell, FieldKey, LwwMap, PnCounter, Rank,
     Seq, Timestamp, Value,
 };

@@ -3,7 +3,7 @@
 //! cells say.
 
 use grapevine_contacts::{Conflict, conflicts::conflicts};
-use grapevine_crdt::{Dot, Entity, FieldCell, FieldKey, Value};
+use grapevine_crdt::raw::{Dot, Entity, FieldCell, FieldKey, Value};
 use grapevine_model::{Collection, EntityId};
 use grapevine_store::read_entity;
 

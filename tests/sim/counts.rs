@@ -4,7 +4,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use grapevine_crdt::{Dot, FieldKey, Origin};
+use grapevine_crdt::raw::{Dot, FieldKey, Origin};
 use grapevine_model::{Direction, EntityId};
 use uuid::Uuid;
 
@@ -147,7 +147,7 @@ fn tally(counted: &[CounterWrite], writer: u8) -> Option<u64> {
 
 #[test]
 fn a_reset_subtracts_what_it_had_seen_and_a_request_counts_once() {
-    use grapevine_crdt::{ReplicaId, Seq, VersionVector};
+    use grapevine_crdt::raw::{ReplicaId, Seq, VersionVector};
 
     let dot = |replica, seq| Dot::new(ReplicaId::from_bytes([replica; 16]), Seq::new(seq));
     let seen = |dots: &[Dot]| {

@@ -1,6 +1,6 @@
 //! Directed schedules: dangerous situations that random runs may miss, played message by message.
 
-use grapevine_crdt::{
+use grapevine_crdt::raw::{
     CausalContext, Cell, Dot, FieldCell, FieldKey, PnCounter, Rank, ReplicaId, Seq, Timestamp,
     Value,
 };

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use grapevine_contacts::SCHEMA;
-use grapevine_crdt::Entity;
+use grapevine_crdt::raw::Entity;
 use grapevine_model::{Collection, EntityId, OfflineEdit};
 use grapevine_store::read_entity;
 use serde_json::{Value, json};

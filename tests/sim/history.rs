@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use grapevine_crdt::{Dot, Fence, FieldCell, ReplicaId, Timestamp, VersionVector};
+use grapevine_crdt::raw::{Dot, Fence, FieldCell, ReplicaId, Timestamp, VersionVector};
 use grapevine_model::{Claim, EntityId, Op, PartitionId, Transition};
 use grapevine_store::State;
 use uuid::Uuid;

@@ -3,7 +3,7 @@
 
 use std::{collections::BTreeSet, ops::ControlFlow, sync::Arc};
 
-use grapevine_crdt::{Dot, Entity, FieldKey, ReplicaId, Value};
+use grapevine_crdt::raw::{Dot, Entity, FieldKey, ReplicaId, Value};
 use grapevine_model::{Collection, EntityId, PartitionId};
 use grapevine_store::{Listing, list_entities};
 use grapevine_sync::engine::{Event, EvictedStores, EvictionId};

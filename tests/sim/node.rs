@@ -7,7 +7,7 @@ use std::{
 };
 
 use grapevine_contacts::SCHEMA;
-use grapevine_crdt::{Dot, ReplicaId, Timestamp, VersionVector};
+use grapevine_crdt::raw::{Dot, ReplicaId, Timestamp, VersionVector};
 use grapevine_model::{
     Claim, CommitRecord, Cut, EditOutcome, EntityId, Inventory, Issue, IssueKind, Op, Outcome,
     PartitionId, PartitionSet, PartitionState, PartitionSummary, Presence, Rejoin, Root,

@@ -7,7 +7,7 @@ use std::{
 };
 
 use grapevine_contacts::SCHEMA;
-use grapevine_crdt::{Dot, Entity, FieldCell, OrMap, Rank, Timestamp, VersionVector};
+use grapevine_crdt::raw::{Dot, Entity, FieldCell, OrMap, Rank, Timestamp, VersionVector};
 use grapevine_model::{
     Collection, Direction, EditOutcome, EntityId, EntityVersion, MergeContext, Moment, OfflineEdit,
     Origin, Since,

@@ -7,7 +7,7 @@ use std::{
     fmt::Write as _,
 };
 
-use grapevine_crdt::{Dot, Entity, FieldCell, PnCounter, Seq, Timestamp, Value};
+use grapevine_crdt::raw::{Dot, Entity, FieldCell, PnCounter, Seq, Timestamp, Value};
 use grapevine_model::{Collection, EntityId, PartitionId};
 
 use crate::{

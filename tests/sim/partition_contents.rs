@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeMap, ops::ControlFlow};
 
-use grapevine_crdt::{Dot, Entity, ReplicaId, Seq, VersionVector};
+use grapevine_crdt::raw::{Dot, Entity, ReplicaId, Seq, VersionVector};
 use grapevine_model::{Collection, EntityId, GarbageKind, PartitionId, PartitionState, Presence};
 use grapevine_store::{MemoryRows, Rows, Table, entity_hash, read_entity};
 

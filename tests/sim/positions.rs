@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeSet, sync::Arc};
 
-use grapevine_crdt::ReplicaId;
+use grapevine_crdt::raw::ReplicaId;
 use grapevine_model::{
     Checkpoint, CheckpointKey, CheckpointRetention, Cut, EntityId, Horizon, Moment, Origin,
     PartitionId, Position, StoredWrites,

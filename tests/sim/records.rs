@@ -3,7 +3,7 @@
 
 use std::{collections::BTreeMap, convert::Infallible};
 
-use grapevine_crdt::{Acceptance, Dot, FieldCell, Rank, Timestamp};
+use grapevine_crdt::raw::{Acceptance, Dot, FieldCell, Rank, Timestamp};
 use grapevine_model::{EntityId, IdempotencyRecord, RecordPool, short_hash};
 use grapevine_service::RecordPlan;
 use grapevine_store::{Rows, State, WriteBatch};

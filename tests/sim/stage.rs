@@ -1,7 +1,7 @@
 //! Steps for directed schedules of members, absence and garbage collection. No node collects
 //! garbage, reads the member list or connects unless a schedule says so.
 
-use grapevine_crdt::FieldKey;
+use grapevine_crdt::raw::FieldKey;
 use grapevine_model::{EntityId, PartitionId};
 use grapevine_store::read_entity;
 use grapevine_sync::engine::Event;
@@ -180,8 +180,8 @@ impl World {
     /// The names and values of an entity that users see on a node.
     pub(crate) fn shows(&self, number: usize, id: &EntityId) -> Vec<(String, u32)> {
         let entity = read_entity(&self.nodes[number].rows, id).expect("rows can be read");
-        let entity = entity.filter(grapevine_crdt::Entity::is_visible);
-        let fields = entity.iter().flat_map(grapevine_crdt::Entity::fields);
+        let entity = entity.filter(grapevine_crdt::raw::Entity::is_visible);
+        let fields = entity.iter().flat_map(grapevine_crdt::raw::Entity::fields);
         fields
             .filter_map(|(key, field)| {
                 let (FieldKey::Attribute(name) | FieldKey::Register(name)) = key else {

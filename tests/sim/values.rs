@@ -1,6 +1,6 @@
 //! Edits of numbers, maps and sets, made by the functions that the service uses.
 
-use grapevine_crdt::{Fence, FieldCell, OrMap};
+use grapevine_crdt::raw::{Fence, FieldCell, OrMap};
 use grapevine_model::{
     Collection, EntityId, kv,
     map::{FieldValue, MapEdit},

@@ -2,7 +2,7 @@
 
 use std::fmt::Write as _;
 
-use grapevine_crdt::{
+use grapevine_crdt::raw::{
     CausalContext, Cell, Dot, Entity, FieldCell, FieldKey, ReplicaId, Value, VersionVector,
 };
 use grapevine_model::{Claim, EntityCells, Frontier};

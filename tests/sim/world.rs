@@ -7,7 +7,7 @@ use std::{
     sync::Arc,
 };
 
-use grapevine_crdt::{CausalContext, ReplicaId};
+use grapevine_crdt::raw::{CausalContext, ReplicaId};
 use grapevine_model::{CellName, Claim, Collection, EntityId, Frontier, Op, PartitionSet, Rejoin};
 use grapevine_store::{compare_listing, read_delta, read_entities, read_listing, read_state};
 use grapevine_sync::{

@@ -4,7 +4,7 @@
 use std::{collections::BTreeMap, sync::Arc};
 
 use grapevine_contacts::SCHEMA;
-use grapevine_crdt::{Entity, FieldCell, Timestamp};
+use grapevine_crdt::raw::{Entity, FieldCell, Timestamp};
 use grapevine_model::{Claim, EntityId, Op, Outcome, PartitionId, Transition};
 use grapevine_store::{Changes, CommitGroup, MemoryRows, State, Table, WriteBatch, read_entity};
 use grapevine_sync::engine::Event;

@@ -3,7 +3,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use grapevine_crdt::{Dot, Entity, FieldKey, VersionVector};
+use grapevine_crdt::raw::{Dot, Entity, FieldKey, VersionVector};
 
 #[derive(Clone, Debug, Default)]
 pub(crate) struct WriterContext {

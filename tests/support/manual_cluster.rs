@@ -5,7 +5,7 @@ use std::{path::Path, sync::Arc, time::Duration};
 
 use grapevine_cluster::{Member, MemberList, MemberStatus};
 use grapevine_contacts::SCHEMA;
-use grapevine_crdt::Timestamp;
+use grapevine_crdt::raw::Timestamp;
 use grapevine_http::{HttpLimits, HttpState};
 use grapevine_model::{Claim, FeatureSet, Op, PartitionId};
 use grapevine_service::{Checkpoints, Service, ServiceOptions, TombstoneRetention};

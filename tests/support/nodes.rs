@@ -9,8 +9,8 @@ use std::{
 
 use grapevine_cluster::MemberStatus;
 use grapevine_config::NodeConfig;
-use grapevine_crdt::{CausalContext, Cell, FieldCell, FieldKey, Rank, Value};
-use grapevine_crdt::{Dot, Seq};
+use grapevine_crdt::raw::{CausalContext, Cell, FieldCell, FieldKey, Rank, Value};
+use grapevine_crdt::raw::{Dot, Seq};
 use grapevine_model::{Collection, EntityId, Root, SessionToken};
 use grapevine_node::Node;
 use grapevine_secret::{Secret, Secrets};

@@ -6,7 +6,7 @@ use grapevine_cluster::transport::{
     Connection, Connector, Frame, Link, LinkConfig, LinkReceiver, LinkSender, Role, TcpConnector,
     Traffic, admit,
 };
-use grapevine_crdt::ReplicaId;
+use grapevine_crdt::raw::ReplicaId;
 use grapevine_node::Node;
 use grapevine_secret::Keyring;
 use grapevine_sync::{Message, PROTOCOL_VERSION, PeerInfo, VersionRange};

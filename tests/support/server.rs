@@ -15,7 +15,7 @@ use grapevine_cluster::{
     ClusterView, ForgetError, Health, MemberStatus, NodeStatus, driver::Driver,
 };
 use grapevine_contacts::{Contacts, SCHEMA, SortLocale};
-use grapevine_crdt::{CausalContext, FieldCell, ReplicaId, Seq, Timestamp, VersionVector};
+use grapevine_crdt::raw::{CausalContext, FieldCell, ReplicaId, Seq, Timestamp, VersionVector};
 use grapevine_http::{FeatureRoutes, HttpLimits, HttpState, serve};
 use grapevine_model::{Claim, EntityCells, EntityId, Op, PartitionId, Root};
 use grapevine_node::Node;

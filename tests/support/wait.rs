@@ -3,6 +3,8 @@
 use std::{
     fmt::Debug,
     future::Future,
+    future::poll_fn,
+    task::Poll,
     time::{Duration, Instant},
 };
 
@@ -39,6 +41,20 @@ pub(crate) async fn eventually<T, F: Future<Output = Option<T>>>(
     until(what, || {
         let found = poll();
         async { found.await.ok_or("nothing") }
+    })
+    .await
+}
+
+/// Drops `future` when it wakes up from its wait number `point`, or at once if that is 0. Returns its
+/// output if it ends before.
+pub(crate) async fn cancel_at<F: Future>(mut point: u32, future: F) -> Option<F::Output> {
+    let mut future = Box::pin(future);
+    poll_fn(|context| {
+        if point == 0 {
+            return Poll::Ready(None);
+        }
+        point -= 1;
+        future.as_mut().poll(context).map(Some)
     })
     .await
 }

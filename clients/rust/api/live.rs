@@ -13,6 +13,10 @@ pub struct Change {
     pub key: String,
     /// True if the entity was deleted. In `sets`, true if the member in `value` was removed.
     pub deleted: bool,
+    /// In `/v1/watch`: true if the responding node has made all writes of this change, since its
+    /// start. Otherwise it is missing. With a layout, a write is made by a replica of its key.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub local: bool,
     /// The current value. It is missing if the entity is deleted, or if the value is too large for
     /// an event.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -28,6 +32,7 @@ impl Change {
             collection: collection.to_owned(),
             key: key.to_owned(),
             deleted: value.is_none(),
+            local: false,
             value,
         }
     }

@@ -14,10 +14,14 @@ pub const MAX_BATCH: usize = 1_000;
 impl Client {
     /// Sends up to [`MAX_BATCH`] writes in one durable commit, with an idempotency key.
     /// `docs/api.md` describes the format of a write. Returns the results in the same order.
+    ///
+    /// If cancelled, the change may still happen.
     pub async fn batch(&self, writes: &[Value]) -> Result<Vec<WriteResult>, ClientError> {
-        let call = Call::new(Method::POST, "/v1/batch".to_owned())
+        let mut call = Call::new(Method::POST, "/v1/batch".to_owned())
             .with_idempotency_key(&Uuid::now_v7().to_string())?
             .json(&json!({ "writes": writes }))?;
+        // The key does not cover the writes that replace a value.
+        call.is_harmless_when_late = false;
         let response: BatchResults = self.send(call).await?.json()?;
         Ok(response.results)
     }

@@ -7,7 +7,7 @@ use grapevine_api::{
     BundleImported, BundleToken, ExportBody, FILE_KEY_HEADER, RecoveryOptions, RecoveryReport,
 };
 use hyper::{Method, header::HeaderName};
-use tokio::fs::File;
+use tokio::io::AsyncWrite;
 
 use super::{body::Payload, call::Call, client::Client, error::ClientError};
 
@@ -29,6 +29,8 @@ impl Client {
 
 impl Bundles<'_> {
     /// Returns a token that names all data of the node.
+    ///
+    /// Cancel safe.
     pub async fn token(&self) -> Result<String, ClientError> {
         let response = self.0.send(Call::get("/v1/bundle/token")).await?;
         let BundleToken { token } = response.json()?;
@@ -36,43 +38,40 @@ impl Bundles<'_> {
     }
 
     /// Writes the data of the node to `file`, or only the data that is newer than the token
-    /// `since`. Calls `progress` with the number of bytes so far. Does not check the data.
+    /// `since`. Calls `progress` with the number of bytes so far. Does not check or sync the file.
+    ///
+    /// If cancelled, a part of the data may have been written.
     pub async fn export(
         &self,
         since: Option<&str>,
-        file: &mut File,
-        progress: impl FnMut(u64) + Send,
+        file: &mut (impl AsyncWrite + Unpin + Send),
+        mut progress: impl FnMut(u64) + Send,
     ) -> Result<(), ClientError> {
         let since = since.map(str::to_owned);
         let call = Call::new(Method::POST, "/v1/bundle/export".to_owned())
             .repeatable()
             .json(&ExportBody { since })?;
-        self.save(call, file, progress).await
+        self.0.download(&call, file, &mut progress).await
     }
 
     /// Writes a consistent backup of all data of the node to `file`. Otherwise like
     /// [`Self::export`].
+    ///
+    /// If cancelled, a part of the data may have been written.
     pub async fn backup(
         &self,
-        file: &mut File,
-        progress: impl FnMut(u64) + Send,
-    ) -> Result<(), ClientError> {
-        self.save(Call::get("/v1/backup"), file, progress).await
-    }
-
-    async fn save(
-        &self,
-        call: Call,
-        file: &mut File,
+        file: &mut (impl AsyncWrite + Unpin + Send),
         mut progress: impl FnMut(u64) + Send,
     ) -> Result<(), ClientError> {
-        self.0.download(&call, file, &mut progress).await?;
-        let target_error = |source| ClientError::Target { source };
-        file.sync_all().await.map_err(target_error)
+        self.0
+            .download(&Call::get("/v1/backup"), file, &mut progress)
+            .await
     }
 
     /// Writes what `backup` has and the node lacks, as new writes. The client does not retry this
     /// request: a node that lacks the writes of the first try would add to counters again.
+    ///
+    /// If cancelled, a part of the data may have been written.
     pub async fn recover(
         &self,
         backup: impl Into<Bytes>,
@@ -83,6 +82,8 @@ impl Bundles<'_> {
     }
 
     /// Like [`Self::recover`], from a file.
+    ///
+    /// If cancelled, a part of the data may have been written.
     pub async fn recover_file(
         &self,
         file: &Path,
@@ -111,12 +112,16 @@ impl Bundles<'_> {
 
     /// Imports a file into the node and returns its response. Importing the same file again changes
     /// nothing.
+    ///
+    /// If cancelled, a part of the data may have been written.
     pub async fn import(&self, file: &Path) -> Result<BundleImported, ClientError> {
         self.import_with_key(file, None).await
     }
 
     /// Like [`Self::import`]. With the `key` of a file whose secret the node does not have, it
     /// imports the data, but no access tokens and members.
+    ///
+    /// If cancelled, a part of the data may have been written.
     pub async fn import_with_key(
         &self,
         file: &Path,

@@ -49,6 +49,9 @@ pub(super) struct Call {
     /// True if sending the request twice, also to two nodes, has the same effect as sending it
     /// once.
     pub(super) idempotent: bool,
+    /// True if a frozen node does no harm when it wakes up and runs the request. A late `PUT` would
+    /// replace newer values, so it waits for the whole timeout.
+    pub(super) is_harmless_when_late: bool,
     /// Replaces the default timeout of the client.
     pub(super) timeout: Option<Duration>,
     /// How many nodes after the preferred one the first attempt goes.
@@ -60,6 +63,7 @@ impl Call {
     pub(super) fn new(method: Method, path: String) -> Self {
         let idempotent = method != Method::POST;
         Self {
+            is_harmless_when_late: method.is_safe(),
             method,
             path,
             payload: Payload::Bytes(Bytes::new()),
@@ -124,7 +128,8 @@ impl Call {
     }
 
     /// Adds an idempotency key, so that a repeated request takes effect only once.
-    pub(super) fn with_idempotency_key(self, key: &str) -> Result<Self, ClientError> {
+    pub(super) fn with_idempotency_key(mut self, key: &str) -> Result<Self, ClientError> {
+        self.is_harmless_when_late = true;
         Ok(self.header(IDEMPOTENCY_KEY, key)?.repeatable())
     }
 

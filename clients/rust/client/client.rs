@@ -1,26 +1,17 @@
 //! Sends requests to one of several nodes, and retries them. `retry` decides which node is next.
 
-use std::{
-    sync::{
-        Arc,
-        atomic::{AtomicUsize, Ordering},
-    },
-    time::Duration,
-};
+use std::{sync::Arc, time::Duration};
 
 use bytes::BytesMut;
 use grapevine_api::WriteConcern;
 use hyper::{
     Request, Response,
-    body::Incoming,
     header::{self, HeaderValue},
 };
-use hyper_rustls::{HttpsConnector, HttpsConnectorBuilder};
-use hyper_util::{
-    client::legacy::{self, connect::HttpConnector},
-    rt::{TokioExecutor, TokioTimer},
+use tokio::{
+    io::{AsyncWrite, AsyncWriteExt as _},
+    runtime::Handle,
 };
-use tokio::io::{AsyncWrite, AsyncWriteExt as _};
 
 use super::{
     address::NodeAddress,
@@ -28,25 +19,22 @@ use super::{
     call::{BufferedResponse, Call, escaped},
     deadline::{Uploads, next_chunk},
     error::ClientError,
+    failover::Failover,
     options::ClientOptions,
     retry::{Failure, RetryState},
     session::Session,
-    trust,
+    transport::{Responder, Transport},
 };
-use crate::error::root_cause;
 
 /// Maximum number of bytes of a response that is held in memory. The largest is a page of a list: 8
 /// MiB and one entity.
 const MAX_RESPONSE_BYTES: usize = 32 * 1_024 * 1_024;
-/// The timeouts to connect to a node: a short one in the first round, to find a live node quickly,
-/// and then one that suits a slow link.
-const CONNECT_TIMEOUTS: [Duration; 2] = [Duration::from_secs(2), Duration::from_secs(10)];
-/// A connection is closed if the other side has acknowledged nothing for this long.
-const LOST_AFTER: Duration = Duration::from_secs(120);
+/// A node is checked when its response has not begun after this time.
+const CHECK_AFTER: Duration = Duration::from_secs(1);
+/// A larger request may itself delay the pings on a slow link, so it is never given up for them.
+const MAX_SMALL_BYTES: u64 = 4 * 1_024;
 /// A download would have to begin again, so it may be silent this many times as long as others.
 const DOWNLOAD_PATIENCE: u32 = 4;
-/// How long an idle connection is kept open.
-const IDLE_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// A client for a cluster. Clones share the connections and the session.
 #[derive(Clone, Debug)]
@@ -68,12 +56,9 @@ struct HeldLease {
 
 #[derive(Debug)]
 struct Inner {
-    /// One pool of connections for each of [`CONNECT_TIMEOUTS`].
-    http: [legacy::Client<HttpsConnector<HttpConnector>, Body>; 2],
+    failover: Arc<Failover>,
     uploads: Arc<Uploads>,
     options: ClientOptions,
-    /// The index of the node that answered last. The next request starts with it.
-    preferred: AtomicUsize,
     session: Session,
 }
 
@@ -89,35 +74,30 @@ impl Client {
         if options.nodes.is_empty() {
             return Err(ClientError::NoNode);
         }
-        let encrypted = options.nodes.iter().any(NodeAddress::is_encrypted);
-        let tls = trust::tls(options.authorities.as_deref(), encrypted)?;
-        let http = CONNECT_TIMEOUTS.map(|connect_timeout| {
-            let mut connector = HttpConnector::new();
-            connector.set_connect_timeout(Some(connect_timeout));
-            connector.set_keepalive(Some(LOST_AFTER / 2));
-            #[cfg(target_os = "linux")]
-            connector.set_tcp_user_timeout(Some(LOST_AFTER));
-            connector.set_nodelay(true);
-            connector.enforce_http(false);
-            let connector = HttpsConnectorBuilder::new()
-                .with_tls_config(tls.clone())
-                .https_or_http()
-                .enable_http1()
-                .wrap_connector(connector);
-            legacy::Client::builder(TokioExecutor::new())
-                .pool_idle_timeout(IDLE_TIMEOUT)
-                .pool_timer(TokioTimer::new())
-                .build(connector)
-        });
+        let transport = Transport::http(&options)?;
+        Ok(Self::with_transport(options, transport))
+    }
+
+    /// Returns a client of a node in this process. Only the crate `grapevine` uses it.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn in_process(runtime: Handle, respond: Responder) -> Self {
+        let options = ClientOptions::default().rounds(1).node("http://embedded:1");
+        Self::with_transport(
+            options.expect("the address is valid"),
+            Transport::InProcess(runtime, respond),
+        )
+    }
+
+    fn with_transport(options: ClientOptions, transport: Transport) -> Self {
         let (lease, concern) = (None, options.write_concern);
         let inner = Inner {
-            http,
+            failover: Failover::new(transport, options.nodes.clone()),
             uploads: Arc::default(),
             options,
-            preferred: AtomicUsize::new(0),
             session: Session::default(),
         };
-        Ok(Self(Arc::new(inner), WriteOptions { lease, concern }))
+        Self(Arc::new(inner), WriteOptions { lease, concern })
     }
 
     /// Returns a client with the same nodes and connections, and a new session that continues from
@@ -128,10 +108,9 @@ impl Client {
     #[must_use]
     pub fn new_session(&self, token: Option<&str>) -> Self {
         let inner = Inner {
-            http: self.0.http.clone(),
+            failover: Arc::clone(&self.0.failover),
             uploads: Arc::clone(&self.0.uploads),
             options: self.0.options.clone(),
-            preferred: AtomicUsize::new(self.0.preferred.load(Ordering::Relaxed)),
             session: Session::starting_with(token),
         };
         Self(Arc::new(inner), self.1.clone())
@@ -188,23 +167,54 @@ impl Client {
                 let mut options = self.0.options.clone();
                 options.nodes = vec![node.clone()];
                 options.write_concern = self.1.concern;
-                Self::new(options)
+                Ok(Self::with_transport(
+                    options,
+                    self.0.failover.transport.clone(),
+                ))
             })
             .collect()
     }
 
     /// Checks that a node answers, and returns its address.
+    ///
+    /// Cancel safe.
     pub async fn ping(&self) -> Result<String, ClientError> {
         Ok(self.send(Call::get("/ping")).await?.node)
     }
 
     /// Checks that a node responds and that its store works.
+    ///
+    /// Cancel safe.
     pub async fn check_health(&self) -> Result<(), ClientError> {
         self.send(Call::get("/healthz")).await.map(drop)
     }
 
     /// Sends `call` until a node answers with success, and returns the response.
     pub(super) async fn send(&self, call: Call) -> Result<BufferedResponse, ClientError> {
+        self.in_runtime(Box::pin(self.send_with_retries(call)))
+            .await
+    }
+
+    /// See [`Transport::in_runtime`].
+    pub(super) fn in_runtime<F: Future>(&self, future: F) -> impl Future<Output = F::Output> {
+        self.0.failover.transport.in_runtime(future)
+    }
+
+    /// Waits for more of a stream from `node`. Returns `None` if that is frozen after `silence`.
+    pub(super) async fn unless_frozen<F: Future>(
+        &self,
+        node: &str,
+        silence: Duration,
+        more: F,
+    ) -> Option<F::Output> {
+        let index = self.nodes().position(|it| it.to_string() == node)?;
+        self.0
+            .failover
+            .unless_frozen(index, silence, true, more)
+            .await
+    }
+
+    async fn send_with_retries(&self, call: Call) -> Result<BufferedResponse, ClientError> {
         let mut retry = self.retry(&call);
         while let Some(node) = retry.next().await {
             let result = match self.open(node, &call, &retry).await {
@@ -213,7 +223,7 @@ impl Client {
             };
             match result {
                 Ok(response) => {
-                    self.0.preferred.store(retry.node(), Ordering::Relaxed);
+                    self.0.failover.prefer(retry.node());
                     return Ok(response);
                 }
                 Err(Failure::Refused(problem)) if retry.deleted_before(&problem) => {
@@ -230,12 +240,15 @@ impl Client {
     pub(super) async fn stream(
         &self,
         call: &Call,
-    ) -> Result<(String, Response<Incoming>), ClientError> {
+    ) -> Result<(String, Response<Body>), ClientError> {
         let mut retry = self.retry(call);
         while let Some(node) = retry.next().await {
-            match self.open(node, call, &retry).await {
+            match self
+                .in_runtime(Box::pin(self.open(node, call, &retry)))
+                .await
+            {
                 Ok(response) => {
-                    self.0.preferred.store(retry.node(), Ordering::Relaxed);
+                    self.0.failover.prefer(retry.node());
                     return Ok((node.to_string(), response));
                 }
                 Err(failure) => retry.failed(failure)?,
@@ -262,7 +275,11 @@ impl Client {
             why,
             write: false,
         };
-        while let Some(data) = next_chunk(&mut body, silence).await.map_err(no_response)? {
+        while let Some(data) = self
+            .in_runtime(next_chunk(&mut body, silence))
+            .await
+            .map_err(no_response)?
+        {
             target.write_all(&data).await.map_err(target_error)?;
             bytes += data.len() as u64;
             progress(bytes);
@@ -271,7 +288,7 @@ impl Client {
     }
 
     fn retry<'a>(&'a self, call: &'a Call) -> RetryState<'a> {
-        let first = self.0.preferred.load(Ordering::Relaxed);
+        let first = self.0.failover.preferred();
         RetryState::new(&self.0.options, call, first + call.skip)
     }
 
@@ -286,7 +303,7 @@ impl Client {
         node: &NodeAddress,
         call: &Call,
         retry: &RetryState<'_>,
-    ) -> Result<Response<Incoming>, Failure> {
+    ) -> Result<Response<Body>, Failure> {
         let (body, bytes) = call.payload.open().await?;
         let mut request = Request::new(body);
         *request.method_mut() = call.method.clone();
@@ -311,17 +328,15 @@ impl Client {
         }
         let token = Session::sent(request.headers()).cloned();
         let limit = self.limit(call);
-        let response = self.0.http[usize::from(retry.is_later_round())].request(request);
-        let response = self.0.uploads.run(bytes, limit, response).await;
-        let response = response.ok_or_else(|| Failure::timed_out(limit))?;
-        let response = response.map_err(|error| {
-            let why = root_cause(&error);
-            if error.is_connect() {
-                Failure::Unreachable(why)
-            } else {
-                Failure::NoResponse(why)
-            }
-        })?;
+        let failover = &self.0.failover;
+        let response = Box::pin(failover.transport.send(request, retry.is_later_round()));
+        let response = self.0.uploads.run(bytes, limit, response);
+        let may_give_up = call.is_harmless_when_late && bytes <= MAX_SMALL_BYTES;
+        let response = failover
+            .unless_frozen(retry.node(), CHECK_AFTER, may_give_up, response)
+            .await;
+        let response = response.ok_or_else(|| Failure::NoResponse("it is frozen".to_owned()))?;
+        let response = response.ok_or_else(|| Failure::timed_out(limit))??;
         if self.0.options.session {
             self.0.session.take(token.as_ref(), response.headers());
         }
@@ -336,7 +351,7 @@ impl Client {
 /// Reads the body of a response, unless it stops for `silence`.
 async fn read_response(
     node: &NodeAddress,
-    response: Response<Incoming>,
+    response: Response<Body>,
     silence: Duration,
 ) -> Result<BufferedResponse, Failure> {
     let (parts, mut incoming) = response.into_parts();

@@ -50,16 +50,22 @@ impl Client {
 
 impl Cluster<'_> {
     /// Returns the status of the cluster, as the node that answers sees it.
+    ///
+    /// Cancel safe.
     pub async fn status(&self) -> Result<ClusterStatus, ClientError> {
         self.0.send(Call::get("/v1/cluster")).await?.json()
     }
 
     /// Returns the partitions of each member, and the progress of a rebalance.
+    ///
+    /// Cancel safe.
     pub async fn layout(&self) -> Result<ClusterLayout, ClientError> {
         self.0.send(Call::get("/v1/cluster/layout")).await?.json()
     }
 
     /// Returns the partition of a key, and the nodes that store it.
+    ///
+    /// Cancel safe.
     pub async fn locate(&self, key: &str) -> Result<KeyLocation, ClientError> {
         let call = Call::get("/v1/cluster/locate").parameter("key", key);
         self.0.send(call).await?.json()
@@ -67,6 +73,8 @@ impl Cluster<'_> {
 
     /// Spreads the partitions over the members. They move in the background, until
     /// [`Self::layout`] is `settled`.
+    ///
+    /// If cancelled, the change may still happen.
     pub async fn rebalance(&self, body: &RebalanceBody) -> Result<RebalancePlan, ClientError> {
         let mut call = Call::new(Method::POST, "/v1/cluster/rebalance".to_owned()).json(body)?;
         call.timeout = Some(REBALANCE_TIMEOUT);
@@ -81,6 +89,8 @@ impl Cluster<'_> {
     }
 
     /// Drops a hint of the node that responds. Its write is lost.
+    ///
+    /// If cancelled, the change may still happen.
     pub async fn drop_hint(&self, id: &str) -> Result<(), ClientError> {
         let path = format!("/v1/cluster/hints/{}", escaped(id));
         self.0.send(Call::new(Method::DELETE, path)).await.map(drop)
@@ -88,12 +98,16 @@ impl Cluster<'_> {
 
     /// Waits until all members have the same data as the node that answers, for at most `wait` (up
     /// to 60 s). It also waits for members that are not alive.
+    ///
+    /// Cancel safe.
     pub async fn converged(&self, wait: Duration) -> Result<Convergence, ClientError> {
         self.compare(wait, None).await
     }
 
     /// Like [`Self::converged`], but waits only for the live members. The others may have writes
     /// that the node lacks.
+    ///
+    /// Cancel safe.
     pub async fn live_converged(&self, wait: Duration) -> Result<Convergence, ClientError> {
         self.compare(wait, Some("true")).await
     }
@@ -133,6 +147,8 @@ impl Cluster<'_> {
     /// its data. They have at most `wait` (up to 60 s) for it. Use a client with a single node, so
     /// that it is clear which node leaves. With a layout, its partitions keep moving after the
     /// error `NotConverged`, so repeat the call.
+    ///
+    /// If cancelled, the change may still happen.
     pub async fn leave(&self, wait: Duration) -> Result<(), ClientError> {
         let path = "/v1/cluster/leave".to_owned();
         let mut call =
@@ -143,6 +159,8 @@ impl Cluster<'_> {
 
     /// Removes the member with the replica id `replica` from the member list, because it will not
     /// come back.
+    ///
+    /// If cancelled, the change may still happen.
     pub async fn forget(&self, replica: &str) -> Result<(), ClientError> {
         let path = format!("/v1/cluster/members/{}", escaped(replica));
         self.0.send(Call::new(Method::DELETE, path)).await.map(drop)

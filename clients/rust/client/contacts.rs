@@ -38,6 +38,8 @@ impl Client {
 
 impl Contacts<'_> {
     /// Creates a contact. Retries do not create it twice.
+    ///
+    /// If cancelled, the change may still happen.
     pub async fn create(&self, contact: &ContactBody) -> Result<Contact, ClientError> {
         let call = Call::new(Method::POST, "/v1/contacts".to_owned())
             .with_idempotency_key(&Uuid::now_v7().to_string())?
@@ -46,11 +48,15 @@ impl Contacts<'_> {
     }
 
     /// Returns the contact `id`.
+    ///
+    /// Cancel safe.
     pub async fn get(&self, id: &str) -> Result<Tagged<Contact>, ClientError> {
         self.0.send(Call::get(path(id))).await?.tagged()
     }
 
     /// Creates or replaces the contact `id`.
+    ///
+    /// If cancelled, the change may still happen.
     pub async fn put(
         &self,
         id: &str,
@@ -64,6 +70,8 @@ impl Contacts<'_> {
     }
 
     /// Changes some fields of the contact `id` with a JSON merge patch (RFC 7396).
+    ///
+    /// If cancelled, the change may still happen.
     pub async fn patch(
         &self,
         id: &str,
@@ -78,6 +86,8 @@ impl Contacts<'_> {
     }
 
     /// Removes the contact `id`.
+    ///
+    /// If cancelled, the change may still happen.
     pub async fn delete(&self, id: &str) -> Result<(), ClientError> {
         self.0
             .send(Call::new(Method::DELETE, path(id)))
@@ -86,6 +96,8 @@ impl Contacts<'_> {
     }
 
     /// Returns the photo of the contact `id`. If the nodes do not store one, the problem says why.
+    ///
+    /// Cancel safe.
     pub async fn photo(&self, id: &str) -> Result<Tagged<PhotoBytes>, ClientError> {
         let response = self.0.send(Call::get(photo_path(id))).await?;
         let media_type = response.text_header(&header::CONTENT_TYPE);
@@ -99,6 +111,8 @@ impl Contacts<'_> {
     }
 
     /// Sets or replaces the photo of the contact `id`.
+    ///
+    /// If cancelled, the change may still happen.
     pub async fn put_photo(
         &self,
         id: &str,
@@ -113,6 +127,8 @@ impl Contacts<'_> {
     }
 
     /// Removes the photo of the contact `id`.
+    ///
+    /// If cancelled, the change may still happen.
     pub async fn delete_photo(&self, id: &str) -> Result<(), ClientError> {
         let call = Call::new(Method::DELETE, photo_path(id));
         self.0.send(call).await.map(drop)
@@ -152,6 +168,8 @@ impl Contacts<'_> {
 
     /// Exports all contacts, or only those in `group`, to `target`. Calls `progress` with the
     /// number of bytes so far. After an error, `target` holds an incomplete export.
+    ///
+    /// If cancelled, a part of the data may have been written.
     pub async fn export(
         &self,
         format: ExportFormat,
@@ -172,6 +190,8 @@ impl Contacts<'_> {
     }
 
     /// Merges the contact `other` into the contact `id`.
+    ///
+    /// If cancelled, the change may still happen.
     pub async fn merge(&self, id: &str, other: &str) -> Result<Contact, ClientError> {
         let path = format!("{}/merge/{}", path(id), escaped(other));
         let call = Call::new(Method::POST, path).repeatable();
@@ -180,6 +200,8 @@ impl Contacts<'_> {
 
     /// Imports a file, and calls `report` with the result of each card or row as soon as it is
     /// known. Importing the same file again changes nothing, also after an error in the middle.
+    ///
+    /// If cancelled, a part of the data may have been written.
     pub async fn import_file(
         &self,
         file: ContactsFile,
@@ -190,6 +212,8 @@ impl Contacts<'_> {
 
     /// Imports the cards of a small file (see `docs/api.md`). Importing the same cards again
     /// changes nothing.
+    ///
+    /// If cancelled, a part of the data may have been written.
     pub async fn import(
         &self,
         content_type: &str,
@@ -211,6 +235,8 @@ impl Contacts<'_> {
     /// Undoes the last change that the node that answers remembers. Returns `None` if this removes
     /// the contact. The client does not retry this request, because a second undo would undo the
     /// first.
+    ///
+    /// If cancelled, the change may still happen.
     pub async fn undo(
         &self,
         id: &str,
@@ -226,6 +252,8 @@ impl Contacts<'_> {
     }
 
     /// Restores a removed contact.
+    ///
+    /// If cancelled, the change may still happen.
     pub async fn restore(&self, id: &str) -> Result<Tagged<Contact>, ClientError> {
         let call = Call::new(Method::POST, format!("{}/restore", path(id))).repeatable();
         self.0.send(call).await?.tagged()
@@ -245,11 +273,15 @@ impl Contacts<'_> {
     }
 
     /// Settles all conflicts of a field with the value of this conflict.
+    ///
+    /// If cancelled, the change may still happen.
     pub async fn choose(&self, id: &str, conflict: &str) -> Result<Contact, ClientError> {
         self.settle(id, conflict, "choose").await
     }
 
     /// Settles all conflicts of a field with the current value.
+    ///
+    /// If cancelled, the change may still happen.
     pub async fn dismiss(&self, id: &str, conflict: &str) -> Result<Contact, ClientError> {
         self.settle(id, conflict, "dismiss").await
     }

@@ -26,23 +26,31 @@ impl Client {
 
 impl Counters<'_> {
     /// Returns a counter. The value of a new counter is 0.
+    ///
+    /// Cancel safe.
     pub async fn get(&self, name: &str) -> Result<Tagged<Counter>, ClientError> {
         self.0.send(Call::get(path(name, ""))).await?.tagged()
     }
 
     /// Increments a counter by `by`. The request has an idempotency key, so it counts once even if
     /// the client repeats it on another node.
+    ///
+    /// If cancelled, the change may still happen.
     pub async fn increment(&self, name: &str, by: u64) -> Result<Counter, ClientError> {
         self.count(name, "increment", by, None).await
     }
 
     /// Decrements a counter by `by`: see [`Self::increment`].
+    ///
+    /// If cancelled, the change may still happen.
     pub async fn decrement(&self, name: &str, by: u64) -> Result<Counter, ClientError> {
         self.count(name, "decrement", by, None).await
     }
 
     /// Like [`Self::increment`], with a `key` of your own, such as the number of an order. Nodes
     /// remember it for an hour by default.
+    ///
+    /// If cancelled, the change may still happen.
     pub async fn increment_once(
         &self,
         name: &str,
@@ -53,6 +61,8 @@ impl Counters<'_> {
     }
 
     /// Decrements a counter by `by`, exactly once for each `key`. See [`Self::increment_once`].
+    ///
+    /// If cancelled, the change may still happen.
     pub async fn decrement_once(
         &self,
         name: &str,
@@ -63,6 +73,8 @@ impl Counters<'_> {
     }
 
     /// Lets a counter expire in `ttl_s` seconds, or never.
+    ///
+    /// If cancelled, the change may still happen.
     pub async fn expire(&self, name: &str, ttl_s: Option<u64>) -> Result<Counter, ClientError> {
         let ttl = ttl_s.map(|ttl_s| ttl_s.to_string());
         let call = Call::new(Method::PATCH, path(name, "")).optional("ttl", ttl.as_deref());
@@ -70,12 +82,16 @@ impl Counters<'_> {
     }
 
     /// Resets a counter to 0. Counts that the node that answers has not received yet are kept.
+    ///
+    /// If cancelled, the change may still happen.
     pub async fn reset(&self, name: &str, condition: &Condition) -> Result<Counter, ClientError> {
         let call = Call::new(Method::POST, path(name, "/reset")).with_condition(condition)?;
         self.0.send(call).await?.json()
     }
 
     /// Resets a counter, and hides it until the next count.
+    ///
+    /// If cancelled, the change may still happen.
     pub async fn delete(&self, name: &str) -> Result<(), ClientError> {
         // A retry through another node could delete newer counts.
         let mut call = Call::new(Method::DELETE, path(name, ""));
@@ -85,6 +101,8 @@ impl Counters<'_> {
 
     /// Makes all nodes forget a counter with its external counts, also the counts that are still on
     /// their way. It needs the role `admin`.
+    ///
+    /// If cancelled, the change may still happen.
     pub async fn purge(&self, name: &str) -> Result<(), ClientError> {
         let call = Call::new(Method::POST, path(name, "/purge"));
         self.0.send(call).await.map(drop)
@@ -99,6 +117,8 @@ impl Counters<'_> {
 
     /// Reports that the total count of `writer` is `value`. A count never decreases, so it is safe
     /// to report it again.
+    ///
+    /// If cancelled, the change may still happen.
     pub async fn tally(&self, name: &str, writer: &str, value: u64) -> Result<Tally, ClientError> {
         let path = path(name, &format!("/tallies/{}", escaped(writer)));
         let call = Call::new(Method::PUT, path).json(&json!({ "value": value }))?;

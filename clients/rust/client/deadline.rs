@@ -14,10 +14,9 @@ use std::{
 
 use bytes::Bytes;
 use http_body_util::BodyExt as _;
-use hyper::body::Incoming;
 use tokio::time::{Instant, timeout, timeout_at};
 
-use crate::error::root_cause;
+use crate::{body::Body, error::root_cause};
 
 /// The speed of the slowest link on which every upload has enough time: 64 kbit/s.
 const SLOW_BYTES_PER_MS: u64 = 8;
@@ -69,7 +68,7 @@ impl Drop for UploadGuard<'_> {
 /// Returns the next bytes of a response, or `None` at its end. The error says why nothing came
 /// within `silence`.
 pub(super) async fn next_chunk(
-    body: &mut Incoming,
+    body: &mut Body,
     silence: Duration,
 ) -> Result<Option<Bytes>, String> {
     let frame = timeout(silence, body.frame()).await;

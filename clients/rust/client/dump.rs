@@ -58,6 +58,8 @@ impl RawData<'_> {
     }
 
     /// Merges one offline edit, as if it was made now. Returns its result.
+    ///
+    /// If cancelled, the change may still happen.
     pub async fn merge_edit(&self, mut edit: Value) -> Result<Value, ClientError> {
         edit["at"] = 0.into();
         let body = serde_json::json!({ "now": 0, "edits": [edit] });
@@ -68,6 +70,8 @@ impl RawData<'_> {
 
     /// Creates or replaces the contact `id`. `contact` has the same format as in
     /// [`Self::contacts`].
+    ///
+    /// If cancelled, the change may still happen.
     pub async fn put_contact(&self, id: &str, contact: &Value) -> Result<(), ClientError> {
         let path = format!("/v1/contacts/{}", escaped(id));
         self.write(Call::new(Method::PUT, path).json(contact)?)
@@ -76,6 +80,8 @@ impl RawData<'_> {
 
     /// Returns the photos and the other properties of a contact's card that no field holds; `None`
     /// if there is no such contact.
+    ///
+    /// Cancel safe.
     pub async fn card_data(&self, id: &str) -> Result<Option<Value>, ClientError> {
         let call = Call::get(format!("/v1/contacts/{}/card", escaped(id)));
         match self.0.send(call).await {
@@ -85,12 +91,16 @@ impl RawData<'_> {
     }
 
     /// Replaces the data that [`Self::card_data`] returns.
+    ///
+    /// If cancelled, the change may still happen.
     pub async fn put_card_data(&self, id: &str, data: &Value) -> Result<(), ClientError> {
         let path = format!("/v1/contacts/{}/card", escaped(id));
         self.write(Call::new(Method::PUT, path).json(data)?).await
     }
 
     /// Stores `bytes` under `key`, for `ttl_s` seconds or without a TTL.
+    ///
+    /// If cancelled, the change may still happen.
     pub async fn put_kv(
         &self,
         key: &str,
@@ -107,6 +117,8 @@ impl RawData<'_> {
 
     /// Sets how many messages of a topic are kept, and for how long. `null` means the setting of
     /// the node.
+    ///
+    /// If cancelled, the change may still happen.
     pub async fn put_topic(
         &self,
         topic: &str,

@@ -20,6 +20,13 @@ pub enum ClientError {
     /// The client has no node. Nothing was sent.
     #[error("no node address was given")]
     NoNode,
+    /// The node inside this program has stopped. Nothing was sent.
+    #[error("the node has stopped")]
+    Stopped,
+    /// A record cannot be updated, because it is [partial](crate::Record::Partial). Nothing was
+    /// written.
+    #[error("the record {0} lacks fields, or has another type; replace or delete it")]
+    PartialRecord(String),
     /// An option of the client is not valid. Nothing was sent.
     #[error("{0}")]
     Options(String),
@@ -112,6 +119,8 @@ impl ClientError {
             Self::Problem(problem) => problem.is_retryable(),
             Self::Address { .. }
             | Self::NoNode
+            | Self::Stopped
+            | Self::PartialRecord(_)
             | Self::Options(_)
             | Self::Request(_)
             | Self::Source { .. }
@@ -127,6 +136,8 @@ impl ClientError {
         match self {
             Self::Address { .. }
             | Self::NoNode
+            | Self::Stopped
+            | Self::PartialRecord(_)
             | Self::Options(_)
             | Self::Request(_)
             | Self::Source { .. }

@@ -1,23 +1,34 @@
 //! Feeds of server-sent events. After a disconnect, a feed continues where it stopped.
 
-use std::{collections::VecDeque, time::Duration};
+use std::{
+    collections::VecDeque,
+    fmt,
+    pin::Pin,
+    task::{Context, Poll, ready},
+    time::Duration,
+};
 
 use bytes::Bytes;
-use http_body_util::BodyExt as _;
-use hyper::{
-    body::Incoming,
-    header::{ACCEPT, HeaderName},
+use futures_util::{
+    Stream, StreamExt,
+    stream::{self, BoxStream},
 };
+use hyper::header::{ACCEPT, HeaderName};
 use serde::de::DeserializeOwned;
-use tokio::time::{sleep, timeout};
+use tokio::time::sleep;
 
-use super::{call::Call, client::Client, error::ClientError};
+use super::{
+    body::Body, call::Call, client::Client, deadline::next_chunk, error::ClientError,
+    problem::ProblemKind,
+};
 
 const LAST_EVENT_ID: HeaderName = HeaderName::from_static("last-event-id");
 /// The event that a node sends before it disconnects a client that reads too slowly.
 const OVERFLOW: &str = "overflow";
 /// The feed reconnects after this time without data. A node sends something every 15 s.
 const SILENCE: Duration = Duration::from_secs(60);
+/// After this time without data, the feed checks whether its node is frozen.
+const CHECK_AFTER: Duration = Duration::from_secs(16);
 /// The pause before a feed reconnects.
 const PAUSE: Duration = Duration::from_millis(100);
 /// Maximum number of bytes of one event.
@@ -31,48 +42,112 @@ struct Event {
     id: Option<String>,
 }
 
-/// An endless feed of events. If a node fails, the feed continues with another one. It misses no
-/// event, but it may return an event twice.
-#[derive(Debug)]
-pub struct Feed {
-    client: Client,
-    /// The first request, and the request that continues from the last event.
-    first: Call,
-    again: Call,
-    last_id: Option<String>,
-    body: Option<(String, Incoming)>,
-    begun: bool,
-    parser: Parser,
+/// A [`Stream`] of events. If a node fails, or if you read slowly, the feed continues from its
+/// position. It misses no event, but it may return one twice. Of several changes of a key that it has
+/// missed, it returns the last.
+///
+/// After an error, you can go on reading. [`ProblemKind::Gone`] says that the position has become too
+/// old: the feed then continues with new events, so read the data again. Only the feed of a node
+/// inside your program ends, when that node stops.
+pub struct Feed<T> {
+    /// The stream owns all work in progress, so a cancelled call loses none.
+    events: BoxStream<'static, (Result<T, ClientError>, Option<String>)>,
+    position: Option<String>,
 }
 
-impl Feed {
-    /// Sends `first` until an event has an id, and from then on `again` with the last id.
-    pub(super) fn new(client: &Client, first: Call, again: Call) -> Self {
-        Self {
+impl<T: DeserializeOwned + 'static> Feed<T> {
+    /// Connects. Sends `first` until there is a position, and from then on `again` with it.
+    pub(super) async fn open(
+        client: &Client,
+        [first, again]: [Call; 2],
+        position: Option<&str>,
+    ) -> Result<Self, ClientError> {
+        let mut reader = EventReader {
             client: client.clone(),
             first,
             again,
-            last_id: None,
+            last_id: position.map(str::to_owned),
             body: None,
-            begun: false,
             parser: Parser::default(),
+        };
+        client.in_runtime(Box::pin(reader.connect())).await?;
+        let position = reader.last_id.clone();
+        let events = stream::unfold(reader, |mut reader| async {
+            let event = reader.client.clone().in_runtime(reader.next()).await;
+            let has_stopped = matches!(event, Err(ClientError::Stopped));
+            (!has_stopped).then(|| ((event, reader.last_id.clone()), reader))
+        });
+        Ok(Self {
+            events: events.fuse().boxed(),
+            position,
+        })
+    }
+}
+
+impl<T> Feed<T> {
+    /// Waits for the next event.
+    ///
+    /// Cancel safe.
+    pub async fn next(&mut self) -> Option<Result<T, ClientError>> {
+        StreamExt::next(self).await
+    }
+
+    /// Returns a position before all events that the feed has not returned yet. Store it, and pass it
+    /// as `since` later, to any node. The feed of a lease has none.
+    #[must_use]
+    pub fn position(&self) -> Option<&str> {
+        self.position.as_deref()
+    }
+
+    /// Converts each event.
+    pub(super) fn convert<U, F>(self, convert: impl Fn(T) -> F + Send + 'static) -> Feed<U>
+    where
+        T: 'static,
+        F: Future<Output = Result<U, ClientError>> + Send + 'static,
+    {
+        let events = self.events.then(move |(event, position)| {
+            let conversion = event.map(&convert);
+            async { (async { conversion?.await }.await, position) }
+        });
+        Feed {
+            events: events.boxed(),
+            position: self.position,
         }
     }
+}
 
-    /// Returns true if the feed knows its position in the stream. From then on it misses no event.
-    #[must_use]
-    pub const fn has_begun(&self) -> bool {
-        self.last_id.is_some()
+impl<T> Stream for Feed<T> {
+    type Item = Result<T, ClientError>;
+
+    fn poll_next(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Option<Self::Item>> {
+        Poll::Ready(
+            ready!(self.events.poll_next_unpin(context)).map(|(event, position)| {
+                self.position = position;
+                event
+            }),
+        )
     }
+}
 
-    /// Starts again with the first request. Use it when a node answers that it no longer has the
-    /// events since the last position.
-    pub fn restart(&mut self) {
-        self.last_id = None;
+impl<T> fmt::Debug for Feed<T> {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        formatter.debug_tuple("Feed").field(&self.position).finish()
     }
+}
 
-    /// Returns the next event. After an error, it may be called again.
-    pub async fn next<T: DeserializeOwned>(&mut self) -> Result<T, ClientError> {
+/// Reads the events of one node after another.
+struct EventReader {
+    client: Client,
+    first: Call,
+    again: Call,
+    last_id: Option<String>,
+    /// The address of the node, and its response.
+    body: Option<(String, Body)>,
+    parser: Parser,
+}
+
+impl EventReader {
+    async fn next<T: DeserializeOwned>(&mut self) -> Result<T, ClientError> {
         loop {
             while let Some(event) = self.parser.events.pop_front() {
                 self.last_id = event.id.or(self.last_id.take());
@@ -83,29 +158,24 @@ impl Feed {
                         .map_err(|error| self.unexpected(&error.to_string()));
                 }
             }
-            let Some((_, body)) = &mut self.body else {
-                self.begin().await?;
+            if self.body.is_some() {
+                self.receive().await?;
                 continue;
-            };
-            let frame = timeout(SILENCE, body.frame()).await;
-            let Ok(Some(Ok(frame))) = frame else {
-                self.body = None;
-                continue;
-            };
-            if let Ok(bytes) = frame.into_data() {
-                self.parser.push(&bytes);
-                if self.parser.buffer.len() > MAX_EVENT_BYTES {
-                    return Err(self.unexpected("an event is too long"));
+            }
+            sleep(PAUSE).await;
+            if let Err(error) = self.connect().await {
+                if error.is(ProblemKind::Gone) {
+                    // The new stream begins before the caller reads the data again.
+                    let old = self.last_id.take();
+                    self.first = self.again.clone();
+                    self.connect().await.inspect_err(|_| self.last_id = old)?;
                 }
+                return Err(error);
             }
         }
     }
 
-    async fn begin(&mut self) -> Result<(), ClientError> {
-        if self.begun {
-            sleep(PAUSE).await;
-        }
-        self.begun = true;
+    async fn connect(&mut self) -> Result<(), ClientError> {
         self.parser = Parser::default();
         let call = match &self.last_id {
             Some(id) => self.again.clone().header(LAST_EVENT_ID, id)?,
@@ -114,7 +184,39 @@ impl Feed {
         // A node can explain a refusal only to clients that accept problem documents.
         let call = call.header(ACCEPT, "text/event-stream, application/problem+json")?;
         let (node, response) = self.client.stream(&call).await?;
-        self.body = Some((node, response.into_body()));
+        self.body = Some((node.clone(), response.into_body()));
+        // A new stream begins with its position. Without it, another node could not continue.
+        while self.last_id.is_none() && self.parser.events.is_empty() {
+            if self.body.is_none() {
+                let why = "the stream has ended".to_owned();
+                return Err(ClientError::NoResponse {
+                    node,
+                    why,
+                    write: false,
+                });
+            }
+            self.receive().await?;
+            let first = self.parser.events.front().filter(|it| it.data.is_empty());
+            self.last_id = first.and_then(|it| it.id.clone());
+        }
+        Ok(())
+    }
+
+    /// Parses the next bytes, or drops a connection that has failed.
+    async fn receive(&mut self) -> Result<(), ClientError> {
+        if let Some((node, body)) = &mut self.body {
+            match self
+                .client
+                .unless_frozen(node, CHECK_AFTER, next_chunk(body, SILENCE))
+                .await
+            {
+                Some(Ok(Some(bytes))) => self.parser.push(&bytes),
+                _ => self.body = None,
+            }
+        }
+        if self.parser.buffer.len() > MAX_EVENT_BYTES {
+            return Err(self.unexpected("an event is too long"));
+        }
         Ok(())
     }
 

@@ -4,10 +4,14 @@ use std::path::PathBuf;
 
 use bytes::{Buf as _, Bytes, BytesMut};
 use grapevine_api::{CardReport, ImportCounts, ImportLine};
-use hyper::{Method, Response, StatusCode, body::Incoming, header::ACCEPT};
+use hyper::{Method, Response, StatusCode, header::ACCEPT};
 
 use super::{
-    body::Payload, call::Call, client::Client, deadline::next_chunk, error::ClientError,
+    body::{Body, Payload},
+    call::Call,
+    client::Client,
+    deadline::next_chunk,
+    error::ClientError,
     problem::Problem,
 };
 
@@ -70,7 +74,7 @@ impl ContactsFile {
             response,
             buffer: BytesMut::new(),
         };
-        while let Some(line) = lines.next().await? {
+        while let Some(line) = client.in_runtime(lines.next()).await? {
             match lines.read(&line)? {
                 ImportLine::Card(card) => report(card),
                 ImportLine::End {
@@ -102,7 +106,7 @@ impl ContactsFile {
 /// The lines of a streamed answer.
 struct Lines {
     node: String,
-    response: Response<Incoming>,
+    response: Response<Body>,
     buffer: BytesMut,
 }
 

@@ -53,6 +53,8 @@ impl Client {
 
 impl KeyValues<'_> {
     /// Returns the value of `key`, or `None` if the key does not exist.
+    ///
+    /// Cancel safe.
     pub async fn get(&self, key: &str) -> Result<Option<Tagged<Value>>, ClientError> {
         let response = match self.0.send(Call::get(path(key))).await {
             Ok(response) => response,
@@ -70,6 +72,8 @@ impl KeyValues<'_> {
     }
 
     /// Stores `bytes` under `key` and returns the new tag.
+    ///
+    /// If cancelled, the change may still happen.
     pub async fn put(
         &self,
         key: &str,
@@ -82,6 +86,8 @@ impl KeyValues<'_> {
 
     /// Stores `bytes` under `key` if the condition holds on the node that answers. Returns the new
     /// tag.
+    ///
+    /// If cancelled, the change may still happen.
     pub async fn put_if(
         &self,
         key: &str,
@@ -97,6 +103,8 @@ impl KeyValues<'_> {
 
     /// Like [`Self::put_if`], with a time to live: the value expires on every node after `ttl_s`
     /// seconds.
+    ///
+    /// If cancelled, the change may still happen.
     pub async fn put_for(
         &self,
         key: &str,
@@ -114,12 +122,16 @@ impl KeyValues<'_> {
 
     /// Adds `by`, which may be negative, to the number under `key`. A missing key stands at 0. The
     /// client does not retry this request: if there is no response, the result is unknown.
+    ///
+    /// If cancelled, the change may still happen.
     pub async fn add(&self, key: &str, by: i64) -> Result<Number, ClientError> {
         let call = Call::new(Method::POST, path(key)).json(&AddBody { by })?;
         self.0.send(call).await?.json()
     }
 
     /// Deletes `key`. A missing key is not an error.
+    ///
+    /// If cancelled, the change may still happen.
     pub async fn delete(&self, key: &str) -> Result<(), ClientError> {
         let call = Call::new(Method::DELETE, path(key));
         self.0.send(call).await.map(drop)

@@ -54,6 +54,8 @@ impl Leases<'_> {
     /// renew the lease.
     ///
     /// From then on, the session of this client observes what the last holder wrote.
+    ///
+    /// If cancelled, the lease may stay taken until its time ends.
     pub async fn acquire(
         &self,
         name: &str,
@@ -75,6 +77,8 @@ impl Leases<'_> {
 
     /// Renews a lease. It lasts its full time again, from the moment at which this function was
     /// called.
+    ///
+    /// If cancelled, the change may still happen.
     pub async fn renew(&self, name: &str, token: u64) -> Result<Lease, ClientError> {
         self.renew_through(name, token, 0).await
     }
@@ -94,6 +98,8 @@ impl Leases<'_> {
 
     /// Releases a lease, so that another holder gets it at once. That one observes the writes of
     /// this session.
+    ///
+    /// If cancelled, the lease may stay taken until its time ends.
     pub async fn release(&self, name: &str, token: u64) -> Result<(), ClientError> {
         let call = Call::new(Method::POST, path(name, "/release")).json(&TokenBody { token })?;
         self.0.send(call.repeatable()).await.map(drop)
@@ -101,6 +107,8 @@ impl Leases<'_> {
 
     /// Unbinds keys from their leases, so that every client can write them again. They keep their
     /// values. It needs the role `admin`.
+    ///
+    /// If cancelled, the change may still happen.
     pub async fn unbind(&self, body: &UnbindBody) -> Result<UnbindReport, ClientError> {
         let mut call = Call::new(Method::POST, "/v1/unbind".to_owned()).json(body)?;
         call.timeout = Some(UNBIND_TIMEOUT);
@@ -108,6 +116,8 @@ impl Leases<'_> {
     }
 
     /// Returns a lease, or `None` if nobody holds it.
+    ///
+    /// Cancel safe.
     pub async fn get(&self, name: &str) -> Result<Option<Lease>, ClientError> {
         match self.0.send(Call::get(path(name, ""))).await {
             Ok(response) => Ok(Some(response.json()?)),
@@ -124,10 +134,11 @@ impl Leases<'_> {
 
     /// Follows the holders of a lease. The feed returns a [`LeaseState`] at once, and after each
     /// change.
-    #[must_use]
-    pub fn follow(&self, name: &str) -> Feed {
+    ///
+    /// Cancel safe.
+    pub async fn follow(&self, name: &str) -> Result<Feed<LeaseState>, ClientError> {
         let call = Call::get(path(name, "/stream"));
-        Feed::new(self.0, call.clone(), call)
+        Feed::open(self.0, [call.clone(), call], None).await
     }
 
     /// Waits until `holder` is elected: until it holds the lease `name`. From then on the lease is
@@ -147,7 +158,18 @@ impl Leases<'_> {
     /// # }
     /// # async fn write_the_report(_: u64) {}
     /// ```
+    ///
+    /// If cancelled, the lease may stay taken until its time ends.
     pub async fn elect(
+        &self,
+        name: &str,
+        holder: &str,
+        ttl: Duration,
+    ) -> Result<Leadership, ClientError> {
+        self.0.in_runtime(self.campaign(name, holder, ttl)).await
+    }
+
+    async fn campaign(
         &self,
         name: &str,
         holder: &str,
@@ -172,12 +194,16 @@ impl Leases<'_> {
     }
 
     /// Returns the voters, which keep the leases.
+    ///
+    /// Cancel safe.
     pub async fn voters(&self) -> Result<Voters, ClientError> {
         self.0.send(Call::get("/v1/cluster/voters")).await?.json()
     }
 
     /// Makes the members with these names the voters. With `anew`, the voters before them are lost
     /// for good, and all leases end.
+    ///
+    /// If cancelled, the change may still happen.
     pub async fn set_voters(&self, names: &[String], anew: bool) -> Result<Voters, ClientError> {
         let body = VotersBody {
             voters: names.to_vec(),
@@ -188,6 +214,8 @@ impl Leases<'_> {
     }
 
     /// Like [`Self::set_voters`], with all options.
+    ///
+    /// If cancelled, the change may still happen.
     pub async fn set_voters_with(&self, body: &VotersBody) -> Result<Voters, ClientError> {
         let mut call = Call::new(Method::PUT, "/v1/cluster/voters".to_owned()).json(body)?;
         call.timeout = Some(VOTERS_TIMEOUT);
@@ -247,20 +275,25 @@ impl Leadership {
 
     /// Waits until the holder has to stop: a third of the time of the lease is left and no renewal
     /// succeeds, or another holder has the lease.
+    ///
+    /// Cancel safe.
     pub async fn lost(&self) {
         let mut renewed = self.renewed.clone();
         loop {
             let Some(last) = *renewed.borrow_and_update() else {
                 return;
             };
+            let too_late = async { sleep_until(last + seconds(&self.lease) * 2 / 3).await };
             tokio::select! {
-                () = sleep_until(last + seconds(&self.lease) * 2 / 3) => return,
+                () = self.client.in_runtime(too_late) => return,
                 changed = renewed.changed() => if changed.is_err() { return },
             }
         }
     }
 
     /// Releases the lease, so that another holder gets it at once.
+    ///
+    /// If cancelled, the lease may stay taken until its time ends.
     pub async fn resign(self) -> Result<(), ClientError> {
         self.renewing.abort();
         let leases = self.client.leases();

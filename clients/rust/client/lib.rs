@@ -1,5 +1,18 @@
 //! A typed HTTP client for a Grapevine cluster. It can use any of the nodes.
 //!
+//! ```
+//! use grapevine_client::ClientOptions;
+//!
+//! # #[tokio::main] async fn main() -> Result<(), Box<dyn std::error::Error>> {
+//! # let node = grapevine::Node::builder("a").temporary().http("127.0.0.1:0".parse()?).start().await?;
+//! # let address = node.http_addr().ok_or("no address")?.to_string();
+//! let client = ClientOptions::default().node(&address)?.connect()?;
+//! let mut changes = client.watch(Some("counters"), None, None).await?;
+//! assert_eq!(client.counters().increment("visits", 1).await?.value, 1);
+//! assert_eq!(changes.next().await.ok_or("the feed has ended")??.key, "visits");
+//! # Ok(()) }
+//! ```
+//!
 //! If a node is down, the client asks the next one. It retries only requests that are safe to
 //! repeat: reads, idempotent writes, and POSTs with an idempotency key, which it creates itself.
 //! For all other writes, the error says whether the write may have happened. The client sends a
@@ -9,22 +22,15 @@
 //! If the only node with the last writes is gone, requests fail with [`ProblemKind::Behind`] and
 //! write nothing. To continue without those writes, call [`Client::new_session`] with `None`.
 //!
-//! ```no_run
-//! use grapevine_client::{ClientOptions, ContactBody};
+//! If a node is frozen, reads and writes with an idempotency key go to another one after about two
+//! seconds, and so do all later requests. Any other write that it has got waits for
+//! [`ClientOptions::response_timeout`], because the node may wake up and make it after a newer one.
 //!
-//! # async fn example() -> Result<(), grapevine_client::ClientError> {
-//! let client = ClientOptions::default()
-//!     .node("http://127.0.0.1:7801")?
-//!     .node("http://127.0.0.1:7802")?
-//!     .connect()?;
-//! let ada = ContactBody { name: Some("Ada Byron".to_owned()), ..ContactBody::default() };
-//! let ada = client.contacts().create(&ada).await?;
-//! println!("{} is {}", ada.name, ada.id);
-//! # Ok(())
-//! # }
-//! ```
+//! # Cancellation
 //!
-//! This crate does not know how a node works. It uses only the shapes of the API.
+//! You can drop any future, for example in `select!` or after a timeout, and the client keeps working.
+//! A future that is *cancel safe* then has had no effect, and loses nothing. A cancelled write may
+//! still happen, and the session may not include it.
 
 mod address;
 mod batch;
@@ -43,6 +49,7 @@ mod counters;
 mod deadline;
 mod dump;
 mod error;
+mod failover;
 mod feed;
 mod import;
 mod kv;
@@ -54,8 +61,10 @@ mod problem;
 mod retry;
 mod session;
 mod sets;
+mod table;
 mod tokens;
 mod topics;
+mod transport;
 mod trash;
 mod trust;
 
@@ -74,10 +83,11 @@ pub use feed::Feed;
 pub use grapevine_api::{
     BoundKey, BundleImported, CardReport, CardStatus, ClusterLayout, ClusterStatus, ContactName,
     DuplicateReason, Duplicates, ExportFormat, Hint, Hinted, HintsSummary, ImportCounts,
-    ImportReport, LayoutBlock, Member, MemberMoves, MemberPartitions, NewToken, NodeStatus,
-    RebalanceBody, RebalancePlan, RecoveryCounts, RecoveryKey, RecoveryOptions, RecoveryOutcome,
-    RecoveryReport, RejectedProperty, RestoreResult, Route, ShardingStatus, TokenDraft, TokenInfo,
-    TokenRights, TrashEntry, UnbindBody, UnbindReport, WriteConcern,
+    ImportReport, KeyLocation, KeyReplica, LayoutBlock, Member, MemberMoves, MemberPartitions,
+    NewToken, NodeStatus, PartitionSize, RebalanceBody, RebalancePlan, RecoveryCounts, RecoveryKey,
+    RecoveryOptions, RecoveryOutcome, RecoveryReport, RejectedProperty, Replacement, RestoreResult,
+    Route, ShardingStatus, TokenDraft, TokenInfo, TokenRights, TrashEntry, UnbindBody,
+    UnbindReport, WriteConcern,
 };
 pub use import::ContactsFile;
 pub use kv::{KeyEntry, KeyValues, Number, Value};
@@ -87,6 +97,7 @@ pub use maps::{FieldNumber, Fields, LostField, MapEntry, Maps};
 pub use options::{ClientOptions, MAX_NODES};
 pub use problem::{Problem, ProblemKind};
 pub use sets::{SetChange, SetEntry, Sets};
+pub use table::{Record, RecordChange, Table};
 pub use tokens::Tokens;
 pub use topics::{Change, Message, MessageBody, Topics};
 pub use trash::Trash;

@@ -2,6 +2,7 @@
 
 use std::collections::VecDeque;
 
+use futures_util::{Stream, stream};
 use grapevine_api::Page;
 use serde::de::DeserializeOwned;
 
@@ -43,30 +44,34 @@ impl<T: DeserializeOwned> List<T> {
     }
 
     /// Returns the next item, or `None` at the end.
+    ///
+    /// Cancel safe.
     pub async fn next(&mut self) -> Result<Option<T>, ClientError> {
-        while self.items.is_empty() && !self.ended {
+        Ok(self.take(1).await?.pop())
+    }
+
+    /// Returns the next items, at most `max`.
+    ///
+    /// Cancel safe.
+    pub async fn take(&mut self, max: usize) -> Result<Vec<T>, ClientError> {
+        while self.items.len() < max && !self.ended {
             let mut call = self.call.clone();
             if self.paged {
                 call = call.parameter("limit", &PAGE_ITEMS.to_string());
             }
             call = call.optional("cursor", self.cursor.as_deref());
             let page: Page<T> = self.client.send(call).await?.json()?;
-            self.items = page.items.into();
+            self.items.extend(page.items);
             self.ended = page.next.is_none();
             self.cursor = page.next;
         }
-        Ok(self.items.pop_front())
+        Ok(self.items.drain(..max.min(self.items.len())).collect())
     }
 
-    /// Returns the next items, at most `max`.
-    pub async fn take(&mut self, max: usize) -> Result<Vec<T>, ClientError> {
-        let mut items = Vec::new();
-        while items.len() < max {
-            match self.next().await? {
-                Some(item) => items.push(item),
-                None => break,
-            }
-        }
-        Ok(items)
+    /// Returns the items as a stream, which ends after an error.
+    pub fn into_stream(self) -> impl Stream<Item = Result<T, ClientError>> + Unpin {
+        Box::pin(stream::try_unfold(self, |mut list| async {
+            Ok(list.next().await?.map(|item| (item, list)))
+        }))
     }
 }

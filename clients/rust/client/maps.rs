@@ -29,6 +29,8 @@ impl Client {
 
 impl Maps<'_> {
     /// Returns the fields of a map, or `None` if it does not exist.
+    ///
+    /// Cancel safe.
     pub async fn get(&self, key: &str) -> Result<Option<Tagged<Fields>>, ClientError> {
         match self.0.send(Call::get(path(key, ""))).await {
             Ok(response) => response.tagged().map(Some),
@@ -39,6 +41,8 @@ impl Maps<'_> {
 
     /// Replaces all fields of a map, or creates it. It expires after `ttl_s` seconds, if that is
     /// given.
+    ///
+    /// If cancelled, the change may still happen.
     pub async fn put(
         &self,
         key: &str,
@@ -53,6 +57,8 @@ impl Maps<'_> {
     }
 
     /// Changes some fields of a map, or creates it. A field with the value null is deleted.
+    ///
+    /// If cancelled, the change may still happen.
     pub async fn patch(
         &self,
         key: &str,
@@ -63,7 +69,22 @@ impl Maps<'_> {
         self.0.send(call.with_condition(condition)?).await?.tagged()
     }
 
+    /// Like [`Self::patch`], but an object in `fields` replaces the stored one as a whole.
+    ///
+    /// If cancelled, the change may still happen.
+    pub async fn put_fields(
+        &self,
+        key: &str,
+        fields: &Fields,
+        condition: &Condition,
+    ) -> Result<Tagged<Fields>, ClientError> {
+        let call = Call::new(Method::PATCH, path(key, "/fields")).json(fields)?;
+        self.0.send(call.with_condition(condition)?).await?.tagged()
+    }
+
     /// Replaces the value of one field, and settles its conflicts.
+    ///
+    /// If cancelled, the change may still happen.
     pub async fn set(&self, key: &str, field: &str, value: &Value) -> Result<(), ClientError> {
         let path = path(key, &format!("/fields/{}", escaped(field)));
         let call = Call::new(Method::PUT, path).json(value)?;
@@ -72,6 +93,8 @@ impl Maps<'_> {
 
     /// Adds `by`, which may be negative, to the number in a field. A missing field stands at 0. The
     /// client does not retry this request: if there is no response, the result is unknown.
+    ///
+    /// If cancelled, the change may still happen.
     pub async fn add(&self, key: &str, field: &str, by: i64) -> Result<FieldNumber, ClientError> {
         let path = path(key, &format!("/fields/{}/increment", escaped(field)));
         let call = Call::new(Method::POST, path).json(&AddBody { by })?;
@@ -79,6 +102,8 @@ impl Maps<'_> {
     }
 
     /// Deletes a map.
+    ///
+    /// If cancelled, the change may still happen.
     pub async fn delete(&self, key: &str) -> Result<(), ClientError> {
         let call = Call::new(Method::DELETE, path(key, ""));
         self.0.send(call).await.map(drop)

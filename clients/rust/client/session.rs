@@ -78,7 +78,7 @@ fn joined(one: &HeaderValue, other: &HeaderValue) -> Option<HeaderValue> {
 #[cfg(test)]
 mod tests {
     use grapevine_api::session::PartitionId;
-    use grapevine_crdt::{Dot, ReplicaId, Seq};
+    use grapevine_crdt::raw::{Dot, ReplicaId, Seq};
 
     use super::*;
 

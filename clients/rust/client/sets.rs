@@ -26,16 +26,22 @@ impl Client {
 
 impl Sets<'_> {
     /// Returns the size of a set.
+    ///
+    /// Cancel safe.
     pub async fn get(&self, key: &str) -> Result<SetEntry, ClientError> {
         self.0.send(Call::get(path(key, ""))).await?.json()
     }
 
     /// Adds members, at most 1,000. It is safe to add them again.
+    ///
+    /// If cancelled, the change may still happen.
     pub async fn add(&self, key: &str, members: &[Value]) -> Result<SetChange, ClientError> {
         self.add_with_ttl(key, members, None).await
     }
 
     /// Like [`Self::add`]. With `ttl_s`, the whole set expires after so many seconds.
+    ///
+    /// If cancelled, the change may still happen.
     pub async fn add_with_ttl(
         &self,
         key: &str,
@@ -50,6 +56,8 @@ impl Sets<'_> {
     }
 
     /// Removes members, at most 1,000.
+    ///
+    /// If cancelled, the change may still happen.
     pub async fn remove(&self, key: &str, members: &[Value]) -> Result<SetChange, ClientError> {
         let call = Call::new(Method::POST, path(key, "/remove"));
         let call = call.json(&json!({ "members": members }))?;
@@ -57,6 +65,8 @@ impl Sets<'_> {
     }
 
     /// Returns true if `member` is in the set.
+    ///
+    /// Cancel safe.
     pub async fn has(&self, key: &str, member: &str) -> Result<bool, ClientError> {
         let call = Call::get(path(key, &format!("/members/{}", escaped(member))));
         match self.0.send(call).await {
@@ -67,6 +77,8 @@ impl Sets<'_> {
     }
 
     /// Removes all members.
+    ///
+    /// If cancelled, the change may still happen.
     pub async fn delete(&self, key: &str) -> Result<(), ClientError> {
         // A retry through another node could remove newer members.
         let mut call = Call::new(Method::DELETE, path(key, ""));

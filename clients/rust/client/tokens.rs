@@ -25,12 +25,16 @@ impl Client {
 impl Tokens<'_> {
     /// Creates a token. The client does not retry this request. If the response is lost, find and
     /// revoke the new token in the list.
+    ///
+    /// If cancelled, the change may still happen.
     pub async fn create(&self, draft: &TokenDraft) -> Result<NewToken, ClientError> {
         let call = Call::new(Method::POST, "/v1/tokens".to_owned()).json(draft)?;
         self.0.send(call).await?.json()
     }
 
     /// Creates the first token of a cluster. This works only while the cluster has no token.
+    ///
+    /// If cancelled, the change may still happen.
     pub async fn create_first(&self) -> Result<NewToken, ClientError> {
         let call = Call::new(Method::POST, "/v1/tokens/first".to_owned());
         self.0.send(call).await?.json()
@@ -38,6 +42,8 @@ impl Tokens<'_> {
 
     /// Revokes all tokens except those with the ids `keep`, and returns a new admin token. This
     /// also covers tokens that the node does not know yet.
+    ///
+    /// If cancelled, the change may still happen.
     pub async fn revoke_all(&self, keep: Vec<String>) -> Result<NewToken, ClientError> {
         let call = Call::new(Method::POST, "/v1/tokens/revoke-all".to_owned());
         let call = call.json(&RevokeAllBody { keep })?;
@@ -45,12 +51,16 @@ impl Tokens<'_> {
     }
 
     /// Returns a token without its secret, also a suspended one.
+    ///
+    /// Cancel safe.
     pub async fn get(&self, id: &str) -> Result<TokenInfo, ClientError> {
         let path = format!("/v1/tokens/{}", escaped(id));
         self.0.send(Call::get(path)).await?.json()
     }
 
     /// Makes a token valid again after [`Self::revoke_all`], if it has exactly these rights.
+    ///
+    /// If cancelled, the change may still happen.
     pub async fn confirm(&self, id: &str, rights: &TokenRights) -> Result<TokenInfo, ClientError> {
         let path = format!("/v1/tokens/{}/confirm", escaped(id));
         let call = Call::new(Method::POST, path).json(rights)?.repeatable();
@@ -64,6 +74,8 @@ impl Tokens<'_> {
     }
 
     /// Revokes a token. Each node refuses it as soon as it receives the revocation.
+    ///
+    /// If cancelled, the change may still happen.
     pub async fn revoke(&self, id: &str) -> Result<(), ClientError> {
         let path = format!("/v1/tokens/{}", escaped(id));
         self.0.send(Call::new(Method::DELETE, path)).await.map(drop)

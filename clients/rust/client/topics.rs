@@ -17,7 +17,24 @@ pub use grapevine_api::{Change, Message, MessageBody};
 pub struct Topics<'a>(pub(super) &'a Client);
 
 impl Client {
-    /// Returns the operations on topics, and the feed of changes.
+    /// Follows the changes in `collection` of keys that start with `prefix`: from now on, or since a
+    /// [position](Feed::position). When it returns, the feed has begun. So if you watch first and
+    /// list then, you miss nothing.
+    ///
+    /// Cancel safe.
+    pub async fn watch(
+        &self,
+        collection: Option<&str>,
+        prefix: Option<&str>,
+        since: Option<&str>,
+    ) -> Result<Feed<Change>, ClientError> {
+        let call = Call::get("/v1/watch")
+            .optional("collection", collection)
+            .optional("prefix", prefix);
+        Feed::open(self, [call.clone(), call], since).await
+    }
+
+    /// Returns the operations on topics.
     #[must_use]
     pub fn topics(&self) -> Topics<'_> {
         Topics(self)
@@ -26,6 +43,8 @@ impl Client {
 
 impl Topics<'_> {
     /// Posts a message. Retries do not post it twice.
+    ///
+    /// If cancelled, the change may still happen.
     pub async fn post(
         &self,
         topic: &str,
@@ -37,6 +56,8 @@ impl Topics<'_> {
     }
 
     /// Posts a message, exactly once for each `key`.
+    ///
+    /// If cancelled, the change may still happen.
     pub async fn post_once(
         &self,
         topic: &str,
@@ -49,6 +70,8 @@ impl Topics<'_> {
     }
 
     /// Like [`Self::post_once`], for a message that may have an encoding or a channel.
+    ///
+    /// If cancelled, the change may still happen.
     pub async fn post_message(
         &self,
         topic: &str,
@@ -62,6 +85,8 @@ impl Topics<'_> {
     }
 
     /// Removes a message. A missing message is not an error.
+    ///
+    /// If cancelled, the change may still happen.
     pub async fn remove(&self, topic: &str, id: &str) -> Result<(), ClientError> {
         let path = format!("{}/{}", path(topic, "messages"), escaped(id));
         match self.0.send(Call::new(Method::DELETE, path)).await {
@@ -85,21 +110,22 @@ impl Topics<'_> {
         List::new(self.0, call.optional("since", since))
     }
 
-    /// Follows a topic. Returns the messages since a time (RFC 3339), if it is given, and then each
-    /// new message.
-    #[must_use]
-    pub fn follow(&self, topic: &str, since: Option<&str>) -> Feed {
+    /// Follows a topic. Returns the messages since a time (RFC 3339) or a [position](Feed::position),
+    /// if it is given, and then each new message.
+    ///
+    /// Cancel safe.
+    pub async fn follow(
+        &self,
+        topic: &str,
+        since: Option<&str>,
+    ) -> Result<Feed<Message>, ClientError> {
         let again = Call::get(path(topic, "stream"));
-        Feed::new(self.0, again.clone().optional("since", since), again)
-    }
-
-    /// Follows the changes in `collection` of keys that start with `prefix`, from now on.
-    #[must_use]
-    pub fn watch(&self, collection: Option<&str>, prefix: Option<&str>) -> Feed {
-        let call = Call::get("/v1/watch")
-            .optional("collection", collection)
-            .optional("prefix", prefix);
-        Feed::new(self.0, call.clone(), call)
+        Feed::open(
+            self.0,
+            [again.clone().optional("since", since), again],
+            None,
+        )
+        .await
     }
 }
 

@@ -30,6 +30,8 @@ impl Trash<'_> {
     }
 
     /// Returns how long deletions are remembered.
+    ///
+    /// Cancel safe.
     pub async fn retention(&self) -> Result<Duration, ClientError> {
         let call = Call::get("/v1/trash").parameter("limit", "1");
         let page: TrashPage = self.0.send(call).await?.json()?;
@@ -37,6 +39,8 @@ impl Trash<'_> {
     }
 
     /// Restores the contacts and groups with these ids, at most 1,000.
+    ///
+    /// If cancelled, the change may still happen.
     pub async fn restore(&self, ids: Vec<String>) -> Result<RestoreResult, ClientError> {
         let body = RestoreBody {
             ids: Some(ids),
@@ -47,6 +51,8 @@ impl Trash<'_> {
 
     /// Restores all that was deleted at `since` or later, except merged contacts. Calls `progress`
     /// with the totals so far. After an error, call it again to restore the rest.
+    ///
+    /// If cancelled, the change may still happen.
     pub async fn restore_since(
         &self,
         since: SystemTime,

@@ -1,6 +1,6 @@
 //! A clock that returned a time twice, or a time below one that it has observed, would lose edits.
 
-use grapevine_crdt::{ClockError, HybridClock, Timestamp};
+use grapevine_crdt::raw::{ClockError, HybridClock, Timestamp};
 use proptest::prelude::*;
 
 use crate::cases;

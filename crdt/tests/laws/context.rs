@@ -3,7 +3,7 @@
 
 use std::collections::BTreeSet;
 
-use grapevine_crdt::{CausalContext, Dot};
+use grapevine_crdt::raw::{CausalContext, Dot};
 use proptest::prelude::*;
 
 use crate::{cases, world::dot};

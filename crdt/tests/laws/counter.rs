@@ -1,7 +1,7 @@
 //! A counter counts each request once, and a reset removes only what it had seen. The random
 //! histories begin with version 0.2.0, and go on after an upgrade.
 
-use grapevine_crdt::{
+use grapevine_crdt::raw::{
     Acceptance, CounterError, Deadline, Dot, Entity, FieldCell, MAX_DELETED_TALLIES, MAX_TALLIES,
     PnCounter, Timestamp, VersionVector,
 };

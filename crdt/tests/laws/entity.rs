@@ -1,7 +1,7 @@
 //! Replicas that received the same writes must hold the same entity, in whatever order the writes
 //! arrived.
 
-use grapevine_crdt::{Entity, FieldCell, FieldKey, Value, VersionVector};
+use grapevine_crdt::raw::{Entity, FieldCell, FieldKey, Value, VersionVector};
 use proptest::prelude::*;
 
 use crate::{

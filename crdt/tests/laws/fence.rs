@@ -1,7 +1,7 @@
 //! The write of an earlier holder of a lease must not stand over that of a later one, in whatever
 //! order they arrive and whatever was garbage-collected.
 
-use grapevine_crdt::{Entity, Fence, FieldCell, VersionVector};
+use grapevine_crdt::raw::{Entity, Fence, FieldCell, VersionVector};
 use proptest::prelude::*;
 
 use crate::{

@@ -1,6 +1,6 @@
 //! Replicas that merge the same cells must hold the same field, or they would differ for ever.
 
-use grapevine_crdt::{
+use grapevine_crdt::raw::{
     CausalContext, Cell, Dot, Field, FieldKey, MergeRule, Rank, RequestKey, Value,
 };
 use proptest::prelude::*;

@@ -3,7 +3,9 @@
 
 use std::collections::BTreeMap;
 
-use grapevine_crdt::{Dot, Entity, FieldCell, FieldKey, LwwMap, Seq, Timestamp, VersionVector};
+use grapevine_crdt::raw::{
+    Dot, Entity, FieldCell, FieldKey, LwwMap, Seq, Timestamp, VersionVector,
+};
 use proptest::prelude::*;
 
 use crate::{

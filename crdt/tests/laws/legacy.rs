@@ -1,6 +1,6 @@
 //! Writes a counter as version 0.2.0 did, so that histories can begin before an upgrade.
 
-use grapevine_crdt::{
+use grapevine_crdt::raw::{
     CausalContext, Cell, Direction, Dot, Entity, FieldCell, FieldKey, KeyedCount, Rank, RequestKey,
     Timestamp, Value,
 };

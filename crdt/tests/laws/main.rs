@@ -14,6 +14,7 @@ mod legacy;
 mod map;
 mod removal;
 mod truth;
+mod typed;
 mod validation;
 mod vector;
 mod world;

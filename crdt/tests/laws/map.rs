@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use grapevine_crdt::{Dot, Entity, Field, FieldCell, FieldKey, LwwMap, Timestamp};
+use grapevine_crdt::raw::{Dot, Entity, Field, FieldCell, FieldKey, LwwMap, Timestamp};
 use proptest::prelude::*;
 
 use crate::{

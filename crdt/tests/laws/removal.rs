@@ -1,7 +1,7 @@
 //! A removal must hide what its writer held and nothing else. An edit that the writer had not seen
 //! revives the whole entity, and the entity says so.
 
-use grapevine_crdt::{CausalContext, Dot, Entity, FieldCell, FieldKey, LwwMap, Timestamp};
+use grapevine_crdt::raw::{CausalContext, Dot, Entity, FieldCell, FieldKey, LwwMap, Timestamp};
 use proptest::prelude::*;
 
 use crate::{
@@ -227,7 +227,7 @@ fn a_removal_covers_everything_that_earlier_removals_covered() {
 
 #[test]
 fn a_deleted_register_is_hidden_without_a_removal() {
-    use grapevine_crdt::{CausalContext, Cell, Rank, Value};
+    use grapevine_crdt::raw::{CausalContext, Cell, Rank, Value};
     let register = |value, seq| FieldCell {
         field: FieldKey::Register("value".into()),
         cell: Cell {

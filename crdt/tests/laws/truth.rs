@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use grapevine_crdt::{Direction, Dot, FieldKey, Value};
+use grapevine_crdt::raw::{Direction, Dot, FieldKey, Value};
 
 use crate::world::{COUNTER, REGISTER, Replica, UserAction, World, Write};
 

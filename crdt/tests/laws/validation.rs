@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use bincode::{config::standard, serde::decode_from_slice, serde::encode_to_vec};
-use grapevine_crdt::{
+use grapevine_crdt::raw::{
     CausalContext, Cell, Direction, Entity, Field, FieldCell, FieldKey, KeyedCount,
     MAX_WRITER_BYTES, Malformed, Rank, ReplicaId, RequestKey, Seq, Timestamp, Value, VersionVector,
 };
@@ -45,7 +45,7 @@ proptest! {
         if let Some(mut entity) = decoded::<Entity>(&bytes) {
             entity.merge(&other);
             let _ = (entity.is_visible(), entity.is_revived(), entity.removal());
-            let _ = grapevine_crdt::PnCounter::new(&entity, 0).value();
+            let _ = grapevine_crdt::raw::PnCounter::new(&entity, 0).value();
         }
     }
 }

@@ -1,7 +1,7 @@
 //! A version vector that claims more than was received loses writes for ever. One that claims less
 //! receives them again.
 
-use grapevine_crdt::{ReplicaId, Seq, VersionVector};
+use grapevine_crdt::raw::{ReplicaId, Seq, VersionVector};
 use proptest::prelude::*;
 
 use crate::{
@@ -48,7 +48,7 @@ proptest! {
         prop_assert_eq!(a.includes(&b), join == a);
         prop_assert_eq!(a.includes(&b), a.lag_behind(&b) == 0);
         let missing = b.iter().flat_map(|(replica, seq)| {
-            (1..=seq.get()).map(move |seq| grapevine_crdt::Dot::new(replica, Seq::new(seq)))
+            (1..=seq.get()).map(move |seq| grapevine_crdt::raw::Dot::new(replica, Seq::new(seq)))
         });
         let missing = missing.filter(|dot| !a.covers(*dot)).count();
         prop_assert_eq!(usize::try_from(a.lag_behind(&b)), Ok(missing));

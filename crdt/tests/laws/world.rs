@@ -6,7 +6,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use grapevine_crdt::{
+use grapevine_crdt::raw::{
     CausalContext, Cell, Direction, Dot, Entity, FieldCell, FieldKey, HybridClock, LwwMap,
     PnCounter, Rank, ReplicaId, Seq, Value, VersionVector,
 };

@@ -159,7 +159,7 @@ impl Restore {
         let (RestoreSummary { header, contents }, new_cluster) =
             spawn_blocking(restoring).await??;
         let original = printable(&header.cluster);
-        let at = rfc3339(grapevine_crdt::Timestamp::from_unix_ms(header.unix_ms));
+        let at = rfc3339(grapevine_crdt::raw::Timestamp::from_unix_ms(header.unix_ms));
         let result = json!({
             "kind": if copy { "copy" } else { "member" },
             "cluster": new_cluster.unwrap_or(header.cluster),

@@ -3,7 +3,7 @@
 use std::process::ExitCode;
 
 use clap::Args;
-use grapevine_crdt::Timestamp;
+use grapevine_crdt::raw::Timestamp;
 use grapevine_node::{BUILT_FEATURES, schema};
 use grapevine_store as store;
 use grapevine_util::clock::{SystemClock, WallClock};

@@ -3,7 +3,7 @@
 
 use std::{collections::BTreeSet, ops::ControlFlow};
 
-use grapevine_crdt::FieldCell;
+use grapevine_crdt::raw::FieldCell;
 use grapevine_model::{
     Bearer, Collection, FIRST_TOKEN_NAME, Grant, GrantDraft, GrantId, InvalidGrant, TokenEpoch,
     closed_id, closing, is_closed,

@@ -6,7 +6,7 @@
 
 use std::convert::Infallible;
 
-use grapevine_crdt::{FieldKey, Value};
+use grapevine_crdt::raw::{FieldKey, Value};
 use grapevine_model::{Collection, EntityId, register_cell};
 use grapevine_store::{Edit, Store, StoreError, WriteError};
 use uuid::Uuid;

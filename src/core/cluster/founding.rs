@@ -10,7 +10,7 @@ use std::{
     convert::Infallible,
 };
 
-use grapevine_crdt::{FieldKey, ReplicaId, Value};
+use grapevine_crdt::raw::{FieldKey, ReplicaId, Value};
 use grapevine_model::{ClusterMark, Collection, EntityId, PartitionId, register_cell};
 use grapevine_store::{Edit, Store, StoreError, WriteError};
 use grapevine_util::codec;

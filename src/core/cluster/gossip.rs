@@ -11,7 +11,7 @@ use chitchat::{
     Chitchat, ChitchatConfig, ChitchatHandle, ChitchatId, FailureDetectorConfig, NodeState,
     spawn_chitchat,
 };
-use grapevine_crdt::ReplicaId;
+use grapevine_crdt::raw::ReplicaId;
 use grapevine_secret::Keyring;
 use grapevine_util::clock::WallClock;
 use tokio::{net::UdpSocket, sync::watch, time::sleep};

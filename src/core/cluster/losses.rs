@@ -6,7 +6,7 @@
 
 use std::convert::Infallible;
 
-use grapevine_crdt::{Field, FieldKey, Value};
+use grapevine_crdt::raw::{Field, FieldKey, Value};
 use grapevine_model::{Collection, EntityId, register_cell};
 use grapevine_store::{Edit, Snapshot, Store, StoreError, WriteError};
 

@@ -21,7 +21,9 @@ use std::{
     ops::ControlFlow,
 };
 
-use grapevine_crdt::{Dot, Entity, Field, FieldCell, FieldKey, ReplicaId, Value, VersionVector};
+use grapevine_crdt::raw::{
+    Dot, Entity, Field, FieldCell, FieldKey, ReplicaId, Value, VersionVector,
+};
 use grapevine_model::{Collection, EntityId, FeatureSet, Layout, PartitionId, register_cell};
 use grapevine_store::{Edit, Listing, Snapshot, Store, StoreError, WriteError};
 use grapevine_sync::engine::{EvictionId, KnownEvictions};

@@ -5,7 +5,7 @@ use std::{
     time::Duration,
 };
 
-use grapevine_crdt::ReplicaId;
+use grapevine_crdt::raw::ReplicaId;
 use grapevine_model::{Condition, FeatureSet, Root};
 use grapevine_telemetry::metrics::Exposition;
 

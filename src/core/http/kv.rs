@@ -7,7 +7,7 @@ use axum::{
     response::Response,
 };
 use grapevine_api::{AddBody, KeyEntry, Number, Page};
-use grapevine_crdt::Timestamp;
+use grapevine_crdt::raw::Timestamp;
 use grapevine_model::{
     Collection, EntityId,
     kv::{DEFAULT_CONTENT_TYPE, InvalidValue, MAX_VALUE_BYTES},

@@ -41,5 +41,5 @@ pub use pastey::paste;
 pub use path_rules::{FindPathRules, PathRules};
 pub use router::router;
 pub use routes::{FeatureRoutes, FeatureState};
-pub use server::{body_file::spool, serve};
+pub use server::{body_file::spool, in_process::InProcessApi, serve};
 pub use state::{HttpLimits, HttpState, MissingFeature, ParseWrite, WriteHooks};

@@ -127,6 +127,33 @@ pub(super) async fn patch(
         .await
 }
 
+/// Replace some fields of a map
+///
+/// Unlike a merge patch, an object in the body replaces the stored one as a whole. A null deletes its
+/// field, and the other fields stay.
+#[utoipa::path(
+    patch, path = "/v1/maps/{map}/fields", tag = "maps", operation_id = "putMapFields",
+    params(MapPath, ConditionalHeaders, FencingHeaders, SessionTokenHeader),
+    request_body(content = Object, example = json!({"window": {"width": 800}, "draft": null})),
+    responses(
+        (
+            status = 200, description = "The fields", body = Object,
+            headers((
+                "Grapevine-Expires" = String,
+                description = "When the map expires, if it does (RFC 3339)"
+            ))
+        ),
+        (status = 201, description = "The fields of the new map", body = Object)
+    )
+)]
+pub(super) async fn put_fields(PathOf(key): PathOf<String>, mut request: ApiRequest) -> ApiResult {
+    let (id, preconditions) = (map_id(key)?, request.preconditions()?);
+    let fields = object(request.any_json().await?)?;
+    request
+        .write(id, MapCommand::PutFields(fields), preconditions)
+        .await
+}
+
 /// Remove a map
 #[utoipa::path(
     delete, path = "/v1/maps/{map}", tag = "maps", operation_id = "deleteMap",

@@ -73,7 +73,8 @@ pub(crate) fn assemble(
 fn core_routes() -> FeatureRoutes {
     let operations = operations![
         kv::{get, put, add, delete, list},
-        maps::{list, get, put, patch, delete, conflicts, get_field, put_field, delete_field, add},
+        maps::{list, get, put, patch, delete, conflicts},
+        maps::{get_field, put_field, put_fields, delete_field, add},
         sets::{list, get, delete, members, member, add, remove},
         counters::{list, get, delete, increment, decrement, expire, reset, purge},
         tallies::{list, get, put},

@@ -11,6 +11,7 @@ pub(super) mod cors;
 mod departure;
 pub(super) mod headers;
 pub(super) mod http2;
+pub(super) mod in_process;
 pub(super) mod meter;
 pub(super) mod metered_body;
 pub(super) mod metered_response;

@@ -6,7 +6,7 @@
 
 use axum::http::StatusCode;
 use grapevine_api::{Page, Tally, TallyBody};
-use grapevine_crdt::MAX_WRITER_BYTES;
+use grapevine_crdt::raw::MAX_WRITER_BYTES;
 use grapevine_model::{EntityId, counter};
 use grapevine_service::CounterCommand;
 

@@ -2,7 +2,7 @@
 
 use axum::http::StatusCode;
 use grapevine_api::{Message, MessageBody, MessageOrder, Page};
-use grapevine_crdt::Timestamp;
+use grapevine_crdt::raw::Timestamp;
 use grapevine_model::{Collection, MessageId, Topic, read_instant};
 use grapevine_service::{Command, Reply, TopicCommand, message_tag};
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};

@@ -12,7 +12,7 @@
 
 use std::collections::BTreeMap;
 
-use grapevine_crdt::{Dot, Entity, Field, FieldCell, FieldKey, LwwMap, Timestamp, Value};
+use grapevine_crdt::raw::{Dot, Entity, Field, FieldCell, FieldKey, LwwMap, Timestamp, Value};
 
 /// The prefix of the tombstones that record when a contact was deleted. They are not edits.
 pub const DELETION_PREFIX: &str = "deleted/";

@@ -5,7 +5,7 @@
 //! together with all its data of that partition. So a node that has the mark of the founder also has
 //! the members and the tokens, whether they came over a link, in a bundle or in a backup.
 
-use grapevine_crdt::{ReplicaId, Seq, VersionVector};
+use grapevine_crdt::raw::{ReplicaId, Seq, VersionVector};
 
 use crate::{Claim, Frontier, Op, PartitionId};
 

@@ -164,7 +164,7 @@ pub struct CollectionRules {
     pub has_references: bool,
     /// Which entities share a partition.
     pub partitioning: Partitioning,
-    /// Whether an entity is removed as a whole, as an [`LwwMap`](grapevine_crdt::LwwMap) is. An edit
+    /// Whether an entity is removed as a whole, as an [`LwwMap`](grapevine_crdt::raw::LwwMap) is. An edit
     /// that the remover had not seen brings all of it back.
     pub is_removed_whole: bool,
     /// Whether several writes together determine what an entity shows.
@@ -306,7 +306,7 @@ const TOKENS: CollectionRules = CollectionRules::system("tokens", PartitionId::t
 const CHECKPOINTS: CollectionRules =
     CollectionRules::system("checkpoints", PartitionId::checkpoints());
 
-/// The entity of a lease has the [`Fence`](grapevine_crdt::Fence) of its last known holder, and no
+/// The entity of a lease has the [`Fence`](grapevine_crdt::raw::Fence) of its last known holder, and no
 /// other content. A fenced write checks it in its own commit, so it is in a partition that every
 /// node has.
 const FENCES: CollectionRules = CollectionRules {

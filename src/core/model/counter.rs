@@ -1,6 +1,6 @@
 //! Counters: the names of external writers, and offline edits. [`PnCounter`] has the rest.
 
-use grapevine_crdt::{FieldCell, MAX_WRITER_BYTES, OfflineWrite, PnCounter};
+use grapevine_crdt::raw::{FieldCell, MAX_WRITER_BYTES, OfflineWrite, PnCounter};
 use serde_json::{Map, Value};
 use uuid::Uuid;
 
@@ -8,7 +8,7 @@ use super::{
     EditOutcome, MergeContext, OfflineEdit, OfflineOperation, ReadOperation, offline_edit::text,
 };
 
-pub use grapevine_crdt::Direction;
+pub use grapevine_crdt::raw::Direction;
 
 /// Returns true if a writer may have this name: 1 to [`MAX_WRITER_BYTES`] bytes without control
 /// characters.

@@ -4,7 +4,7 @@
 use std::{collections::BTreeSet, ops::Range};
 
 use bytes::Bytes;
-use grapevine_crdt::{LazyOrMap, PnCounter, SharedLifetimes};
+use grapevine_crdt::raw::{LazyOrMap, PnCounter, SharedLifetimes};
 
 use super::{Collection, EntityId, IndexRules, MessageDraft};
 

@@ -1,7 +1,7 @@
 //! The records in the collection `fences`: the last holder of each lease, and what admins have
 //! unbound.
 
-use grapevine_crdt::{Dot, Entity, Fence, FieldCell, FieldKey, Timestamp, Value};
+use grapevine_crdt::raw::{Dot, Entity, Fence, FieldCell, FieldKey, Timestamp, Value};
 
 use crate::{
     Collection, EntityCells, EntityId, kv, map::MapEdit, register::Register, register_cell,

@@ -6,7 +6,7 @@
 //! concurrent value with a longer TTL. Two kinds of deletions are not remembered: messages, because
 //! clients are told only of new ones, and the deletions of the system itself.
 
-use grapevine_crdt::{Cell, Entity};
+use grapevine_crdt::raw::{Cell, Entity};
 
 use super::{Collection, Deletions, EntityId};
 

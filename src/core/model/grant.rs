@@ -12,7 +12,7 @@
 
 use core::fmt;
 
-use grapevine_crdt::{Dot, Entity, FieldCell, Timestamp};
+use grapevine_crdt::raw::{Dot, Entity, FieldCell, Timestamp};
 use grapevine_util::codec;
 use serde::{Deserialize, Serialize};
 
@@ -444,7 +444,7 @@ pub fn closing(dot: Dot, time: Timestamp) -> FieldCell {
 
 #[cfg(test)]
 mod tests {
-    use grapevine_crdt::{ReplicaId, Seq};
+    use grapevine_crdt::raw::{ReplicaId, Seq};
 
     use super::*;
     use crate::merged;

@@ -3,7 +3,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use grapevine_crdt::{Entity, GenerationId};
+use grapevine_crdt::raw::{Entity, GenerationId};
 use serde::{Deserialize, Serialize};
 
 /// The generations in which one entity has values. Usually there is one.

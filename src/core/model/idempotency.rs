@@ -10,7 +10,7 @@
 use std::collections::BTreeSet;
 
 use bytes::Bytes;
-use grapevine_crdt::{Acceptance, Dot, Entity, FieldCell, FieldKey, Origin, Timestamp, Value};
+use grapevine_crdt::raw::{Acceptance, Dot, Entity, FieldCell, FieldKey, Origin, Timestamp, Value};
 use grapevine_util::codec;
 use serde::{Deserialize, Serialize};
 

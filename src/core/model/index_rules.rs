@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use bytes::Bytes;
-use grapevine_crdt::Entity;
+use grapevine_crdt::raw::Entity;
 
 /// The rules for the index rows of a collection.
 ///

@@ -1,6 +1,6 @@
 //! Times as users see them: RFC 3339 in UTC with milliseconds.
 
-use grapevine_crdt::Timestamp;
+use grapevine_crdt::raw::Timestamp;
 use time::{
     OffsetDateTime,
     format_description::{BorrowedFormatItem, well_known::Rfc3339},

@@ -7,7 +7,7 @@ mod offline;
 
 use std::borrow::Cow;
 
-use grapevine_crdt::{Dot, Entity, FieldCell, OrMap, Timestamp};
+use grapevine_crdt::raw::{Dot, Entity, FieldCell, OrMap, Timestamp};
 use serde::{Deserialize, Serialize};
 
 use super::number::{added, read_number};
@@ -187,7 +187,7 @@ pub fn add(
 
 #[cfg(test)]
 mod tests {
-    use grapevine_crdt::{ReplicaId, Seq};
+    use grapevine_crdt::raw::{ReplicaId, Seq};
     use proptest::prelude::*;
 
     use super::*;

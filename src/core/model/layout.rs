@@ -5,7 +5,7 @@
 
 use std::sync::Arc;
 
-use grapevine_crdt::{Dot, Entity, FieldCell, Timestamp};
+use grapevine_crdt::raw::{Dot, Entity, FieldCell, Timestamp};
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 

@@ -1,6 +1,6 @@
 //! The types of the stored data: collections, partitions, and the messages between replicas.
 //!
-//! `counter`, `kv`, `topic` and `message` are typed views of [`grapevine_crdt::Entity`]. These
+//! `counter`, `kv`, `topic` and `message` are typed views of [`grapevine_crdt::raw::Entity`]. These
 //! modules know nothing of storage, the network or HTTP, and get the time as an argument.
 
 mod address;
@@ -69,7 +69,7 @@ pub use grapevine_consistency::session::token_text::InvalidToken;
 pub use grapevine_consistency::session::{
     MAX_SESSION_TOKEN_BYTES, Moment, PARTITIONS, PartitionId, SessionToken,
 };
-pub use grapevine_crdt::Origin;
+pub use grapevine_crdt::raw::Origin;
 pub use group_size::{Generations, GroupSize, generations};
 pub use hash::{short_hash, shorten};
 pub use idempotency::{CountKey, DuplicateRow, IdempotencyRecord, RecordPool, RequestRow};

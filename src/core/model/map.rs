@@ -10,7 +10,7 @@ mod offline;
 use std::collections::BTreeMap;
 
 use base64::{Engine as _, engine::general_purpose::STANDARD};
-use grapevine_crdt::{Dot, Entity, FieldCell, LazyOrMap, OrMap, OrMapWrite, Timestamp};
+use grapevine_crdt::raw::{Dot, Entity, FieldCell, LazyOrMap, OrMap, OrMapWrite, Timestamp};
 use serde::{Deserialize, Serialize};
 use serde_json::{Map as Object, Value, json};
 

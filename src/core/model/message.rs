@@ -3,7 +3,7 @@
 //! Invariant: no node writes different content under an id that is in use.
 
 use base64::{Engine as _, engine::general_purpose::STANDARD};
-use grapevine_crdt::{Dot, Entity, FieldCell, Timestamp};
+use grapevine_crdt::raw::{Dot, Entity, FieldCell, Timestamp};
 use serde::{Deserialize, Serialize};
 
 use super::{Channel, MessageId, register::Register};
@@ -176,7 +176,7 @@ impl PostRecord {
 
 #[cfg(test)]
 mod tests {
-    use grapevine_crdt::{LwwMap, ReplicaId, Seq};
+    use grapevine_crdt::raw::{LwwMap, ReplicaId, Seq};
     use proptest::prelude::*;
 
     use super::*;

@@ -4,7 +4,7 @@
 
 use core::fmt;
 
-use grapevine_crdt::Timestamp;
+use grapevine_crdt::raw::Timestamp;
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 

@@ -16,7 +16,7 @@ mod json;
 use core::fmt;
 use std::{collections::BTreeSet, sync::Arc};
 
-use grapevine_crdt::{
+use grapevine_crdt::raw::{
     CausalContext, Cell, Dot, Entity, FieldCell, FieldKey, Observation, OfflineWrite, OrMap,
     OrMapWrite, Rank, Timestamp, Value as CellValue, VersionVector,
 };

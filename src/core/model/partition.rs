@@ -3,7 +3,7 @@
 
 use std::sync::Arc;
 
-use grapevine_crdt::{ReplicaId, Seq, VersionVector};
+use grapevine_crdt::raw::{ReplicaId, Seq, VersionVector};
 
 use super::{Frontier, PartitionId, PartitionSummary, Presence, StoredLayout};
 use crate::hash::short_hash;

@@ -1,6 +1,6 @@
 //! Registers of the system and of key-values: one field that shows its latest write.
 
-use grapevine_crdt::{
+use grapevine_crdt::raw::{
     CausalContext, Cell, Dot, Entity, FieldCell, FieldKey, Rank, Timestamp, Value,
 };
 use grapevine_util::codec;

@@ -9,7 +9,7 @@ pub(crate) mod rejoin_builder;
 
 use core::fmt;
 
-use grapevine_crdt::{
+use grapevine_crdt::raw::{
     CausalContext, Dot, Fence, FieldCell, FieldKey, Malformed, ReplicaId, Seq, Timestamp,
     VersionVector,
 };
@@ -333,7 +333,7 @@ impl EntityCells {
 
 #[cfg(test)]
 mod tests {
-    use grapevine_crdt::{Dot, Value};
+    use grapevine_crdt::raw::{Dot, Value};
 
     use super::*;
     use crate::{Collection, TokenEpoch, register_cell};
@@ -342,7 +342,7 @@ mod tests {
     fn a_peer_cannot_hide_the_epoch_of_the_tokens() {
         let dot = Dot::new(ReplicaId::from_bytes([1; 16]), Seq::new(1));
         let (empty, now) = (
-            grapevine_crdt::Entity::default(),
+            grapevine_crdt::raw::Entity::default(),
             Timestamp::from_unix_ms(9),
         );
         let (id, epoch) = (
@@ -352,7 +352,7 @@ mod tests {
         assert_eq!(EntityCells::check_cells(&id, None, &epoch, now), Ok(()));
         let entity = crate::merged(&empty, &epoch);
         let removal =
-            grapevine_crdt::LwwMap::new(&entity).remove(Dot::new(dot.replica, Seq::new(2)));
+            grapevine_crdt::raw::LwwMap::new(&entity).remove(Dot::new(dot.replica, Seq::new(2)));
         let refused = EntityCells::check_cells(&id, None, &removal, now);
         assert_eq!(refused, Err(Invalid::Token(id)));
     }

@@ -6,7 +6,7 @@
 use std::collections::BTreeSet;
 
 use bytes::Bytes;
-use grapevine_crdt::Entity;
+use grapevine_crdt::raw::Entity;
 use grapevine_util::codec::CodecError;
 use serde_json::{Map, Value};
 use uuid::Uuid;

@@ -6,7 +6,7 @@
 //! hash, after `#`, and the entity holds its bytes.
 //!
 //! Each addition names its generation. The entity whose key ends with the zero character has the
-//! deadlines of the generations: see [`SharedLifetimes`](grapevine_crdt::SharedLifetimes).
+//! deadlines of the generations: see [`SharedLifetimes`](grapevine_crdt::raw::SharedLifetimes).
 //!
 //! Law: an addition that the writer of a removal had not seen survives the removal. So each
 //! addition is written, even if the member is in the set already. (An observed-remove set: Shapiro
@@ -15,7 +15,7 @@
 mod offline;
 mod state;
 
-use grapevine_crdt::{
+use grapevine_crdt::raw::{
     Cell, Dot, Entity, Field, FieldCell, FieldKey, GenerationId, LwwMap, Rank, Timestamp,
     Value as CellValue,
 };
@@ -260,7 +260,7 @@ pub fn remove_ended(
 
 #[cfg(test)]
 mod tests {
-    use grapevine_crdt::{ReplicaId, Seq};
+    use grapevine_crdt::raw::{ReplicaId, Seq};
     use proptest::prelude::*;
 
     use super::*;

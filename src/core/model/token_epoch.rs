@@ -6,7 +6,7 @@
 //! a token for a later epoch, and no clock decides. Two concurrent epochs merge into a third, in
 //! which no token is confirmed.
 
-use grapevine_crdt::{Dot, Entity, FieldCell, FieldKey, Timestamp, Value};
+use grapevine_crdt::raw::{Dot, Entity, FieldCell, FieldKey, Timestamp, Value};
 
 use super::{Collection, EntityId, register_cell};
 
@@ -57,7 +57,7 @@ fn registers(entity: &Entity) -> impl Iterator<Item = &String> {
 
 #[cfg(test)]
 mod tests {
-    use grapevine_crdt::{ReplicaId, Seq};
+    use grapevine_crdt::raw::{ReplicaId, Seq};
 
     use super::*;
     use crate::merged;

@@ -5,7 +5,7 @@
 //! posted under an idempotency key. Message ids begin with the hexadecimal digits of their time, so
 //! the keys have the order of the messages. `!` sorts before them and `~` after them.
 
-use grapevine_crdt::{Dot, Entity, FieldCell, Timestamp};
+use grapevine_crdt::raw::{Dot, Entity, FieldCell, Timestamp};
 use serde::{Deserialize, Serialize};
 
 use super::{Collection, EntityId, GROUP_SEPARATOR, MessageId, register::Register};
@@ -150,7 +150,7 @@ impl Retention {
 
 #[cfg(test)]
 mod tests {
-    use grapevine_crdt::{ReplicaId, Seq};
+    use grapevine_crdt::raw::{ReplicaId, Seq};
 
     use super::*;
 

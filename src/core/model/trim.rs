@@ -14,7 +14,7 @@
 
 use std::collections::BTreeMap;
 
-use grapevine_crdt::{
+use grapevine_crdt::raw::{
     CausalContext, Cell, Dot, Entity, Field, FieldCell, FieldKey, Rank, ReplicaId, Seq, Timestamp,
     Value,
 };

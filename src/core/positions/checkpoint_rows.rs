@@ -6,7 +6,7 @@ use std::{
     ops::ControlFlow,
 };
 
-use grapevine_crdt::{ReplicaId, Timestamp};
+use grapevine_crdt::raw::{ReplicaId, Timestamp};
 use grapevine_model::{
     Checkpoint, CheckpointKey, CheckpointRetention, Collection, Cut, EntityId, Horizon, Moment,
     Origin, PartitionId, PartitionState, StoredWrites,

@@ -29,7 +29,7 @@ use std::{
 
 use futures_util::future::BoxFuture;
 use grapevine_cluster::{MemberList, driver::Driver};
-use grapevine_crdt::{FieldCell, ReplicaId, VersionVector};
+use grapevine_crdt::raw::{FieldCell, ReplicaId, VersionVector};
 use grapevine_model::{
     Checkpoint, CheckpointKey, Collection, EntityId, Moment, Origin, PartitionId, PartitionSet,
     Position, SessionToken,

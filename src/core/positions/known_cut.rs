@@ -13,7 +13,7 @@ use std::{
 };
 
 use grapevine_cluster::{ShardMap, driver::Driver};
-use grapevine_crdt::{Dot, VersionVector};
+use grapevine_crdt::raw::{Dot, VersionVector};
 use grapevine_model::{PartitionId, PartitionSet, PartitionState};
 use grapevine_store::State;
 use tokio::{sync::watch, time::Instant};
@@ -305,7 +305,7 @@ impl fmt::Debug for KnownCut {
 
 #[cfg(test)]
 mod tests {
-    use grapevine_crdt::{ReplicaId, Seq};
+    use grapevine_crdt::raw::{ReplicaId, Seq};
 
     use super::*;
 

@@ -8,7 +8,7 @@
 
 use std::{collections::BTreeMap, sync::Arc};
 
-use grapevine_crdt::{ReplicaId, Seq};
+use grapevine_crdt::raw::{ReplicaId, Seq};
 use grapevine_model::{Cut, PartitionId, PartitionSet};
 use grapevine_store::State;
 

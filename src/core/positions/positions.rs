@@ -15,7 +15,7 @@ use std::{
 };
 
 use grapevine_cluster::MemberList;
-use grapevine_crdt::ReplicaId;
+use grapevine_crdt::raw::ReplicaId;
 use grapevine_model::{
     Collection, Cut, EntityId, Horizon, Moment, Origin, PartitionId, PartitionSet, PartitionState,
     Position, Since,

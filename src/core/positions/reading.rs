@@ -5,7 +5,7 @@
 //! So an entity without later writes is the same for all pages, and the cursor cannot pass it
 //! unsent. Every other entity comes with the next reading. The cursor continues on any node.
 
-use grapevine_crdt::Entity;
+use grapevine_crdt::raw::Entity;
 use grapevine_model::{
     Cut, EntityId, LogCursor, Moment, PageCursor, PartitionId, Position, Since, short_hash,
 };

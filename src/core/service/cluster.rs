@@ -9,7 +9,7 @@ use grapevine_api::{
 use grapevine_cluster as cluster;
 use grapevine_cluster::{ForgetError, GcProgress, LeaveError, MemberStatus};
 use grapevine_config::logging::{self, LogLevelError};
-use grapevine_crdt::{ReplicaId, Timestamp};
+use grapevine_crdt::raw::{ReplicaId, Timestamp};
 use grapevine_model::{Collection, EntityId, FeatureName, Role, rfc3339};
 use grapevine_store::StoreError;
 use grapevine_telemetry::metrics::Exposition;

@@ -3,7 +3,7 @@
 use std::{ops::ControlFlow, sync::Arc};
 
 use bytes::Bytes;
-use grapevine_crdt::Entity;
+use grapevine_crdt::raw::Entity;
 use grapevine_model::{Collection, EntityId, PartitionId, PartitionSet};
 use grapevine_store::{
     Listing, Rows, Snapshot, Store, StoreError, Table, Visit, list_groups, read_entity,

@@ -4,7 +4,7 @@
 use std::{convert::Infallible, io};
 
 use grapevine_api::{InvalidField, Lease};
-use grapevine_crdt::CounterError;
+use grapevine_crdt::raw::CounterError;
 use grapevine_model::{
     InvalidChannel, InvalidKey, InvalidMessage, InvalidTopic,
     kv::{AddError, InvalidValue},

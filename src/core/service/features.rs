@@ -6,7 +6,7 @@
 
 use std::{fmt::Debug, sync::Arc};
 
-use grapevine_crdt::Entity;
+use grapevine_crdt::raw::Entity;
 use grapevine_model::{
     Collection, EntityId, OfflineEdit, OfflineOperation, Schema, kv::offline_operation,
 };

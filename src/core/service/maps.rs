@@ -1,7 +1,7 @@
 //! Reads of maps.
 
 use grapevine_api::{LostField, MapEntry};
-use grapevine_crdt::{Entity, Timestamp};
+use grapevine_crdt::raw::{Entity, Timestamp};
 use grapevine_model::{Collection, EntityId, EntityVersion, map::Map, rfc3339};
 
 use super::{Page, PageRequest, Reader, ServiceError};

@@ -9,7 +9,7 @@ use std::{
 };
 
 use grapevine_api::{MergeResult, MergeResults};
-use grapevine_crdt::{Dot, Rank, Timestamp};
+use grapevine_crdt::raw::{Dot, Rank, Timestamp};
 use grapevine_model::{
     Collection, EditOutcome, EntityVersion, OfflineEdit, PartitionId, Role, rfc3339,
 };

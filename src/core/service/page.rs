@@ -7,7 +7,7 @@
 
 use std::ops::ControlFlow;
 
-use grapevine_crdt::Entity;
+use grapevine_crdt::raw::Entity;
 
 use super::ServiceError;
 
@@ -122,7 +122,7 @@ impl PageBuilder {
 
 #[cfg(test)]
 mod tests {
-    use grapevine_crdt::{Dot, ReplicaId, Seq, Timestamp};
+    use grapevine_crdt::raw::{Dot, ReplicaId, Seq, Timestamp};
     use grapevine_model::kv;
 
     use super::*;

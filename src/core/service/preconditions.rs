@@ -1,6 +1,6 @@
 //! Preconditions: a write takes effect only if the entity is as its writer last saw it.
 
-use grapevine_crdt::Fence;
+use grapevine_crdt::raw::Fence;
 use serde::{Deserialize, Serialize};
 
 use super::{ServiceError, Tag};

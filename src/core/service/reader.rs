@@ -1,7 +1,7 @@
 //! Reads: what a client can see of the data that this node holds at one moment.
 
 use grapevine_api::{Counter, Tally};
-use grapevine_crdt::{Entity, PnCounter};
+use grapevine_crdt::raw::{Entity, PnCounter};
 use grapevine_model::{Collection, EntityId, kv::KeyValue};
 use grapevine_store::Listing;
 

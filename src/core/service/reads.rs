@@ -8,7 +8,7 @@ use std::{
 };
 
 use grapevine_api::Counter;
-use grapevine_crdt::Entity;
+use grapevine_crdt::raw::Entity;
 use grapevine_model::{EntityId, PartitionId, PartitionSet, Role, set::SetKey};
 use grapevine_positions::RequiredWrites;
 use grapevine_store::Store;

@@ -11,7 +11,7 @@ use std::{
 
 use grapevine_cluster::{ClusterView, NodeStatus, calls::MAX_CLOCK_AHEAD_MS};
 use grapevine_config::{AuditLog, NodeConfig};
-use grapevine_crdt::{Fence, HybridClock};
+use grapevine_crdt::raw::{Fence, HybridClock};
 use grapevine_model::{PartitionId, Retention, WriteConcern};
 use grapevine_secret::Keyring;
 use grapevine_store::Store;

@@ -13,7 +13,7 @@
 
 use std::collections::BTreeSet;
 
-use grapevine_crdt::Timestamp;
+use grapevine_crdt::raw::Timestamp;
 use grapevine_model::{Moment, PartitionId, Role, SessionToken};
 use grapevine_store::Snapshot;
 use tokio::time::{Instant, sleep_until};

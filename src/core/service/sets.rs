@@ -5,7 +5,7 @@ mod members;
 mod sample;
 
 use grapevine_api::{MAX_MEMBERS_PER_WRITE, SetEntry};
-use grapevine_crdt::Timestamp;
+use grapevine_crdt::raw::Timestamp;
 use grapevine_model::{
     Collection, EntityId, rfc3339,
     set::{Member, SetKey},

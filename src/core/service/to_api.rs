@@ -1,7 +1,7 @@
 //! Converts values of the data model into the types of the API.
 
 use grapevine_api::{Counter, Message, Tally, TopicSettings, WinningEdit};
-use grapevine_crdt::{PnCounter, TallyCount, Timestamp};
+use grapevine_crdt::raw::{PnCounter, TallyCount, Timestamp};
 use grapevine_model::{self as model, MessageDraft, MessageId, Retention, Topic, rfc3339};
 
 pub(crate) fn counter(name: &str, counter: &PnCounter<'_>) -> Counter {

@@ -1,7 +1,7 @@
 //! Access tokens, managed by admins.
 
 use grapevine_api::{NewToken, RevokeAllBody, Ticket, TokenDraft, TokenInfo, TokenRights};
-use grapevine_crdt::Timestamp;
+use grapevine_crdt::raw::Timestamp;
 use grapevine_model::{Bearer, Collection, Grant, GrantDraft, GrantId, Limit, Role, rfc3339};
 
 use super::{Caller, Page, PageRequest, Service, ServiceError};

@@ -3,7 +3,7 @@
 use std::ops::ControlFlow;
 
 use grapevine_api::{Message, MessageOrder, TopicSettings};
-use grapevine_crdt::{Entity, Timestamp};
+use grapevine_crdt::raw::{Entity, Timestamp};
 use grapevine_model::{
     Collection, EntityId, MessageDraft, MessageId, PartitionId, PostRecord, Retention, Topic,
     TopicEntity, read_topic_key,

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use grapevine_crdt::{Dot, Entity, FieldCell, ReplicaId, Seq};
+use grapevine_crdt::raw::{Dot, Entity, FieldCell, ReplicaId, Seq};
 use grapevine_model::{EntityId, PartitionId};
 use grapevine_store::Edit;
 use serde::{Deserialize, Serialize};

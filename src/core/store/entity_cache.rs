@@ -9,7 +9,7 @@ use std::{
 };
 
 use bytes::Bytes;
-use grapevine_crdt::{Entity, LARGE_ENTITY_FIELDS};
+use grapevine_crdt::raw::{Entity, LARGE_ENTITY_FIELDS};
 
 /// The row of a large entity is longer than this.
 const MIN_ROW_BYTES: usize = 16 * LARGE_ENTITY_FIELDS;

@@ -148,7 +148,7 @@ pub enum StoreError {
     #[error("the write {dot:?} cannot belong to both {} and {}", entities[0], entities[1])]
     TwoEntities {
         /// The dot.
-        dot: grapevine_crdt::Dot,
+        dot: grapevine_crdt::raw::Dot,
         /// The entity that the stored data gives for the dot, and the one that the peer gives.
         entities: Box<[grapevine_model::EntityId; 2]>,
     },

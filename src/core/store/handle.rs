@@ -2,7 +2,7 @@
 
 use std::{os::unix::fs::MetadataExt as _, path::PathBuf, sync::Arc, time::Duration};
 
-use grapevine_crdt::{FieldCell, ReplicaId, Timestamp};
+use grapevine_crdt::raw::{FieldCell, ReplicaId, Timestamp};
 use grapevine_model::{CommitRecord, Condition, EntityId, Op, Schema};
 use grapevine_telemetry::{
     metrics::{Exposition, to_f64},

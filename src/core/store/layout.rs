@@ -4,7 +4,7 @@
 use std::{collections::BTreeMap, ops::Range};
 
 use bytes::Bytes;
-use grapevine_crdt::{Cell, Dot, Entity, FieldKey, ReplicaId, Seq, Timestamp};
+use grapevine_crdt::raw::{Cell, Dot, Entity, FieldKey, ReplicaId, Seq, Timestamp};
 use grapevine_model::{
     Collection, Deletions, EntityId, Generations, GroupSize, PartitionId, Partitioning,
     generations, short_hash, shorten,

@@ -2,7 +2,7 @@
 
 use std::{path::PathBuf, time::Duration};
 
-use grapevine_crdt::Timestamp;
+use grapevine_crdt::raw::Timestamp;
 use grapevine_model::Schema;
 use uuid::Uuid;
 

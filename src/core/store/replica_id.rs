@@ -4,7 +4,7 @@
 //! made an old write. It has 26 bits, so it is only good for display. The time and the last 48
 //! bits, which are random, keep the ids apart.
 
-use grapevine_crdt::ReplicaId;
+use grapevine_crdt::raw::ReplicaId;
 use uuid::{Builder, Uuid, Variant, Version};
 
 /// Returns a replica id for a new incarnation of the store `store_id`.

@@ -12,7 +12,7 @@ use std::{
 };
 
 use bytes::Bytes;
-use grapevine_crdt::{Entity, Timestamp, VersionVector};
+use grapevine_crdt::raw::{Entity, Timestamp, VersionVector};
 use grapevine_model::{Collection, Cursor, DeltaPage, EntityId, PartitionId, PartitionSet};
 use serde::de::DeserializeOwned;
 

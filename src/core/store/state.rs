@@ -6,7 +6,7 @@ use std::{
     sync::{Arc, OnceLock},
 };
 
-use grapevine_crdt::Timestamp;
+use grapevine_crdt::raw::Timestamp;
 use grapevine_model::{
     ClusterMark, Cut, Inventory, PARTITIONS, PartitionId, PartitionSet, PartitionState, Root,
     StoredLayout, root_term,

@@ -8,7 +8,7 @@
 //! and a connection can go on where the last one broke.
 
 use bytes::Bytes;
-use grapevine_crdt::{Rank, ReplicaId, Timestamp};
+use grapevine_crdt::raw::{Rank, ReplicaId, Timestamp};
 use grapevine_model::{
     CommitRecord, CompactVector, Condition, Cursor, EntityCells, EntityId, EntityState, LayoutId,
     ListingPage, PartitionId, PartitionSummary, Root, Table,

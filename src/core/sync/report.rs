@@ -6,7 +6,7 @@
 
 use std::collections::BTreeSet;
 
-use grapevine_crdt::{ReplicaId, Seq};
+use grapevine_crdt::raw::{ReplicaId, Seq};
 use grapevine_model::{Cut, PARTITIONS, PartitionId, PartitionSet, Root, short_hash};
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;

@@ -7,7 +7,7 @@ use grapevine_contacts::{
     cards::{BOOK_KEY, Program, card_name, is_group_card},
     membership::touched_groups,
 };
-use grapevine_crdt::Entity;
+use grapevine_crdt::raw::Entity;
 use grapevine_model::{Collection, EntityId, PartitionSet, Position, Since};
 use grapevine_store::{DeltaBudget, Listing};
 use tokio::runtime::Handle;

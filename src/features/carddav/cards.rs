@@ -9,7 +9,7 @@ use grapevine_contacts::{
     identity::id_of_uid,
     read_contact,
 };
-use grapevine_crdt::Entity;
+use grapevine_crdt::raw::Entity;
 use grapevine_model::{Collection, EntityId, PartitionId, PartitionSet, Role, Since};
 use grapevine_store::Snapshot;
 

@@ -10,7 +10,7 @@ use grapevine_contacts::{
         stamp,
     },
 };
-use grapevine_crdt::{Entity, FieldCell, VersionVector};
+use grapevine_crdt::raw::{Entity, FieldCell, VersionVector};
 use grapevine_model::{EntityId, FeatureName};
 use grapevine_service::{
     Feature, FeatureCommand, Preconditions, Reply, ServiceError, Tag, Tags, Writer, cbor,

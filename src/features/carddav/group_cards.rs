@@ -10,7 +10,7 @@ use grapevine_contacts::{
     identity::id_of_uid,
     membership::{GroupName, MembershipChange},
 };
-use grapevine_crdt::{Entity, Timestamp};
+use grapevine_crdt::raw::{Entity, Timestamp};
 use grapevine_model::{Collection, EntityId, PartitionSet, Role};
 use grapevine_store::Rows;
 

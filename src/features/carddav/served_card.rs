@@ -6,7 +6,7 @@ use grapevine_contacts::{
     CardVersion,
     cards::{CardTag, Group, Program, served_card, uid_of_card},
 };
-use grapevine_crdt::Entity;
+use grapevine_crdt::raw::Entity;
 
 use grapevine_contacts::{commands::contact_id, search::load_group};
 use grapevine_service::{Caller, DataView, ServiceError, Tag};

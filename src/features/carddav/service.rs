@@ -7,7 +7,7 @@ use grapevine_contacts::{
     commands::contact_id,
     search::load_group,
 };
-use grapevine_crdt::Entity;
+use grapevine_crdt::raw::Entity;
 use grapevine_model::EntityId;
 use grapevine_service::{Service, ServiceError, Tag};
 

@@ -12,7 +12,7 @@ use grapevine_contacts_model::{
     csv::{csv_header, export_row},
     export_card,
 };
-use grapevine_crdt::Entity;
+use grapevine_crdt::raw::Entity;
 use grapevine_model::{Collection, EntityId, PartitionSet};
 use grapevine_store::Listing;
 

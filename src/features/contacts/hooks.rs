@@ -6,7 +6,7 @@ use grapevine_contacts_model::{
     IndexList, membership::MembershipChange, offline_creation, offline_patch, offline_upsert,
     read_contact, recovery,
 };
-use grapevine_crdt::Entity;
+use grapevine_crdt::raw::Entity;
 use grapevine_model::{Collection, EntityId, OfflineOperation};
 use grapevine_service::{
     Feature, FeatureCollection, FeatureCommand, HintedChange, OfflineCommand, RecoverCommand,

@@ -17,7 +17,7 @@ use grapevine_contacts_model::{
     csv::{ColumnMap, InvalidCsv, RowReader, check_csv},
     vcard::edit::CardOwner,
 };
-use grapevine_crdt::Entity;
+use grapevine_crdt::raw::Entity;
 use grapevine_model::{Collection, EntityId, PartitionId, PartitionSet, Role};
 use tokio::{
     sync::{OwnedSemaphorePermit, mpsc},

@@ -6,7 +6,7 @@ use grapevine_api::{ContactsSummary, Duplicates};
 use grapevine_contacts_model::{
     Contact, ContactOrder, ContactQuery, SortBy, SortLocale, read_contact,
 };
-use grapevine_crdt::Entity;
+use grapevine_crdt::raw::Entity;
 use grapevine_model::{Collection, EntityId};
 use grapevine_util::codec;
 use serde::{Deserialize, Serialize, de::DeserializeOwned};

@@ -1,7 +1,7 @@
 //! Merges two contacts, undoes a merge, and shows its preview.
 
 use grapevine_contacts_model::{Contact, Region, WriteStamp, merge_into, read_contact};
-use grapevine_crdt::{Dot, ReplicaId, Seq, Timestamp};
+use grapevine_crdt::raw::{Dot, ReplicaId, Seq, Timestamp};
 use grapevine_model::{EntityId, Role, merged};
 use grapevine_service::{Caller, Preconditions, Reply, ServiceError, Session, Write, long_read};
 

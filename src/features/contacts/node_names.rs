@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use grapevine_cluster::Member;
-use grapevine_crdt::ReplicaId;
+use grapevine_crdt::raw::ReplicaId;
 use grapevine_service::{Service, ServiceError};
 use grapevine_store::has_store_mark;
 use uuid::Uuid;

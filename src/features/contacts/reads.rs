@@ -10,7 +10,7 @@ use grapevine_contacts_model::{
     history::field_changes,
     photo, read_contact,
 };
-use grapevine_crdt::{Entity, Timestamp};
+use grapevine_crdt::raw::{Entity, Timestamp};
 use grapevine_model::{Collection, EntityId, rfc3339};
 use grapevine_store::read_history;
 use grapevine_util::codec;

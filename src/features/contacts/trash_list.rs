@@ -5,7 +5,7 @@ use grapevine_contacts_model::{
     ContactQuery, ContactTerms, read_contact,
     trash::{Deletion, before_deletion},
 };
-use grapevine_crdt::{Entity, Timestamp};
+use grapevine_crdt::raw::{Entity, Timestamp};
 use grapevine_model::{Collection, EntityId, PartitionSet, Role, rfc3339};
 
 use grapevine_service::{

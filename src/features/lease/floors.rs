@@ -7,7 +7,7 @@
 use std::{convert::Infallible, error::Error, ops::ControlFlow};
 
 use grapevine_cluster::MemberList;
-use grapevine_crdt::{FieldKey, Value};
+use grapevine_crdt::raw::{FieldKey, Value};
 use grapevine_lease_consensus::{Fences, Token};
 use grapevine_model::{
     ClusterMark, Collection, EntityId, HolderRecord, PartitionId, register_cell,

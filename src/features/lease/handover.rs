@@ -16,7 +16,7 @@ use std::{
 };
 
 use futures_util::future::{BoxFuture, join_all};
-use grapevine_crdt::{Dot, Fence, ReplicaId, VersionVector};
+use grapevine_crdt::raw::{Dot, Fence, ReplicaId, VersionVector};
 use grapevine_lease_consensus::{
     Fences, LeaseError, Leasing, LocalData, ProposalRecords, Token, Voter,
 };

@@ -5,7 +5,7 @@
 use std::{sync::Arc, time::Duration};
 
 use grapevine_api::{AcquireBody, Lease, LeaseState, OtherVoters, Voter, Voters, VotersBody};
-use grapevine_crdt::Timestamp;
+use grapevine_crdt::raw::Timestamp;
 use grapevine_lease_consensus::{AcquireRequest, HeldLease, LeaseError, Leasing, Token};
 use grapevine_model::{Role, rfc3339};
 use grapevine_service::{

@@ -9,7 +9,7 @@
 use std::collections::BTreeSet;
 
 use futures_util::future::BoxFuture;
-use grapevine_crdt::{Dot, Origin};
+use grapevine_crdt::raw::{Dot, Origin};
 use grapevine_model::{PartitionSet, SessionToken};
 use grapevine_service::{Caller, Coordinator, RequiredWrites, Service};
 

@@ -7,7 +7,7 @@
 use std::collections::BTreeSet;
 
 use grapevine_cluster::MemberList;
-use grapevine_crdt::{OrMap, Origin, Timestamp};
+use grapevine_crdt::raw::{OrMap, Origin, Timestamp};
 use grapevine_model::ExpiryRow;
 use grapevine_store::{Snapshot, Store, StoreError};
 

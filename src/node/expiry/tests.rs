@@ -1,5 +1,5 @@
 use grapevine_cluster::{Member, MemberList};
-use grapevine_crdt::{Entity, GenerationId, Seq, SharedLifetimes, Timestamp};
+use grapevine_crdt::raw::{Entity, GenerationId, Seq, SharedLifetimes, Timestamp};
 use grapevine_model::{Collection, EntityId, kv, set};
 use grapevine_store::{StoreOptions, group_size};
 use grapevine_util::clock::SystemClock;

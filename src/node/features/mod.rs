@@ -24,13 +24,11 @@ mod checks;
 mod contacts;
 #[cfg(feature = "redis")]
 mod redis;
-#[cfg(feature = "servers")]
 mod routes;
 mod running;
 
 pub use checks::BUILT_FEATURES;
 pub(crate) use checks::{check_layout, select};
-#[cfg(feature = "servers")]
 pub(crate) use routes::{missing_features, routes};
 pub use running::schema;
 pub(crate) use running::{RunningFeatures, StartingFeatures};

@@ -123,7 +123,6 @@ impl StartingFeatures {
 
 impl RunningFeatures {
     /// Serves Redis clients on `listener` until `stopping` is cancelled.
-    #[cfg(feature = "servers")]
     pub(crate) fn serve_redis(
         &self,
         listener: tokio::net::TcpListener,

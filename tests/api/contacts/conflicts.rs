@@ -1,6 +1,6 @@
 use grapevine_cluster::MemberStatus;
 use grapevine_contacts::{ContactDraft, WriteStamp, edits};
-use grapevine_crdt::{Dot, Entity, FieldCell, ReplicaId, Seq, Timestamp};
+use grapevine_crdt::raw::{Dot, Entity, FieldCell, ReplicaId, Seq, Timestamp};
 use grapevine_model::{Collection, EntityId, FeatureSet};
 use serde_json::{Value, json};
 

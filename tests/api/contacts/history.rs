@@ -1,5 +1,5 @@
 use grapevine_contacts::{ContactDraft, WriteStamp, edits};
-use grapevine_crdt::{Dot, Entity, FieldCell, ReplicaId, Seq, Timestamp};
+use grapevine_crdt::raw::{Dot, Entity, FieldCell, ReplicaId, Seq, Timestamp};
 use grapevine_model::{Claim, Collection, EntityId, Op};
 use serde_json::{Value, json};
 

@@ -2,7 +2,7 @@
 //! as a page.
 
 use grapevine_contacts::{MAX_PHOTO_BYTES, NewPhoto, WriteStamp, photo};
-use grapevine_crdt::{Dot, Entity, FieldCell, ReplicaId, Seq, Timestamp};
+use grapevine_crdt::raw::{Dot, Entity, FieldCell, ReplicaId, Seq, Timestamp};
 use grapevine_http::HttpLimits;
 use grapevine_model::{Collection, EntityId};
 use reqwest::Response;

@@ -2,7 +2,7 @@
 
 use std::convert::Infallible;
 
-use grapevine_crdt::Fence;
+use grapevine_crdt::raw::Fence;
 use grapevine_model::{Collection, EntityId, kv};
 use serde_json::json;
 

@@ -3,7 +3,7 @@
 use std::{collections::VecDeque, sync::Arc};
 
 use grapevine_contacts::SCHEMA;
-use grapevine_crdt::{ReplicaId, Timestamp, VersionVector};
+use grapevine_crdt::raw::{ReplicaId, Timestamp, VersionVector};
 use grapevine_model::{
     Claim, EntityId, Frontier, Op, PartitionId, PartitionState, PartitionSummary, Root,
 };

@@ -3,7 +3,7 @@
 use std::{path::Path, sync::Arc};
 
 use grapevine_contacts::SCHEMA;
-use grapevine_crdt::{Dot, Entity, PnCounter, Seq, Timestamp, VersionVector};
+use grapevine_crdt::raw::{Dot, Entity, PnCounter, Seq, Timestamp, VersionVector};
 use grapevine_model::{
     Checkpoint, CheckpointKey, Claim, Collection, Cut, EntityCells, EntityId, Frontier, Op,
     PartitionId, StoredWrites, kv,

@@ -1,7 +1,7 @@
 //! Fenced writes across a network partition: only tokens of the voters bind keys, the later holder
 //! wins, and an admin wins over all of them.
 
-use grapevine_crdt::Fence;
+use grapevine_crdt::raw::Fence;
 use reqwest::RequestBuilder;
 use serde_json::{Value, json};
 

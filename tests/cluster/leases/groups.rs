@@ -2,7 +2,7 @@
 
 use std::time::{Duration, Instant};
 
-use grapevine_crdt::Fence;
+use grapevine_crdt::raw::Fence;
 use serde_json::json;
 
 use super::sites::{NAMES, Response, Site, Sites};

@@ -7,7 +7,7 @@ use grapevine_cluster::{
     MemberList,
     transport::{Connection, Connector, MemoryConnector, MemoryNetwork},
 };
-use grapevine_crdt::{Fence, FieldKey};
+use grapevine_crdt::raw::{Fence, FieldKey};
 use grapevine_http::{HttpLimits, HttpState};
 use grapevine_lease::{LeaseOptions, Leases, Leasing, http::routes, service_hook};
 use grapevine_model::{Collection, EntityId, kv, register_cell};
@@ -177,7 +177,7 @@ impl Site {
             batch.write_under(Some(&fence), &record, |edit| {
                 let (field, empty) = (
                     FieldKey::Register(String::new()),
-                    grapevine_crdt::Value::Bytes(Vec::new()),
+                    grapevine_crdt::raw::Value::Bytes(Vec::new()),
                 );
                 Ok((vec![register_cell(field, empty, edit.dot, edit.time)], ()))
             })?;

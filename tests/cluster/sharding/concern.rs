@@ -1,7 +1,6 @@
 //! Write concern: a response waits until enough stores have the write.
 
-use grapevine::{ServiceError, WriteConcern};
-use grapevine_client::{ClientOptions, ProblemKind};
+use grapevine_client::{ClientOptions, ProblemKind, WriteConcern};
 use grapevine_cluster::MemberList;
 use grapevine_config::NodeConfig;
 use grapevine_model::{Collection, EntityId};
@@ -207,10 +206,15 @@ async fn the_setting_applies_to_every_protocol_unless_a_client_names_its_own() {
     let relaxed = client.with_write_concern(WriteConcern::ONE);
     relaxed.kv().delete("k").await.expect("one is enough");
 
-    let error = ann.handle().delete("k").await.expect_err("bob is down");
-    assert!(matches!(error, ServiceError::Unconfirmed { .. }), "{error}");
+    let error = ann
+        .handle()
+        .kv()
+        .delete("k")
+        .await
+        .expect_err("bob is down");
+    assert!(error.is(ProblemKind::Unconfirmed), "{error}");
     let relaxed = ann.handle().with_write_concern(WriteConcern::ONE);
-    relaxed.delete("k").await.expect("one is enough");
+    relaxed.kv().delete("k").await.expect("one is enough");
 
     let mut redis = RedisClient::connect(ann.redis_addr().expect("it serves Redis")).await;
     redis.send(b"SET k 1\r\nGET k\r\n").await;

@@ -336,8 +336,13 @@ async fn a_hint_keeps_the_bytes_of_its_value() {
     put.expect("the write is accepted");
     let replica = start(config(&site, "shard0", &[&gateway])).await;
     delivered(&gateway).await;
-    let stored = replica.handle().get("k").await.expect("the key is read");
-    assert_eq!(stored.as_deref(), Some(bytes));
+    let stored = replica
+        .handle()
+        .kv()
+        .get("k")
+        .await
+        .expect("the key is read");
+    assert_eq!(stored.expect("a value").value.bytes, bytes);
     close(vec![gateway, replica]).await;
 }
 

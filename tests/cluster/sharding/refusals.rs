@@ -19,7 +19,7 @@ async fn assert_refused(node: &Node, replication_factor: Option<u8>, reason: &st
             dry_run,
             ..RebalanceBody::default()
         };
-        match node.handle().rebalance(&body).await {
+        match node.handle().cluster().rebalance(&body).await {
             Err(error) if error.to_string().contains(reason) => Ok(()),
             other => Err(other),
         }
@@ -38,7 +38,13 @@ async fn the_first_rebalance_needs_enough_members_with_a_weight_and_these_must_r
     config.weight = 0;
     let bob = start(config).await;
     until("bob on the member list", async || {
-        let members = ann.handle().layout().await.expect("a layout").members;
+        let members = ann
+            .handle()
+            .cluster()
+            .layout()
+            .await
+            .expect("a layout")
+            .members;
         (members.len() == 2).then_some(()).ok_or(members)
     })
     .await;
@@ -87,6 +93,7 @@ async fn a_metered_node_that_joins_a_sharded_cluster_is_not_ready_and_says_why()
         ..RebalanceBody::default()
     };
     home.handle()
+        .cluster()
         .rebalance(&body)
         .await
         .expect("one node can own everything");

@@ -2,7 +2,7 @@
 
 use futures_util::{StreamExt as _, stream::FuturesUnordered};
 use grapevine_config::NodeConfig;
-use grapevine_crdt::{Dot, Seq};
+use grapevine_crdt::raw::{Dot, Seq};
 use grapevine_model::{Collection, EntityId, SessionToken};
 use grapevine_node::Node;
 use reqwest::RequestBuilder;

@@ -3,7 +3,7 @@
 use std::{collections::BTreeSet, sync::Arc};
 
 use grapevine_contacts::SCHEMA;
-use grapevine_crdt::{Rank, Timestamp, VersionVector};
+use grapevine_crdt::raw::{Rank, Timestamp, VersionVector};
 use grapevine_model::{EntityVersion, OfflineEdit, RejoinCause};
 use grapevine_service::{Command, EditSource, OfflineCommand};
 use serde_json::{Value, json};

@@ -2,7 +2,7 @@
 
 use std::convert::Infallible;
 
-use grapevine_crdt::{LwwMap, ReplicaId};
+use grapevine_crdt::raw::{LwwMap, ReplicaId};
 use grapevine_model::{Claim, MessageDraft, Op, RejoinCause, Topic};
 use proptest::{collection::vec, prelude::*, sample::select};
 

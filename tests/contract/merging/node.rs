@@ -9,7 +9,7 @@ use std::{
 use grapevine_contacts::{
     ContactCommand, ContactDraft, SCHEMA, conflicts::conflicts, read_contact,
 };
-use grapevine_crdt::{Entity, OrMap, PnCounter, Rank, ReplicaId, VersionVector};
+use grapevine_crdt::raw::{Entity, OrMap, PnCounter, Rank, ReplicaId, VersionVector};
 use grapevine_model::{
     Claim, Collection, Direction, EntityId, Op, RejoinBuilder, RejoinCause, kv::KeyValue, map::Map,
     set::SetKey,

@@ -47,6 +47,17 @@ async fn two_nodes_with_empty_disks_are_ready_only_when_they_have_the_partitions
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_replacement_without_seeds_is_not_ready_before_the_others_have_found_it() {
+    let mut cluster = Cluster::start(&[""; 2], 2).await;
+    let start = cluster.kill(0).await;
+    std::fs::remove_dir_all(&start.data).expect("the disk is wiped");
+    cluster.nodes.insert(0, NodeProcess::start(start));
+    cluster.until_ready(0).await;
+    cluster.kill(1).await;
+    cluster.assert_values(0, "first").await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_replacement_never_begins_a_partition_empty_unless_that_loss_is_accepted() {
     let mut cluster = Cluster::start(&[""; 2], 1).await;
     // The first acceptance does not cover the second loss.

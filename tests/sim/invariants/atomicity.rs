@@ -1,7 +1,7 @@
 //! Invariant 3: data and vector change together, in one row of the write-ahead log, and the index,
 //! the digest and the count of unclaimed cells follow from them.
 
-use grapevine_crdt::{ReplicaId, VersionVector};
+use grapevine_crdt::raw::{ReplicaId, VersionVector};
 use grapevine_model::{Claim, PartitionId, Transition};
 use grapevine_store::CommitGroup;
 

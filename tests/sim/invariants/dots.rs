@@ -3,7 +3,7 @@
 
 use std::collections::BTreeSet;
 
-use grapevine_crdt::{Dot, FieldCell, FieldKey, ReplicaId, Seq};
+use grapevine_crdt::raw::{Dot, FieldCell, FieldKey, ReplicaId, Seq};
 use grapevine_model::{Claim, Op, PartitionId};
 
 use super::Observation;

@@ -6,7 +6,7 @@
 
 use std::collections::BTreeMap;
 
-use grapevine_crdt::{Dot, FieldCell};
+use grapevine_crdt::raw::{Dot, FieldCell};
 use grapevine_model::{Cursor, EntityId};
 use grapevine_sync::engine::PullRequest;
 

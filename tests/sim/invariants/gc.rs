@@ -3,7 +3,7 @@
 //! collected as a whole, except for one cell that keeps its fence. No shown cell of a visible
 //! entity is collected. Of a counter, only records of requests are collected, and its value stays.
 
-use grapevine_crdt::{Dot, Entity, FieldCell, PnCounter};
+use grapevine_crdt::raw::{Dot, Entity, FieldCell, PnCounter};
 use grapevine_model::{Claim, Collection, EntityId, PartitionId};
 use grapevine_store::read_entity;
 

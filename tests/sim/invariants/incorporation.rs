@@ -1,7 +1,7 @@
 //! Invariant 1: if a vector covers a dot, the node holds every cell of that write, or holds a cell
 //! that replaces it, or has collected it.
 
-use grapevine_crdt::{Entity, FieldCell, FieldKey, VersionVector};
+use grapevine_crdt::raw::{Entity, FieldCell, FieldKey, VersionVector};
 use grapevine_model::PartitionId;
 use grapevine_store::read_entity;
 

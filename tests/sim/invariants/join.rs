@@ -1,7 +1,7 @@
 //! Invariant 5: applying a delta is a join: a cell with a covered dot is ignored, and any other
 //! cell merges.
 
-use grapevine_crdt::{Entity, VersionVector};
+use grapevine_crdt::raw::{Entity, VersionVector};
 use grapevine_model::{Claim, EntityId, Op, Transition};
 use grapevine_store::{CommitGroup, read_entity};
 

@@ -17,7 +17,7 @@ mod offline_edit;
 mod rejoin;
 mod time;
 
-use grapevine_crdt::Dot;
+use grapevine_crdt::raw::Dot;
 use grapevine_model::{CommitRecord, DeltaPage, PartitionId};
 use grapevine_store::{CommitGroup, State};
 use grapevine_sync::engine::{EngineCommand, PullRequest};

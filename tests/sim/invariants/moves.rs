@@ -4,7 +4,7 @@
 //! a state hold only while no node has lost a part of its past. `sharding::scenarios` shows that
 //! each check fails without its rule.
 
-use grapevine_crdt::Seq;
+use grapevine_crdt::raw::Seq;
 use grapevine_model::{Claim, Collection, Op, PartitionId, PartitionSet, Transition};
 use grapevine_sync::{Message, engine::EngineCommand};
 

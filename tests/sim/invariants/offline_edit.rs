@@ -3,7 +3,7 @@
 //! a conflict. Only a register with a later value ignores it. If the edit arrives again at a node
 //! that knows it, it changes nothing.
 
-use grapevine_crdt::{Cell, Dot, FieldCell, FieldKey, Rank, Value};
+use grapevine_crdt::raw::{Cell, Dot, FieldCell, FieldKey, Rank, Value};
 use grapevine_model::{DELETION_PREFIX, EditOutcome};
 
 use super::Observation;
@@ -51,7 +51,7 @@ fn least(decided: &DecidedEdit, field: &FieldKey) -> Rank {
         .as_u64()
         .min(decided.time.as_u64() - 1);
     let stored = decided.entity.field(field).into_iter();
-    let stored = stored.flat_map(grapevine_crdt::Field::cells);
+    let stored = stored.flat_map(grapevine_crdt::raw::Field::cells);
     stored
         .filter(|cell| decided.incoming.read.seen.covers(cell.dot))
         .map(|cell| cell.rank)
@@ -95,7 +95,7 @@ fn check_outcome(decided: &DecidedEdit) -> Result<(), String> {
         let mut stored = after
             .field(field)
             .into_iter()
-            .flat_map(grapevine_crdt::Field::cells);
+            .flat_map(grapevine_crdt::raw::Field::cells);
         let visible = stored.next().is_some_and(|visible| visible.dot == cell.dot);
         let is_conflict = stored.any(|stored| stored.dot == cell.dot);
         let retained = visible || (is_conflict && matches!(field, FieldKey::Attribute(_)));
@@ -109,7 +109,7 @@ fn check_outcome(decided: &DecidedEdit) -> Result<(), String> {
     let visible: Option<&Cell> = decided
         .entity
         .field(&value)
-        .map(grapevine_crdt::Field::winner);
+        .map(grapevine_crdt::raw::Field::winner);
     let edit_time = decided.incoming.edit_time;
     if let (EditOutcome::Lost(_), Some(visible)) = (&decided.fate, visible) {
         let later = visible.rank.time().unix_ms() + 1 >= edit_time.unix_ms();

@@ -2,7 +2,7 @@
 //! A value that only this node had is later than all that was collected, because a tombstone that
 //! another node still holds could win over an earlier one.
 
-use grapevine_crdt::{Dot, FieldKey, Value};
+use grapevine_crdt::raw::{Dot, FieldKey, Value};
 use grapevine_model::{CellName, Claim, Collection, Rejoin};
 
 use super::{Invariant, Observation, fault_test::assert_finds};

@@ -1,7 +1,7 @@
 //! Invariant 7: the timestamps of a node rise strictly, also over its restarts, and no held rank is
 //! above the node's clock.
 
-use grapevine_crdt::{FieldCell, Timestamp};
+use grapevine_crdt::raw::{FieldCell, Timestamp};
 use grapevine_model::{EntityCells, EntityId};
 
 use super::Observation;

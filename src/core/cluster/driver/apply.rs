@@ -3,7 +3,7 @@
 
 use std::sync::Arc;
 
-use grapevine_crdt::Timestamp;
+use grapevine_crdt::raw::Timestamp;
 use grapevine_model::{Op, Outcome};
 use grapevine_store::StoreError;
 use grapevine_sync::engine::{Event, Ticket};

@@ -16,7 +16,7 @@ use std::{
     sync::{Mutex, MutexGuard, PoisonError},
 };
 
-use grapevine_crdt::ReplicaId;
+use grapevine_crdt::raw::ReplicaId;
 use grapevine_sync::{
     PeerInfo,
     engine::{MAX_HELLO_TEXT_BYTES, Now, Refusal},
@@ -260,7 +260,7 @@ pub struct RefusedStatus {
 
 #[cfg(test)]
 mod tests {
-    use grapevine_crdt::{ReplicaId, Timestamp};
+    use grapevine_crdt::raw::{ReplicaId, Timestamp};
     use grapevine_sync::PROTOCOL_VERSION;
 
     use super::*;

@@ -3,7 +3,7 @@
 use std::{collections::BTreeSet, net::SocketAddr, sync::Arc};
 
 use bytes::Bytes;
-use grapevine_crdt::{ReplicaId, VersionVector};
+use grapevine_crdt::raw::{ReplicaId, VersionVector};
 use grapevine_sync::{
     PeerInfo, Report,
     engine::{Divergence, EvictedStores, GcProgress, PeerStatus},

@@ -6,7 +6,7 @@ use std::{
     time::Duration,
 };
 
-use grapevine_crdt::ReplicaId;
+use grapevine_crdt::raw::ReplicaId;
 use tokio::{
     sync::{mpsc, watch},
     time::{Instant, sleep_until, timeout},

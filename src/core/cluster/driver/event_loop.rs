@@ -7,7 +7,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-use grapevine_crdt::{ReplicaId, Timestamp};
+use grapevine_crdt::raw::{ReplicaId, Timestamp};
 use grapevine_model::{
     CommitRecord, Condition, Inventory, PartitionId, PartitionState, PartitionSummary, Root,
     StoredLayout,
@@ -621,7 +621,7 @@ fn push_frames(
 
 #[cfg(test)]
 mod tests {
-    use grapevine_crdt::{CausalContext, Seq};
+    use grapevine_crdt::raw::{CausalContext, Seq};
     use grapevine_model::{Collection, EntityCells, EntityId};
 
     use super::*;

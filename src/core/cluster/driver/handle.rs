@@ -13,7 +13,7 @@ use std::{
 
 use arc_swap::ArcSwap;
 use bytes::Bytes;
-use grapevine_crdt::{ReplicaId, VersionVector};
+use grapevine_crdt::raw::{ReplicaId, VersionVector};
 use grapevine_model::{Collection, Condition, EntityId, Horizon, PartitionId};
 use grapevine_store::{Edit, Store};
 use grapevine_sync::{

@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeMap, sync::Arc};
 
-use grapevine_crdt::ReplicaId;
+use grapevine_crdt::raw::ReplicaId;
 use grapevine_model::Condition;
 use grapevine_secret::{Fingerprint, Keyring};
 use grapevine_sync::{PeerInfo, engine::Activity};

@@ -7,7 +7,7 @@
 
 use std::sync::Arc;
 
-use grapevine_crdt::Timestamp;
+use grapevine_crdt::raw::Timestamp;
 use grapevine_model::{Claim, EntityCells, EntityId, Op, PartitionId};
 use grapevine_store::{ScrubPage, StoreError, scrub};
 use rand::RngExt;

@@ -9,7 +9,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-use grapevine_crdt::ReplicaId;
+use grapevine_crdt::raw::ReplicaId;
 use grapevine_sync::{Message, engine::Refusal};
 use tokio::sync::Semaphore;
 use uuid::Uuid;

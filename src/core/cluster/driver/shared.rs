@@ -9,7 +9,7 @@ use std::{
 
 use arc_swap::ArcSwap;
 use bytes::Bytes;
-use grapevine_crdt::{ReplicaId, VersionVector};
+use grapevine_crdt::raw::{ReplicaId, VersionVector};
 use grapevine_model::{Condition, Horizon, PartitionId};
 use grapevine_secret::Fingerprint;
 use grapevine_store::Store;

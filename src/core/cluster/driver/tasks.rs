@@ -7,7 +7,7 @@
 
 use std::{collections::BTreeMap, sync::Arc};
 
-use grapevine_crdt::VersionVector;
+use grapevine_crdt::raw::VersionVector;
 use grapevine_model::{Claim, Op, Outcome, PartitionId};
 use grapevine_store::{StoreError, Table, compare_listing, indexed};
 use grapevine_sync::engine::{Comparison, Event};

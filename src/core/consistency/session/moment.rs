@@ -1,6 +1,6 @@
 //! Moments: the commits that session tokens and positions name.
 
-use grapevine_crdt::Origin;
+use grapevine_crdt::raw::Origin;
 use serde::{Deserialize, Serialize};
 
 /// One commit of an incarnation.

@@ -8,7 +8,7 @@
 
 use std::collections::BTreeMap;
 
-use grapevine_crdt::{Dot, Origin, Timestamp, VersionVector};
+use grapevine_crdt::raw::{Dot, Origin, Timestamp, VersionVector};
 use serde::{Deserialize, Serialize};
 
 use super::{
@@ -28,7 +28,7 @@ pub const MAX_SESSION_TOKEN_BYTES: usize = 375;
 ///
 /// ```
 /// use grapevine_consistency::session::{PartitionId, SessionToken};
-/// use grapevine_crdt::{Dot, ReplicaId, Seq, VersionVector};
+/// use grapevine_crdt::raw::{Dot, ReplicaId, Seq, VersionVector};
 ///
 /// let (partition, replica) = (PartitionId::new(7), ReplicaId::from_bytes([1; 16]));
 /// let mut token = SessionToken::default();
@@ -179,7 +179,7 @@ impl SessionToken {
 
 #[cfg(test)]
 mod tests {
-    use grapevine_crdt::{ReplicaId, Seq};
+    use grapevine_crdt::raw::{ReplicaId, Seq};
 
     use super::*;
 

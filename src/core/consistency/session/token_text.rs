@@ -6,7 +6,7 @@
 use std::collections::BTreeMap;
 
 use base64::{Engine as _, engine::general_purpose::URL_SAFE_NO_PAD};
-use grapevine_crdt::{ReplicaId, Seq, VersionVector};
+use grapevine_crdt::raw::{ReplicaId, Seq, VersionVector};
 use grapevine_util::codec;
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
 

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use axum::http::StatusCode;
 use grapevine_api::{ClusterStatus, Converged, LeaveResult, Nothing};
-use grapevine_crdt::ReplicaId;
+use grapevine_crdt::raw::ReplicaId;
 use grapevine_service::Convergence;
 use serde::Deserialize;
 use serde_json::json;

@@ -4,7 +4,7 @@ use axum::{
     http::{HeaderMap, HeaderName, HeaderValue, StatusCode, header},
     response::Response,
 };
-use grapevine_crdt::Fence;
+use grapevine_crdt::raw::Fence;
 use grapevine_service::{ListedTag, Preconditions, ServiceError, Tag, Tags};
 use percent_encoding::percent_decode_str;
 use serde::Serialize;

@@ -7,7 +7,7 @@ use axum::{
 use grapevine_api::{
     Counter, FieldNumber, Hinted, Message, Number, SetChange, Tally, TopicSettings,
 };
-use grapevine_crdt::Timestamp;
+use grapevine_crdt::raw::Timestamp;
 use grapevine_model::rfc3339;
 use grapevine_service::{Reply, ServiceError, Tag, message_tag};
 use serde::Serialize;

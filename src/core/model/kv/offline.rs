@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use base64::{Engine as _, engine::general_purpose::STANDARD};
-use grapevine_crdt::{Deadline, Entity, FieldCell, FieldKey, LwwMap, OfflineWrite, Timestamp};
+use grapevine_crdt::raw::{Deadline, Entity, FieldCell, FieldKey, LwwMap, OfflineWrite, Timestamp};
 use serde_json::{Map, Value, json};
 use uuid::Uuid;
 

@@ -1,6 +1,6 @@
 //! Edits of maps that clients made offline.
 
-use grapevine_crdt::{FieldCell, FieldKey, OfflineWrite};
+use grapevine_crdt::raw::{FieldCell, FieldKey, OfflineWrite};
 use serde_json::{Map as Object, Value};
 use uuid::Uuid;
 

@@ -13,7 +13,7 @@
 
 use std::collections::BTreeMap;
 
-use grapevine_crdt::{Dot, Entity, FieldCell, ReplicaId, Seq, Timestamp};
+use grapevine_crdt::raw::{Dot, Entity, FieldCell, ReplicaId, Seq, Timestamp};
 use serde::{Deserialize, Serialize};
 
 use crate::{
@@ -117,7 +117,7 @@ fn writes_of(cut: &Cut, replica: ReplicaId) -> Writes {
 ///
 /// ```
 /// use grapevine_model::{Checkpoint, Cut, StoredWrites, PartitionId};
-/// use grapevine_crdt::{ReplicaId, Seq, VersionVector};
+/// use grapevine_crdt::raw::{ReplicaId, Seq, VersionVector};
 ///
 /// let [over, active] = [1, 2].map(|number| ReplicaId::from_bytes([number; 16]));
 /// let vector: VersionVector = [(over, Seq::new(5)), (active, Seq::new(9))].into_iter().collect();

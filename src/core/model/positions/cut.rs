@@ -6,7 +6,7 @@
 use std::collections::BTreeSet;
 
 use grapevine_consistency::session::token_text::{self, InvalidToken, Packed, Vectors};
-use grapevine_crdt::{ReplicaId, VersionVector};
+use grapevine_crdt::raw::{ReplicaId, VersionVector};
 use serde::{Deserialize, Serialize};
 
 use crate::{PARTITIONS, PartitionId};
@@ -20,7 +20,7 @@ pub const MAX_CUT_BYTES: usize = 64 * 1_024 * 1_024;
 ///
 /// ```
 /// use grapevine_model::{Cut, PartitionId};
-/// use grapevine_crdt::{ReplicaId, Seq, VersionVector};
+/// use grapevine_crdt::raw::{ReplicaId, Seq, VersionVector};
 ///
 /// let vector: VersionVector = [(ReplicaId::from_bytes([1; 16]), Seq::new(3))].into_iter().collect();
 /// let mut cut = Cut::default();
@@ -131,7 +131,7 @@ impl TryFrom<Packed> for Cut {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use grapevine_crdt::Seq;
+    use grapevine_crdt::raw::Seq;
 
     #[test]
     fn the_text_format_of_a_cut_does_not_change() {

@@ -6,7 +6,7 @@
 //! same version.
 
 use grapevine_consistency::session::token_text::{self, InvalidToken};
-use grapevine_crdt::{CausalContext, Dot, Entity, Observation, VersionVector};
+use grapevine_crdt::raw::{CausalContext, Dot, Entity, Observation, VersionVector};
 use serde::{Deserialize, Serialize};
 
 const FORMAT: u8 = 4;
@@ -18,7 +18,7 @@ const MAX_VERSION_BYTES: usize = 32_768;
 ///
 /// ```
 /// use grapevine_model::EntityVersion;
-/// use grapevine_crdt::{Dot, Entity, LwwMap, ReplicaId, Seq, Timestamp};
+/// use grapevine_crdt::raw::{Dot, Entity, LwwMap, ReplicaId, Seq, Timestamp};
 ///
 /// let dot = Dot::new(ReplicaId::from_bytes([1; 16]), Seq::new(3));
 /// let mut entity = Entity::default();

@@ -12,7 +12,7 @@ use grapevine_consistency::session::{
     Moment, six_bytes,
     token_text::{self, InvalidToken},
 };
-use grapevine_crdt::{Dot, Origin, ReplicaId, Seq};
+use grapevine_crdt::raw::{Dot, Origin, ReplicaId, Seq};
 use serde::{Deserialize, Serialize};
 
 use crate::PartitionId;
@@ -87,7 +87,7 @@ pub struct PageCursor {
 ///
 /// ```
 /// use grapevine_model::{Moment, Origin, Position, Since};
-/// use grapevine_crdt::ReplicaId;
+/// use grapevine_crdt::raw::ReplicaId;
 ///
 /// let origin = Origin::from(ReplicaId::from_bytes([1; 16]));
 /// let moment = Moment { origin, group: 70_000 };

@@ -17,7 +17,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use grapevine_crdt::{ReplicaId, Seq, VersionVector};
+use grapevine_crdt::raw::{ReplicaId, Seq, VersionVector};
 use serde::{Deserialize, Serialize};
 
 use crate::{PartitionState, partition::joined, vector_term};

@@ -3,7 +3,7 @@
 //! Law: a node that holds no cell of a write must not accept this write from anybody if the GC
 //! frontier covers it. GC frontiers only grow. A version vector always includes its GC frontier.
 
-use grapevine_crdt::{Rank, VersionVector};
+use grapevine_crdt::raw::{Rank, VersionVector};
 use serde::{Deserialize, Serialize};
 
 /// The garbage-collected writes of a partition. The default means that nothing was collected.

@@ -1,7 +1,7 @@
 //! The pages that a node sends of a partition besides deltas: the whole state, for a node that
 //! rejoins, and the hashes of the visible entities, for a repair.
 
-use grapevine_crdt::{Cell, Dot, Entity, Fence, FieldCell, FieldKey, VersionVector};
+use grapevine_crdt::raw::{Cell, Dot, Entity, Fence, FieldCell, FieldKey, VersionVector};
 use serde::{Deserialize, Serialize};
 
 use crate::{EntityId, Frontier, short_hash};

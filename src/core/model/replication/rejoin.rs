@@ -1,7 +1,7 @@
 //! Rejoining: how a member takes over the whole state of a partition after it was away for so long
 //! that others collected writes that it never received.
 
-use grapevine_crdt::{ReplicaId, Timestamp, VersionVector};
+use grapevine_crdt::raw::{ReplicaId, Timestamp, VersionVector};
 use serde::{Deserialize, Serialize};
 
 use crate::{CellName, EntityId, Frontier};

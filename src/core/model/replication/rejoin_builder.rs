@@ -1,7 +1,7 @@
 //! Builds a [`Rejoin`] from the whole state of a partition, whether that comes from a peer or from
 //! a bundle.
 
-use grapevine_crdt::VersionVector;
+use grapevine_crdt::raw::VersionVector;
 
 use crate::{
     CellName, Claim, Deletions, EntityCells, EntityId, EntityState, Frontier, Op, PartitionId,

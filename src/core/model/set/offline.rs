@@ -1,6 +1,6 @@
 //! Additions and removals that clients made offline.
 
-use grapevine_crdt::{
+use grapevine_crdt::raw::{
     Cell, Field, FieldCell, FieldKey, GenerationId, OfflineWrite, Rank, Value as CellValue,
 };
 use serde_json::{Map, Value};

@@ -1,6 +1,6 @@
 //! A set as a whole: its size and its deadlines at one time.
 
-use grapevine_crdt::{Entity, GenerationId, SharedLifetimes};
+use grapevine_crdt::raw::{Entity, GenerationId, SharedLifetimes};
 
 use crate::{Generations, GroupSize, generations};
 

@@ -7,7 +7,7 @@ use std::{sync::Arc, time::Duration};
 
 use bytes::Bytes;
 use grapevine_cluster::calls::{CallError, MAX_CLOCK_AHEAD_MS};
-use grapevine_crdt::Timestamp;
+use grapevine_crdt::raw::Timestamp;
 use grapevine_model::PartitionSet;
 use serde::{Serialize, de::DeserializeOwned};
 use tokio::time::Instant;

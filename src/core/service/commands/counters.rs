@@ -1,6 +1,6 @@
 //! Changes of counters.
 
-use grapevine_crdt::{CounterError, Entity, FieldCell, OrMap, PnCounter};
+use grapevine_crdt::raw::{CounterError, Entity, FieldCell, OrMap, PnCounter};
 use grapevine_model::{CountKey, Direction, EntityId, merged};
 use grapevine_store::Edit;
 use serde::{Deserialize, Serialize};

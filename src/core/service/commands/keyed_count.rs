@@ -1,6 +1,6 @@
 //! Recognizes the retry of a count by its idempotency key, and records a new count.
 
-use grapevine_crdt::{Acceptance, Dot};
+use grapevine_crdt::raw::{Acceptance, Dot};
 use grapevine_model::{CountKey, EntityId, Grant, IdempotencyRecord, RecordPool, Role};
 
 use super::Writer;

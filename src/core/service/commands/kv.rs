@@ -1,7 +1,7 @@
 //! Changes of key-values.
 
 use grapevine_api::Number;
-use grapevine_crdt::{Dot, Entity};
+use grapevine_crdt::raw::{Dot, Entity};
 use grapevine_model::{
     EntityId,
     kv::{self, EncodedValue, KeyValue},

@@ -1,7 +1,7 @@
 //! Changes of maps.
 
 use grapevine_api::FieldNumber;
-use grapevine_crdt::{Entity, FieldCell};
+use grapevine_crdt::raw::{Entity, FieldCell};
 use grapevine_model::{
     EntityId,
     map::{self, FieldChanges, FieldValue, Map, MapEdit},
@@ -35,6 +35,8 @@ pub enum MapCommand {
         /// The new deadline (milliseconds since 1970); `None` keeps the lifetime.
         expires_ms: Option<u64>,
     },
+    /// Replaces some fields, each as a whole. A null deletes its field.
+    PutFields(Object<String, Value>),
     /// Sets one field.
     PutField(String, Value),
     /// Deletes one field.
@@ -49,7 +51,7 @@ impl MapCommand {
     pub(super) const fn name(&self) -> &'static str {
         match self {
             Self::Put { .. } => "maps put",
-            Self::Patch { .. } => "maps patch",
+            Self::Patch { .. } | Self::PutFields(_) => "maps patch",
             Self::PutField(..) => "maps put field",
             Self::DeleteField(_) => "maps delete field",
             Self::Add(..) => "maps increment",
@@ -100,6 +102,13 @@ impl MapCommand {
                         );
                     }
                     written(cells)
+                }
+                Self::PutFields(fields) => {
+                    preconditions.check_write(of_map)?;
+                    let (deleted, set) = fields.into_iter().partition(|(_, value)| value.is_null());
+                    let mut changes = write.changes(deleted)?;
+                    changes.extend(values(set)?);
+                    written(write.change(&changes))
                 }
                 Self::PutField(name, value) => {
                     preconditions.check_write(|| of_field(&name))?;

@@ -5,7 +5,7 @@ use std::{
     sync::{Arc, Mutex, MutexGuard, PoisonError},
 };
 
-use grapevine_crdt::{Dot, FieldCell, Rank, Timestamp};
+use grapevine_crdt::raw::{Dot, FieldCell, Rank, Timestamp};
 use grapevine_model::{
     EditOutcome, EntityId, EntityVersion, MergeContext, OfflineEdit,
     set::{self, SetKey},

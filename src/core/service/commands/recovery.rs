@@ -3,7 +3,7 @@
 use std::ops::ControlFlow;
 
 use grapevine_api::RecoveryOutcome;
-use grapevine_crdt::{Cell, Deadline, Entity, FieldCell, OrMap, PnCounter, Rank};
+use grapevine_crdt::raw::{Cell, Deadline, Entity, FieldCell, OrMap, PnCounter, Rank};
 use grapevine_model::{
     Collection, CountKey, EntityId,
     kv::{self, KeyValue},

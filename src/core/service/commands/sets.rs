@@ -5,7 +5,7 @@
 //! own, and run again.
 
 use grapevine_api::SetChange;
-use grapevine_crdt::GenerationId;
+use grapevine_crdt::raw::GenerationId;
 use grapevine_model::{
     EntityId,
     set::{self, SetKey, SetState},

@@ -3,7 +3,7 @@
 //! Some clients see key-values, maps, sets and counters as one key space, in which the latest of
 //! them hides the others (`docs/decisions/one-key-space.md`).
 
-use grapevine_crdt::{FieldCell, OrMap, PnCounter, Timestamp};
+use grapevine_crdt::raw::{FieldCell, OrMap, PnCounter, Timestamp};
 use grapevine_model::{Collection, EntityId, merged, set::SetKey};
 use grapevine_store::{Edit, Rows, read_entity};
 

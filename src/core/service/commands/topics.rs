@@ -6,7 +6,7 @@
 //! message; then the record decides which one is listed.
 
 use grapevine_api::Message;
-use grapevine_crdt::LwwMap;
+use grapevine_crdt::raw::LwwMap;
 use grapevine_model::{
     EntityId, MessageDraft, MessageId, PostRecord, Retention, Topic, TopicEntity, read_topic_key,
 };

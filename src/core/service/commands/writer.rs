@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeMap, fmt::Debug, sync::Arc};
 
-use grapevine_crdt::{Entity, Fence, FieldCell};
+use grapevine_crdt::raw::{Entity, Fence, FieldCell};
 use grapevine_model::{Collection, EntityId, Grant, kv, map::MapEdit, set::SetKey};
 use grapevine_store::{BatchWriter, Edit, Rows, read_entity};
 

@@ -12,7 +12,7 @@ use futures_util::{
     stream::FuturesUnordered,
 };
 use grapevine_api::WriteConcern;
-use grapevine_crdt::VersionVector;
+use grapevine_crdt::raw::VersionVector;
 use grapevine_model::{PartitionId, PartitionSet};
 use grapevine_positions::RequiredWrites;
 use tokio::time::{Instant, sleep_until, timeout_at};
@@ -201,6 +201,33 @@ impl Service {
             tracker.put_back(&writes, stores.as_ref().map_or(0, |stores| *stores));
         }
         stores.map(|stores| tracker.confirmed().unwrap_or(stores))
+    }
+
+    /// Returns true if the loss of this node would lose none of its present writes. Asks the live
+    /// members, for at most `within`.
+    pub async fn is_replicated(&self, within: Duration) -> bool {
+        let mut others = self.cluster.members().await;
+        others.retain(|member| member.alive && Some(member.replica) != self.store.replica());
+        if others.is_empty() || self.cluster.unmet().is_some() || self.hints.summary(0).count > 0 {
+            return false;
+        }
+        // A metered member cannot be asked, but it reports.
+        if !self.is_sharded() && others.iter().any(|member| member.lag == Some(0)) {
+            return true;
+        }
+        let stored = self
+            .store
+            .snapshot()
+            .state()
+            .present()
+            .intersection(PartitionSet::USER);
+        let tracker = WriteTracker::new(WriteConcern::ONE);
+        tracker.add_partitions(stored);
+        stored.is_empty()
+            || self
+                .wait_for_stores(&tracker, 2, within)
+                .await
+                .is_ok_and(|it| it >= 2)
     }
 
     /// Asks the replicas until `required` stores have confirmed each partition of `writes`. Returns

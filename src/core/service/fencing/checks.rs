@@ -1,6 +1,6 @@
 //! Checks a write against the fences that this node has.
 
-use grapevine_crdt::{Entity, Fence, MAX_LEASE_BYTES};
+use grapevine_crdt::raw::{Entity, Fence, MAX_LEASE_BYTES};
 use grapevine_model::{Collection, EntityId, HolderRecord, Role, TOKEN_LIMIT, UnbindRules};
 use grapevine_store::{Rows, read_entity};
 

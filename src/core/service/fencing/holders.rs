@@ -3,7 +3,7 @@
 
 use std::collections::BTreeSet;
 
-use grapevine_crdt::Fence;
+use grapevine_crdt::raw::Fence;
 use grapevine_model::{FeatureName, HolderRecord};
 use grapevine_store::BatchWriter;
 

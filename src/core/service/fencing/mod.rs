@@ -2,7 +2,7 @@
 //!
 //! The first write that names a lease binds its key to this lease. From then on the key refuses
 //! every other write. The merge alone keeps the order, also on nodes that know of no later holder
-//! ([`Fence`](grapevine_crdt::Fence)).
+//! ([`Fence`](grapevine_crdt::raw::Fence)).
 //!
 //! * `holders` runs before the commit. It asks the voters about a new fencing token.
 //! * `checks` runs in the commit, and refuses the writes that would be lost.

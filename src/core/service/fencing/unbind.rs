@@ -4,7 +4,7 @@
 //! [`UnbindRules`], for the keys whose fences have not arrived yet.
 
 use grapevine_api::{BoundKey, UnbindBody, UnbindReport};
-use grapevine_crdt::Fence;
+use grapevine_crdt::raw::Fence;
 use grapevine_model::{Collection, EntityId, HolderRecord, PartitionId, Role, UnbindRules};
 use grapevine_store::BatchWriter;
 

@@ -6,7 +6,7 @@ use std::{
     time::Duration,
 };
 
-use grapevine_crdt::Timestamp;
+use grapevine_crdt::raw::Timestamp;
 use grapevine_model::{EditOutcome, PartitionSet};
 use tokio::time::sleep;
 use tokio_util::sync::CancellationToken;

@@ -3,7 +3,7 @@
 use std::{sync::atomic::Ordering, time::Duration};
 
 use grapevine_api::{Hint, Hinted, WriteConcern};
-use grapevine_crdt::Timestamp;
+use grapevine_crdt::raw::Timestamp;
 use grapevine_model::{PartitionSet, Role, rfc3339};
 use tokio::time::{Instant, sleep_until, timeout_at};
 use uuid::Uuid;

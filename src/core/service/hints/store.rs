@@ -9,7 +9,7 @@ use std::{
 };
 
 use grapevine_api::HintsSummary;
-use grapevine_crdt::Timestamp;
+use grapevine_crdt::raw::Timestamp;
 use grapevine_store::{Store, is_no_space};
 use grapevine_telemetry::metrics::{Exposition, to_f64};
 use tokio::{

@@ -9,7 +9,7 @@ use std::{
 };
 
 use futures_util::{StreamExt as _, TryStreamExt as _, stream};
-use grapevine_crdt::{Rank, Timestamp, VersionVector};
+use grapevine_crdt::raw::{Rank, Timestamp, VersionVector};
 use grapevine_model::{PartitionId, RecordPool};
 use grapevine_store::{Snapshot, State, Store, StoreError, WriteError};
 use grapevine_telemetry::metrics::{Exposition, to_f64};

@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeMap, ops::ControlFlow};
 
-use grapevine_crdt::{Acceptance, Dot, FieldCell, PnCounter, Timestamp, VersionVector};
+use grapevine_crdt::raw::{Acceptance, Dot, FieldCell, PnCounter, Timestamp, VersionVector};
 use grapevine_model::{
     Claim, Collection, DuplicateRow, EntityId, IdempotencyRecord, Op, PartitionId, PartitionSet,
     RecordPool, RequestRow,

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use grapevine_api::{Change, ChangesPage};
-use grapevine_crdt::{Entity, PnCounter};
+use grapevine_crdt::raw::{Entity, PnCounter, ReplicaId, VersionVector};
 use grapevine_model::{
     Collection, EntityId, EntityVersion, MessageDraft, Origin, PartitionSet, Position, Retention,
     Role, Since, TopicEntity, kv::MAX_VALUE_BYTES, kv_json, read_topic_key, set::Member,
@@ -273,10 +273,11 @@ pub(super) fn change_item(
     features: &Features,
     snapshot: &Snapshot,
     id: &EntityId,
+    is_local: impl FnOnce(&Entity) -> bool,
     now_ms: u64,
 ) -> Option<ChangeItem> {
     let entity = snapshot.entity(id).ok()?.unwrap_or_default();
-    let json = render_change(features, id, &entity, now_ms)?;
+    let json = render_change(features, id, &entity, is_local(&entity), now_ms)?;
     Some(ChangeItem::local(id.clone(), json, snapshot.group()))
 }
 
@@ -285,13 +286,26 @@ pub(crate) fn render_change(
     features: &Features,
     id: &EntityId,
     entity: &Entity,
+    is_local: bool,
     now_ms: u64,
 ) -> Option<Bytes> {
     let mut change = change(features, id, entity, now_ms, MAX_INLINE_BYTES)?;
+    change.local = is_local;
     let mut json = serde_json::to_vec(&change).ok()?;
     if json.len() > MAX_CHANGE_BYTES {
         change.value = None;
         json = serde_json::to_vec(&change).ok()?;
     }
     Some(json.into())
+}
+
+/// Returns true if `entity` has writes that `known` does not cover, and `writer` has made them all.
+pub(crate) fn is_changed_by(
+    writer: Option<ReplicaId>,
+    entity: &Entity,
+    known: &VersionVector,
+) -> bool {
+    let dots = entity.last_dots();
+    let new = dots.iter().filter(|dot| !known.covers(*dot));
+    new.map(|dot| Some(dot.replica)).eq([writer])
 }

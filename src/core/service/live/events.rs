@@ -13,7 +13,7 @@ use std::{
 };
 
 use bytes::Bytes;
-use grapevine_crdt::Dot;
+use grapevine_crdt::raw::Dot;
 use grapevine_model::EntityId;
 
 /// The maximum size in bytes of all waiting events.

@@ -9,13 +9,13 @@
 use std::{mem, sync::Arc};
 
 use futures_util::future::BoxFuture;
-use grapevine_crdt::{Timestamp, VersionVector};
+use grapevine_crdt::raw::{Timestamp, VersionVector};
 use grapevine_model::{Collection, MessageId, PartitionSet, Position, Role, Since, Topic};
 use grapevine_store::State;
 use tokio::sync::broadcast::error::RecvError;
 
 use super::{
-    changes::render_change,
+    changes::{is_changed_by, render_change},
     events::{ChangeItem, Changes, Event},
     feed::{Events, FeedSubject, ListenerPermit},
     filter::Selection,
@@ -313,9 +313,16 @@ impl Listener {
         };
         let (now_ms, group) = (self.service.clock.unix_ms(), view.snapshot.group());
         let features = self.service.features.clone();
+        let (service, read_view) = (Arc::clone(&self.service), view.clone());
         let render = move |page: ChangesRead| {
+            let (ours, positions) = (service.store.replica(), service.checkpoints.positions());
+            let base = since
+                .base()
+                .and_then(|it| positions.cut(&read_view, it).ok())
+                .unwrap_or_default();
             let items = page.entities.into_iter().filter_map(|(id, entity)| {
-                let json = render_change(&features, &id, &entity, now_ms)?;
+                let is_local = is_changed_by(ours, &entity, base.vector(id.partition()));
+                let json = render_change(&features, &id, &entity, is_local, now_ms)?;
                 Some(ChangeItem::local(id, json, group))
             });
             (items.collect(), page.since)

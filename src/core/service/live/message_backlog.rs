@@ -5,7 +5,7 @@
 
 use std::collections::VecDeque;
 
-use grapevine_crdt::VersionVector;
+use grapevine_crdt::raw::VersionVector;
 use grapevine_model::{Cut, EntityId, Topic};
 use grapevine_store::Snapshot;
 

@@ -2,7 +2,7 @@
 
 use std::{collections::VecDeque, ops::ControlFlow};
 
-use grapevine_crdt::{Dot, Entity, VersionVector};
+use grapevine_crdt::raw::{Dot, Entity, VersionVector};
 use grapevine_model::{Collection, EntityId, Topic};
 use grapevine_store::{DeltaBudget, Range, Snapshot, StoreError, list_range};
 

@@ -1,7 +1,7 @@
 //! Decides what a recovery does with one entity.
 
 use grapevine_api::RecoveryOutcome;
-use grapevine_crdt::{Entity, OrMap, PnCounter};
+use grapevine_crdt::raw::{Entity, OrMap, PnCounter};
 use grapevine_model::{
     Collection, EntityId, Retention, TopicEntity, kv::KeyValue, map::Map, read_topic_key,
 };

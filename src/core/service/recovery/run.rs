@@ -5,7 +5,7 @@ use std::{fs::File, io::BufReader, time::Duration};
 use grapevine_api::{
     MAX_RECOVERY_KEYS, RecoveryKey, RecoveryOptions, RecoveryOutcome, RecoveryReport,
 };
-use grapevine_crdt::Entity;
+use grapevine_crdt::raw::Entity;
 use grapevine_model::{
     Collection, EntityCells, EntityId, PartitionSet, RecoveryFilter, Retention, Role, TopicEntity,
     read_topic_key,

@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeMap, ops::ControlFlow};
 
-use grapevine_crdt::{Entity, Timestamp};
+use grapevine_crdt::raw::{Entity, Timestamp};
 use grapevine_model::{
     Collection, EntityId, MessageId, PostRecord, Retention, Topic, TopicEntity, read_topic_key,
 };

@@ -2,7 +2,7 @@
 
 use std::{convert::Infallible, ops::ControlFlow};
 
-use grapevine_crdt::{FieldCell, VersionVector};
+use grapevine_crdt::raw::{FieldCell, VersionVector};
 use grapevine_model::{
     EntityId, Generations,
     set::{self, SetKey, SetState},
@@ -22,7 +22,7 @@ pub struct SetCleanUp {
 }
 
 impl SetCleanUp {
-    /// Begins a clean-up. [`OrMap::clean_up`](grapevine_crdt::OrMap::clean_up) explains `stable`
+    /// Begins a clean-up. [`OrMap::clean_up`](grapevine_crdt::raw::OrMap::clean_up) explains `stable`
     /// and `before_ms`.
     #[must_use]
     pub const fn new(set: SetKey, stable: VersionVector, before_ms: u64) -> Self {

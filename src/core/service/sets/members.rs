@@ -2,7 +2,7 @@
 
 use std::ops::ControlFlow;
 
-use grapevine_crdt::{Entity, VersionVector};
+use grapevine_crdt::raw::{Entity, VersionVector};
 use grapevine_model::{
     Collection, EntityId,
     set::{SetKey, SetState},
@@ -22,7 +22,7 @@ pub fn read_set<R: Rows + ?Sized>(
 }
 
 /// Adds the deadlines of its set to a member, so that it can be read as an
-/// [`OrMap`](grapevine_crdt::OrMap). Any other entity stays as it is.
+/// [`OrMap`](grapevine_crdt::raw::OrMap). Any other entity stays as it is.
 pub(crate) fn with_lifetimes(
     rows: &impl Rows,
     id: &EntityId,

@@ -11,7 +11,7 @@ use std::{
 };
 
 use futures_util::future::join_all;
-use grapevine_crdt::Entity;
+use grapevine_crdt::raw::Entity;
 use grapevine_model::{Cut, EntityId, Horizon, LogCursor, PartitionId, PartitionSet};
 use grapevine_positions::{PositionError, RequiredWrites, base_hash, retains_deletions_in};
 use grapevine_store::{ChangesCursor, DeltaBudget, Snapshot, State, read_changes};

@@ -7,7 +7,7 @@
 use std::{future::pending, sync::Arc, time::Duration};
 
 use futures_util::future::join_all;
-use grapevine_crdt::Dot;
+use grapevine_crdt::raw::Dot;
 use grapevine_model::{Collection, Cut, PartitionId, PartitionSet, Since, Topic};
 use grapevine_positions::{CutView, PositionError, RequiredWrites};
 use grapevine_store::{State, Store};
@@ -22,7 +22,7 @@ use crate::{
     ChangeItem, Changes, Service, ServiceError,
     fair_semaphore::pause_for,
     live::{
-        changes::render_change,
+        changes::{is_changed_by, render_change},
         feed::{FeedSubject, POSITION_PERIOD, Sender},
         filter::Selection,
         messages::PAGE,
@@ -239,8 +239,11 @@ impl Follower {
                     (is_known || is_ahead) && !base.vector(partition).covers(*dot)
                 };
                 let dots: Box<[Dot]> = entity.dots().into_iter().filter(is_due).collect();
-                let json = (!dots.is_empty())
-                    .then(|| render_change(&self.service.features, id, entity, now_ms))??;
+                let is_local =
+                    is_changed_by(self.service.store.replica(), entity, base.vector(partition));
+                let json = (!dots.is_empty()).then(|| {
+                    render_change(&self.service.features, id, entity, is_local, now_ms)
+                })??;
                 Some(ChangeItem::remote(id.clone(), json, dots))
             });
             self.send(items.collect(), None);

@@ -1,7 +1,7 @@
 //! The call `Messages`: the messages of one topic that a listener has not seen.
 
 use bytes::Bytes;
-use grapevine_crdt::{Dot, VersionVector};
+use grapevine_crdt::raw::{Dot, VersionVector};
 use grapevine_model::{Collection, EntityId, PartitionId, PartitionSet, Topic};
 use grapevine_positions::{PositionError, RequiredWrites, retains_deletions_in};
 use serde::{Deserialize, Serialize};

@@ -11,7 +11,7 @@ use std::{
     sync::{Arc, Mutex, MutexGuard, PoisonError},
 };
 
-use grapevine_crdt::Rank;
+use grapevine_crdt::raw::Rank;
 use grapevine_model::{Condition, EntityId, PartitionSet};
 use grapevine_store::{BatchWriter, Rows, Snapshot};
 use serde::{Deserialize, Serialize};

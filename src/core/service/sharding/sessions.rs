@@ -1,7 +1,7 @@
 //! The writes that a replica must have before it runs a call: a coordinator finds those of a
 //! session, and the replica waits for them.
 
-use grapevine_crdt::Dot;
+use grapevine_crdt::raw::Dot;
 use grapevine_model::{Moment, PartitionSet, SessionToken};
 use grapevine_positions::RequiredWrites;
 use grapevine_store::Snapshot;

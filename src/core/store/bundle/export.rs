@@ -6,7 +6,7 @@
 
 use std::sync::Arc;
 
-use grapevine_crdt::VersionVector;
+use grapevine_crdt::raw::VersionVector;
 use grapevine_model::{Cursor, Cut, EntityId, PartitionId, PartitionSet};
 use grapevine_secret::SecretKeys;
 

@@ -7,7 +7,7 @@
 
 use std::io::{self, ErrorKind, Read, Seek, Write};
 
-use grapevine_crdt::{Timestamp, VersionVector};
+use grapevine_crdt::raw::{Timestamp, VersionVector};
 use grapevine_model::{EntityCells, Frontier, Invalid, PartitionId, PartitionSet};
 use grapevine_secret::Fingerprint;
 use grapevine_util::codec::{self, CodecError};
@@ -351,7 +351,7 @@ pub struct PartitionHead {
 mod tests {
     use core::fmt::Write as _;
 
-    use grapevine_crdt::{
+    use grapevine_crdt::raw::{
         CausalContext, Cell, Dot, FieldCell, FieldKey, Rank, ReplicaId, Seq, Timestamp, Value,
         VersionVector,
     };

@@ -1,6 +1,6 @@
 //! Decides from the head of a partition in a bundle how the partition's pages are imported.
 
-use grapevine_crdt::VersionVector;
+use grapevine_crdt::raw::VersionVector;
 use grapevine_model::{PartitionId, PartitionState, RejoinCause};
 
 use super::{BundleError, format::PartitionHead};

@@ -5,7 +5,7 @@ use std::{
     io::{Read, Seek},
 };
 
-use grapevine_crdt::{Timestamp, VersionVector};
+use grapevine_crdt::raw::{Timestamp, VersionVector};
 use grapevine_model::{
     EntityCells, MAX_REJOIN_BYTES, MAX_VECTOR_ENTRIES, Op, Outcome, PartitionId, PartitionSet,
 };

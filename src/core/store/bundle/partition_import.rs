@@ -1,6 +1,6 @@
 //! Turns the pages of one partition of a bundle into operations for the store.
 
-use grapevine_crdt::VersionVector;
+use grapevine_crdt::raw::VersionVector;
 use grapevine_model::{
     CellName, Claim, EntityCells, EntityState, Op, PartitionState, RejoinBuilder,
 };

@@ -185,7 +185,7 @@ fn install_files(partial: &Path, directory: &Path) -> io::Result<()> {
 mod tests {
     use std::convert::Infallible;
 
-    use grapevine_crdt::{LwwMap, Timestamp};
+    use grapevine_crdt::raw::{LwwMap, Timestamp};
     use grapevine_model::{Collection, EntityId, Outcome, PartitionId};
     use grapevine_util::clock::SystemClock;
     use tokio::task::spawn_blocking;

@@ -5,7 +5,7 @@ use std::{
     io::{Read, Seek},
 };
 
-use grapevine_crdt::{FieldCell, Timestamp, VersionVector};
+use grapevine_crdt::raw::{FieldCell, Timestamp, VersionVector};
 use grapevine_model::{EntityCells, Frontier, RecoveryFilter, set::SetKey};
 
 use super::{

@@ -2,7 +2,7 @@
 
 use std::{convert::Infallible, io::Cursor, sync::Arc};
 
-use grapevine_crdt::{Dot, LwwMap, Rank, ReplicaId, Seq, Timestamp, VersionVector};
+use grapevine_crdt::raw::{Dot, LwwMap, Rank, ReplicaId, Seq, Timestamp, VersionVector};
 use grapevine_model::{
     Collection, Cut, EntityCells, EntityId, Frontier, PartitionId, PartitionState, RejoinCause,
     Root,
@@ -237,7 +237,12 @@ async fn a_partition_is_not_claimed_if_one_of_its_pages_was_refused() {
         vec![EntityCells {
             id: id(key),
             fence: None,
-            cells: LwwMap::new(&grapevine_crdt::Entity::default()).set("x", b"", dot(seq), time),
+            cells: LwwMap::new(&grapevine_crdt::raw::Entity::default()).set(
+                "x",
+                b"",
+                dot(seq),
+                time,
+            ),
         }]
     };
     let head = PartitionHead {
@@ -268,7 +273,7 @@ async fn a_complete_bundle_with_impossible_contents_is_refused() {
     let cells = |key: &str, seq| EntityCells {
         id: id(key),
         fence: None,
-        cells: LwwMap::new(&grapevine_crdt::Entity::default()).set("x", b"", dot(seq), time),
+        cells: LwwMap::new(&grapevine_crdt::raw::Entity::default()).set("x", b"", dot(seq), time),
     };
     let vector = |seq| -> VersionVector { [(replica, Seq::new(seq))].into_iter().collect() };
     let head = PartitionHead {

@@ -11,7 +11,7 @@
 
 use std::collections::BTreeMap;
 
-use grapevine_crdt::{Rank, ReplicaId, Seq, VersionVector};
+use grapevine_crdt::raw::{Rank, ReplicaId, Seq, VersionVector};
 use grapevine_model::Frontier;
 use grapevine_util::codec;
 use redb::ReadableTable;

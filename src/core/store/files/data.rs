@@ -6,7 +6,7 @@
 use std::{collections::BTreeSet, ops::Bound, path::Path, sync::Arc};
 
 use bytes::Bytes;
-use grapevine_crdt::{ReplicaId, Seq, Timestamp, VersionVector};
+use grapevine_crdt::raw::{ReplicaId, Seq, Timestamp, VersionVector};
 use grapevine_model::{KeyCounts, Layout, PartitionId, Presence, Schema, StoredLayout};
 use grapevine_util::codec;
 use redb::{

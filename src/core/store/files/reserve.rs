@@ -5,6 +5,7 @@
 use std::{
     fs::{self, File},
     io,
+    os::unix::fs::MetadataExt as _,
     path::Path,
 };
 
@@ -12,6 +13,11 @@ const NAME: &str = "reserve";
 
 /// The size of the reserve in bytes. On a small disk, it is an eighth of the disk.
 const MAX_BYTES: u64 = 32 * 1024 * 1024;
+/// A store with less data than this has a reserve of this size, while the disk has `AMPLE_BYTES` free.
+const SMALL_BYTES: u64 = 1024 * 1024;
+const AMPLE_BYTES: u64 = 1024 * 1024 * 1024;
+/// The unit in which the system counts the space of a file.
+const BLOCK_BYTES: u64 = 512;
 
 /// Returns true if the disk has space for new data, besides the `pending` bytes that are not in
 /// `data.redb` yet. Creates the reserve if there is enough space, and deletes it when nothing else
@@ -21,22 +27,31 @@ pub(super) fn keep(directory: &Path, pending: u64) -> io::Result<bool> {
     let free = disk.f_bavail.saturating_mul(disk.f_frsize);
     let bytes = MAX_BYTES.min(disk.f_blocks.saturating_mul(disk.f_frsize) / 8);
     let path = directory.join(NAME);
-    if path.try_exists()? {
-        if free < bytes / 8 {
-            fs::remove_file(&path)?;
-            return Ok(false);
+    let reserved = path.metadata().ok().map(|file| file.len());
+    match reserved {
+        Some(_) if free < bytes / 8 => return fs::remove_file(&path).map(|()| false),
+        None if free < 2 * bytes => return Ok(false),
+        Some(_) | None => {}
+    }
+    if reserved < Some(bytes) && free >= 2 * bytes {
+        let stored = directory
+            .join("data.redb")
+            .metadata()
+            .map_or(0, |file| file.blocks() * BLOCK_BYTES);
+        let is_small = stored + pending < SMALL_BYTES && free >= AMPLE_BYTES;
+        let size = if is_small { SMALL_BYTES } else { bytes };
+        if reserved < Some(size) {
+            allocate(&File::create(&path)?, size);
         }
-        // A flush writes new pages before it gives the old ones free.
-        return Ok(free >= bytes / 2 + 2 * pending);
     }
-    if free < 2 * bytes {
-        return Ok(false);
-    }
-    let file = File::create(&path)?;
-    let flags = rustix::fs::FallocateFlags::empty();
-    if let Err(error) = rustix::fs::fallocate(&file, flags, 0, bytes) {
-        // The limits above still work without the space.
+    // A flush writes new pages before it gives the old ones free.
+    Ok(reserved.is_none() || free >= bytes / 2 + 2 * pending)
+}
+
+fn allocate(file: &File, bytes: u64) {
+    if let Err(error) = rustix::fs::fallocate(file, rustix::fs::FallocateFlags::empty(), 0, bytes) {
+        // The limits still work without the space. The length prevents another attempt.
         tracing::debug!(%error, "this file system cannot reserve space");
+        let _too_long = file.set_len(bytes);
     }
-    Ok(true)
 }

@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeSet, ops::ControlFlow};
 
-use grapevine_crdt::Entity;
+use grapevine_crdt::raw::Entity;
 use grapevine_model::{
     Collection, EntityId, KEY_COLLECTIONS, KeyCounts, PartitionId, PartitionState, Partitioning,
 };

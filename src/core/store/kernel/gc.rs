@@ -6,7 +6,7 @@
 //!
 //! Law: garbage collection does not change the digest.
 
-use grapevine_crdt::{CausalContext, Entity, FieldCell, Value, VersionVector};
+use grapevine_crdt::raw::{CausalContext, Entity, FieldCell, Value, VersionVector};
 use grapevine_model::{Deletions, EntityId, Frontier, PartitionId, PartitionState};
 
 use super::{WriteBatch, frontier::raise_frontier, gc_stats::GcStats, replace::PreviousRows};

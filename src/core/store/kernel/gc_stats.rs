@@ -2,7 +2,7 @@
 
 use std::ops::AddAssign;
 
-use grapevine_crdt::{Cell, Value};
+use grapevine_crdt::raw::{Cell, Value};
 
 /// The number of garbage-collected cells of each kind.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]

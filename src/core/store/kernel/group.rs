@@ -1,6 +1,6 @@
 //! The input and the output of a group commit.
 
-use grapevine_crdt::{Dot, Entity, Timestamp, VersionVector};
+use grapevine_crdt::raw::{Dot, Entity, Timestamp, VersionVector};
 use grapevine_model::{Collection, Frontier, Op};
 use serde::{Deserialize, Serialize};
 

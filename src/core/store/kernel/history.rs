@@ -10,7 +10,7 @@
 use std::ops::ControlFlow;
 
 use bytes::Bytes;
-use grapevine_crdt::Timestamp;
+use grapevine_crdt::raw::Timestamp;
 use grapevine_model::{EntityId, PartitionId};
 use serde::de::DeserializeOwned;
 

@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeSet, ops::ControlFlow};
 
-use grapevine_crdt::{
+use grapevine_crdt::raw::{
     Dot, Entity, Fence, Field, FieldCell, FieldKey, LARGE_ENTITY_FIELDS, ReplicaId, Seq,
     VersionVector,
 };

@@ -10,7 +10,7 @@ use std::{
     sync::Arc,
 };
 
-use grapevine_crdt::{Cell, Entity, FieldKey, Rank, Timestamp, VersionVector};
+use grapevine_crdt::raw::{Cell, Entity, FieldKey, Rank, Timestamp, VersionVector};
 use grapevine_model::{
     CellName, Deletions, EntityCells, EntityId, IssueKind, PartitionId, PartitionState, Rejoin,
 };

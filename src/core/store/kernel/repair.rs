@@ -9,7 +9,7 @@ use std::{
 };
 
 use bytes::Bytes;
-use grapevine_crdt::{Dot, Entity, FieldCell};
+use grapevine_crdt::raw::{Dot, Entity, FieldCell};
 use grapevine_model::{
     EntityCells, EntityId, GarbageKind, Generations, GroupSize, PartitionId, PartitionState,
 };

@@ -4,7 +4,7 @@
 use std::{collections::BTreeSet, ops::ControlFlow};
 
 use bytes::Bytes;
-use grapevine_crdt::{Dot, Entity};
+use grapevine_crdt::raw::{Dot, Entity};
 use grapevine_model::{
     EntityId, GarbageKind, Generations, Layout, PartitionId, PartitionState, Schema, StoredLayout,
 };

@@ -2,7 +2,7 @@
 //!
 //! Law: a rewritten cell replaces its old version on every node.
 
-use grapevine_crdt::{
+use grapevine_crdt::raw::{
     CausalContext, Cell, Dot, Entity, Field, FieldCell, FieldKey, LwwMap, MergeRule, Rank,
     ReplicaId, Seq, Timestamp,
 };
@@ -164,7 +164,7 @@ pub(super) fn replace_wrong_times(
 mod tests {
     use std::collections::BTreeSet;
 
-    use grapevine_crdt::Value;
+    use grapevine_crdt::raw::Value;
 
     use super::*;
 

@@ -16,7 +16,7 @@
 
 use std::collections::BTreeSet;
 
-use grapevine_crdt::{
+use grapevine_crdt::raw::{
     CausalContext, Cell, Dot, Entity, FieldKey, LwwMap, Timestamp, Value, VersionVector,
 };
 

@@ -1,6 +1,6 @@
 //! Estimates the size of an operation in the write-ahead log.
 
-use grapevine_crdt::{FieldCell, Value};
+use grapevine_crdt::raw::{FieldCell, Value};
 use grapevine_model::{Claim, EntityCells, Op, Transition};
 
 const CELL_BYTES: usize = 64;

@@ -6,7 +6,7 @@ use std::{
 };
 
 use bytes::Bytes;
-use grapevine_crdt::{
+use grapevine_crdt::raw::{
     CausalContext, Dot, Entity, Fence, FieldCell, HybridClock, PnCounter, ReplicaId, Seq,
     Timestamp, Value,
 };

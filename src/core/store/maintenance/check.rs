@@ -7,7 +7,7 @@
 use std::{collections::BTreeMap, ops::ControlFlow};
 
 use bytes::Bytes;
-use grapevine_crdt::{Dot, Timestamp};
+use grapevine_crdt::raw::{Dot, Timestamp};
 use grapevine_model::{
     EntityId, GarbageKind, GroupSize, HashedVector, PartitionId, Presence, Schema,
 };

@@ -5,7 +5,7 @@
 
 use std::{path::Path, sync::Arc};
 
-use grapevine_crdt::{HybridClock, Rank, ReplicaId, Timestamp};
+use grapevine_crdt::raw::{HybridClock, Rank, ReplicaId, Timestamp};
 use grapevine_model::{Claim, Frontier, Issue, IssueKind, Op, PartitionId, Rejoin, Schema};
 use uuid::Uuid;
 

@@ -8,7 +8,7 @@ use std::{
     time::Instant,
 };
 
-use grapevine_crdt::Timestamp;
+use grapevine_crdt::raw::Timestamp;
 use grapevine_util::clock::WallClock;
 
 use crate::ClockWatch;

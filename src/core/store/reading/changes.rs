@@ -7,7 +7,7 @@
 
 use std::collections::BTreeSet;
 
-use grapevine_crdt::{Dot, Entity, VersionVector};
+use grapevine_crdt::raw::{Dot, Entity, VersionVector};
 use grapevine_model::{Cut, EntityId, PartitionId};
 
 use super::delta::UncoveredLog;

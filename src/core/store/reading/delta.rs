@@ -10,7 +10,7 @@
 
 use std::{collections::BTreeSet, ops::ControlFlow};
 
-use grapevine_crdt::{Dot, ReplicaId, VersionVector};
+use grapevine_crdt::raw::{Dot, ReplicaId, VersionVector};
 use grapevine_model::{
     Collection, Cursor, DeltaPage, EntityCells, EntityId, Frontier, PartitionId, PartitionState,
 };

@@ -3,7 +3,7 @@
 
 use std::{cmp::Reverse, collections::BinaryHeap, ops::ControlFlow};
 
-use grapevine_crdt::Entity;
+use grapevine_crdt::raw::Entity;
 use grapevine_model::{Collection, EntityId, GroupSize, PartitionId, Partitioning};
 
 use crate::{Rows, StoreError, Table, Visit, layout, rows::require};

@@ -2,7 +2,7 @@
 
 use std::ops::ControlFlow;
 
-use grapevine_crdt::Timestamp;
+use grapevine_crdt::raw::Timestamp;
 use grapevine_model::EntityId;
 use serde::de::DeserializeOwned;
 

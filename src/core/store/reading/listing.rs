@@ -4,7 +4,7 @@
 use std::{cmp::Reverse, collections::BinaryHeap, ops::ControlFlow};
 
 use bytes::Bytes;
-use grapevine_crdt::Entity;
+use grapevine_crdt::raw::Entity;
 use grapevine_model::{Collection, EntityId, PartitionId, Partitioning};
 
 use crate::{Rows, StoreError, Table, layout};

@@ -8,7 +8,7 @@
 use std::{collections::BTreeMap, ops::ControlFlow};
 
 use bytes::Bytes;
-use grapevine_crdt::VersionVector;
+use grapevine_crdt::raw::VersionVector;
 use grapevine_model::{
     CellName, EntityCells, EntityId, EntityState, Frontier, ListingPage, PartitionId,
     PartitionState, StatePage,

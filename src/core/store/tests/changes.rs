@@ -3,7 +3,7 @@
 
 use std::{collections::BTreeMap, convert::Infallible};
 
-use grapevine_crdt::{Entity, LwwMap, ReplicaId};
+use grapevine_crdt::raw::{Entity, LwwMap, ReplicaId};
 use grapevine_model::{Claim, Cut, EntityId, Op, PartitionId};
 use proptest::prelude::*;
 

@@ -3,7 +3,7 @@
 use std::cell::Cell as Counter;
 
 use bytes::Bytes;
-use grapevine_crdt::{
+use grapevine_crdt::raw::{
     CausalContext, Cell, Dot, Entity, FieldCell, FieldKey, Rank, ReplicaId, Seq, Timestamp, Value,
     VersionVector,
 };

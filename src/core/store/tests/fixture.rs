@@ -12,7 +12,9 @@ use std::{
 };
 
 use bytes::Bytes;
-use grapevine_crdt::{CausalContext, Cell, Entity, FieldCell, FieldKey, Rank, Timestamp, Value};
+use grapevine_crdt::raw::{
+    CausalContext, Cell, Entity, FieldCell, FieldKey, Rank, Timestamp, Value,
+};
 use grapevine_model::{Collection, EntityId, GarbageKind, PartitionId};
 use grapevine_util::{clock::WallClock, codec};
 

@@ -1,6 +1,6 @@
 //! The stored bytes of each format. A change here makes every existing data directory unreadable.
 
-use grapevine_crdt::{
+use grapevine_crdt::raw::{
     CausalContext, Cell, Deadline, Dot, Entity, FieldCell, FieldKey, OrMap, Rank, ReplicaId, Seq,
     Timestamp, Value,
 };

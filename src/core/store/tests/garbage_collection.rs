@@ -4,7 +4,7 @@
 
 use std::collections::BTreeMap;
 
-use grapevine_crdt::{
+use grapevine_crdt::raw::{
     Dot, Entity, FieldCell, FieldKey, LwwMap, ReplicaId, Timestamp, Value, VersionVector,
 };
 use grapevine_model::{
@@ -314,7 +314,7 @@ impl World {
                 let (id, now) = (self.counter.clone(), self.now);
                 self.counted += i128::from(by);
                 self.nodes[node].write(&id, now, |edit| {
-                    let counter = grapevine_crdt::PnCounter::new(edit.entity, 0);
+                    let counter = grapevine_crdt::raw::PnCounter::new(edit.entity, 0);
                     counter
                         .add(by.into(), None, edit.dot, edit.time)
                         .expect("the count is small")
@@ -418,7 +418,7 @@ impl World {
                 "digests"
             );
             let counter = node.entity(&self.counter);
-            let count = grapevine_crdt::PnCounter::new(&counter, 0).value();
+            let count = grapevine_crdt::raw::PnCounter::new(&counter, 0).value();
             assert_eq!(count, self.counted, "no increment is lost or counted twice");
         }
     }
@@ -467,7 +467,7 @@ fn visible_fields(entity: &Entity) -> VisibleFields {
     if !entity.is_visible() {
         return Vec::new();
     }
-    let values = |cells: &[grapevine_crdt::Cell]| {
+    let values = |cells: &[grapevine_crdt::raw::Cell]| {
         cells
             .iter()
             .filter_map(|cell| cell.bytes().map(<[u8]>::to_vec))

@@ -7,7 +7,7 @@ use std::{
     time::Duration,
 };
 
-use grapevine_crdt::{Seq, Timestamp, VersionVector};
+use grapevine_crdt::raw::{Seq, Timestamp, VersionVector};
 use grapevine_model::{Claim, Frontier, Op};
 use tempfile::tempdir;
 use tokio::{task::JoinHandle, time::timeout};

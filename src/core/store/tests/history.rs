@@ -1,6 +1,6 @@
 //! The history of contacts: its limits, and its replay after a crash.
 
-use grapevine_crdt::LwwMap;
+use grapevine_crdt::raw::LwwMap;
 use grapevine_model::{Attributes, Collection, EntityId, Schema};
 use tempfile::tempdir;
 

@@ -3,7 +3,7 @@
 
 use std::{collections::BTreeMap, path::Path};
 
-use grapevine_crdt::{Rank, ReplicaId, Seq, Timestamp, VersionVector};
+use grapevine_crdt::raw::{Rank, ReplicaId, Seq, Timestamp, VersionVector};
 use grapevine_model::{Claim, Frontier, Op, PartitionId};
 use grapevine_util::codec;
 use redb::{Database, ReadableDatabase, ReadableTable, TableDefinition};

@@ -4,7 +4,7 @@
 
 use std::collections::BTreeMap;
 
-use grapevine_crdt::{
+use grapevine_crdt::raw::{
     CausalContext, Cell, Dot, Entity, FieldCell, FieldKey, LwwMap, PnCounter, Rank, ReplicaId,
     Timestamp, Value, VersionVector,
 };
@@ -255,7 +255,7 @@ fn cells(edit: &Edit<'_>, kind: Kind) -> Vec<FieldCell> {
             cell: Cell {
                 rank: Rank::at(edit.time),
                 dot: edit.dot,
-                seen: grapevine_crdt::CausalContext::default(),
+                seen: grapevine_crdt::raw::CausalContext::default(),
                 value: Value::Bytes(vec![value]),
             },
         }],
@@ -423,8 +423,8 @@ fn a_failed_operation_changes_nothing() {
         field: FieldKey::Register("r".to_owned()),
         cell: Cell {
             rank: Rank::new(1),
-            dot: Dot::new(other, grapevine_crdt::Seq::new(seq)),
-            seen: grapevine_crdt::CausalContext::default(),
+            dot: Dot::new(other, grapevine_crdt::raw::Seq::new(seq)),
+            seen: grapevine_crdt::raw::CausalContext::default(),
             value: Value::Tombstone,
         },
     };
@@ -448,7 +448,9 @@ fn a_failed_operation_changes_nothing() {
             },
         ],
         claim: Claim::Absorb {
-            vector: [(other, grapevine_crdt::Seq::new(3))].into_iter().collect(),
+            vector: [(other, grapevine_crdt::raw::Seq::new(3))]
+                .into_iter()
+                .collect(),
             frontier: Frontier::default(),
         },
     };

@@ -1,6 +1,6 @@
 //! Entities with many writes, and entities that grew by merging.
 
-use grapevine_crdt::{
+use grapevine_crdt::raw::{
     Dot, Entity, LARGE_ENTITY_FIELDS, LwwMap, ReplicaId, Seq, Timestamp, VersionVector,
 };
 use grapevine_model::{

@@ -3,7 +3,7 @@
 
 use std::collections::BTreeSet;
 
-use grapevine_crdt::Timestamp;
+use grapevine_crdt::raw::Timestamp;
 use grapevine_model::{Collection, PartitionId};
 use proptest::prelude::*;
 use tempfile::tempdir;

@@ -2,7 +2,7 @@
 
 use std::path::Path;
 
-use grapevine_crdt::{Seq, Timestamp, VersionVector};
+use grapevine_crdt::raw::{Seq, Timestamp, VersionVector};
 use grapevine_model::{Claim, EntityCells, Frontier, Op, PartitionId};
 use redb::{Database, TableDefinition};
 use tempfile::tempdir;
@@ -74,7 +74,7 @@ async fn delete(store: &Store, key: &str) -> Result<(), WriteError<String>> {
     let deletion = |edit: crate::Edit<'_>| {
         let mut cells = super::fixture::register(&edit, b"");
         for cell in &mut cells {
-            cell.cell.value = grapevine_crdt::Value::Tombstone;
+            cell.cell.value = grapevine_crdt::raw::Value::Tombstone;
         }
         Ok((cells, ()))
     };
@@ -351,19 +351,19 @@ async fn writes_from_a_clock_in_the_year_2100_can_be_repaired() -> TestResult {
 async fn a_write_cannot_belong_to_two_entities() -> TestResult {
     let directory = tempdir()?;
     let store = filled(directory.path()).await?;
-    let replica = grapevine_crdt::ReplicaId::from_bytes([9; 16]);
+    let replica = grapevine_crdt::raw::ReplicaId::from_bytes([9; 16]);
     let partition = kv("k").partition();
     let twin = (0..100_000)
         .map(|number: u32| kv(&format!("twin {number}")))
         .find(|id| id.partition() == partition)
         .ok_or("another key of the partition")?;
-    let cell = |value: u8| grapevine_crdt::FieldCell {
-        field: grapevine_crdt::FieldKey::Register("value".to_owned()),
-        cell: grapevine_crdt::Cell {
-            rank: grapevine_crdt::Rank::new(u64::MAX),
-            dot: grapevine_crdt::Dot::new(replica, Seq::new(1)),
-            seen: grapevine_crdt::CausalContext::default(),
-            value: grapevine_crdt::Value::Bytes(vec![value]),
+    let cell = |value: u8| grapevine_crdt::raw::FieldCell {
+        field: grapevine_crdt::raw::FieldKey::Register("value".to_owned()),
+        cell: grapevine_crdt::raw::Cell {
+            rank: grapevine_crdt::raw::Rank::new(u64::MAX),
+            dot: grapevine_crdt::raw::Dot::new(replica, Seq::new(1)),
+            seen: grapevine_crdt::raw::CausalContext::default(),
+            value: grapevine_crdt::raw::Value::Bytes(vec![value]),
         },
     };
     let op = |id, value| Op {

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use bytes::Bytes;
-use grapevine_crdt::Entity;
+use grapevine_crdt::raw::Entity;
 use grapevine_model::{Attributes, Hooks, IndexRules, Schema, visible_attributes};
 use grapevine_util::codec::{self, CodecError};
 

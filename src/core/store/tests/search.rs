@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeSet, path::Path};
 
-use grapevine_crdt::{LwwMap, Timestamp, VersionVector};
+use grapevine_crdt::raw::{LwwMap, Timestamp, VersionVector};
 use grapevine_model::{Claim, Collection, EntityCells, EntityId, Op};
 use redb::{Database, TableDefinition};
 use tempfile::tempdir;

@@ -3,7 +3,7 @@
 
 use std::ops::ControlFlow;
 
-use grapevine_crdt::{ReplicaId, Seq, Timestamp, VersionVector};
+use grapevine_crdt::raw::{ReplicaId, Seq, Timestamp, VersionVector};
 use grapevine_model::{
     Claim, Collection, EntityCells, Frontier, Layout, Op, Outcome, PartitionId, PartitionSet,
     Presence, ReleaseCondition, Transition,

@@ -2,7 +2,7 @@
 
 use std::path::Path;
 
-use grapevine_crdt::{Timestamp, VersionVector};
+use grapevine_crdt::raw::{Timestamp, VersionVector};
 use grapevine_model::{Claim, Op};
 use tempfile::tempdir;
 

@@ -5,7 +5,7 @@
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
-use grapevine_crdt::{Entity, Fence, FieldCell, Timestamp};
+use grapevine_crdt::raw::{Entity, Fence, FieldCell, Timestamp};
 use grapevine_model::EntityId;
 use grapevine_telemetry::traces::WriteSpans;
 use serde::de::DeserializeOwned;
@@ -42,7 +42,7 @@ impl<'w> BatchWriter<'_, 'w> {
     #[doc(hidden)]
     pub fn scope<T>(
         write_batch: &mut WriteBatch<'_, Snapshot>,
-        replica: grapevine_crdt::ReplicaId,
+        replica: grapevine_crdt::raw::ReplicaId,
         now: u64,
         write: impl FnOnce(&mut BatchWriter<'_, '_>) -> T,
     ) -> T {

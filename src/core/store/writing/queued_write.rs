@@ -7,7 +7,7 @@
 
 use std::time::{Duration, Instant};
 
-use grapevine_crdt::{Dot, Entity, ReplicaId, Timestamp};
+use grapevine_crdt::raw::{Dot, Entity, ReplicaId, Timestamp};
 use grapevine_model::{Claim, Op, PartitionSet, Transition, UnbindRules};
 use tokio::sync::oneshot;
 use uuid::Uuid;

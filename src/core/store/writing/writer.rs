@@ -16,7 +16,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-use grapevine_crdt::Dot;
+use grapevine_crdt::raw::Dot;
 use grapevine_model::{Claim, CommitRecord, EntityId, PartitionId};
 use tokio::sync::watch;
 use uuid::Uuid;

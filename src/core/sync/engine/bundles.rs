@@ -6,7 +6,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use grapevine_crdt::{Dot, ReplicaId, VersionVector};
+use grapevine_crdt::raw::{Dot, ReplicaId, VersionVector};
 use grapevine_model::Cut;
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
@@ -143,7 +143,7 @@ impl Engine {
 
 #[cfg(test)]
 mod tests {
-    use grapevine_crdt::Seq;
+    use grapevine_crdt::raw::Seq;
 
     use super::{BundleRelation::*, *};
 

@@ -1,6 +1,6 @@
 //! The entry of the engine: passes each event to the part that handles it.
 
-use grapevine_crdt::ReplicaId;
+use grapevine_crdt::raw::ReplicaId;
 use grapevine_model::{CompactVector, Cursor, HashedVector, PartitionId, PartitionSummary, Root};
 use rand::Rng;
 

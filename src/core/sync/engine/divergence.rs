@@ -7,7 +7,7 @@
 
 use std::collections::BTreeMap;
 
-use grapevine_crdt::ReplicaId;
+use grapevine_crdt::raw::ReplicaId;
 use grapevine_model::{PartitionId, PartitionSet};
 
 use super::{Divergence, EngineCommand, Now, step::Step};

@@ -21,7 +21,7 @@
 
 use std::{collections::BTreeSet, sync::Arc};
 
-use grapevine_crdt::ReplicaId;
+use grapevine_crdt::raw::ReplicaId;
 use grapevine_model::{Frontier, PARTITIONS, PartitionId, PartitionSummary};
 
 use super::{

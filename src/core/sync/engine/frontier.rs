@@ -5,7 +5,7 @@
 //! would keep the deleted data, and bring it back here. Such a peer gets
 //! [`Message::Behind`](crate::Message::Behind) and rejoins the partition ([`super::rejoin`]).
 
-use grapevine_crdt::VersionVector;
+use grapevine_crdt::raw::VersionVector;
 use grapevine_model::{Frontier, PartitionId};
 
 use super::{PullRequest, View, core::Engine, pull::Pull, step::Step};
@@ -24,7 +24,7 @@ impl Engine {
     /// Answers a request for a page with [`Message::Behind`](crate::Message::Behind).
     pub(super) fn send_behind(
         step: &mut Step<'_>,
-        peer: grapevine_crdt::ReplicaId,
+        peer: grapevine_crdt::raw::ReplicaId,
         request: &PullRequest,
     ) {
         let ours = step.view.partition(request.partition);

@@ -43,7 +43,7 @@ use std::{
     sync::Arc,
 };
 
-use grapevine_crdt::{ReplicaId, VersionVector};
+use grapevine_crdt::raw::{ReplicaId, VersionVector};
 use grapevine_model::{ClusterMark, PARTITIONS, PartitionId, PartitionSet, PartitionState};
 
 use super::{

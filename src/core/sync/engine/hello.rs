@@ -103,7 +103,7 @@ pub fn check_hello(
 
 #[cfg(test)]
 mod tests {
-    use grapevine_crdt::{ReplicaId, Timestamp};
+    use grapevine_crdt::raw::{ReplicaId, Timestamp};
 
     use super::*;
     use crate::PROTOCOL_VERSION;

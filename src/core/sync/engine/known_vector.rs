@@ -2,7 +2,7 @@
 
 use std::sync::{Arc, LazyLock};
 
-use grapevine_crdt::VersionVector;
+use grapevine_crdt::raw::VersionVector;
 use grapevine_model::{HashedVector, PartitionId, PartitionState};
 
 use super::View;

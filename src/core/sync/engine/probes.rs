@@ -4,7 +4,7 @@
 //! A probe that finds a difference costs the summaries of all partitions. So nodes that get their
 //! writes by pushes do not probe each other.
 
-use grapevine_crdt::ReplicaId;
+use grapevine_crdt::raw::ReplicaId;
 use rand::{Rng, RngExt};
 
 use super::{Now, core::Engine, peer::Peer, state::backoff::Backoff, step::Step};

@@ -1,6 +1,6 @@
 //! Progress: how fast the backlog between this node and each member shrinks.
 
-use grapevine_crdt::ReplicaId;
+use grapevine_crdt::raw::ReplicaId;
 use grapevine_model::PartitionSet;
 
 use super::{Backlog, BundleLiveness, Now, PeerStatus, View, core::Engine, step::Step};

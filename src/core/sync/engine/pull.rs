@@ -10,7 +10,7 @@
 //! Invariant: before the claim, cells are applied with [`Claim::Nothing`], or as a page of a
 //! bootstrap.
 
-use grapevine_crdt::{ReplicaId, Timestamp, VersionVector};
+use grapevine_crdt::raw::{ReplicaId, Timestamp, VersionVector};
 use grapevine_model::{
     Claim, Cursor, DeltaPage, EntityCells, Frontier, HashedVector, Op, PartitionId, PartitionState,
     Presence, Transition,

@@ -12,7 +12,7 @@
 
 use std::collections::BTreeSet;
 
-use grapevine_crdt::{ReplicaId, Timestamp};
+use grapevine_crdt::raw::{ReplicaId, Timestamp};
 use grapevine_model::{DeltaPage, Frontier, PartitionId};
 
 use super::{

@@ -16,7 +16,7 @@
 
 use std::sync::Arc;
 
-use grapevine_crdt::{ReplicaId, Timestamp};
+use grapevine_crdt::raw::{ReplicaId, Timestamp};
 use grapevine_model::{Claim, CommitRecord, Op, Outcome, PartitionId, PartitionSet};
 
 use super::{

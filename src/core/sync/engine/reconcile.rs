@@ -8,7 +8,7 @@
 
 use std::sync::Arc;
 
-use grapevine_crdt::ReplicaId;
+use grapevine_crdt::raw::ReplicaId;
 use grapevine_model::PartitionId;
 
 use super::{

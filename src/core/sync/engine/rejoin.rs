@@ -21,7 +21,7 @@
 //! A rejoin that lost its connection goes on with the same peer, unless other data of the partition
 //! has arrived since. After a failure, the next rejoin waits for [`REJOIN_RETRY_MS`].
 
-use grapevine_crdt::{ReplicaId, Timestamp};
+use grapevine_crdt::raw::{ReplicaId, Timestamp};
 use grapevine_model::{
     Claim, CompactVector, EntityId, Frontier, Op, PartitionId, RejoinBuilder, RejoinCause,
     StatePage,

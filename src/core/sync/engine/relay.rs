@@ -5,7 +5,7 @@
 //! which all nodes have links to each other, nothing is relayed. A metered link collects reports for
 //! a minute, unless they are urgent.
 
-use grapevine_crdt::ReplicaId;
+use grapevine_crdt::raw::ReplicaId;
 
 use super::{
     View,

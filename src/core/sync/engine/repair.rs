@@ -9,7 +9,7 @@
 //! Invariants: a node does one repair at a time. A page of a listing is compared before the next
 //! one is requested.
 
-use grapevine_crdt::{ReplicaId, Timestamp};
+use grapevine_crdt::raw::{ReplicaId, Timestamp};
 use grapevine_model::{Claim, EntityCells, EntityId, ListingPage, Op, PartitionId};
 
 use super::{

@@ -1,7 +1,7 @@
 //! Requests from peers that this node answers from its store. Each request contains everything that
 //! the response needs, so this node keeps no state for it.
 
-use grapevine_crdt::{ReplicaId, VersionVector};
+use grapevine_crdt::raw::{ReplicaId, VersionVector};
 use grapevine_model::{Cursor, EntityId, HashedVector, PartitionId};
 
 use crate::EncodingHints;

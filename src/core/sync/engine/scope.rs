@@ -2,7 +2,7 @@
 //!
 //! Without a layout, these are all partitions. `shards::scope` has the rules for a layout.
 
-use grapevine_crdt::ReplicaId;
+use grapevine_crdt::raw::ReplicaId;
 use grapevine_model::{PartitionId, PartitionSet, Root};
 
 use super::{View, core::Engine, view::root_digest};

@@ -1,6 +1,6 @@
 //! The status that the engine reports to the layers above.
 
-use grapevine_crdt::ReplicaId;
+use grapevine_crdt::raw::ReplicaId;
 use grapevine_model::PartitionId;
 
 use super::Backlog;

@@ -1,6 +1,6 @@
 //! The context of one step of the engine.
 
-use grapevine_crdt::ReplicaId;
+use grapevine_crdt::raw::ReplicaId;
 
 use super::{EngineCommand, Now, View};
 use crate::Message;

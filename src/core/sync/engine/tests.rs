@@ -13,7 +13,7 @@ mod reports;
 
 use std::sync::Arc;
 
-use grapevine_crdt::{
+use grapevine_crdt::raw::{
     CausalContext, Cell, Dot, FieldCell, FieldKey, Rank, ReplicaId, Seq, Timestamp, Value,
     VersionVector,
 };

@@ -1,6 +1,6 @@
 //! Tickets: the operations that wait to be committed, each with the transfer that it belongs to.
 
-use grapevine_crdt::Timestamp;
+use grapevine_crdt::raw::Timestamp;
 use grapevine_model::{Op, Outcome, PartitionId};
 
 use super::{EngineCommand, Ticket, core::Engine, push, state::tickets::Purpose, step::Step};

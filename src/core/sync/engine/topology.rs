@@ -11,7 +11,7 @@
 
 use std::collections::{BTreeMap, VecDeque};
 
-use grapevine_crdt::ReplicaId;
+use grapevine_crdt::raw::ReplicaId;
 
 /// For each node of a tree, the node before it on the way from the root.
 type Tree = BTreeMap<ReplicaId, ReplicaId>;

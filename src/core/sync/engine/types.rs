@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeSet, sync::Arc};
 
-use grapevine_crdt::{ReplicaId, Timestamp, VersionVector};
+use grapevine_crdt::raw::{ReplicaId, Timestamp, VersionVector};
 use grapevine_model::{CommitRecord, EntityId, Op, Outcome, PartitionId};
 use uuid::Uuid;
 

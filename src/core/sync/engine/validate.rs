@@ -1,7 +1,7 @@
 //! Validation: finds messages that a correct peer never sends. The peer is disconnected before any
 //! part of such a message takes effect.
 
-use grapevine_crdt::{Dot, FieldCell, Seq, Timestamp, VersionVector};
+use grapevine_crdt::raw::{Dot, FieldCell, Seq, Timestamp, VersionVector};
 use grapevine_model::{
     CellName, CommitRecord, CompactVector, DeltaPage, EntityCells, EntityId, EntityState, Frontier,
     Invalid, InvalidCompactVector, PARTITIONS, PartitionId, PartitionSummary, Root, root_term,
@@ -199,7 +199,7 @@ pub(super) fn frontier(
     partition: PartitionId,
     vector: &VersionVector,
     frontier: &Frontier,
-    announced: Option<grapevine_crdt::Timestamp>,
+    announced: Option<grapevine_crdt::raw::Timestamp>,
 ) -> Result<(), Violation> {
     let above = announced.is_some_and(|announced| frontier.rank.time() > announced);
     if above || frontier.vector.len() > MAX_VECTOR_ENTRIES || !vector.includes(&frontier.vector) {

@@ -20,7 +20,7 @@
 //! Invariant: a vector that cannot be decoded has no effect. So a false hash only causes another
 //! request, and there are at most [`MAX_ATTEMPTS`] for a page.
 
-use grapevine_crdt::{ReplicaId, Timestamp, VersionVector};
+use grapevine_crdt::raw::{ReplicaId, Timestamp, VersionVector};
 use grapevine_model::{
     CompactVector, DeltaPage, Frontier, HashedVector, PartitionId, PartitionState, StatePage, Table,
 };

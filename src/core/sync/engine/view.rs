@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use grapevine_crdt::ReplicaId;
+use grapevine_crdt::raw::ReplicaId;
 use grapevine_model::{
     Inventory, PartitionId, PartitionSet, PartitionState, PartitionSummary, Root, StoredLayout,
     root_term,

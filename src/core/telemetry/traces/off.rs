@@ -2,7 +2,7 @@
 
 use std::{convert::Infallible, env};
 
-use grapevine_crdt::Dot;
+use grapevine_crdt::raw::Dot;
 use grapevine_model::{Op, PartitionId};
 use http::HeaderMap;
 

@@ -6,7 +6,7 @@ use std::{
     time::SystemTime,
 };
 
-use grapevine_crdt::Dot;
+use grapevine_crdt::raw::Dot;
 use grapevine_model::{Claim, Op, PartitionId};
 use http::HeaderMap;
 use opentelemetry::{

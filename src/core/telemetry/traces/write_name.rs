@@ -5,7 +5,7 @@
 
 use core::fmt;
 
-use grapevine_crdt::Dot;
+use grapevine_crdt::raw::Dot;
 use grapevine_model::PartitionId;
 use opentelemetry::trace::{SpanId, TraceId};
 
@@ -46,7 +46,7 @@ impl fmt::Display for WriteName {
 
 #[cfg(test)]
 mod tests {
-    use grapevine_crdt::{ReplicaId, Seq};
+    use grapevine_crdt::raw::{ReplicaId, Seq};
 
     use super::*;
 

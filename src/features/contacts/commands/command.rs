@@ -2,7 +2,7 @@
 
 use grapevine_api::CardData;
 use grapevine_contacts_model::{ContactDraft, NewPhoto, Settlement, membership::MembershipChange};
-use grapevine_crdt::Timestamp;
+use grapevine_crdt::raw::Timestamp;
 use grapevine_service::{ServiceError, Write};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;

@@ -1,7 +1,7 @@
 //! The replies of commands on contacts, and what all of these commands need.
 
 use grapevine_contacts_model::{Change, Contact, Photo, Region, WriteStamp, edits, read_contact};
-use grapevine_crdt::FieldCell;
+use grapevine_crdt::raw::FieldCell;
 use grapevine_model::{Collection, EntityId};
 use grapevine_service::{FeatureReply, Reply, RequestContext, ServiceError, Tag};
 use grapevine_store::Edit;

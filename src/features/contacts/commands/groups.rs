@@ -4,7 +4,7 @@ use grapevine_contacts_model::{
     membership::{self, assign_groups},
     trash::Deletion,
 };
-use grapevine_crdt::{FieldCell, Timestamp};
+use grapevine_crdt::raw::{FieldCell, Timestamp};
 use grapevine_service::ServiceError;
 use grapevine_store::{Edit, StoreError, read_entity};
 

@@ -2,7 +2,7 @@
 //! the other contact changes in a second commit.
 
 use grapevine_contacts_model::{ContactVersion, has_merged, merge_into, trash::Deletion, unmerge};
-use grapevine_crdt::Entity;
+use grapevine_crdt::raw::Entity;
 use grapevine_model::EntityId;
 use grapevine_service::{Reply, ServiceError};
 use serde::{Deserialize, Serialize};

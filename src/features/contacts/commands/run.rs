@@ -8,7 +8,7 @@ use grapevine_contacts_model::{
     WriteStamp, card_data, conflicts, edits, history, offline_patch, photo, read_contact,
     trash::is_deleted_group,
 };
-use grapevine_crdt::{Entity, FieldCell};
+use grapevine_crdt::raw::{Entity, FieldCell};
 use grapevine_model::{Collection, EntityId, FeatureName, PartitionId, merged};
 use grapevine_service::{
     Caller, FeatureCommand, HintedChange, IDEMPOTENCY_KEY, Preconditions, Reply, ServiceError, Tag,

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use grapevine_contacts_model::{
     ContactVersion, cards::stop_awaiting, edits, history, release_merged,
 };
-use grapevine_crdt::{Dot, FieldCell};
+use grapevine_crdt::raw::{Dot, FieldCell};
 use grapevine_service::ServiceError;
 use grapevine_store::Edit;
 use serde::{Deserialize, Serialize};

@@ -6,7 +6,7 @@ use grapevine_contacts_model::{
     membership::{MembershipChange, left_groups},
     trash::{before_deletion, is_deleted_group},
 };
-use grapevine_crdt::Timestamp;
+use grapevine_crdt::raw::Timestamp;
 use grapevine_model::EntityId;
 use grapevine_service::ServiceError;
 

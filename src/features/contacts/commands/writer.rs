@@ -16,7 +16,7 @@ use grapevine_contacts_model::{
     membership::MembershipChange,
     trash::Deletion,
 };
-use grapevine_crdt::FieldCell;
+use grapevine_crdt::raw::FieldCell;
 use grapevine_model::EntityId;
 use grapevine_service::{ServiceError, Writer, author};
 use grapevine_store::{Edit, Rows, StoreError};

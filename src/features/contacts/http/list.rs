@@ -180,7 +180,7 @@ mod tests {
 
     #[test]
     fn every_field_of_a_contact_can_be_requested() {
-        use grapevine_crdt::{Dot, Entity, LwwMap, ReplicaId, Seq, Timestamp};
+        use grapevine_crdt::raw::{Dot, Entity, LwwMap, ReplicaId, Seq, Timestamp};
 
         let dot = Dot::new(ReplicaId::from_bytes([1; 16]), Seq::new(1));
         let mut entity = Entity::default();

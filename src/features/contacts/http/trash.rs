@@ -3,7 +3,7 @@
 use axum::extract::State;
 use axum::http::StatusCode;
 use grapevine_api::{RestoreBody, RestoreResult, TrashPage};
-use grapevine_crdt::Timestamp;
+use grapevine_crdt::raw::Timestamp;
 use grapevine_model::read_instant;
 use serde::Deserialize;
 use utoipa::IntoParams;

@@ -1,7 +1,7 @@
 //! The names of the attributes in which a contact is stored. Elements and raw properties have names
 //! of their own.
 
-use grapevine_crdt::{Entity, FieldKey};
+use grapevine_crdt::raw::{Entity, FieldKey};
 
 pub(super) use grapevine_model::{Attributes, visible_attributes as visible};
 

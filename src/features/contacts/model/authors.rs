@@ -11,7 +11,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use grapevine_crdt::{CausalContext, Cell, Dot, Entity, Field, FieldCell, FieldKey, Rank, Value};
+use grapevine_crdt::raw::{
+    CausalContext, Cell, Dot, Entity, Field, FieldCell, FieldKey, Rank, Value,
+};
 use grapevine_util::codec;
 
 use super::attributes::{AUTHORS, KIND};
@@ -90,7 +92,7 @@ fn marker(dot: Dot, author: &str) -> FieldCell {
 
 #[cfg(test)]
 mod tests {
-    use grapevine_crdt::{ReplicaId, Seq, Timestamp};
+    use grapevine_crdt::raw::{ReplicaId, Seq, Timestamp};
     use proptest::prelude::*;
     use serde_json::json;
 

@@ -2,7 +2,7 @@
 //! the same card in another cluster.
 
 use grapevine_api::{CardData, CardProperty};
-use grapevine_crdt::{Entity, FieldCell, LwwMap};
+use grapevine_crdt::raw::{Entity, FieldCell, LwwMap};
 
 use super::{
     attributes::{self, CARD_NAME, CARD_UID, MERGED_PREFIX},

@@ -1,6 +1,6 @@
 //! The address book as a collection: what the store has to know of it.
 
-use grapevine_crdt::Entity;
+use grapevine_crdt::raw::Entity;
 use grapevine_model::{Hooks, IndexRules, Schema};
 use grapevine_util::codec::{self, CodecError};
 

@@ -3,7 +3,7 @@
 
 use std::collections::BTreeSet;
 
-use grapevine_crdt::{
+use grapevine_crdt::raw::{
     CausalContext, Cell, Dot, Entity, FieldCell, FieldKey, Rank, ReplicaId, Seq, Timestamp, Value,
 };
 use grapevine_model::{MAX_CONFLICT_AGE_MS, MAX_CONFLICTS_PER_FIELD, trim};

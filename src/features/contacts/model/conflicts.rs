@@ -10,7 +10,7 @@
 //! Resolving a conflict is an edit of the field that has seen all of its cells. So it resolves all
 //! conflicts of the field, on every node.
 
-use grapevine_crdt::{
+use grapevine_crdt::raw::{
     Cell, Dot, Entity, FieldCell, FieldKey, LwwMap, Rank, ReplicaId, Timestamp, Value,
 };
 use grapevine_model::short_hash;

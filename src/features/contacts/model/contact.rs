@@ -14,7 +14,7 @@
 use std::collections::BTreeSet;
 
 use grapevine_api::{Email, NameParts, Phone, PostalAddress, Url};
-use grapevine_crdt::{Entity, FieldKey, LwwMap, Timestamp, Value};
+use grapevine_crdt::raw::{Entity, FieldKey, LwwMap, Timestamp, Value};
 use grapevine_model::{EntityVersion, rfc3339};
 
 use super::{

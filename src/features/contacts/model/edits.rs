@@ -1,7 +1,7 @@
 //! Edits of contacts: computes the cells of one write from the current and the wanted state. Only
 //! what [differs](difference) is written.
 
-use grapevine_crdt::{Dot, Entity, FieldCell, LwwMap, Timestamp, Value, VersionVector};
+use grapevine_crdt::raw::{Dot, Entity, FieldCell, LwwMap, Timestamp, Value, VersionVector};
 use grapevine_model::{Difference, difference, merged};
 use serde::{Deserialize, Serialize};
 

@@ -7,7 +7,7 @@
 
 use std::collections::BTreeSet;
 
-use grapevine_crdt::{Entity, LwwMap};
+use grapevine_crdt::raw::{Entity, LwwMap};
 use grapevine_util::codec;
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value, json};

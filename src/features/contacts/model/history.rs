@@ -8,7 +8,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use grapevine_crdt::{Entity, Field, FieldCell, LwwMap, ReplicaId};
+use grapevine_crdt::raw::{Entity, Field, FieldCell, LwwMap, ReplicaId};
 use serde::{Deserialize, Serialize};
 use serde_json::Value as Json;
 

@@ -11,7 +11,7 @@
 use std::collections::BTreeSet;
 
 use bytes::Bytes;
-use grapevine_crdt::{Entity, LwwMap};
+use grapevine_crdt::raw::{Entity, LwwMap};
 
 use super::{
     address_parts::AddressParts,
@@ -409,7 +409,7 @@ fn is_part(text: &str) -> bool {
 
 #[cfg(test)]
 mod tests {
-    use grapevine_crdt::{Dot, ReplicaId, Seq, Timestamp};
+    use grapevine_crdt::raw::{Dot, ReplicaId, Seq, Timestamp};
     use grapevine_model::{Collection, EntityId};
     use serde_json::json;
 

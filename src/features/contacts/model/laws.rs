@@ -1,6 +1,8 @@
 //! The laws of editing contacts, as property tests.
 
-use grapevine_crdt::{Dot, Entity, FieldCell, FieldKey, ReplicaId, Seq, Timestamp, VersionVector};
+use grapevine_crdt::raw::{
+    Dot, Entity, FieldCell, FieldKey, ReplicaId, Seq, Timestamp, VersionVector,
+};
 use proptest::{collection::vec, option, prelude::*};
 use serde_json::{Value, json};
 

@@ -1,7 +1,7 @@
 //! The address book: what a contact is, how edits and imports change it, and how contacts are
 //! found.
 //!
-//! A contact is a typed view of a [`grapevine_crdt::Entity`]. `vcard` and `csv` read and write
+//! A contact is a typed view of a [`grapevine_crdt::raw::Entity`]. `vcard` and `csv` read and write
 //! address book files. Everything here is pure, and gets the time as an argument.
 
 mod address_parts;

@@ -11,7 +11,7 @@
 //! so every node can update older copies, in any order. An update keeps the rank of its cell, so it
 //! loses against a concurrent removal of the member.
 
-use grapevine_crdt::{Dot, Entity, FieldCell, FieldKey, LwwMap, Timestamp, Value};
+use grapevine_crdt::raw::{Dot, Entity, FieldCell, FieldKey, LwwMap, Timestamp, Value};
 use grapevine_util::codec;
 use serde::{Deserialize, Serialize};
 

@@ -6,7 +6,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use grapevine_crdt::{Entity, FieldCell, LwwMap};
+use grapevine_crdt::raw::{Entity, FieldCell, LwwMap};
 use grapevine_model::short_hash;
 use grapevine_util::codec;
 use serde::{Deserialize, Serialize};

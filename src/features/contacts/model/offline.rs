@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use grapevine_crdt::{FieldCell, FieldKey, OfflineWrite};
+use grapevine_crdt::raw::{FieldCell, FieldKey, OfflineWrite};
 use grapevine_model::{
     EditOutcome, MergeContext, OfflineEdit, OfflineOperation, ReadOperation,
     offline_edit::{remove, text, traced},

@@ -10,7 +10,7 @@ use core::fmt;
 use std::{collections::BTreeMap, sync::LazyLock};
 
 use bytes::Bytes;
-use grapevine_crdt::{Entity, LwwMap};
+use grapevine_crdt::raw::{Entity, LwwMap};
 use icu_collator::{
     Collator, CollatorBorrowed, CollatorPreferences,
     options::{CollatorOptions, Strength},

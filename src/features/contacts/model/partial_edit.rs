@@ -4,7 +4,7 @@
 //! they are now. If nobody else has changed the edited parts, the result contains both edits, and
 //! replaces the current value without a conflict.
 
-use grapevine_crdt::{CausalContext, Field, FieldKey, OfflineWrite};
+use grapevine_crdt::raw::{CausalContext, Field, FieldKey, OfflineWrite};
 use serde_json::{Map, Value, json};
 
 use super::{
@@ -83,7 +83,7 @@ fn can_replace_winner_alone(field: &Field, seen: &CausalContext) -> bool {
 
 #[cfg(test)]
 mod tests {
-    use grapevine_crdt::{Dot, Entity, Rank, ReplicaId, Seq, Timestamp};
+    use grapevine_crdt::raw::{Dot, Entity, Rank, ReplicaId, Seq, Timestamp};
     use grapevine_model::{EntityVersion, merged};
 
     use super::*;

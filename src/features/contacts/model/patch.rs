@@ -1,7 +1,7 @@
 //! Patches: they change single fields and elements of a contact, so concurrent edits of other
 //! fields stay.
 
-use grapevine_crdt::{
+use grapevine_crdt::raw::{
     CausalContext, Cell, Dot, Entity, FieldCell, FieldKey, FieldOutcome, OfflineWrite,
     Value as CellValue,
 };

@@ -18,7 +18,7 @@ pub(crate) mod parser;
 pub(crate) mod view;
 
 use base64::{Engine as _, prelude::BASE64_STANDARD};
-use grapevine_crdt::{Entity, FieldCell};
+use grapevine_crdt::raw::{Entity, FieldCell};
 use serde::{Deserialize, Serialize};
 
 use super::{

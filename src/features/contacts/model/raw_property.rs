@@ -2,7 +2,7 @@
 //! of their information. They are kept as they were written, so that an export contains them again.
 //! A photo that a client set is kept in the same way ([`contact_photo`](super::photo)).
 
-use grapevine_crdt::{Entity, LwwMap};
+use grapevine_crdt::raw::{Entity, LwwMap};
 use grapevine_util::codec;
 use serde::{Deserialize, Serialize};
 

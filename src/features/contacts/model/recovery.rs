@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use grapevine_crdt::{Entity, FieldCell, LwwMap};
+use grapevine_crdt::raw::{Entity, FieldCell, LwwMap};
 
 use super::{
     attributes::{GROUP_PREFIX, is_bookkeeping, visible},

@@ -5,7 +5,7 @@
 //! another. The mark is replicated and garbage-collected with the removal, so every node shows the
 //! same trash.
 
-use grapevine_crdt::{Dot, Entity, Field, FieldCell, FieldKey, LwwMap, ReplicaId, Timestamp};
+use grapevine_crdt::raw::{Dot, Entity, Field, FieldCell, FieldKey, LwwMap, ReplicaId, Timestamp};
 use grapevine_model::DELETION_PREFIX;
 
 use super::{

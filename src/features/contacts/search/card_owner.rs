@@ -11,7 +11,7 @@ use grapevine_contacts_model::{
     trash::Deletion,
     vcard::edit::CardOwner,
 };
-use grapevine_crdt::Entity;
+use grapevine_crdt::raw::Entity;
 use grapevine_model::{Collection, EntityId};
 use grapevine_store::{Rows, StoreError, read_entity};
 

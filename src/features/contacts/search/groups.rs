@@ -7,7 +7,7 @@ use grapevine_contacts_model::{
     cards::{Group, former_names, group_of_card},
     membership::{GroupName, group_id},
 };
-use grapevine_crdt::{Entity, Timestamp};
+use grapevine_crdt::raw::{Entity, Timestamp};
 use grapevine_model::{Collection, EntityId};
 use grapevine_store::{Rows, StoreError, read_entity};
 

@@ -3,7 +3,7 @@
 use std::{collections::VecDeque, ops::ControlFlow};
 
 use grapevine_contacts_model::{ContactOrder, IndexList, OrderRow};
-use grapevine_crdt::Entity;
+use grapevine_crdt::raw::Entity;
 use grapevine_model::EntityId;
 use grapevine_store::{Rows, StoreError, Table};
 

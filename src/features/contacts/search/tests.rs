@@ -12,7 +12,7 @@ use grapevine_contacts_model::{
     ContactDraft, ContactOrder, ContactQuery, ContactTerms, SCHEMA, SortBy, SortLocale, WriteStamp,
     duplicate_groups, edits, read_contact,
 };
-use grapevine_crdt::{Entity, ReplicaId};
+use grapevine_crdt::raw::{Entity, ReplicaId};
 use grapevine_model::{Collection, EntityId};
 use grapevine_store::{MemoryRows, Rows, State, StoreError, WriteBatch, read_entity};
 use proptest::{prelude::*, test_runner::FileFailurePersistence};

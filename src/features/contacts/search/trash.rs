@@ -6,7 +6,7 @@ use grapevine_contacts_model::{
     IndexList,
     trash::{Deletion, sort_key},
 };
-use grapevine_crdt::{Entity, Timestamp};
+use grapevine_crdt::raw::{Entity, Timestamp};
 use grapevine_model::{Collection, EntityId};
 use grapevine_store::{Rows, read_entity};
 

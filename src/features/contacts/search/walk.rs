@@ -3,7 +3,7 @@
 use std::ops::ControlFlow;
 
 use grapevine_contacts_model::{ContactTerms, IndexList, IndexRow};
-use grapevine_crdt::Entity;
+use grapevine_crdt::raw::Entity;
 use grapevine_model::{Collection, EntityId};
 use grapevine_store::{Rows, StoreError, Table, read_entity};
 

@@ -16,7 +16,7 @@ use grapevine_contacts_model::{
     ContactQuery, ContactTerms, IndexList, IndexRow,
     index::{name_words, starts},
 };
-use grapevine_crdt::Entity;
+use grapevine_crdt::raw::Entity;
 use grapevine_model::EntityId;
 use grapevine_store::{Rows, StoreError};
 use serde::{Deserialize, Serialize};

@@ -3,7 +3,7 @@
 use std::{collections::BTreeMap, time::Duration};
 
 use futures_util::future::join_all;
-use grapevine_crdt::ReplicaId;
+use grapevine_crdt::raw::ReplicaId;
 use tokio::time::{sleep, timeout};
 
 use super::{

@@ -4,7 +4,7 @@
 //! topics and contacts stay.
 
 use futures_util::future::BoxFuture;
-use grapevine_crdt::OrMap;
+use grapevine_crdt::raw::OrMap;
 use grapevine_model::{
     Collection, EntityId, Role,
     set::{Member, SetKey},

@@ -1,6 +1,6 @@
 //! Looks for a key in all collections, and says which type it has.
 
-use grapevine_crdt::{Entity, PnCounter, Timestamp};
+use grapevine_crdt::raw::{Entity, PnCounter, Timestamp};
 use grapevine_model::{
     Collection, EntityId, GroupSize,
     kv::KeyValue,

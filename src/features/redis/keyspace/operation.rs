@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use grapevine_crdt::{OrMap, PnCounter};
+use grapevine_crdt::raw::{OrMap, PnCounter};
 use grapevine_model::{
     Collection, EntityId,
     kv::{self, AddError, EncodedValue, InvalidValue, MAX_VALUE_BYTES},

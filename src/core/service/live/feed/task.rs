@@ -25,7 +25,7 @@ use crate::{
     CutView, Features, Positions, Service,
     fair_semaphore::pause_for,
     live::{
-        changes::change_item,
+        changes::{change_item, is_changed_by},
         events::{ChangeItem, Changes, Event, WaitingEvents},
         messages::message_item,
     },
@@ -215,7 +215,8 @@ impl FeedTask {
     }
 
     fn take(&mut self, commit: &Commit) {
-        self.reached = commit.snapshot.state().clone();
+        let before = std::mem::replace(&mut self.reached, commit.snapshot.state().clone());
+        let ours = self.service.upgrade().and_then(|it| it.store.replica());
         let mut channels = lock(&self.channels);
         let Some(channels) = channels.as_mut() else {
             return;
@@ -232,7 +233,11 @@ impl FeedTask {
             {
                 topics.entry(topic).or_default().push(message);
             }
-            if is_watched && let Some(change) = change_item(&self.features, snapshot, id, now_ms) {
+            let is_local =
+                |it: &_| is_changed_by(ours, it, &before.partition(id.partition()).vector);
+            if is_watched
+                && let Some(change) = change_item(&self.features, snapshot, id, is_local, now_ms)
+            {
                 self.unsent_bytes += change.json.len();
                 self.unsent.push(change);
             }

@@ -2,7 +2,7 @@
 
 use std::convert::Infallible;
 
-use grapevine_crdt::{FieldKey, Value, VersionVector};
+use grapevine_crdt::raw::{FieldKey, Value, VersionVector};
 use grapevine_model::{Claim, Collection, Op, register_cell};
 use grapevine_store::{Edit, Store, StoreOptions};
 use grapevine_util::clock::SystemClock;

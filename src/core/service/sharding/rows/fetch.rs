@@ -4,7 +4,7 @@ use std::ops::ControlFlow;
 
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
-use grapevine_crdt::Entity;
+use grapevine_crdt::raw::Entity;
 use grapevine_model::{Collection, EntityId, PartitionId, PartitionSet, Partitioning, Schema};
 use grapevine_store::{Listing, Rows, Snapshot, StoreError, Table, list_groups};
 use grapevine_util::codec;

@@ -2,7 +2,7 @@
 
 use std::ops::ControlFlow;
 
-use grapevine_crdt::Entity;
+use grapevine_crdt::raw::Entity;
 use grapevine_model::{EntityId, PartitionId, Partitioning};
 use grapevine_store::{Listing, StoreError, Table};
 use grapevine_util::codec;

@@ -5,7 +5,7 @@
 //! only to the other replicas of our partitions. The more nodes send and receive reports of writes,
 //! the longer is the pause between them. So their cost in the whole cluster does not grow with it.
 
-use grapevine_crdt::ReplicaId;
+use grapevine_crdt::raw::ReplicaId;
 use grapevine_model::{PartitionId, PartitionSet};
 
 use crate::{

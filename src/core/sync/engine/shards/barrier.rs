@@ -4,7 +4,7 @@
 //! is passed when a pull is complete that began after it. Pulls have rising ids, and a barrier is
 //! the id of the next one.
 
-use grapevine_crdt::ReplicaId;
+use grapevine_crdt::raw::ReplicaId;
 use grapevine_model::{DeltaPage, PartitionId};
 
 use crate::engine::{core::Engine, peer::PullReason, state::evictions::Relation, step::Step};

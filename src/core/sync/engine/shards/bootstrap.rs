@@ -10,7 +10,7 @@
 //! Invariant 18: an incarnation that has written to a partition and released it does not bootstrap
 //! it. The source may lack its last writes, and it would use their dots again.
 
-use grapevine_crdt::{ReplicaId, VersionVector};
+use grapevine_crdt::raw::{ReplicaId, VersionVector};
 use grapevine_model::{Frontier, PartitionId, PartitionSet, Transition};
 
 use crate::engine::{EngineCommand, core::Engine, peer::PullReason, step::Step};

@@ -3,7 +3,7 @@
 //! Equal vectors prove this only if the former owner has no unclaimed cells (invariant 16 in
 //! `docs/invariants.md`). In all other cases, the owner pulls the partition from it first.
 
-use grapevine_crdt::ReplicaId;
+use grapevine_crdt::raw::ReplicaId;
 use grapevine_model::{LayoutId, PartitionId, PartitionSummary};
 
 use crate::{

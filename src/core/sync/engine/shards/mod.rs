@@ -18,7 +18,7 @@ mod scope;
 
 use std::{collections::BTreeMap, sync::Arc};
 
-use grapevine_crdt::{ReplicaId, Timestamp};
+use grapevine_crdt::raw::{ReplicaId, Timestamp};
 use grapevine_model::{Claim, Op, PartitionId, PartitionSet, StoredLayout, Transition};
 use uuid::Uuid;
 

@@ -9,7 +9,7 @@
 
 use std::collections::BTreeMap;
 
-use grapevine_crdt::{ReplicaId, Seq};
+use grapevine_crdt::raw::{ReplicaId, Seq};
 use grapevine_model::{LayoutId, PartitionId, PartitionSet, ReleaseCondition, Transition};
 use uuid::Uuid;
 

@@ -6,7 +6,7 @@
 
 use std::{collections::BTreeMap, sync::Arc};
 
-use grapevine_crdt::ReplicaId;
+use grapevine_crdt::raw::ReplicaId;
 use grapevine_model::{CommitRecord, PARTITIONS, PartitionId, PartitionSet};
 use uuid::Uuid;
 

@@ -5,7 +5,7 @@ use std::{
     sync::Arc,
 };
 
-use grapevine_crdt::{ReplicaId, VersionVector};
+use grapevine_crdt::raw::{ReplicaId, VersionVector};
 use grapevine_model::{PartitionId, PartitionState};
 
 use crate::engine::{BlockCause, Ticket, View};

@@ -1,6 +1,6 @@
 //! A running rejoin: the pages that it has received, and the checks of the next one.
 
-use grapevine_crdt::{ReplicaId, Timestamp};
+use grapevine_crdt::raw::{ReplicaId, Timestamp};
 use grapevine_model::{
     EntityCells, EntityId, Frontier, HashedVector, Op, PartitionId, RejoinBuilder, StatePage,
 };

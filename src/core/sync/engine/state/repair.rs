@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use grapevine_crdt::{ReplicaId, Timestamp};
+use grapevine_crdt::raw::{ReplicaId, Timestamp};
 use grapevine_model::{EntityCells, EntityId, ListingPage, PartitionId};
 
 use crate::{

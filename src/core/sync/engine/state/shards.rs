@@ -5,7 +5,7 @@ use std::{
     sync::Arc,
 };
 
-use grapevine_crdt::ReplicaId;
+use grapevine_crdt::raw::ReplicaId;
 use grapevine_model::{Inventory, LayoutId, PartitionId, PartitionSet, StoredLayout};
 use uuid::Uuid;
 

@@ -1,7 +1,7 @@
 //! The settings of the address book as a whole: the name that programs show. It is in the
 //! collection of contacts, under a key that no contact can have.
 
-use grapevine_crdt::{Entity, FieldCell, LwwMap};
+use grapevine_crdt::raw::{Entity, FieldCell, LwwMap};
 
 use crate::{
     attributes::{Attributes, KIND, NAME},

@@ -8,7 +8,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use grapevine_crdt::Entity;
+use grapevine_crdt::raw::Entity;
 
 use super::tag::{CardRead, Fact, Facts, element_fact, fact, facts, slot};
 use crate::{

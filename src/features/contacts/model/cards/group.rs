@@ -7,7 +7,7 @@
 
 use std::collections::BTreeSet;
 
-use grapevine_crdt::{Entity, FieldCell, FieldKey, LwwMap, Timestamp};
+use grapevine_crdt::raw::{Entity, FieldCell, FieldKey, LwwMap, Timestamp};
 use serde::{Deserialize, Serialize};
 
 use super::{

@@ -16,7 +16,7 @@ mod put;
 mod sent;
 mod tag;
 
-use grapevine_crdt::Entity;
+use grapevine_crdt::raw::Entity;
 
 use super::vcard::{export::export_card, text::push_line, version::CardVersion};
 

@@ -5,7 +5,7 @@
 //! Most programs name a card after its `UID`. The id is then the same as if the card had been
 //! imported from a file.
 
-use grapevine_crdt::{Entity, FieldKey};
+use grapevine_crdt::raw::{Entity, FieldKey};
 
 use crate::{
     attributes::CARD_NAME,

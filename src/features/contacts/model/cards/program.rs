@@ -6,7 +6,7 @@
 
 use std::{borrow::Cow, collections::BTreeSet};
 
-use grapevine_crdt::{Dot, Entity, FieldCell, FieldKey, LwwMap};
+use grapevine_crdt::raw::{Dot, Entity, FieldCell, FieldKey, LwwMap};
 use grapevine_model::EntityVersion;
 use grapevine_util::codec;
 use serde::{Deserialize, Serialize};

@@ -5,7 +5,7 @@
 //! somebody else changed the same field, the later value is shown and the other one is listed as a
 //! conflict.
 
-use grapevine_crdt::{Cell, Entity, FieldCell, Value};
+use grapevine_crdt::raw::{Cell, Entity, FieldCell, Value};
 use serde::{Deserialize, Serialize};
 
 use super::{

@@ -4,7 +4,7 @@
 //! So this module repairs what an import would reject.
 
 use encoding_rs::WINDOWS_1252;
-use grapevine_crdt::{Entity, LwwMap};
+use grapevine_crdt::raw::{Entity, LwwMap};
 use serde::{Deserialize, Serialize};
 
 use super::{

@@ -11,7 +11,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use base64::{Engine as _, prelude::BASE64_URL_SAFE_NO_PAD};
-use grapevine_crdt::{Entity, LwwMap};
+use grapevine_crdt::raw::{Entity, LwwMap};
 use grapevine_model::EntityVersion;
 use grapevine_util::codec;
 use serde::{Deserialize, Serialize};

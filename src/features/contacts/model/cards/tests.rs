@@ -1,6 +1,6 @@
 //! Tests of cards that programs send back, after somebody else has changed the contact.
 
-use grapevine_crdt::{Dot, Entity, ReplicaId, Seq, Timestamp};
+use grapevine_crdt::raw::{Dot, Entity, ReplicaId, Seq, Timestamp};
 use proptest::prelude::*;
 
 use super::*;

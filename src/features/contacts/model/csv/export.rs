@@ -1,7 +1,7 @@
 //! Writes a contact as a CSV row.
 
 use csv::{Terminator, WriterBuilder};
-use grapevine_crdt::Entity;
+use grapevine_crdt::raw::Entity;
 
 use super::formula::guarded;
 use crate::{

@@ -2,7 +2,7 @@
 
 use std::io::BufReader;
 
-use grapevine_crdt::{Dot, Entity, ReplicaId, Seq, Timestamp};
+use grapevine_crdt::raw::{Dot, Entity, ReplicaId, Seq, Timestamp};
 use proptest::{collection::vec, prelude::*};
 use serde_json::{Value, json};
 

@@ -1,6 +1,6 @@
 //! Tests of photos from cards and from clients: one of several is shown, and none is lost unseen.
 
-use grapevine_crdt::{Dot, LwwMap, ReplicaId, Seq, Timestamp};
+use grapevine_crdt::raw::{Dot, LwwMap, ReplicaId, Seq, Timestamp};
 use serde_json::{Value, json};
 
 use super::*;

@@ -1,7 +1,7 @@
 //! Finds the visible photo of a contact. This module must not know how contacts are edited.
 
 use grapevine_api::Photo;
-use grapevine_crdt::Entity;
+use grapevine_crdt::raw::Entity;
 use serde_json::{Value, json};
 
 use super::parser::{BROKEN, PhotoSource, decode};

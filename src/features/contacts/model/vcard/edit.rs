@@ -1,6 +1,6 @@
 //! Imports a card into its contact.
 
-use grapevine_crdt::{Entity, FieldCell, FieldKey, LwwMap};
+use grapevine_crdt::raw::{Entity, FieldCell, FieldKey, LwwMap};
 use grapevine_model::merged;
 use serde::{Deserialize, Serialize};
 

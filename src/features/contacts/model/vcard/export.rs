@@ -7,7 +7,7 @@
 
 use std::collections::BTreeSet;
 
-use grapevine_crdt::{Entity, LwwMap};
+use grapevine_crdt::raw::{Entity, LwwMap};
 
 use super::{
     address_label,

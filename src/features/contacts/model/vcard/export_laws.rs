@@ -2,7 +2,7 @@
 
 use std::{fs, path::Path};
 
-use grapevine_crdt::{Dot, Entity, ReplicaId, Seq, Timestamp};
+use grapevine_crdt::raw::{Dot, Entity, ReplicaId, Seq, Timestamp};
 use proptest::{collection::vec, prelude::*};
 use serde_json::{Value, json};
 
@@ -294,7 +294,7 @@ fn an_unedited_address_from_an_older_version_is_exported_in_parts() {
     };
     let (name, bytes) = raw.encode(0);
     let dot = Dot::new(ReplicaId::from_bytes([1; 16]), Seq::new(2));
-    let map = grapevine_crdt::LwwMap::new(&entity);
+    let map = grapevine_crdt::raw::LwwMap::new(&entity);
     for cell in map.set(&name, &bytes, dot, Timestamp::from_unix_ms(2)) {
         entity.merge_cell(cell);
     }

@@ -1,0 +1,238 @@
+//! Tables: records of the application's own type, each stored as a map.
+
+use std::{fmt, marker::PhantomData};
+
+use futures_util::{Stream, TryStreamExt as _};
+use grapevine_api::{Change, LostField, MapEntry};
+use serde::{Serialize, de::DeserializeOwned};
+use serde_json::Value;
+
+use crate::{Client, ClientError, Condition, Feed, Fields, ProblemKind};
+
+/// An update gives up when other writes have changed its record this many times.
+const MAX_UPDATE_ATTEMPTS: usize = 1_000;
+
+/// The records of type `T` whose keys begin with a prefix. `T` must serialize as a JSON object.
+///
+/// The fields of a record merge one by one. If two nodes change the same field while they are apart,
+/// the later value wins as a whole, and the other stays as a [conflict](Self::conflicts).
+pub struct Table<T> {
+    client: Client,
+    prefix: String,
+    record: PhantomData<fn() -> T>,
+}
+
+/// A stored record.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Record<T> {
+    /// A value of the table's type.
+    Whole(T),
+    /// Fields that do not make such a value. For example, one node deleted the record while another
+    /// changed one field, so only that field is left.
+    Partial(Fields),
+}
+
+/// A change of a record: see [`Table::watch`].
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct RecordChange<T> {
+    /// The key, without the prefix of the table.
+    pub key: String,
+    /// The record after the change; `None` if it was deleted.
+    pub record: Option<Record<T>>,
+    /// See [`Change::local`].
+    pub local: bool,
+}
+
+impl Client {
+    /// Returns the table of the maps whose keys begin with `prefix`, such as `tools/`.
+    #[must_use]
+    pub fn table<T>(&self, prefix: &str) -> Table<T> {
+        Table {
+            client: self.clone(),
+            prefix: prefix.to_owned(),
+            record: PhantomData,
+        }
+    }
+}
+
+impl<T: Serialize + DeserializeOwned + 'static> Table<T> {
+    /// Returns a record, if it exists.
+    ///
+    /// Cancel safe.
+    pub async fn get(&self, key: &str) -> Result<Option<Record<T>>, ClientError> {
+        let stored = self.client.maps().get(&self.map_key(key)).await?;
+        Ok(stored.map(|stored| stored.value.into()))
+    }
+
+    /// Creates a record, or replaces all its fields.
+    ///
+    /// If cancelled, the change may still happen.
+    pub async fn put(&self, key: &str, record: &T) -> Result<(), ClientError> {
+        let (maps, fields) = (self.client.maps(), fields_of(record)?);
+        maps.put(&self.map_key(key), &fields, None, &Condition::None)
+            .await
+            .map(drop)
+    }
+
+    /// Lets `change` edit a record, and writes only the fields that it has changed. Returns the new
+    /// record; `None` if there is none. `change` runs again if another write came between.
+    ///
+    /// For a number that several nodes change, take [`Self::add`].
+    ///
+    /// If cancelled, the change may still happen.
+    pub async fn update(
+        &self,
+        key: &str,
+        mut change: impl FnMut(&mut T),
+    ) -> Result<Option<T>, ClientError> {
+        let (maps, key, mut attempts) = (self.client.maps(), self.map_key(key), 0);
+        while let Some(stored) = maps.get(&key).await? {
+            let unchanged = stored.unchanged();
+            let Record::Whole(mut record) = stored.value.into() else {
+                return Err(ClientError::PartialRecord(key));
+            };
+            let before = fields_of(&record)?;
+            change(&mut record);
+            attempts += 1;
+            match maps
+                .put_fields(&key, &difference(before, fields_of(&record)?), &unchanged)
+                .await
+            {
+                Err(error)
+                    if error.is(ProblemKind::PreconditionFailed)
+                        && attempts < MAX_UPDATE_ATTEMPTS => {}
+                result => return result.map(|_| Some(record)),
+            }
+        }
+        Ok(None)
+    }
+
+    /// Adds `by` to a number in a record, and returns the sum. The additions of all nodes add up, so
+    /// give the field a signed type. A missing field stands at 0.
+    ///
+    /// If cancelled, the change may still happen.
+    pub async fn add(&self, key: &str, field: &str, by: i64) -> Result<i64, ClientError> {
+        Ok(self
+            .client
+            .maps()
+            .add(&self.map_key(key), field, by)
+            .await?
+            .value)
+    }
+
+    /// Deletes a record. Returns true if it existed.
+    ///
+    /// If cancelled, the change may still happen.
+    pub async fn delete(&self, key: &str) -> Result<bool, ClientError> {
+        match self.client.maps().delete(&self.map_key(key)).await {
+            Err(error) if error.is_not_found() => Ok(false),
+            result => result.map(|()| true),
+        }
+    }
+
+    /// Lists all records with their keys, sorted by key.
+    pub fn list(
+        &self,
+    ) -> impl Stream<Item = Result<(String, Record<T>), ClientError>> + Unpin + use<T> {
+        let (table, maps) = (self.clone(), self.client.maps().list(&self.prefix));
+        maps.into_stream()
+            .map_ok(move |map| (table.record_key(&map.key), map.fields.into()))
+    }
+
+    /// Returns the values of a record that lost a merge. A new value of a field settles its conflicts.
+    ///
+    /// Cancel safe.
+    pub async fn conflicts(&self, key: &str) -> Result<Vec<LostField>, ClientError> {
+        self.client
+            .maps()
+            .conflicts(&self.map_key(key))
+            .take(usize::MAX)
+            .await
+    }
+
+    /// Follows the changes of all records, as [`Client::watch`] does.
+    ///
+    /// Cancel safe.
+    pub async fn watch(&self, since: Option<&str>) -> Result<Feed<RecordChange<T>>, ClientError> {
+        let feed = self
+            .client
+            .watch(Some("maps"), Some(&self.prefix), since)
+            .await?;
+        let table = self.clone();
+        Ok(feed.convert(move |change| table.clone().read_change(change)))
+    }
+
+    async fn read_change(self, change: Change) -> Result<RecordChange<T>, ClientError> {
+        let (key, local) = (self.record_key(&change.key), change.local);
+        let record = match change
+            .value
+            .and_then(|it| serde_json::from_value::<MapEntry>(it).ok())
+        {
+            Some(map) => Some(map.fields.into()),
+            None if change.deleted => None,
+            // The record is too large for an event.
+            None => self.get(&key).await?,
+        };
+        Ok(RecordChange { key, record, local })
+    }
+
+    fn map_key(&self, key: &str) -> String {
+        format!("{}{key}", self.prefix)
+    }
+
+    fn record_key(&self, map_key: &str) -> String {
+        map_key
+            .strip_prefix(&self.prefix)
+            .unwrap_or(map_key)
+            .to_owned()
+    }
+}
+
+/// Returns the fields that are not null. Refuses a record that could not be read again, for example
+/// because JSON has no NaN.
+fn fields_of<T: Serialize + DeserializeOwned>(record: &T) -> Result<Fields, ClientError> {
+    let checked = serde_json::to_value(record).and_then(|json| {
+        let mut fields: Fields = serde_json::from_value(json)?;
+        fields.retain(|_, value| !value.is_null());
+        T::deserialize(&fields).map(|_| fields)
+    });
+    checked.map_err(|error| {
+        ClientError::Request(format!("the record cannot be stored as a map: {error}"))
+    })
+}
+
+/// Returns the changed fields, and a null for each removed one.
+fn difference(mut before: Fields, mut after: Fields) -> Fields {
+    after.retain(|name, value| before.remove(name).as_ref() != Some(value));
+    after.extend(before.into_iter().map(|(name, _)| (name, Value::Null)));
+    after
+}
+
+impl<T> Record<T> {
+    /// Returns the value, unless the record is partial.
+    pub fn into_whole(self) -> Option<T> {
+        match self {
+            Self::Whole(value) => Some(value),
+            Self::Partial(_) => None,
+        }
+    }
+}
+
+impl<T: DeserializeOwned> From<Fields> for Record<T> {
+    fn from(fields: Fields) -> Self {
+        T::deserialize(&fields).map_or(Self::Partial(fields), Self::Whole)
+    }
+}
+
+impl<T> Clone for Table<T> {
+    fn clone(&self) -> Self {
+        self.client.table(&self.prefix)
+    }
+}
+
+impl<T> fmt::Debug for Table<T> {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        formatter.debug_tuple("Table").field(&self.prefix).finish()
+    }
+}

@@ -1,0 +1,446 @@
+//! An entity is what a key names in a collection. It is a map from fields to cells.
+//!
+//! Entities merge field by field, and fields merge cell by cell. A removal is a field too, with one
+//! slot for each replica. The slot has the dots that the replica held when it removed the entity.
+//! So an edit that the remover had not seen outlives the removal.
+//!
+//! All cells of an entity were written under the same [`Fence`], or under none.
+
+use std::collections::BTreeSet;
+
+use serde::{Deserialize, Serialize};
+
+use crate::raw::{
+    CausalContext, Cell, Dot, Fence, Field, FieldCell, FieldKey, Rank, ReplicaId, Timestamp, Value,
+    VersionVector, cell_index::CellTotals, shared_fields::SharedFields,
+};
+
+/// The fields of one entity. A clone shares them until one of the two changes.
+///
+/// ```
+/// use grapevine_crdt::raw::{Dot, Entity, LwwMap, ReplicaId, Seq, Timestamp, VersionVector};
+///
+/// let (a, at) = (ReplicaId::from_bytes([1; 16]), Timestamp::from_unix_ms);
+/// let mut here = Entity::default();
+/// for seq in 1..=2 {
+///     let dot = Dot::new(a, Seq::new(seq));
+///     let name = format!("field {seq}");
+///     for cell in LwwMap::new(&here).set(&name, b"", dot, at(seq)) {
+///         here.merge_cell(cell);
+///     }
+/// }
+/// // A peer that has received the first write lacks exactly the second.
+/// let theirs: VersionVector = [(a, Seq::new(1))].into_iter().collect();
+/// assert_eq!(here.delta(&theirs).len(), 1);
+/// ```
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Entity {
+    fence: Option<Fence>,
+    pub(crate) fields: SharedFields,
+}
+
+impl Entity {
+    /// Returns the fence under which the cells of this entity were written.
+    #[must_use]
+    pub const fn fence(&self) -> Option<&Fence> {
+        self.fence.as_ref()
+    }
+
+    /// Returns the fence, if it binds the entity to a lease.
+    #[must_use]
+    pub fn binding(&self) -> Option<&Fence> {
+        self.fence().filter(|fence| !fence.lease.is_empty())
+    }
+
+    /// Returns true if the entity is bound to this lease and token, in any epoch.
+    #[must_use]
+    pub fn is_bound_to(&self, holder: &Fence) -> bool {
+        self.fence()
+            .is_some_and(|it| it.token == holder.token && it.lease == holder.lease)
+    }
+
+    /// Returns the epoch of the fence; 0 without one.
+    #[must_use]
+    pub fn epoch(&self) -> u64 {
+        self.fence().map_or(0, |fence| fence.epoch)
+    }
+
+    /// Prepares the entity for cells that were written under `fence`. A greater fence than that of
+    /// the entity removes all its cells. Returns false if the fence is lesser: then the cells must
+    /// not be merged.
+    ///
+    /// ```
+    /// use grapevine_crdt::raw::{Dot, Entity, Fence, LwwMap, ReplicaId, Seq, Timestamp};
+    ///
+    /// let fence = |token| Some(Fence::new("report", token));
+    /// let mut entity = Entity::default();
+    /// let dot = Dot::new(ReplicaId::from_bytes([7; 16]), Seq::new(1));
+    /// let cells = LwwMap::new(&entity).set("state", b"done", dot, Timestamp::MAX);
+    /// entity.merge_under(fence(17).as_ref(), cells);
+    /// assert!(!entity.meet(fence(16).as_ref()));
+    /// assert!(!entity.is_empty());
+    /// assert!(entity.meet(fence(18).as_ref()));
+    /// assert!(entity.is_empty());
+    /// ```
+    pub fn meet(&mut self, fence: Option<&Fence>) -> bool {
+        if fence > self.fence() {
+            self.fence = fence.cloned();
+            self.fields = SharedFields::default();
+        }
+        fence == self.fence()
+    }
+
+    /// Returns the field `key`, or `None` if the entity holds no cell of it.
+    #[must_use]
+    pub fn field(&self, key: &FieldKey) -> Option<&Field> {
+        self.fields.get(key)
+    }
+
+    /// Returns the fields, sorted by key.
+    #[must_use]
+    pub fn fields(&self) -> impl ExactSizeIterator<Item = (&FieldKey, &Field)> {
+        self.fields.iter()
+    }
+
+    /// Returns the fields from `first` on, sorted by key. The others are not visited.
+    pub(crate) fn fields_from(
+        &self,
+        first: FieldKey,
+    ) -> impl Iterator<Item = (&FieldKey, &Field)> + use<'_> {
+        self.fields.range(first..)
+    }
+
+    /// Returns the attributes whose names begin with `prefix`, sorted by name. The others are not
+    /// visited.
+    pub fn attributes(&self, prefix: &str) -> impl Iterator<Item = (&str, &Field)> + use<'_> {
+        let fields = self.fields_with_prefix(prefix.to_owned());
+        fields.filter_map(|(key, field)| Some((key.attribute()?, field)))
+    }
+
+    /// Like [`Self::attributes`], with their keys.
+    pub(crate) fn fields_with_prefix(
+        &self,
+        prefix: String,
+    ) -> impl Iterator<Item = (&FieldKey, &Field)> {
+        let fields = self.fields_from(FieldKey::Attribute(prefix.clone()));
+        fields.take_while(move |(key, _)| key.attribute().is_some_and(|it| it.starts_with(&prefix)))
+    }
+
+    /// Returns true if one entity is a clone of the other, and neither has changed since.
+    #[must_use]
+    pub fn shares_fields(&self, other: &Self) -> bool {
+        core::ptr::eq(&raw const *self.fields, &raw const *other.fields)
+    }
+
+    /// Returns true if the entity holds no cell.
+    #[must_use]
+    pub fn is_empty(&self) -> bool {
+        self.fields.is_empty()
+    }
+
+    /// Returns every cell with its field, sorted by field. The winning cell of a field comes first.
+    pub fn cells(&self) -> impl Iterator<Item = (&FieldKey, &Cell)> {
+        self.fields
+            .iter()
+            .flat_map(|(key, field)| field.cells().map(move |cell| (key, cell)))
+    }
+
+    /// Returns the dots of all cells.
+    #[must_use]
+    pub fn dots(&self) -> BTreeSet<Dot> {
+        // Most entities have one dot. `collect` would first sort a list.
+        let mut dots = BTreeSet::new();
+        dots.extend(self.cells().map(|(_, cell)| cell.dot));
+        dots
+    }
+
+    /// Returns true if the entity has a cell of the write `dot`.
+    #[must_use]
+    pub fn has_dot(&self, dot: Dot) -> bool {
+        match self.fields.index() {
+            Some(index) => index.has_dot(dot),
+            None => self.cells().any(|(_, cell)| cell.dot == dot),
+        }
+    }
+
+    /// Returns the last dot of each replica.
+    #[must_use]
+    pub fn last_dots(&self) -> CausalContext {
+        match self.fields.index() {
+            Some(index) => index.last_dots(),
+            None => self.cells().map(|(_, cell)| cell.dot).collect(),
+        }
+    }
+
+    /// Returns the approximate size of all values in bytes: see [`Value::size`].
+    #[must_use]
+    pub fn value_bytes(&self) -> usize {
+        self.totals().value_bytes
+    }
+
+    fn totals(&self) -> CellTotals {
+        let indexed = self.fields.index().map(|index| index.totals);
+        indexed.unwrap_or_else(|| CellTotals::new(&self.fields))
+    }
+
+    /// Merges one cell, which was written under the fence of this entity. For any other cell, use
+    /// [`Self::merge_under`]. Returns true if anything changed. A cell that a clearing of the
+    /// entity covers is ignored. A new clearing deletes the cells that it covers.
+    ///
+    /// Law: the same cells give the same result in any order and grouping, and with any repetition.
+    /// This also holds for clearings, because the dots that a clearing covers are closed: if it
+    /// covers a cell, it covers everything that this cell had seen. If it covers another clearing,
+    /// it covers everything that the other one covers.
+    pub fn merge_cell(&mut self, FieldCell { field: key, cell }: FieldCell) -> bool {
+        if self.is_cleared(cell.dot) {
+            return false;
+        }
+        let cleared = match (&key, &cell.value) {
+            (FieldKey::Clearing(_), Value::Dots(dots)) => Some(dots.clone()),
+            _ => None,
+        };
+        let changed = self.fields.merge(key, cell);
+        if let (true, Some(cleared)) = (changed, cleared) {
+            self.retain(|_, cell| !cleared.covers(cell.dot));
+        }
+        changed
+    }
+
+    /// Keeps only the cells for which `keep` returns true.
+    pub fn retain(&mut self, mut keep: impl FnMut(&FieldKey, &Cell) -> bool) {
+        let fields = self.fields.make_mut();
+        *fields = core::mem::take(fields)
+            .into_iter()
+            .filter_map(|(key, field)| {
+                let field = field.filter(|cell| keep(&key, cell))?;
+                Some((key, field))
+            })
+            .collect();
+    }
+
+    /// Returns true if a clearing covers the write `dot`. The cells of this write must not come
+    /// back.
+    fn is_cleared(&self, dot: Dot) -> bool {
+        self.clearings().any(|dots| dots.covers(dot))
+    }
+
+    /// Returns the dots that each clearing covers.
+    pub fn clearings(&self) -> impl Iterator<Item = &CausalContext> {
+        let first = FieldKey::Clearing(ReplicaId::from_bytes([0; 16]));
+        let fields = self.fields_from(first);
+        fields.filter_map(|(key, field)| match (key, &field.winner().value) {
+            (FieldKey::Clearing(_), Value::Dots(dots)) => Some(dots),
+            _ => None,
+        })
+    }
+
+    /// Merges cells that were written under `fence`, unless it is lesser than that of the entity:
+    /// see [`Self::meet`]. Returns true if anything changed.
+    pub fn merge_under(
+        &mut self,
+        fence: Option<&Fence>,
+        cells: impl IntoIterator<Item = FieldCell>,
+    ) -> bool {
+        let mut changed = false;
+        if self.meet(fence) {
+            for cell in cells {
+                changed |= self.merge_cell(cell);
+            }
+        }
+        changed
+    }
+
+    /// Merges all cells of `other`. Returns true if anything changed.
+    pub fn merge(&mut self, other: &Self) -> bool {
+        let cells = other.delta(&VersionVector::default());
+        !other.is_empty() && self.merge_under(other.fence(), cells)
+    }
+
+    /// Returns exactly the cells whose dots `vector` does not cover.
+    #[must_use]
+    pub fn delta(&self, vector: &VersionVector) -> Vec<FieldCell> {
+        self.cells()
+            .filter(|(_, cell)| !vector.covers(cell.dot))
+            .map(|(key, cell)| FieldCell {
+                field: key.clone(),
+                cell: cell.clone(),
+            })
+            .collect()
+    }
+
+    /// Returns all dots that a removal covers.
+    #[must_use]
+    pub fn removed(&self) -> CausalContext {
+        let mut removed = CausalContext::default();
+        for (_, dots) in self.removals() {
+            removed.merge(dots);
+        }
+        removed
+    }
+
+    /// Returns the causal context for a new edit of the attribute `key`: what this replica has seen
+    /// of the field, and the dots of the removals that it holds. The removals show whether an edit
+    /// brought the entity back on purpose, or because its writer did not know of the removal.
+    #[must_use]
+    pub fn seen(&self, key: &FieldKey) -> CausalContext {
+        let mut seen = self.field(key).map(Field::seen).unwrap_or_default();
+        for (removal, _) in self.removals() {
+            seen.insert(removal.dot);
+        }
+        seen
+    }
+
+    /// Returns the removals, each with the dots that it covers.
+    pub(crate) fn removals(&self) -> impl Iterator<Item = (&Cell, &CausalContext)> {
+        self.fields_from(FieldKey::Removal(ReplicaId::from_bytes([0; 16])))
+            .map_while(|(key, field)| match (key, &field.winner().value) {
+                (FieldKey::Removal(_), Value::Dots(dots)) => Some((field.winner(), dots)),
+                _ => None,
+            })
+    }
+
+    /// Returns the dots that a new removal must cover: those of all cells that are not bookkeeping,
+    /// and those that earlier removals cover. The dots in `seen` are not among them.
+    #[must_use]
+    pub fn removal(&self) -> CausalContext {
+        let mut dots = self.removed();
+        for (key, cell) in self.cells() {
+            if is_content(key) {
+                dots.insert(cell.dot);
+            }
+        }
+        dots
+    }
+
+    /// Returns true if the entity is visible: it has content that no removal covers. A tombstone is
+    /// not content, because each replica garbage-collects it at a different time. An external count
+    /// is not content if it only repeats, through another replica, what a reset has already
+    /// removed.
+    #[must_use]
+    pub fn is_visible(&self) -> bool {
+        let removed = self.removed();
+        self.cells().any(|(key, cell)| {
+            is_content(key)
+                && cell.value != Value::Tombstone
+                && !self.is_hidden(key, cell, &removed)
+        })
+    }
+
+    /// Returns true if the removals `removed` of this entity hide `cell`.
+    pub(crate) fn is_hidden(&self, key: &FieldKey, cell: &Cell, removed: &CausalContext) -> bool {
+        removed.covers(cell.dot) || (!removed.is_empty() && self.repeats_what_was_reset(key, cell))
+    }
+
+    /// Returns true if `cell` is an external count, and a reset covers all of it. After a removal
+    /// of the entity, a count that the remover knew must not bring the entity back when its writer
+    /// repeats it.
+    fn repeats_what_was_reset(&self, key: &FieldKey, cell: &Cell) -> bool {
+        let FieldKey::Tally(writer) = key else {
+            return false;
+        };
+        let baseline = self.field(&FieldKey::TallyBaseline(writer.clone()));
+        let reset = baseline.map_or(Rank::default(), |baseline| baseline.winner().rank);
+        cell.rank <= reset
+    }
+
+    /// Returns true if the entity is visible although somebody removed it: an edit that the remover
+    /// had not seen brought all of it back. This stays true until a writer that knows of the
+    /// removal has written or deleted everything that is shown.
+    #[must_use]
+    pub fn is_revived(&self) -> bool {
+        let removed = self.removed();
+        !removed.is_empty()
+            && self.is_visible()
+            && (self.shows_removed(&removed) || self.outlives_unaware(&removed))
+    }
+
+    /// Returns true if a removal covers a value that is shown.
+    fn shows_removed(&self, removed: &CausalContext) -> bool {
+        self.fields.iter().any(|(key, field)| {
+            let winner = field.winner();
+            is_content(key) && winner.value != Value::Tombstone && removed.covers(winner.dot)
+        })
+    }
+
+    /// Returns true if there is a removal that none of the remaining edits had seen. A removal that
+    /// covers nothing does not count.
+    fn outlives_unaware(&self, removed: &CausalContext) -> bool {
+        let outliving: Vec<&Cell> = self
+            .cells()
+            .filter(|(key, cell)| {
+                matches!(key, FieldKey::Attribute(_)) && !removed.covers(cell.dot)
+            })
+            .map(|(_, cell)| cell)
+            .collect();
+        let is_unknown =
+            |removal: &Cell| outliving.iter().all(|cell| !cell.seen.covers(removal.dot));
+        !outliving.is_empty()
+            && self
+                .removals()
+                .any(|(removal, dots)| !dots.is_empty() && is_unknown(removal))
+    }
+
+    /// Returns the cells that the digest covers; none if the entity is hidden. Removals, clearings
+    /// and tombstones are left out, because each replica garbage-collects them at a different time.
+    /// But a tombstone that hides a value is included: it is not collected, and a replica without
+    /// it would show that value. Records of requests are left out if they can be forgotten and the
+    /// value of the counter does not depend on them.
+    pub fn digested(&self) -> impl Iterator<Item = (&FieldKey, &Cell)> {
+        let visible = self.is_visible();
+        let needed = self.needed_records();
+        self.fields
+            .iter()
+            .filter(move |(key, field)| {
+                visible
+                    && match (key, &field.winner().value) {
+                        (FieldKey::Removal(_) | FieldKey::Clearing(_), _) => false,
+                        (_, Value::Request(count)) => {
+                            count.until == Timestamp::MAX || needed.contains(key)
+                        }
+                        _ => true,
+                    }
+            })
+            .flat_map(|(key, field)| {
+                let digested = field.cells().enumerate().filter(|(index, cell)| {
+                    cell.value != Value::Tombstone || (*index == 0 && field.hides_a_value())
+                });
+                digested.map(move |(_, cell)| (key, cell))
+            })
+    }
+
+    /// Returns true if the entity holds something that can be garbage-collected later: a removal, a
+    /// clearing or a tombstone, or all cells of a hidden entity. The last cell of an entity with a
+    /// fence stays for ever.
+    #[must_use]
+    pub fn is_garbage(&self) -> bool {
+        if self.fence.is_some() && self.cells().nth(1).is_none() {
+            return false;
+        }
+        self.totals().deletions > 0 || (!self.is_empty() && !self.is_visible())
+    }
+
+    /// Returns true if an attribute has a value among its conflicts. Tombstones among the conflicts
+    /// do not count, because each replica garbage-collects them at a different time.
+    #[must_use]
+    pub fn has_conflicts(&self) -> bool {
+        self.totals().conflicts > 0
+    }
+}
+
+/// Returns true if the cells of this field are content that a user wrote, and not bookkeeping.
+pub(crate) const fn is_content(key: &FieldKey) -> bool {
+    match key {
+        FieldKey::Register(_)
+        | FieldKey::Attribute(_)
+        | FieldKey::Increments(_)
+        | FieldKey::Decrements(_)
+        | FieldKey::Tally(_) => true,
+        FieldKey::Removal(_)
+        | FieldKey::IncrementsBaseline(_)
+        | FieldKey::DecrementsBaseline(_)
+        | FieldKey::Request(..)
+        | FieldKey::TallyBaseline(_)
+        | FieldKey::ForgottenRequests
+        | FieldKey::Clearing(_) => false,
+    }
+}

@@ -1,0 +1,346 @@
+//! A field: the cells of one key of an entity, and the four rules by which they merge.
+
+use std::collections::BTreeMap;
+
+use serde::{Deserialize, Serialize};
+
+use crate::raw::{CausalContext, Cell, Dot, Malformed, ReplicaId, RequestKey, Value};
+
+/// How the cells of a field merge. Each rule is commutative, associative and idempotent.
+///
+/// ```
+/// use grapevine_crdt::raw::{FieldKey, MergeRule};
+///
+/// assert_eq!(FieldKey::Register("ttl".into()).rule(), MergeRule::Latest);
+/// assert_eq!(FieldKey::Attribute("name".into()).rule(), MergeRule::LatestWithMemory);
+/// ```
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+pub enum MergeRule {
+    /// The greatest `(rank, dot)` stays; `rank` is the hybrid logical time of the edit.
+    Latest,
+    /// A cell stays unless another cell had seen it. The cell with the greatest `(rank, dot)` is
+    /// shown, and the others are the conflicts.
+    LatestWithMemory,
+    /// The greatest `(rank, dot)` stays. Only one replica writes the field. `rank` is a count or a
+    /// `seq`.
+    SingleWriterSlot,
+    /// The greatest `(rank, dot)` stays. Any replica may write the field. `rank` is a count.
+    Maximum,
+}
+
+/// The name of a field within its entity. The variant decides the merge rule, so that two replicas
+/// can never merge one field by different rules. The order of the variants is part of the stored
+/// encoding. Only counters of version 0.2.0 have the variants from `Increments` to
+/// `ForgottenRequests`.
+///
+/// ```
+/// use grapevine_crdt::raw::{FieldKey, ReplicaId};
+///
+/// let replica = ReplicaId::from_bytes([7; 16]);
+/// assert_eq!(FieldKey::Increments(replica).only_writer(), Some(replica));
+/// assert_eq!(FieldKey::IncrementsBaseline(replica).only_writer(), None);
+/// ```
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+pub enum FieldKey {
+    /// A value that keeps only its latest write (key-values, settings).
+    Register(String),
+    /// A value that keeps its conflicts (fields of contacts).
+    Attribute(String),
+    /// The removal of the entity by one replica, with the dots that the replica held then.
+    Removal(ReplicaId),
+    /// The sum of what one replica has added to a counter.
+    Increments(ReplicaId),
+    /// The sum of what one replica has subtracted from a counter.
+    Decrements(ReplicaId),
+    /// The part of a replica's increments that was reset.
+    IncrementsBaseline(ReplicaId),
+    /// The part of a replica's decrements that was reset.
+    DecrementsBaseline(ReplicaId),
+    /// The record of one replica that it has counted a request.
+    Request(RequestKey, ReplicaId),
+    /// The external count of a writer that is not a replica.
+    Tally(String),
+    /// The part of an external count that was reset.
+    TallyBaseline(String),
+    /// The time up to which requests are forgotten: see
+    /// [`KeyedCount::until`](crate::raw::KeyedCount::until).
+    ForgottenRequests,
+    /// The dots that were garbage-collected, as far as one replica knew when it wrote to the
+    /// entity. Their cells must not come back.
+    Clearing(ReplicaId),
+}
+
+impl FieldKey {
+    /// The rule by which the cells of this field merge.
+    #[must_use]
+    pub const fn rule(&self) -> MergeRule {
+        match self {
+            Self::Register(_) => MergeRule::Latest,
+            Self::Attribute(_) => MergeRule::LatestWithMemory,
+            Self::Removal(_)
+            | Self::Increments(_)
+            | Self::Decrements(_)
+            | Self::Request(..)
+            | Self::Clearing(_) => MergeRule::SingleWriterSlot,
+            Self::IncrementsBaseline(_)
+            | Self::DecrementsBaseline(_)
+            | Self::Tally(_)
+            | Self::TallyBaseline(_)
+            | Self::ForgottenRequests => MergeRule::Maximum,
+        }
+    }
+
+    /// Whether the ranks of this field are hybrid logical times.
+    #[must_use]
+    pub const fn is_timed(&self) -> bool {
+        matches!(self.rule(), MergeRule::Latest | MergeRule::LatestWithMemory)
+    }
+
+    /// The one replica that may write this field, if it is a single-writer slot.
+    #[must_use]
+    pub const fn only_writer(&self) -> Option<ReplicaId> {
+        match self {
+            Self::Removal(replica)
+            | Self::Increments(replica)
+            | Self::Decrements(replica)
+            | Self::Request(_, replica)
+            | Self::Clearing(replica) => Some(*replica),
+            Self::Register(_)
+            | Self::Attribute(_)
+            | Self::IncrementsBaseline(_)
+            | Self::DecrementsBaseline(_)
+            | Self::Tally(_)
+            | Self::TallyBaseline(_)
+            | Self::ForgottenRequests => None,
+        }
+    }
+
+    /// The name of the attribute, if it is one.
+    #[must_use]
+    pub fn attribute(&self) -> Option<&str> {
+        match self {
+            Self::Attribute(name) => Some(name),
+            Self::Register(_)
+            | Self::Removal(_)
+            | Self::Increments(_)
+            | Self::Decrements(_)
+            | Self::IncrementsBaseline(_)
+            | Self::DecrementsBaseline(_)
+            | Self::Request(..)
+            | Self::Tally(_)
+            | Self::TallyBaseline(_)
+            | Self::ForgottenRequests
+            | Self::Clearing(_) => None,
+        }
+    }
+
+    /// Returns the length of the external writer's name in the key, in bytes; 0 if there is none.
+    pub(crate) const fn writer_bytes(&self) -> usize {
+        match self {
+            Self::Tally(writer) | Self::TallyBaseline(writer) => writer.len(),
+            Self::Register(_)
+            | Self::Attribute(_)
+            | Self::Removal(_)
+            | Self::Increments(_)
+            | Self::Decrements(_)
+            | Self::IncrementsBaseline(_)
+            | Self::DecrementsBaseline(_)
+            | Self::Request(..)
+            | Self::ForgottenRequests
+            | Self::Clearing(_) => 0,
+        }
+    }
+}
+
+/// The cells of one field: the winning cell, and the conflicts in descending order of
+/// `(rank, dot)`.
+///
+/// ```
+/// use grapevine_crdt::raw::{
+///     CausalContext, Cell, Dot, Field, MergeRule, Rank, ReplicaId, Seq, Value,
+/// };
+///
+/// let cell = |replica, rank, seen| Cell {
+///     rank: Rank::new(rank),
+///     dot: Dot::new(ReplicaId::from_bytes([replica; 16]), Seq::new(1)),
+///     seen,
+///     value: Value::Tombstone,
+/// };
+/// let mut field = Field::new(cell(1, 10, CausalContext::default()));
+/// field.merge(MergeRule::LatestWithMemory, cell(2, 20, CausalContext::default()));
+/// assert_eq!(field.conflicts().len(), 1);
+/// // A writer that has seen both settles the conflict.
+/// let settled = cell(3, 30, field.seen());
+/// field.merge(MergeRule::LatestWithMemory, settled);
+/// assert!(field.conflicts().is_empty());
+/// ```
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(try_from = "EncodedField")]
+pub struct Field {
+    winner: Cell,
+    conflicts: Vec<Cell>,
+}
+
+/// A decoded field. Its cells may not have the order of a [`Field`] yet.
+#[derive(Deserialize)]
+#[serde(rename = "Field")]
+struct EncodedField {
+    winner: Cell,
+    conflicts: Vec<Cell>,
+}
+
+impl TryFrom<EncodedField> for Field {
+    type Error = Malformed;
+
+    fn try_from(EncodedField { winner, conflicts }: EncodedField) -> Result<Self, Malformed> {
+        let field = Self { winner, conflicts };
+        if field
+            .cells()
+            .is_sorted_by(|first, second| first.beats(second))
+        {
+            Ok(field)
+        } else {
+            Err(Malformed::UnorderedField)
+        }
+    }
+}
+
+impl Field {
+    /// A field that holds one cell.
+    #[must_use]
+    pub const fn new(cell: Cell) -> Self {
+        Self {
+            winner: cell,
+            conflicts: Vec::new(),
+        }
+    }
+
+    /// The cell that is shown: the greatest `(rank, dot)`.
+    #[must_use]
+    pub const fn winner(&self) -> &Cell {
+        &self.winner
+    }
+
+    /// Returns the conflicts, greatest first: the cells that lost, and that the winning cell had
+    /// not seen.
+    #[must_use]
+    pub fn conflicts(&self) -> &[Cell] {
+        &self.conflicts
+    }
+
+    /// All cells, the shown one first.
+    #[inline]
+    pub fn cells(&self) -> impl Iterator<Item = &Cell> {
+        core::iter::once(&self.winner).chain(&self.conflicts)
+    }
+
+    /// Returns true if the field shows a tombstone, but has a value among its conflicts.
+    pub(crate) fn hides_a_value(&self) -> bool {
+        let is_value = |cell: &Cell| cell.value != Value::Tombstone;
+        !is_value(&self.winner) && self.conflicts.iter().any(is_value)
+    }
+
+    /// Returns what a writer that holds this field has seen of it. An edit records
+    /// [`Entity::seen`](crate::raw::Entity::seen) instead, which also has the removals that the writer
+    /// knew.
+    #[must_use]
+    pub fn seen(&self) -> CausalContext {
+        self.seen_except([])
+    }
+
+    /// Like [`Self::seen`], without the cells that must stay. A causal context cannot leave out an
+    /// earlier write of a replica, so the later cells of their replicas stay too.
+    #[must_use]
+    pub fn seen_except(&self, staying: impl IntoIterator<Item = Dot>) -> CausalContext {
+        let mut earliest = BTreeMap::new();
+        for dot in staying {
+            let seq = earliest.entry(dot.replica).or_insert(dot.seq);
+            *seq = dot.seq.min(*seq);
+        }
+        let stays = |dot: Dot| {
+            earliest
+                .get(&dot.replica)
+                .is_some_and(|seq| *seq <= dot.seq)
+        };
+        let mut seen = CausalContext::default();
+        for cell in self.cells().filter(|cell| !stays(cell.dot)) {
+            seen.merge(&cell.seen);
+            seen.insert(cell.dot);
+        }
+        seen
+    }
+
+    /// Returns the field with only the cells for which `keep` returns true; `None` if there are
+    /// none.
+    pub(crate) fn filter(self, mut keep: impl FnMut(&Cell) -> bool) -> Option<Self> {
+        let Self {
+            winner,
+            mut conflicts,
+        } = self;
+        let winner = Some(winner).filter(&mut keep);
+        conflicts.retain(keep);
+        let winner = match winner {
+            Some(winner) => winner,
+            None if conflicts.is_empty() => return None,
+            None => conflicts.remove(0),
+        };
+        Some(Self { winner, conflicts })
+    }
+
+    /// Merges `cell` by `rule`. Returns true if the field changed.
+    pub fn merge(&mut self, rule: MergeRule, cell: Cell) -> bool {
+        match rule {
+            MergeRule::Latest | MergeRule::SingleWriterSlot | MergeRule::Maximum => {
+                let wins = cell.register_order() > self.winner.register_order();
+                if wins {
+                    self.winner = cell;
+                }
+                wins
+            }
+            MergeRule::LatestWithMemory => self.remember(cell),
+        }
+    }
+
+    fn remember(&mut self, cell: Cell) -> bool {
+        let known = self
+            .cells()
+            .any(|stored| stored.dot == cell.dot || stored.seen.covers(cell.dot));
+        if known {
+            return false;
+        }
+        self.conflicts
+            .retain(|stored| !cell.seen.covers(stored.dot));
+        if cell.seen.covers(self.winner.dot) {
+            self.replace_winner(cell);
+        } else if cell.beats(&self.winner) {
+            let lost = core::mem::replace(&mut self.winner, cell);
+            self.conflicts.insert(0, lost);
+        } else {
+            self.insert_conflict(cell);
+        }
+        true
+    }
+
+    /// Removes the winning cell, because `cell` had seen it. Then the greatest of the conflicts and
+    /// `cell` is shown.
+    fn replace_winner(&mut self, cell: Cell) {
+        let beaten = self
+            .conflicts
+            .first()
+            .is_some_and(|conflict| conflict.beats(&cell));
+        if beaten {
+            self.winner = self.conflicts.remove(0);
+            self.insert_conflict(cell);
+        } else {
+            self.winner = cell;
+        }
+    }
+
+    fn insert_conflict(&mut self, cell: Cell) {
+        let index = self.conflicts.partition_point(|stored| stored.beats(&cell));
+        self.conflicts.insert(index, cell);
+    }
+}
+
+/// The maximum length of the name of an external writer, in bytes.
+pub const MAX_WRITER_BYTES: usize = 128;

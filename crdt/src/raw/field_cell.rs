@@ -1,0 +1,91 @@
+//! The unit of a delta, and the check of one that came from outside.
+
+use serde::{Deserialize, Serialize};
+
+use crate::raw::{Cell, FieldKey, MAX_WRITER_BYTES, Malformed, Seq, Value};
+
+/// One cell with the field it belongs to: the unit of a delta.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub struct FieldCell {
+    /// The field.
+    pub field: FieldKey,
+    /// The cell.
+    pub cell: Cell,
+}
+
+impl FieldCell {
+    /// Checks that an honest writer can have made the cell. A cell that fails came from outside,
+    /// and must be refused: it could merge differently on different replicas.
+    ///
+    /// ```
+    /// use grapevine_crdt::raw::{Dot, Entity, LwwMap, Malformed, ReplicaId, Seq};
+    ///
+    /// let (a, b) = (ReplicaId::from_bytes([1; 16]), ReplicaId::from_bytes([2; 16]));
+    /// let mut removal = LwwMap::new(&Entity::default()).remove(Dot::new(a, Seq::new(1)));
+    /// assert_eq!(removal[0].check(), Ok(()));
+    /// removal[0].cell.dot.replica = b;
+    /// assert_eq!(removal[0].check(), Err(Malformed::ForeignSlot));
+    /// ```
+    pub fn check(&self) -> Result<(), Malformed> {
+        let Self { field, cell } = self;
+        if cell.dot.seq == Seq::ZERO {
+            return Err(Malformed::ZeroSeq);
+        }
+        if field
+            .only_writer()
+            .is_some_and(|writer| writer != cell.dot.replica)
+        {
+            return Err(Malformed::ForeignSlot);
+        }
+        if field.writer_bytes() > MAX_WRITER_BYTES {
+            return Err(Malformed::LongWriter);
+        }
+        let cancels_one_value = matches!(
+            (field, &cell.value),
+            (FieldKey::Register(_), Value::Tombstone)
+        ) && cell.seen.len() == 1;
+        if !matches!(field, FieldKey::Attribute(_)) && !cell.seen.is_empty() && !cancels_one_value {
+            return Err(Malformed::UnwantedMemory);
+        }
+        if cell.seen.covers(cell.dot) {
+            return Err(Malformed::OwnWriteSeen);
+        }
+        match (field, &cell.value) {
+            (FieldKey::Removal(_) | FieldKey::Clearing(_), Value::Dots(dots))
+                if dots.covers(cell.dot) =>
+            {
+                Err(Malformed::OwnWriteSeen)
+            }
+            (FieldKey::Removal(_) | FieldKey::Clearing(_), Value::Dots(_))
+                if cell.rank.get() != cell.dot.seq.get() =>
+            {
+                Err(Malformed::ForeignRank)
+            }
+            (
+                FieldKey::Register(_) | FieldKey::Attribute(_),
+                Value::Bytes(_) | Value::Part(_) | Value::Tombstone,
+            )
+            | (FieldKey::Removal(_) | FieldKey::Clearing(_), Value::Dots(_))
+            | (
+                FieldKey::Increments(_)
+                | FieldKey::Decrements(_)
+                | FieldKey::IncrementsBaseline(_)
+                | FieldKey::DecrementsBaseline(_)
+                | FieldKey::Tally(_)
+                | FieldKey::TallyBaseline(_)
+                | FieldKey::ForgottenRequests,
+                Value::Counted,
+            )
+            | (FieldKey::Request(..), Value::Request(_)) => Ok(()),
+            (
+                _,
+                Value::Bytes(_)
+                | Value::Tombstone
+                | Value::Dots(_)
+                | Value::Counted
+                | Value::Request(_)
+                | Value::Part(_),
+            ) => Err(Malformed::ForeignValue),
+        }
+    }
+}

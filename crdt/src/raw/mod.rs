@@ -1,0 +1,67 @@
+//! For advanced use: the merge code of Grapevine's nodes, without I/O, a clock or randomness.
+//!
+//! Its functions return cells, which the caller must merge, and trust the caller to use each dot
+//! once. The types at the root of the crate do both for you. This module may change in any release.
+//!
+//! A [`Dot`] names a write. A write consists of [`Cell`]s, the smallest things that merge. Cells
+//! are in the [`Field`]s of an [`Entity`], and the [`FieldKey`] selects one of four merge rules
+//! ([`MergeRule`]). Three typed views give an entity its meaning: [`LwwMap`] (contacts), [`OrMap`]
+//! (key-values, maps) and [`PnCounter`] (counters; a G-counter is one that is never decremented). A
+//! [`VersionVector`] says which writes a replica has received. [`Entity::delta`] returns exactly
+//! the cells that another replica lacks. A [`Fence`] binds an entity to a lease.
+//!
+//! Laws, each tested as a property:
+//! - Merging is commutative, associative and idempotent, in whatever order the cells arrive.
+//! - Merging the delta against a version vector gives the same result as merging the whole state.
+//! - A cell is merged as a whole or not at all.
+//!
+//! The caller passes in the time: [`HybridClock::tick`] takes `now`. This crate must not know about
+//! storage, the network, the collections or the encoding.
+//!
+//! Sources: Shapiro et al., "Conflict-free Replicated Data Types" (2011); Almeida, Shoker, Baquero,
+//! "Delta State Replicated Data Types" (2018); Kulkarni et al., "Logical Physical Clocks" (2014).
+
+mod cell;
+mod cell_index;
+mod context;
+mod dot;
+mod entity;
+mod entity_gc;
+mod fence;
+mod field;
+mod field_cell;
+mod hlc;
+mod legacy_counter;
+mod lww_map;
+mod malformed;
+mod observation;
+mod offline_write;
+mod or_map;
+mod pn_counter;
+mod raw_bytes;
+mod request_key;
+mod shared_fields;
+mod version_vector;
+
+pub use cell::{Cell, Rank, Value};
+pub use context::CausalContext;
+pub use dot::{Dot, Origin, ReplicaId, Seq};
+pub use entity::Entity;
+pub use fence::{Fence, MAX_LEASE_BYTES};
+pub use field::MAX_WRITER_BYTES;
+pub use field::{Field, FieldKey, MergeRule};
+pub use field_cell::FieldCell;
+pub use hlc::{ClockError, HybridClock, Timestamp};
+pub use lww_map::LwwMap;
+pub use malformed::Malformed;
+pub use observation::Observation;
+pub use offline_write::{FieldOutcome, OfflineWrite};
+pub use or_map::{
+    Deadline, Entry, GenerationId, LazyOrMap, LiveField, OrMap, OrMapWrite, Part, SharedLifetimes,
+};
+pub use pn_counter::{
+    Acceptance, CounterError, MAX_COUNT, MAX_DELETED_TALLIES, MAX_TALLIES, PnCounter, TallyCount,
+};
+pub use request_key::{Direction, KeyedCount, RequestKey};
+pub use shared_fields::LARGE_ENTITY_FIELDS;
+pub use version_vector::VersionVector;

@@ -1,0 +1,163 @@
+//! Removes expired data, and the baselines and deadlines that no write can need any more.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use super::{
+    Generation, OrMap, OrMapWrite,
+    keys::{content, lifetimes_key},
+    part::Content,
+};
+use crate::raw::{Cell, Dot, Field, FieldCell, FieldKey, Origin, Timestamp, Value, VersionVector};
+
+impl OrMap<'_> {
+    /// Returns the times from which there is something to clean up (milliseconds since 1970), each
+    /// with the size in bytes of the values that expire then.
+    #[must_use]
+    pub fn clean_up_times(&self) -> BTreeMap<u64, usize> {
+        let mut times = BTreeMap::new();
+        let values = self
+            .entries
+            .iter()
+            .map(|entry| (entry.generation, entry.bytes.len()))
+            .chain(self.omitted.iter().copied());
+        for (generation, bytes) in values.chain(self.runs().map(|run| (run.generation, 0))) {
+            if let Some(deadline_ms) = generation.deadline.unix_ms() {
+                *times.entry(deadline_ms).or_default() += bytes;
+            }
+        }
+        let baselines = self
+            .slots
+            .iter()
+            .filter(|it| it.slot.is_unused())
+            .map(|it| it.cell);
+        let cells = baselines.chain(self.metadata(true, true).map(|(_, cell)| cell));
+        if let Some(oldest) = cells.map(|cell| cell.rank.time().unix_ms()).min() {
+            times.entry(oldest).or_default();
+        }
+        times
+    }
+
+    /// Returns true if a replica that has been away since `since` may have writes that depend on
+    /// this map's data, deadlines or baselines. `is_away` says if that replica may have further
+    /// increments of the owner of a slot. [`Self::clean_up`] could change the result of such writes.
+    #[must_use]
+    pub fn concerns_absent_replica(
+        &self,
+        since: Timestamp,
+        is_away: impl Fn(Origin) -> bool,
+    ) -> bool {
+        let starts = self.generations().map(|generation| generation.id.time);
+        starts.chain(self.lifetimes.starts()).any(|it| it <= since)
+            || self.slots.iter().any(|stored| is_away(stored.slot.owner))
+            || !self.cancellations.is_empty()
+    }
+
+    /// Returns the cells of the write `dot` at `time` that removes what nobody needs any more.
+    ///
+    /// Every member must have reported the writes in `stable` when its clock was past `before_ms`,
+    /// and this replica must have all that the members wrote before these reports. Then no renewal
+    /// can still arrive.
+    ///
+    /// Law: the write changes nothing that a replica returns, now or after later merges.
+    #[must_use]
+    pub fn clean_up(
+        &self,
+        stable: &VersionVector,
+        before_ms: u64,
+        dot: Dot,
+        time: Timestamp,
+    ) -> Vec<FieldCell> {
+        let is_stable = |key: &FieldKey| {
+            let mut cells = self.entity.field(key).into_iter().flat_map(Field::cells);
+            cells.all(|cell| stable.covers(cell.dot))
+        };
+        let mut write = self.write(dot, time, before_ms);
+        let has_ended =
+            |it: Generation| !it.is_live(before_ms) && self.lifetimes.is_stable(it.id, stable);
+        self.remove_data(
+            &mut write,
+            |key, it| has_ended(it) && is_stable(key),
+            is_stable,
+        );
+        let mut cells = write.finish();
+
+        let mut after = self.entity.clone();
+        after.merge_under(self.entity.fence(), cells.iter().cloned());
+        let after = OrMap::new(&after);
+        // A member that lacks any write may still have data that needs a deadline.
+        let lifetimes = self.entity.cells().all(|(_, cell)| stable.covers(cell.dot));
+        let cancellations = after.cancelled.is_empty() && after.slots.iter().all(|it| !it.is_dirty);
+        for (key, _) in after
+            .metadata(lifetimes, cancellations)
+            .filter(|(key, _)| is_stable(key))
+        {
+            write.replace(key.clone(), Value::Tombstone);
+        }
+        cells.extend(write.finish());
+        cells
+    }
+
+    /// Returns the cells of the write `dot` at `time` that cancels the data that had expired by
+    /// `before_ms`. A renewal that this replica has not received is lost.
+    #[must_use]
+    pub fn remove_expired(&self, before_ms: u64, dot: Dot, time: Timestamp) -> Vec<FieldCell> {
+        let mut write = self.write(dot, time, before_ms);
+        self.remove_data(
+            &mut write,
+            |_, generation| !generation.is_live(before_ms),
+            |_| false,
+        );
+        write.finish()
+    }
+
+    /// Cancels the data that has ended, and deletes the stable slots that have no increments left.
+    fn remove_data(
+        &self,
+        write: &mut OrMapWrite<'_>,
+        has_ended: impl Fn(&FieldKey, Generation) -> bool,
+        is_stable: impl Fn(&FieldKey) -> bool,
+    ) {
+        let cancelled: BTreeSet<_> = self
+            .cancelled
+            .iter()
+            .map(|it| (it.key, it.cell.dot))
+            .collect();
+        let entries = [&self.entries[..], &self.cancelled].concat();
+        write.cancel_values(&entries, |it| {
+            cancelled.contains(&(it.key, it.cell.dot)) || has_ended(it.key, it.generation)
+        });
+        for stored in &self.slots {
+            let mut slot = stored.slot.clone();
+            let is_raised = slot.cancel(slot.prefix(|run| has_ended(&stored.key, run.generation)));
+            if slot.is_unused() && is_stable(&stored.key) {
+                write.replace(FieldKey::clone(&stored.key), Value::Tombstone);
+            } else if is_raised || stored.is_dirty {
+                write.replace_slot(&stored.key, slot);
+            }
+        }
+    }
+
+    /// Returns the cells of the `lifetimes` if no data uses them, and of the `cancellations`.
+    fn metadata(
+        &self,
+        lifetimes: bool,
+        cancellations: bool,
+    ) -> impl Iterator<Item = (&FieldKey, &Cell)> {
+        let fields = self.entity.fields_with_prefix("-".to_owned());
+        let fields = fields.chain(self.entity.fields.get_key_value(&lifetimes_key()));
+        fields
+            .flat_map(|(key, field)| field.cells().map(move |cell| (key, cell)))
+            .filter(move |(_, cell)| match content(cell) {
+                Some(Content::Lifetimes(_)) => {
+                    lifetimes
+                        && self
+                            .generations()
+                            .all(|it| self.lifetimes.get(it).is_none())
+                }
+                Some(Content::Cancellation(_)) => cancellations,
+                Some(Content::Value(..) | Content::Slot(_) | Content::Corrections(_)) | None => {
+                    false
+                }
+            })
+    }
+}

@@ -1,0 +1,182 @@
+//! Reads and changes single fields of a large map without a view of all the others.
+
+use std::{
+    borrow::Cow,
+    cell::{Cell, OnceCell},
+    collections::BTreeMap,
+};
+
+use super::{
+    Deadline, Generation, OrMap,
+    keys::{field_name, lifetimes_key, value_key},
+    summary::MapSummary,
+};
+use crate::raw::{Entity, FieldKey, cell_index::CellIndex};
+
+impl MapSummary {
+    /// Returns the summary of a large entity.
+    fn of_large(entity: &Entity) -> Option<&Self> {
+        entity.fields.map_summary(|index| Self::new(entity, index))
+    }
+
+    /// Visits no ordinary value, unless an offline edit may cancel it.
+    fn new(entity: &Entity, index: &CellIndex) -> Self {
+        // The keys of the ordinary values begin with `=`, and `>` is the next character.
+        let before = entity.fields.range(..value_key(""));
+        let after = entity.fields_from(FieldKey::Attribute(">".to_owned()));
+        let others: Vec<_> = before.chain(after).collect();
+        let mut map = OrMap::from_fields(entity, others.into_iter());
+        if map.cancellations.is_empty() {
+            let resolve = |(generation, bytes)| (map.lifetimes.resolve(generation), bytes);
+            map.omitted = index.generations().map(resolve).collect();
+        } else {
+            map = OrMap::new(entity);
+        }
+        Self {
+            latest: map.generations().max(),
+            clean_up_times: map.clean_up_times(),
+        }
+    }
+}
+
+/// An [`OrMap`] at one time, which is built only as far as a request needs it.
+///
+/// Law: [`Self::partial`] gives the same values and the same cells as [`Self::whole`].
+#[derive(Clone, Debug)]
+pub struct LazyOrMap<'a> {
+    entity: &'a Entity,
+    now_ms: u64,
+    /// The latest generation, if the map is large and live.
+    latest: Option<Generation>,
+    whole: OnceCell<OrMap<'a>>,
+    /// The number of fields that partial views may still visit. A name can be the beginning of many
+    /// others, so they could cost far more than the whole view.
+    budget: Cell<usize>,
+}
+
+impl<'a> LazyOrMap<'a> {
+    /// Creates the map that `entity` shows at `now_ms`.
+    #[must_use]
+    pub fn new(entity: &'a Entity, now_ms: u64) -> Self {
+        let latest = MapSummary::of_large(entity).and_then(|summary| summary.latest);
+        Self {
+            entity,
+            now_ms,
+            latest: latest.filter(|generation| generation.is_live(now_ms)),
+            whole: OnceCell::new(),
+            budget: Cell::new(entity.fields().len()),
+        }
+    }
+
+    /// Returns [`OrMap::clean_up_times`] of `entity`.
+    #[must_use]
+    pub fn clean_up_times(entity: &Entity) -> BTreeMap<u64, usize> {
+        match MapSummary::of_large(entity) {
+            Some(summary) => summary.clean_up_times.clone(),
+            None => OrMap::new(entity).clean_up_times(),
+        }
+    }
+
+    /// Returns [`OrMap::deadline`].
+    #[must_use]
+    pub fn deadline(&self) -> Option<Deadline> {
+        let latest = self.latest.map(|generation| generation.deadline);
+        latest.or_else(|| self.whole().deadline(self.now_ms))
+    }
+
+    /// Returns the view of all fields.
+    pub fn whole(&self) -> &OrMap<'a> {
+        self.whole.get_or_init(|| OrMap::new(self.entity))
+    }
+
+    /// Returns a view that may lack all fields but `names`. Use it only to get these fields, and to
+    /// set, remove or add to them in a write that is not offline.
+    pub fn partial<'n>(&self, names: impl IntoIterator<Item = &'n str>) -> Cow<'_, OrMap<'a>> {
+        // The first write to an absent key cancels all its fields.
+        let (Some(latest), None) = (self.latest, self.whole.get()) else {
+            return Cow::Borrowed(self.whole());
+        };
+        let entity = self.entity;
+        let mut fields: BTreeMap<_, _> = entity.fields_with_prefix("-".to_owned()).collect();
+        fields.extend(entity.fields.get_key_value(&lifetimes_key()));
+        for name in names {
+            fields.extend(entity.fields.get_key_value(&value_key(name)));
+            let others = ['~', '+'].map(|kind| entity.fields_with_prefix(format!("{kind}{name}")));
+            for (key, field) in others.into_iter().flatten() {
+                if field_name(key) == name {
+                    fields.insert(key, field);
+                }
+                self.budget.set(self.budget.get().saturating_sub(1));
+            }
+            if self.budget.get() == 0 {
+                return Cow::Borrowed(self.whole());
+            }
+        }
+        let mut map = OrMap::from_fields(entity, fields.into_iter());
+        map.omitted.push((latest, 0));
+        Cow::Owned(map)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use proptest::prelude::*;
+
+    use super::*;
+    use crate::raw::{
+        CausalContext, Dot, FieldCell, LARGE_ENTITY_FIELDS, ReplicaId, Seq, Timestamp,
+    };
+
+    const NAMES: [&str; 4] = ["", "1", "10", "new"];
+
+    /// Makes one kind of write to the field `name`.
+    fn write(map: &OrMap<'_>, kind: u8, name: &str, dot: Dot, now_ms: u64) -> Vec<FieldCell> {
+        let mut write = map.write(dot, Timestamp::from_unix_ms(now_ms), now_ms);
+        match kind {
+            0 | 1 => write.set(name, vec![kind]),
+            2 => write.remove(name),
+            3 => write.add(name, 5),
+            4 => write.expire(Deadline::At(now_ms + 6)),
+            _ => write.expire(Deadline::Never),
+        };
+        write.finish()
+    }
+
+    proptest! {
+        #![proptest_config(ProptestConfig::with_cases(32))]
+
+        #[test]
+        fn a_partial_view_reads_and_writes_like_the_whole_one(
+            steps in prop::collection::vec((0..2_usize, 0..7_u8, 0..NAMES.len()), 1..30),
+        ) {
+            let dot = |replica, seq| Dot::new(ReplicaId::from_bytes([u8::from(replica == 1); 16]), Seq::new(seq));
+            let (empty, mut first) = (Entity::default(), Entity::default());
+            let map = OrMap::new(&empty);
+            let mut filling = map.write(dot(0, 1), Timestamp::from_unix_ms(1), 1);
+            for number in 0..LARGE_ENTITY_FIELDS {
+                filling.set(&number.to_string(), Vec::new());
+            }
+            first.merge_under(None, filling.finish());
+            let mut entities = [first.clone(), first];
+            for (now_ms, (replica, kind, name)) in (2..).zip(steps) {
+                let (entity, name) = (entities[replica].clone(), NAMES[name]);
+                let (lazy, whole) = (LazyOrMap::new(&entity, now_ms), OrMap::new(&entity));
+                let partial = lazy.partial([name]);
+                let get = |map: &OrMap<'_>| map.get(name, now_ms).map(|it| (it.cell.clone(), it.sum));
+                prop_assert_eq!(get(&partial), get(&whole));
+                prop_assert_eq!(lazy.deadline(), whole.deadline(now_ms));
+                prop_assert_eq!(LazyOrMap::clean_up_times(&entity), whole.clean_up_times());
+                prop_assert_eq!(entity.fields.index(), Some(&CellIndex::new(&entity.fields)));
+                prop_assert_eq!(entity.last_dots(), entity.dots().into_iter().collect::<CausalContext>());
+                let cells = write(&whole, kind, name, dot(replica, now_ms), now_ms);
+                if kind < 4 {
+                    prop_assert_eq!(&write(&partial, kind, name, dot(replica, now_ms), now_ms), &cells);
+                }
+                entities[replica].merge_under(None, cells);
+                if kind == 6 {
+                    entities[1 - replica].merge(&entity);
+                }
+            }
+        }
+    }
+}

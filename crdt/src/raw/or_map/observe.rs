@@ -1,0 +1,55 @@
+//! Makes an [`Observation`] of an entity, and compares the two.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use crate::raw::{CausalContext, Dot, Entity, OrMap, Origin, Seq, observation::Observation};
+
+/// Maximum number of slots whose counts an observation has. Of a further slot, an edit cancels
+/// nothing that its replica has added to since.
+const MAX_COUNTS: usize = 256;
+
+impl Observation {
+    /// Returns what a client observes when it reads `entity`.
+    #[must_use]
+    pub fn new(entity: &Entity) -> Self {
+        let mut context = BTreeMap::new();
+        for (_, cell) in entity.digested() {
+            for dot in cell.seen.iter().chain([cell.dot]) {
+                let seq: &mut Seq = context.entry(Origin::from(dot.replica)).or_default();
+                *seq = dot.seq.max(*seq);
+            }
+        }
+        let map = OrMap::new(entity);
+        Self {
+            context,
+            dots: BTreeSet::new(),
+            counts: map.counts().take(MAX_COUNTS).collect(),
+            generation: map.generations().max(),
+            time: map.updated(0),
+        }
+    }
+
+    /// Returns true if the client had observed all values and increments of `entity`.
+    #[must_use]
+    pub fn covers_all(&self, entity: &Entity) -> bool {
+        entity.digested().all(|(_, cell)| self.covers(cell.dot))
+            && OrMap::new(entity)
+                .counts()
+                .all(|count| self.counts.contains(&count))
+    }
+
+    /// Returns what the client had read, for the replicas that `entity` still names.
+    #[must_use]
+    pub fn context(&self, entity: &Entity) -> CausalContext {
+        let dots = entity
+            .cells()
+            .flat_map(|(_, cell)| cell.seen.iter().chain([cell.dot]));
+        let read = |dot: Dot| {
+            Some(Dot::new(
+                dot.replica,
+                *self.context.get(&dot.replica.into())?,
+            ))
+        };
+        dots.filter_map(read).collect()
+    }
+}

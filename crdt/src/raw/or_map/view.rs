@@ -1,0 +1,292 @@
+//! Reads an observed-remove map.
+
+use std::{borrow::Cow, cmp::Reverse};
+
+use super::{
+    Count, Deadline, Generation,
+    keys::{content, field_name, is_value_key},
+    lifetimes::Lifetimes,
+    part::{Cancellation, Content},
+    slot::{Run, Slot},
+};
+use crate::raw::{Cell, Entity, Field, FieldKey, Observation, Origin, Timestamp};
+
+/// A view of an entity as an observed-remove map.
+///
+/// ```
+/// use grapevine_crdt::raw::{Dot, Entity, OrMap, ReplicaId, Seq, Timestamp};
+///
+/// let dot = |replica, seq| Dot::new(ReplicaId::from_bytes([replica; 16]), Seq::new(seq));
+/// let (at, mut here) = (Timestamp::from_unix_ms, Entity::default());
+/// here.merge_under(None, OrMap::new(&here).write(dot(1, 1), at(1), 1).add("hits", 100).finish());
+/// // One replica deletes the map while the other counts.
+/// let mut there = here.clone();
+/// here.merge_under(None, OrMap::new(&here).write(dot(1, 2), at(2), 2).clear().finish());
+/// there.merge_under(None, OrMap::new(&there).write(dot(2, 1), at(3), 3).add("hits", 7).finish());
+/// here.merge(&there);
+/// assert_eq!(OrMap::new(&here).get("hits", 4).map(|field| field.sum), Some(7));
+/// ```
+#[derive(Clone, Debug)]
+pub struct OrMap<'a> {
+    pub(crate) entity: &'a Entity,
+    /// The values that are not cancelled: by name, then the latest first.
+    pub(crate) entries: Vec<Entry<'a>>,
+    /// The values that are stored although a [`Cancellation`] covers them.
+    pub(crate) cancelled: Vec<Entry<'a>>,
+    /// Sorted by name, then by owner.
+    pub(crate) slots: Vec<StoredSlot<'a>>,
+    pub(crate) lifetimes: Lifetimes,
+    pub(crate) cancellations: Vec<&'a Cancellation>,
+    /// In a view of some fields: generations of the other fields, each with the bytes of its values.
+    pub(crate) omitted: Vec<(Generation, usize)>,
+}
+
+/// A value that is not cancelled.
+#[derive(Clone, Copy, Debug)]
+pub struct Entry<'a> {
+    /// The name of its field.
+    pub name: &'a str,
+    /// The value, as its collection has encoded it.
+    pub bytes: &'a [u8],
+    /// The cell, with the dot and the time of the write.
+    pub cell: &'a Cell,
+    pub(crate) key: &'a FieldKey,
+    pub(crate) generation: Generation,
+}
+
+/// The merged cells of one slot.
+#[derive(Clone, Debug)]
+pub(crate) struct StoredSlot<'a> {
+    pub(crate) name: &'a str,
+    pub(crate) key: Cow<'a, FieldKey>,
+    /// The latest cell.
+    pub(crate) cell: &'a Cell,
+    pub(crate) slot: Slot,
+    /// True if a [`Cancellation`] has raised the baseline above that of the cells.
+    pub(crate) is_dirty: bool,
+}
+
+/// A field that has a live value or a live increment.
+#[derive(Clone, Copy, Debug)]
+pub struct LiveField<'a> {
+    /// The latest live value.
+    pub bytes: Option<&'a [u8]>,
+    /// The sum of the live increments.
+    pub sum: i128,
+    /// The cell of the value, or else of a slot. It is the same on every replica.
+    pub cell: &'a Cell,
+}
+
+impl<'a> OrMap<'a> {
+    /// Creates a view of `entity`. It visits each cell once, and copies no value.
+    #[must_use]
+    pub fn new(entity: &'a Entity) -> Self {
+        Self::from_fields(entity, entity.fields())
+    }
+
+    /// Creates a view of some fields of `entity`, which are sorted by key.
+    pub(crate) fn from_fields(
+        entity: &'a Entity,
+        fields: impl ExactSizeIterator<Item = (&'a FieldKey, &'a Field)>,
+    ) -> Self {
+        let mut map = Self {
+            entity,
+            entries: Vec::with_capacity(fields.len()),
+            cancelled: Vec::new(),
+            slots: Vec::new(),
+            lifetimes: Lifetimes::default(),
+            cancellations: Vec::new(),
+            omitted: Vec::new(),
+        };
+        for (key, cell) in fields.flat_map(|(key, field)| field.cells().map(move |it| (key, it))) {
+            match content(cell) {
+                Some(Content::Value(generation, bytes)) => {
+                    map.entries.push(Entry {
+                        name: field_name(key),
+                        bytes,
+                        cell,
+                        key,
+                        generation: *generation,
+                    });
+                }
+                Some(Content::Slot(slot)) => match map.slots.last_mut() {
+                    Some(stored) if *stored.key == *key => stored.slot.merge(slot),
+                    Some(_) | None => map.slots.push(StoredSlot {
+                        name: field_name(key),
+                        key: Cow::Borrowed(key),
+                        cell,
+                        slot: Slot::clone(slot),
+                        is_dirty: false,
+                    }),
+                },
+                Some(Content::Lifetimes(lifetimes)) => map.lifetimes.merge(lifetimes),
+                Some(Content::Cancellation(cancellation)) => map.cancellations.push(cancellation),
+                Some(Content::Corrections(_)) | None => {}
+            }
+        }
+        // The keys of ordinary values have the order of their names.
+        let mut ends = map.entries.first().into_iter().chain(map.entries.last());
+        if !ends.all(|entry| is_value_key(entry.key)) {
+            map.entries
+                .sort_by_key(|it| (it.name, Reverse((it.cell.rank, it.cell.dot))));
+        }
+        map.slots.sort_by_key(|stored| stored.name);
+        if !map.cancellations.is_empty() {
+            map.apply_cancellations();
+        }
+        if map.lifetimes != Lifetimes::default() {
+            for entry in &mut map.entries {
+                entry.generation = map.lifetimes.resolve(entry.generation);
+            }
+        }
+        for stored in &mut map.slots {
+            for run in &mut stored.slot.runs {
+                run.generation = map.lifetimes.resolve(run.generation);
+                // A repair of the clock corrects only the time of the cell.
+                run.time = run.time.min(stored.cell.rank.time());
+            }
+        }
+        map
+    }
+
+    fn apply_cancellations(&mut self) {
+        let observations = |name| {
+            self.cancellations
+                .iter()
+                .filter_map(move |it| it.for_field(name))
+        };
+        (self.cancelled, self.entries) = self.entries.iter().partition(|entry| {
+            // The time protects later writes from a version that names dots of the future.
+            let covers =
+                |it: &Observation| it.covers(entry.cell.dot) && entry.cell.rank.time() <= it.time;
+            observations(entry.name).any(covers)
+        });
+        for stored in &mut self.slots {
+            for observation in observations(stored.name) {
+                stored.is_dirty |= stored.slot.cancel(stored.slot.observed_by(observation));
+            }
+        }
+    }
+
+    /// Returns the field `name`, if it is live at `now_ms`.
+    #[must_use]
+    pub fn get(&self, name: &str, now_ms: u64) -> Option<LiveField<'a>> {
+        let value = self.values(name, now_ms).next();
+        let (mut cell, mut sum) = (value.map(|entry| entry.cell), 0_i128);
+        for stored in self.slots_of(Some(name)) {
+            if let Some(more) = stored.slot.sum(now_ms) {
+                sum = sum.saturating_add(more);
+                cell.get_or_insert(stored.cell);
+            }
+        }
+        Some(LiveField {
+            bytes: value.map(|entry| entry.bytes),
+            sum,
+            cell: cell?,
+        })
+    }
+
+    /// Returns the live values of a field. The first is visible, and the others are conflicts.
+    pub fn values(&self, name: &str, now_ms: u64) -> impl Iterator<Item = &Entry<'a>> {
+        self.entries_of(Some(name))
+            .iter()
+            .filter(move |entry| entry.generation.is_live(now_ms))
+    }
+
+    /// Returns the names of the live fields, sorted.
+    #[must_use]
+    pub fn names(&self, now_ms: u64) -> Vec<&'a str> {
+        let values = self
+            .entries
+            .iter()
+            .filter(|entry| entry.generation.is_live(now_ms));
+        let slots = self
+            .slots
+            .iter()
+            .filter(|stored| stored.slot.sum(now_ms).is_some());
+        let mut names: Vec<_> = values
+            .map(|it| it.name)
+            .chain(slots.map(|it| it.name))
+            .collect();
+        names.sort_unstable();
+        names.dedup();
+        names
+    }
+
+    /// Returns the latest deadline of the live generations; `None` if the key is absent.
+    #[must_use]
+    pub fn deadline(&self, now_ms: u64) -> Option<Deadline> {
+        let latest = self.generations().max()?;
+        latest.is_live(now_ms).then_some(latest.deadline)
+    }
+
+    /// Returns the time of the latest live value or increment.
+    #[must_use]
+    pub fn updated(&self, now_ms: u64) -> Timestamp {
+        let values = self
+            .entries
+            .iter()
+            .map(|entry| (entry.generation, entry.cell.rank.time()));
+        let writes = values.chain(self.runs().map(|run| (run.generation, run.time)));
+        let live = writes.filter(|(generation, _)| generation.is_live(now_ms));
+        live.map(|(_, time)| time).max().unwrap_or_default()
+    }
+
+    /// Returns true if there is a value or an increment to cancel, even one that has expired.
+    #[must_use]
+    pub fn has_data(&self) -> bool {
+        self.generations().next().is_some()
+    }
+
+    /// Returns true if the field `key` has values, and its first cell expires last. The other cells
+    /// are then only conflicts.
+    #[must_use]
+    pub fn can_trim(&self, key: &FieldKey) -> bool {
+        let entries = self.entries_of(Some(field_name(key)));
+        entries.first().is_some_and(|first| {
+            self.entity
+                .field(key)
+                .is_some_and(|field| core::ptr::eq(field.winner(), first.cell))
+                && entries
+                    .iter()
+                    .all(|it| it.generation.deadline <= first.generation.deadline)
+        })
+    }
+
+    /// Returns the generation of each value and each run of increments.
+    pub(crate) fn generations(&self) -> impl Iterator<Item = Generation> {
+        let of_values = self.entries.iter().map(|entry| entry.generation);
+        let of_runs = self.runs().map(|run| run.generation);
+        let omitted = self.omitted.iter().map(|(generation, _)| *generation);
+        of_values.chain(of_runs).chain(omitted)
+    }
+
+    /// Returns the end of each slot that has increments.
+    pub(crate) fn counts(&self) -> impl Iterator<Item = (Origin, Count)> {
+        self.slots
+            .iter()
+            .filter_map(|it| Some((it.slot.owner, it.slot.runs.last()?.end)))
+    }
+
+    pub(crate) fn runs(&self) -> impl Iterator<Item = &Run> {
+        self.slots.iter().flat_map(|stored| &stored.slot.runs)
+    }
+
+    /// Returns the values of one field, or of all.
+    pub(crate) fn entries_of(&self, name: Option<&str>) -> &[Entry<'a>] {
+        with_name(&self.entries, name, |entry| entry.name)
+    }
+
+    /// Returns the slots of one field, or of all.
+    pub(crate) fn slots_of(&self, name: Option<&str>) -> &[StoredSlot<'a>] {
+        with_name(&self.slots, name, |stored| stored.name)
+    }
+}
+
+fn with_name<'s, T>(sorted: &'s [T], name: Option<&str>, name_of: impl Fn(&T) -> &str) -> &'s [T] {
+    let Some(name) = name else {
+        return sorted;
+    };
+    let rest = &sorted[sorted.partition_point(|item| name_of(item) < name)..];
+    &rest[..rest.partition_point(|item| name_of(item) == name)]
+}

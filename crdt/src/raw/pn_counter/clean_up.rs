@@ -1,0 +1,64 @@
+//! Removes what a deleted or expired counter leaves behind.
+
+use std::collections::BTreeMap;
+
+use super::{PnCounter, upgrade, view::corrections_key};
+use crate::raw::{Dot, FieldCell, FieldKey, Origin, Timestamp, Value, VersionVector};
+
+impl PnCounter<'_> {
+    /// Like [`OrMap::clean_up_times`](crate::raw::OrMap::clean_up_times), without external counts.
+    #[must_use]
+    pub fn clean_up_times(&self) -> BTreeMap<u64, usize> {
+        let mut times = self.map.clean_up_times();
+        if self.map.entity.is_legacy_counter() || self.has_unused_corrections() {
+            times.entry(0).or_default();
+        }
+        times
+    }
+
+    /// Returns the external counts that were deleted or have expired: their fields, and the times of
+    /// that. Those of a counter that was reset stay until it is deleted, because their writers go on.
+    pub fn deleted_tallies(&self) -> impl Iterator<Item = (&FieldKey, u64)> {
+        let may_be_reset = !self.map.entries.is_empty() || upgrade::has_legacy_data(&self.map);
+        let slots = self.map.slots.iter().filter(move |it| {
+            it.slot.owner == Origin::EXTERNAL && it.slot.runs.is_empty() && !may_be_reset
+        });
+        slots.map(|it| (&*it.key, it.cell.rank.time().unix_ms()))
+    }
+
+    /// Like [`OrMap::clean_up`](crate::raw::OrMap::clean_up), before the time of this view. It also forgets
+    /// the external counts that were deleted before `forgotten_ms`.
+    #[must_use]
+    pub fn clean_up(
+        &self,
+        stable: &VersionVector,
+        forgotten_ms: u64,
+        dot: Dot,
+        time: Timestamp,
+    ) -> Vec<FieldCell> {
+        let mut write = self.map.write(dot, time, self.now_ms);
+        if self.map.entity.is_legacy_counter() {
+            return upgrade::convert(&self.map, stable, self.now_ms, dot, time);
+        }
+        for (key, _) in self
+            .deleted_tallies()
+            .filter(|(_, at_ms)| *at_ms < forgotten_ms)
+        {
+            write.replace(key.clone(), Value::Tombstone);
+        }
+        if self.has_unused_corrections() {
+            write.replace(corrections_key(), Value::Tombstone);
+        }
+        let mut cells = write.finish();
+        cells.retain(|it| it.cell.seen.iter().all(|dot| stable.covers(dot)));
+        cells.extend(self.map.clean_up(stable, self.now_ms, dot, time));
+        cells
+    }
+
+    fn has_unused_corrections(&self) -> bool {
+        self.corrections().is_some_and(|corrections| {
+            let mut all = corrections.settled.iter().chain(&corrections.pending);
+            all.all(|correction| self.generation(correction).is_none())
+        })
+    }
+}

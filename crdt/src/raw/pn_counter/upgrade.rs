@@ -1,0 +1,90 @@
+//! Converts a counter of version 0.2.0 into slots.
+//!
+//! Nodes can have different cells of it when they are upgraded. So the old cells are read as slots
+//! until every member has them. Then a clean-up writes these slots, and deletes the old cells.
+
+use std::{borrow::Cow, collections::BTreeMap};
+
+use crate::raw::{
+    Dot, FieldCell, FieldKey, LwwMap, OrMap, Origin, Timestamp, VersionVector,
+    or_map::{Count, Generation, Slot, StoredSlot, slot_key},
+};
+
+/// Merges the old cells of the entity into the slots of `map`.
+pub(super) fn add_legacy_slots(map: &mut OrMap<'_>) {
+    let (entity, generation) = (map.entity, map.lifetimes.resolve(Generation::LEGACY));
+    let slots = map.slots.drain(..).map(|it| ((it.name, it.slot.owner), it));
+    let mut slots: BTreeMap<_, _> = slots.collect();
+    let mut merge = |name, owner, cell, total, is_baseline| {
+        let mut slot = Slot::new(owner);
+        slot.push(Count::absolute(total), generation, Timestamp::ZERO);
+        if is_baseline {
+            slot.cancel(slot.end());
+        }
+        let stored = slots.entry((name, owner)).or_insert_with(|| StoredSlot {
+            name,
+            key: Cow::Owned(slot_key(name, owner)),
+            cell,
+            slot: Slot::new(owner),
+            is_dirty: false,
+        });
+        stored.slot.merge(&slot);
+    };
+    let (removed, mut visible) = (entity.removed(), None);
+    for (key, cell) in entity.legacy_cells() {
+        let count = i128::from(cell.rank.get());
+        let (name, owner, total) = match key {
+            FieldKey::Increments(it) | FieldKey::IncrementsBaseline(it) => {
+                ("", (*it).into(), count)
+            }
+            FieldKey::Decrements(it) | FieldKey::DecrementsBaseline(it) => {
+                ("-", (*it).into(), -count)
+            }
+            FieldKey::Tally(it) | FieldKey::TallyBaseline(it) => (&**it, Origin::EXTERNAL, count),
+            FieldKey::Register(_)
+            | FieldKey::Attribute(_)
+            | FieldKey::Removal(_)
+            | FieldKey::Request(..)
+            | FieldKey::ForgottenRequests
+            | FieldKey::Clearing(_) => continue,
+        };
+        let is_baseline =
+            !crate::raw::entity::is_content(key) || entity.is_hidden(key, cell, &removed);
+        visible = visible.or((!is_baseline).then_some(cell));
+        merge(name, owner, cell, total, is_baseline);
+    }
+    if let Some(cell) = visible {
+        // This slot also keeps a counter in existence that was reset.
+        merge("", Origin::LEGACY, cell, -entity.counted_again(), false);
+    }
+    map.slots = slots.into_values().collect();
+}
+
+/// Returns true if the counter was neither reset nor deleted since version 0.2.0.
+pub(super) fn has_legacy_data(map: &OrMap<'_>) -> bool {
+    let mut slots = map.slots.iter().map(|stored| &stored.slot);
+    slots.any(|slot| slot.owner == Origin::LEGACY && !slot.runs.is_empty())
+}
+
+/// Returns the cells that replace the old ones. Returns none until these are `stable`, and the
+/// offline edits among them can no longer be repeated.
+pub(super) fn convert(
+    map: &OrMap<'_>,
+    stable: &VersionVector,
+    now_ms: u64,
+    dot: Dot,
+    time: Timestamp,
+) -> Vec<FieldCell> {
+    let old = map.entity.legacy_cells().map(|(_, cell)| cell.dot);
+    let old: VersionVector = old.map(|dot| (dot.replica, dot.seq)).collect();
+    if !stable.includes(&old) || map.entity.has_repeatable_requests(now_ms) {
+        return Vec::new();
+    }
+    let mut write = map.write(dot, time, now_ms);
+    for stored in &map.slots {
+        write.replace_slot(&stored.key, stored.slot.clone());
+    }
+    let mut cells = write.finish();
+    cells.push(LwwMap::new(map.entity).clearing(&old, dot));
+    cells
+}

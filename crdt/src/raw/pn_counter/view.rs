@@ -1,0 +1,130 @@
+//! Reads a counter.
+
+use super::upgrade::add_legacy_slots;
+use crate::raw::{
+    Deadline, Entity, Field, FieldKey, OrMap, Origin,
+    or_map::{Content, Correction, Corrections, Generation, Slot, content},
+};
+
+/// An external count, as a counter holds it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct TallyCount<'a> {
+    /// The writer's name.
+    pub writer: &'a str,
+    /// The greatest absolute count that the writer has sent.
+    pub count: u64,
+    /// The part of the count that was not reset, and has not expired.
+    pub counted: u64,
+}
+
+/// A view of an entity as a counter, at one time.
+///
+/// ```
+/// use grapevine_crdt::raw::{Dot, Entity, PnCounter, ReplicaId, Seq, Timestamp};
+///
+/// let dot = |replica, seq| Dot::new(ReplicaId::from_bytes([replica; 16]), Seq::new(seq));
+/// let (at, mut here) = (Timestamp::from_unix_ms, Entity::default());
+/// here.merge_under(None, PnCounter::new(&here, 1).add(5, None, dot(1, 1), at(1))?);
+/// // One replica resets the counter while the other counts down.
+/// let mut there = here.clone();
+/// here.merge_under(None, PnCounter::new(&here, 2).reset(dot(1, 2), at(2)));
+/// there.merge_under(None, PnCounter::new(&there, 2).add(-2, None, dot(2, 1), at(2))?);
+/// here.merge(&there);
+/// assert_eq!(PnCounter::new(&here, 3).value(), -2);
+/// # Ok::<(), grapevine_crdt::raw::CounterError>(())
+/// ```
+#[derive(Clone, Debug)]
+pub struct PnCounter<'a> {
+    pub(super) map: OrMap<'a>,
+    pub(super) now_ms: u64,
+}
+
+impl<'a> PnCounter<'a> {
+    /// Creates the counter that `entity` shows at `now_ms` (milliseconds since 1970).
+    #[must_use]
+    pub fn new(entity: &'a Entity, now_ms: u64) -> Self {
+        let mut map = OrMap::new(entity);
+        if entity.is_legacy_counter() {
+            add_legacy_slots(&mut map);
+        }
+        Self { map, now_ms }
+    }
+
+    /// Returns the sum of the live counts; 0 if there are none.
+    #[must_use]
+    pub fn value(&self) -> i128 {
+        let slots = self.map.slots.iter();
+        let sums = slots.filter_map(|stored| stored.slot.sum(self.now_ms));
+        let corrections = self.corrections().into_iter();
+        corrections
+            .flat_map(|it| it.settled.iter().chain(&it.pending))
+            .filter(|it| {
+                self.generation(it)
+                    .is_some_and(|it| it.is_live(self.now_ms))
+            })
+            .map(|correction| correction.total)
+            .fold(sums.fold(0, i128::saturating_add), i128::saturating_sub)
+    }
+
+    /// Returns false if the counter was never changed, was deleted, or has expired.
+    #[must_use]
+    pub fn exists(&self) -> bool {
+        self.map.deadline(self.now_ms).is_some()
+    }
+
+    /// Returns when the counter expires, if it exists and has a lifetime.
+    #[must_use]
+    pub fn expires_ms(&self) -> Option<u64> {
+        self.map.deadline(self.now_ms).and_then(Deadline::unix_ms)
+    }
+
+    /// Returns the external counts, sorted by the names of their writers.
+    pub fn tallies(&self) -> impl Iterator<Item = TallyCount<'a>> {
+        self.external_slots().map(|(writer, slot)| TallyCount {
+            writer,
+            count: slot.end().last.get(),
+            counted: slot
+                .sum(self.now_ms)
+                .and_then(|sum| sum.try_into().ok())
+                .unwrap_or(0),
+        })
+    }
+
+    /// Returns the external count of `writer`, if it has sent one.
+    #[must_use]
+    pub fn tally(&self, writer: &str) -> Option<TallyCount<'a>> {
+        self.tallies().find(|tally| tally.writer == writer)
+    }
+
+    pub(super) fn external_slots(&self) -> impl Iterator<Item = (&'a str, &Slot)> {
+        let slots = self.map.slots.iter().map(|it| (it.name, &it.slot));
+        slots.filter(|(_, slot)| slot.owner == Origin::EXTERNAL)
+    }
+
+    /// Returns the corrections that apply. Of concurrent ones, these are the most settled.
+    pub(super) fn corrections(&self) -> Option<&'a Corrections> {
+        let field = self.map.entity.field(&corrections_key());
+        let all = field.into_iter().flat_map(Field::cells);
+        let all = all.filter_map(|cell| match content(cell)? {
+            Content::Corrections(it) => Some((it.settled_until, cell.rank, &**it)),
+            Content::Value(..)
+            | Content::Slot(_)
+            | Content::Lifetimes(_)
+            | Content::Cancellation(_) => None,
+        });
+        all.max().map(|(.., corrections)| corrections)
+    }
+
+    /// Returns the generation of the corrected counts; `None` if one is cancelled, or has not arrived.
+    pub(super) fn generation(&self, correction: &Correction) -> Option<Generation> {
+        let slots = self.map.slots_of(Some(""));
+        let index = slots.binary_search_by_key(&correction.owner, |it| it.slot.owner);
+        let slot = &slots[index.ok()?].slot;
+        slot.generation_of(correction.last)
+            .and(slot.generation_of(correction.first))
+    }
+}
+
+pub(super) fn corrections_key() -> FieldKey {
+    FieldKey::Attribute("corrections".to_owned())
+}

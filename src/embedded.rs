@@ -1,0 +1,269 @@
+//! A node inside a program.
+//!
+//! All such nodes run on one runtime of their own. So the program can use any executor, and a drop
+//! can wait until the node has stopped.
+
+use std::{
+    error::Error,
+    fmt,
+    net::SocketAddr,
+    ops::Deref,
+    sync::{
+        Arc, LazyLock, Mutex,
+        atomic::{AtomicU64, Ordering},
+        mpsc,
+    },
+    time::Duration,
+};
+
+use grapevine_client::Client;
+use grapevine_config::NodeConfig;
+use grapevine_node::{NodeCore, NodeError, runtime_builder};
+use grapevine_service::Service;
+use tempfile::TempDir;
+use tokio::{
+    runtime::Runtime,
+    sync::{oneshot, watch},
+    task::JoinHandle,
+    time::{Instant, sleep},
+};
+use tokio_util::{sync::CancellationToken, task::AbortOnDropHandle};
+
+/// The time that another node has to confirm, and that a new node has to connect.
+const RESPONSE_TIME: Duration = Duration::from_secs(2);
+/// The longest time for which a shutdown sends writes.
+const HANDOVER_TIME: Duration = Duration::from_secs(10);
+/// The pause between two checks while a caller waits for its writes to arrive.
+const CHECK_PERIOD: Duration = Duration::from_millis(50);
+
+static RUNTIME: LazyLock<std::io::Result<Runtime>> =
+    LazyLock::new(|| runtime_builder().thread_name("grapevine").build());
+
+/// A member of a cluster inside your program. It dereferences to a [`Client`] with all rights.
+///
+/// A dropped node stops. The drop blocks until its directory and its port are free, and does not
+/// wait for other nodes: see [`Self::shutdown`].
+pub struct Node {
+    parts: Parts,
+    task: NodeTask,
+    /// The last commit with data of users that another node is known to have, plus 1.
+    synced_commit: Arc<AtomicU64>,
+}
+
+/// What the program needs of a running node.
+struct Parts {
+    client: Client,
+    service: Arc<Service>,
+    seeds: watch::Sender<Vec<String>>,
+    peer_addr: SocketAddr,
+    http_addr: Option<SocketAddr>,
+}
+
+/// The task that owns the node. A drop stops it, and waits for its end.
+struct NodeTask {
+    runtime: &'static Runtime,
+    stop: CancellationToken,
+    handle: JoinHandle<()>,
+    /// The channel closes when the task ends.
+    ended: Mutex<mpsc::Receiver<()>>,
+}
+
+/// A node cannot start, or a setting is wrong. The message says what to do.
+#[derive(Debug, thiserror::Error)]
+#[error(transparent)]
+pub struct SetupError(Box<dyn Error + Send + Sync>);
+
+impl SetupError {
+    pub(crate) fn new(error: impl Into<Box<dyn Error + Send + Sync>>) -> Self {
+        Self(error.into())
+    }
+}
+
+impl Node {
+    pub(crate) async fn start(
+        config: NodeConfig,
+        serves_http: bool,
+        directory: Option<TempDir>,
+    ) -> Result<Self, SetupError> {
+        let runtime = RUNTIME.as_ref().map_err(SetupError::new)?;
+        let ((started, parts), (running, ended)) = (oneshot::channel(), mpsc::channel());
+        let stop = CancellationToken::new();
+        let run = run(config, serves_http, started, stop.clone());
+        let handle = runtime.spawn(async {
+            Box::pin(run).await;
+            drop((directory, running));
+        });
+        let task = NodeTask {
+            runtime,
+            stop,
+            handle,
+            ended: Mutex::new(ended),
+        };
+        let parts = parts
+            .await
+            .map_err(SetupError::new)?
+            .map_err(SetupError::new)?;
+        Ok(Self {
+            parts,
+            task,
+            synced_commit: Arc::default(),
+        })
+    }
+
+    /// Returns a client for other tasks. Its calls fail once the node has stopped.
+    #[must_use]
+    pub fn client(&self) -> Client {
+        self.parts.client.clone()
+    }
+
+    /// Returns the address that other nodes can take as their seed.
+    #[must_use]
+    pub const fn peer_addr(&self) -> SocketAddr {
+        self.parts.peer_addr
+    }
+
+    /// Returns the address of the HTTP API, if the node serves it.
+    #[must_use]
+    pub const fn http_addr(&self) -> Option<SocketAddr> {
+        self.parts.http_addr
+    }
+
+    /// Connects to one more node, in the background. The data of both clusters merges.
+    ///
+    /// # Errors
+    /// If the address is not `host:port`, or if there are too many seeds.
+    pub fn add_seed(&self, address: impl fmt::Display) -> Result<(), SetupError> {
+        let (address, mut result) = (address.to_string(), Ok(()));
+        self.parts.seeds.send_modify(|seeds| {
+            let mut config = NodeConfig {
+                name: "any".into(),
+                data: "any".into(),
+                seeds: seeds.clone(),
+                ..NodeConfig::default()
+            };
+            config
+                .seeds
+                .extend((!seeds.contains(&address)).then_some(address));
+            result = config.validate().map(|()| *seeds = config.seeds);
+        });
+        result.map_err(SetupError::new)
+    }
+
+    /// Returns true if another node is known to have all writes of this one. It asks the connected
+    /// nodes, for at most two seconds.
+    ///
+    /// Cancel safe.
+    pub async fn is_synced(&self) -> bool {
+        self.wait_until_synced(Duration::ZERO).await
+    }
+
+    /// Waits until [`Self::is_synced`] holds for the writes so far. Returns false after `timeout`.
+    ///
+    /// Cancel safe.
+    pub async fn wait_until_synced(&self, timeout: Duration) -> bool {
+        let (service, synced) = (
+            Arc::clone(&self.parts.service),
+            Arc::clone(&self.synced_commit),
+        );
+        self.on_runtime(async move {
+            let (began, commit) = (Instant::now(), service.store().snapshot().changed());
+            // With a layout, a write through this node need not change its own store.
+            while synced.load(Ordering::Relaxed) <= commit || service.is_sharded() {
+                let within = timeout
+                    .saturating_sub(began.elapsed())
+                    .clamp(RESPONSE_TIME, HANDOVER_TIME);
+                if service.is_replicated(within).await {
+                    synced.fetch_max(commit + 1, Ordering::Relaxed);
+                    break;
+                }
+                if began.elapsed() >= timeout {
+                    return false;
+                }
+                sleep(CHECK_PERIOD).await;
+            }
+            true
+        })
+        .await
+    }
+
+    /// Sends the last writes to another node, for at most ten seconds, and stops. Returns true if they
+    /// have arrived. Otherwise they are on the disk, and go out after the next start.
+    ///
+    /// If cancelled, the node stops at once.
+    pub async fn shutdown(mut self) -> bool {
+        let status = self.cluster().status().await;
+        let members = status.map(|status| status.members).unwrap_or_default();
+        let timeout = if members.iter().filter(|member| member.alive).count() > 1 {
+            HANDOVER_TIME
+        } else if members.len() > 1 || !self.parts.seeds.borrow().is_empty() {
+            RESPONSE_TIME
+        } else {
+            Duration::ZERO
+        };
+        let is_synced = self.wait_until_synced(timeout).await;
+        self.task.stop.cancel();
+        let _panicked = (&mut self.task.handle).await;
+        is_synced
+    }
+
+    async fn on_runtime(&self, check: impl Future<Output = bool> + Send + 'static) -> bool {
+        AbortOnDropHandle::new(self.task.runtime.spawn(check))
+            .await
+            .unwrap_or(false)
+    }
+}
+
+/// Runs a node until `stop` is cancelled.
+async fn run(
+    config: NodeConfig,
+    serves_http: bool,
+    started: oneshot::Sender<Result<Parts, NodeError>>,
+    stop: CancellationToken,
+) {
+    let parts = |core: &NodeCore, http_addr| Parts {
+        client: core.handle(),
+        service: Arc::clone(core.service()),
+        seeds: core.seeds(),
+        peer_addr: core.peer_addr(),
+        http_addr,
+    };
+    let running = if serves_http {
+        let node = grapevine_node::Node::start(config).await;
+        node.map(|node| (parts(&node, Some(node.http_addr())), node.shutdown()))
+    } else {
+        let core = NodeCore::start_without_servers(config).await;
+        core.map(|core| (parts(&core, None), Box::pin(core.shutdown()) as _))
+    };
+    match running {
+        Ok((parts, shutdown)) => {
+            drop(started.send(Ok(parts)));
+            stop.cancelled().await;
+            shutdown.await;
+        }
+        Err(error) => drop(started.send(Err(error))),
+    }
+}
+
+impl Drop for NodeTask {
+    fn drop(&mut self) {
+        self.stop.cancel();
+        let _closed = self.ended.get_mut().map(|ended| ended.recv());
+    }
+}
+
+impl Deref for Node {
+    type Target = Client;
+
+    fn deref(&self) -> &Client {
+        &self.parts.client
+    }
+}
+
+impl fmt::Debug for Node {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        formatter
+            .debug_tuple("Node")
+            .field(&self.peer_addr())
+            .finish()
+    }
+}
