@@ -53,6 +53,7 @@ jobs:
           - deny
           - features
           - fuzz
+          - instructions
           - laptop
           - libraries
           - nemesis

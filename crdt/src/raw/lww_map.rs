@@ -46,10 +46,8 @@ impl<'a> LwwMap<'a> {
     /// removed.
     #[must_use]
     pub fn get(self, name: &str) -> Option<&'a [u8]> {
-        if !self.entity.is_visible() {
-            return None;
-        }
-        self.field(name).and_then(|field| field.winner().bytes())
+        let bytes = self.field(name)?.winner().bytes()?;
+        self.entity.is_visible().then_some(bytes)
     }
 
     /// Returns the values of `name` that lost a merge and that the winner's writer had not seen,

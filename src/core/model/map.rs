@@ -171,7 +171,7 @@ impl<'a> Map<'a> {
     /// expired.
     #[must_use]
     pub fn read(entity: &'a Entity, now_ms: u64) -> Option<Self> {
-        let state = LazyOrMap::new(entity, now_ms);
+        let state = (!entity.is_empty()).then(|| LazyOrMap::new(entity, now_ms))?;
         let expires_ms = state.deadline()?.unix_ms();
         Some(Self {
             state: Box::new(state),

@@ -77,7 +77,11 @@ impl PartitionSet {
     /// Returns the partitions in ascending order.
     #[must_use]
     pub fn iter(self) -> impl DoubleEndedIterator<Item = PartitionId> {
-        PartitionId::all().filter(move |partition| self.contains(*partition))
+        let candidates = (!self.is_empty())
+            .then(PartitionId::all)
+            .into_iter()
+            .flatten();
+        candidates.filter(move |partition| self.contains(*partition))
     }
 }
 

@@ -90,6 +90,10 @@ pub(crate) struct Lifetimes {
 }
 
 impl Lifetimes {
+    pub(crate) fn is_empty(&self) -> bool {
+        self.changes.is_empty() && self.context.is_empty() && self.summaries.is_empty()
+    }
+
     pub(super) fn merge(&mut self, other: &Self) {
         self.changes.retain(|change @ (_, dot, _)| {
             other.changes.contains(change) || !other.context.covers(*dot)

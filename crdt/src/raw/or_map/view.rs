@@ -134,7 +134,7 @@ impl<'a> OrMap<'a> {
         if !map.cancellations.is_empty() {
             map.apply_cancellations();
         }
-        if map.lifetimes != Lifetimes::default() {
+        if !map.lifetimes.is_empty() {
             for entry in &mut map.entries {
                 entry.generation = map.lifetimes.resolve(entry.generation);
             }

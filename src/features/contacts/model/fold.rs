@@ -26,7 +26,12 @@ pub(crate) const TABLES: [(u8, u8, u8); 2] = [
 /// Folds a text. The result has no control characters, and single spaces between words.
 pub(super) fn fold(text: &str) -> String {
     let mut folded = String::with_capacity(text.len());
-    let letters = text.nfkd().filter(|c| !is_dropped(*c));
+    let decomposed: Option<String> = (!text.is_ascii()).then(|| text.nfkd().collect());
+    let letters = decomposed
+        .as_deref()
+        .unwrap_or(text)
+        .chars()
+        .filter(|c| !is_dropped(*c));
     for c in letters
         .flat_map(char::to_lowercase)
         .filter(|c| !is_dropped(*c))
@@ -113,6 +118,9 @@ pub(super) fn cut(text: &str, max: usize) -> &str {
 /// Whether folding removes the character: accents, and invisible characters that only change how
 /// others are shown.
 fn is_dropped(c: char) -> bool {
+    if c.is_ascii() {
+        return false;
+    }
     let class = canonical_combining_class(c);
     let shows = matches!(c, '\u{ad}' | '\u{200b}'..='\u{200f}' | '\u{2060}' | '\u{fe00}'..='\u{fe0f}' | '\u{feff}');
     shows || (class != 0 && !RETAINED_MARKS.contains(&class))
