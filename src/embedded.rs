@@ -154,13 +154,18 @@ impl Node {
     ///
     /// Cancel safe.
     pub async fn is_synced(&self) -> bool {
-        self.wait_until_synced(Duration::ZERO).await
+        self.check_synced(Duration::ZERO, RESPONSE_TIME).await
     }
 
     /// Waits until [`Self::is_synced`] holds for the writes so far. Returns false after `timeout`.
     ///
     /// Cancel safe.
     pub async fn wait_until_synced(&self, timeout: Duration) -> bool {
+        self.check_synced(timeout, CHECK_PERIOD).await
+    }
+
+    /// Asks the other nodes until `timeout`. They have at least `response_time` to confirm.
+    async fn check_synced(&self, timeout: Duration, response_time: Duration) -> bool {
         let (service, synced) = (
             Arc::clone(&self.parts.service),
             Arc::clone(&self.synced_commit),
@@ -171,7 +176,7 @@ impl Node {
             while synced.load(Ordering::Relaxed) <= commit || service.is_sharded() {
                 let within = timeout
                     .saturating_sub(began.elapsed())
-                    .clamp(RESPONSE_TIME, HANDOVER_TIME);
+                    .clamp(response_time, HANDOVER_TIME);
                 if service.is_replicated(within).await {
                     synced.fetch_max(commit + 1, Ordering::Relaxed);
                     break;
@@ -186,11 +191,13 @@ impl Node {
         .await
     }
 
-    /// Sends the last writes to another node, for at most ten seconds, and stops. Returns true if they
-    /// have arrived. Otherwise they are on the disk, and go out after the next start.
+    /// Refuses further writes, sends the last ones to another node for at most ten seconds, and stops.
+    /// Returns true if they have arrived. Otherwise they go out after the next start.
     ///
     /// If cancelled, the node stops at once.
     pub async fn shutdown(mut self) -> bool {
+        let service = Arc::clone(&self.parts.service);
+        let _no_writes = service.refuse_writes().await;
         let status = self.cluster().status().await;
         let members = status.map(|status| status.members).unwrap_or_default();
         let timeout = if members.iter().filter(|member| member.alive).count() > 1 {

@@ -257,3 +257,23 @@ async fn a_list_of_several_pages_is_read_completely() {
         .collect();
     assert_eq!(keys, expected);
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_refused_retry_does_not_hide_that_the_first_attempt_may_have_happened() {
+    let directory = tempfile::tempdir().expect("a temporary directory can be made");
+    let node = node(directory.path(), "one", &[]).await;
+    node.handle()
+        .tokens()
+        .create_first()
+        .await
+        .expect("a token");
+    let broken = UnresponsiveServer::start(false).await;
+    let client = client(&[broken.url.clone(), url(&node)]);
+    let error = client
+        .counters()
+        .increment("visits", 1)
+        .await
+        .expect_err("it has no token");
+    assert!(error.may_have_happened(), "{error}");
+    node.shutdown().await;
+}

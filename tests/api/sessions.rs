@@ -155,7 +155,7 @@ async fn a_malformed_session_token_is_refused_on_every_path() {
 #[tokio::test]
 async fn a_session_token_grows_with_every_write_and_keeps_the_earlier_ones() {
     let server = TestServer::start().await;
-    let elsewhere = token_of_unknown_writes(2, 3);
+    let mut elsewhere = token_of_unknown_writes(2, 3);
     let put = server
         .request("PUT", "/v1/kv/a")
         .header(HEADER, elsewhere.to_text());
@@ -166,6 +166,10 @@ async fn a_session_token_grows_with_every_write_and_keeps_the_earlier_ones() {
     assert_eq!(joined.lacking(vector), 6, "the writes of other nodes");
     let mut own = joined;
     own.forget(vector);
+    // With a layout, a token also has the time of its last write.
+    if let Some(time) = own.time() {
+        elsewhere.observe(time);
+    }
     assert_eq!(own, elsewhere);
 }
 

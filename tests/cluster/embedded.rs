@@ -168,3 +168,22 @@ async fn a_node_is_synced_only_when_another_has_its_writes() -> Result<()> {
     assert!(office.is_synced().await);
     Ok(())
 }
+
+#[tokio::test]
+async fn a_shutdown_hands_over_the_writes_of_other_tasks_too() -> Result<()> {
+    let site = Site::new();
+    let (office, kiosk) = (
+        builder(&site, "office").start().await?,
+        builder(&site, "kiosk").start().await?,
+    );
+    connect(&kiosk, &office).await?;
+    let (client, mut counted) = (kiosk.client(), 0);
+    let count = async {
+        while let Ok(counter) = client.counters().increment("visits", 1).await {
+            counted = counter.value;
+        }
+    };
+    assert!(tokio::join!(count, kiosk.shutdown()).1);
+    assert_eq!(visits(&office).await?, counted);
+    Ok(())
+}

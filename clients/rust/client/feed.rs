@@ -44,7 +44,7 @@ struct Event {
 
 /// A [`Stream`] of events. If a node fails, or if you read slowly, the feed continues from its
 /// position. It misses no event, but it may return one twice. Of several changes of a key that it has
-/// missed, it returns the last.
+/// missed, it returns the last. It leaves a frozen node when a heartbeat is missing, within 17 s.
 ///
 /// After an error, you can go on reading. [`ProblemKind::Gone`] says that the position has become too
 /// old: the feed then continues with new events, so read the data again. Only the feed of a node
@@ -99,19 +99,35 @@ impl<T> Feed<T> {
         self.position.as_deref()
     }
 
-    /// Converts each event.
+    /// Converts each event. If that fails, the position stays, and the next call tries again.
     pub(super) fn convert<U, F>(self, convert: impl Fn(T) -> F + Send + 'static) -> Feed<U>
     where
-        T: 'static,
+        T: Clone + Send + 'static,
         F: Future<Output = Result<U, ClientError>> + Send + 'static,
     {
-        let events = self.events.then(move |(event, position)| {
-            let conversion = event.map(&convert);
-            async { (async { conversion?.await }.await, position) }
+        let position = self.position.clone();
+        let events = stream::unfold((self, convert, None), |(mut feed, convert, failed)| async {
+            let before = feed.position.clone();
+            let (event, before) = match failed {
+                Some(failed) => failed,
+                None => match feed.next().await? {
+                    Ok(event) => (event, before),
+                    Err(error) => {
+                        return Some(((Err(error), feed.position.clone()), (feed, convert, None)));
+                    }
+                },
+            };
+            let conversion = convert(event.clone());
+            let (item, failed) = match conversion.await {
+                Ok(converted) => ((Ok(converted), feed.position.clone()), None),
+                Err(ClientError::Stopped) => return None,
+                Err(error) => ((Err(error), before.clone()), Some((event, before))),
+            };
+            Some((item, (feed, convert, failed)))
         });
         Feed {
-            events: events.boxed(),
-            position: self.position,
+            events: events.fuse().boxed(),
+            position,
         }
     }
 }

@@ -118,7 +118,7 @@ impl<'a> RetryState<'a> {
                 self.unreached.push((node, why));
                 return Ok(());
             }
-            Failure::Fatal(error) => return Err(error),
+            Failure::Fatal(error) => (error, false, false),
             Failure::NoResponse(why) => (ClientError::NoResponse { node, why, write }, write, true),
             Failure::Refused(problem) => {
                 let after = problem.retry_after.unwrap_or_default();
@@ -129,17 +129,16 @@ impl<'a> RetryState<'a> {
             }
         };
         self.may_be_done |= may_be_done;
+        // Keep the error that says that the write may have happened.
+        let uncertain = self
+            .last
+            .take()
+            .filter(|last| write && last.may_have_happened() && !error.may_have_happened());
+        let error = uncertain.unwrap_or(error);
         if !is_retryable || (may_be_done && !self.call.idempotent) {
             return Err(error);
         }
-        // Keep the error that says that the write may have happened.
-        let outweighed = self
-            .last
-            .as_ref()
-            .is_some_and(|last| last.may_have_happened() && !error.may_have_happened());
-        if !outweighed {
-            self.last = Some(error);
-        }
+        self.last = Some(error);
         Ok(())
     }
 

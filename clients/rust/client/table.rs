@@ -89,16 +89,15 @@ impl<T: Serialize + DeserializeOwned + 'static> Table<T> {
         let (maps, key, mut attempts) = (self.client.maps(), self.map_key(key), 0);
         while let Some(stored) = maps.get(&key).await? {
             let unchanged = stored.unchanged();
-            let Record::Whole(mut record) = stored.value.into() else {
+            let Record::Whole(mut record) = stored.value.clone().into() else {
                 return Err(ClientError::PartialRecord(key));
             };
             let before = fields_of(&record)?;
             change(&mut record);
+            let changes = difference(before, fields_of(&record)?);
+            check_changes::<T>(stored.value, &changes)?;
             attempts += 1;
-            match maps
-                .put_fields(&key, &difference(before, fields_of(&record)?), &unchanged)
-                .await
-            {
+            match maps.put_fields(&key, &changes, &unchanged).await {
                 Err(error)
                     if error.is(ProblemKind::PreconditionFailed)
                         && attempts < MAX_UPDATE_ATTEMPTS => {}
@@ -189,17 +188,40 @@ impl<T: Serialize + DeserializeOwned + 'static> Table<T> {
     }
 }
 
-/// Returns the fields that are not null. Refuses a record that could not be read again, for example
-/// because JSON has no NaN.
+/// Returns the fields that are not null. Refuses a record that a read would return differently.
 fn fields_of<T: Serialize + DeserializeOwned>(record: &T) -> Result<Fields, ClientError> {
-    let checked = serde_json::to_value(record).and_then(|json| {
-        let mut fields: Fields = serde_json::from_value(json)?;
+    let encode = |record: &T| {
+        let mut fields: Fields = serde_json::from_value(serde_json::to_value(record)?)?;
         fields.retain(|_, value| !value.is_null());
-        T::deserialize(&fields).map(|_| fields)
-    });
-    checked.map_err(|error| {
-        ClientError::Request(format!("the record cannot be stored as a map: {error}"))
-    })
+        serde_json::Result::Ok(fields)
+    };
+    let fields = encode(record).map_err(unstorable)?;
+    let read = T::deserialize(&fields)
+        .and_then(|it| encode(&it))
+        .map_err(unstorable)?;
+    match read.keys().find(|name| !fields.contains_key(*name)) {
+        Some(name) => Err(unstorable(format!(
+            "`{name}` is None or NaN, but has a default"
+        ))),
+        None => Ok(fields),
+    }
+}
+
+/// Refuses `changes` if the stored fields are no record afterwards.
+fn check_changes<T: DeserializeOwned>(
+    mut stored: Fields,
+    changes: &Fields,
+) -> Result<(), ClientError> {
+    stored.extend(changes.clone());
+    stored.retain(|_, value| !value.is_null());
+    if stored.is_empty() {
+        return Err(unstorable("it has no field with a value"));
+    }
+    T::deserialize(&stored).map(drop).map_err(unstorable)
+}
+
+fn unstorable(reason: impl fmt::Display) -> ClientError {
+    ClientError::Request(format!("the record cannot be stored as a map: {reason}"))
 }
 
 /// Returns the changed fields, and a null for each removed one.

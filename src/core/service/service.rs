@@ -17,7 +17,7 @@ use grapevine_secret::Keyring;
 use grapevine_store::Store;
 use grapevine_telemetry::metrics::Exposition;
 use grapevine_util::clock::{SystemClock, WallClock};
-use tokio::sync::{RwLock, RwLockReadGuard};
+use tokio::sync::{RwLock, RwLockReadGuard, RwLockWriteGuard};
 use tokio_util::sync::CancellationToken;
 
 use crate::{
@@ -327,11 +327,15 @@ impl Service {
         match self.writing.try_read() {
             Ok(writing) if !self.cluster.is_leaving() => Ok(writing),
             _ => {
-                let detail =
-                    "this node is leaving its cluster, or has left it; send writes to another node";
+                let detail = "this node stops, is leaving its cluster, or has left it; write to another node";
                 Err(ServiceError::Unavailable(detail.to_owned()))
             }
         }
+    }
+
+    /// Waits for the writes in progress, and refuses new ones until the result is dropped.
+    pub async fn refuse_writes(&self) -> RwLockWriteGuard<'_, ()> {
+        self.writing.write().await
     }
 
     /// Refuses a request that needs to know the other members, until this node has met its cluster.

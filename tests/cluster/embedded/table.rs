@@ -129,3 +129,25 @@ async fn a_slow_reader_loses_no_change_also_across_a_restart() -> Result<()> {
     assert!(seen.iter().eq(&keys));
     Ok(())
 }
+
+#[tokio::test]
+async fn a_write_that_a_read_would_not_return_is_refused() -> Result<()> {
+    #[derive(Default, Serialize, Deserialize)]
+    #[serde(default)]
+    struct Crate {
+        #[serde(alias = "shelf")]
+        place: u8,
+        weight: f64,
+    }
+    let node = Node::temporary().await?;
+    let (crates, raw) = (node.table::<Crate>(""), node.table(""));
+    raw.put("k", &json!({"shelf": 1})).await?;
+    assert!(crates.update("k", |it| it.weight = f64::NAN).await.is_err());
+    assert!(crates.update("k", |it| it.place = 2).await.is_err());
+    assert!(raw.update("k", |it| *it = json!({})).await.is_err());
+    assert_eq!(
+        raw.get("k").await?,
+        Some(Record::Whole(json!({"shelf": 1})))
+    );
+    Ok(())
+}
