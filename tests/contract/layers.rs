@@ -168,7 +168,8 @@ fn no_crate_depends_on_what_it_must_not_know() {
     }
     assert_eq!(
         dependencies("grapevine-crdt", "1"),
-        ["serde".to_owned()].into()
+        // JSON cannot express cells, so the typed CRDTs encode them as bytes.
+        ["bincode".to_owned(), "serde".to_owned()].into()
     );
     assert!(dependencies("grapevine-client", "99").len() <= 100);
 }
