@@ -381,6 +381,14 @@ async fn every_example_in_the_api_description_works() {
     let voters = client.put(format!("{http}/v1/cluster/voters"));
     let voters = voters.json(&json!({"voters": ["here"]})).send().await;
     assert!(voters.expect("the node answers").status().is_success());
+    until("a ready node", async || {
+        client
+            .get(format!("{http}/readyz"))
+            .send()
+            .await?
+            .error_for_status()
+    })
+    .await;
     let lost = lost_member(&client, &here, directory.path()).await;
     let first = operations(&description);
     let first = first.first().expect("there are operations");

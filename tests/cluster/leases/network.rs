@@ -57,7 +57,13 @@ async fn leader_reaches_one_of_a_majority(round_trip_ms: u64) -> Duration {
     sites.cut(&[leader], &[one, two]);
     sites.cut(&[lost], &[leader, bridge, one, two]);
     let time = time_to_renew(&sites.nodes[one], token).await;
-    assert!(sites.nodes[leader].has_metric("grapevine_lease_has_leader 0"));
+    let (leader, bridge) = (&sites.nodes[leader], &sites.nodes[bridge]);
+    assert!(leader.has_metric("grapevine_lease_leading 0"));
+    // If the voter that the old leader reaches wins the election, the old leader follows it.
+    assert!(
+        leader.has_metric("grapevine_lease_has_leader 0")
+            || bridge.has_metric("grapevine_lease_leading 1")
+    );
     time
 }
 
