@@ -40,3 +40,7 @@ mod embedded;
 pub use builder::{NodeBuilder, new_secret};
 pub use embedded::{Node, SetupError};
 pub use grapevine_client::*;
+
+#[cfg(doctest)]
+#[doc = include_str!("../clients/rust/client/example.md")]
+struct ClientExample;

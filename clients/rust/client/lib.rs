@@ -1,17 +1,7 @@
 //! A typed HTTP client for a Grapevine cluster. It can use any of the nodes.
 //!
-//! ```
-//! use grapevine_client::ClientOptions;
-//!
-//! # #[tokio::main] async fn main() -> Result<(), Box<dyn std::error::Error>> {
-//! # let node = grapevine::Node::builder("a").temporary().http("127.0.0.1:0".parse()?).start().await?;
-//! # let address = node.http_addr().ok_or("no address")?.to_string();
-//! let client = ClientOptions::default().node(&address)?.connect()?;
-//! let mut changes = client.watch(Some("counters"), None, None).await?;
-//! assert_eq!(client.counters().increment("visits", 1).await?.value, 1);
-//! assert_eq!(changes.next().await.ok_or("the feed has ended")??.key, "visits");
-//! # Ok(()) }
-//! ```
+// The example needs a node, so the crate `grapevine` runs it.
+#![cfg_attr(not(doctest), doc = include_str!("example.md"))]
 //!
 //! If a node is down, the client asks the next one. It retries only requests that are safe to
 //! repeat: reads, idempotent writes, and POSTs with an idempotency key, which it creates itself.
