@@ -326,6 +326,11 @@ impl Replica {
     fn take(&mut self, write: &Write) {
         self.vector.advance(write.dot.replica, write.dot.seq);
         self.had[write.entity].insert(write.dot);
+        // The conversion of an old counter writes all its slots, so it brings their counts along.
+        let clears = |cell: &FieldCell| matches!(cell.field, FieldKey::Clearing(_));
+        if matches!(write.deed, UserAction::CleanUp) && write.cells.iter().any(clears) {
+            self.had[write.entity].extend(&write.had);
+        }
         for cell in &write.cells {
             if cell.field.is_timed() {
                 self.clock.observe(cell.cell.rank.time());
