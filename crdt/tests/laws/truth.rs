@@ -137,13 +137,29 @@ impl World {
     /// greatest count counts.
     pub(crate) fn count(&self, replica: &Replica) -> i128 {
         let had = &replica.had[COUNTER];
-        let forgotten: BTreeSet<Dot> = had
-            .iter()
-            .map(|dot| &self.writes[dot])
-            .filter(|write| write.is_reset())
-            .flat_map(|write| &write.had)
-            .copied()
-            .collect();
+        let cancelled = |had: &BTreeSet<Dot>| -> BTreeSet<Dot> {
+            let writes = had.iter().map(|dot| &self.writes[dot]);
+            writes
+                .filter(|write| write.is_reset())
+                .flat_map(|write| &write.had)
+                .copied()
+                .collect()
+        };
+        let mut forgotten = cancelled(had);
+        // A count writes its whole slot, so it brings the resets of that slot along.
+        for write in had.iter().map(|dot| &self.writes[dot]) {
+            let shares_slot = |dot: &Dot| match (&write.deed, &self.writes[dot].deed) {
+                (UserAction::Tell(one, _), UserAction::Tell(other, _)) => one == other,
+                (
+                    UserAction::Add(_) | UserAction::Take(_),
+                    UserAction::Add(_) | UserAction::Take(_),
+                ) => dot.replica == write.dot.replica,
+                _ => false,
+            };
+            if write.cells.iter().any(|it| it.field.attribute().is_some()) {
+                forgotten.extend(cancelled(&write.had).into_iter().filter(shares_slot));
+            }
+        }
         let each: i128 = had
             .difference(&forgotten)
             .map(|dot| self.writes[dot].deed.counts_each())
