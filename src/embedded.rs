@@ -50,7 +50,7 @@ pub struct Node {
     synced_commit: Arc<AtomicU64>,
 }
 
-/// What the program needs of a running node.
+/// The handles and addresses of a running node.
 struct Parts {
     client: Client,
     service: Arc<Service>,

@@ -31,7 +31,7 @@ pub struct Convergence {
     pub disagreeing: Vec<String>,
     /// The names of the members that could not be compared, because they are not alive.
     pub uncompared: Vec<String>,
-    /// What is missing, in the words of the node; `None` if the members have converged.
+    /// The reason that the node gives; `None` if the members have converged.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub reason: Option<String>,
 }

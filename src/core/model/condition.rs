@@ -2,7 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
-/// What a node tells its peers about itself. The variants are in the order in which coordinators
+/// The health that a node reports to peers. The variants are in the order in which coordinators
 /// prefer replicas.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub enum Condition {

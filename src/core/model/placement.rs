@@ -37,7 +37,7 @@ pub enum PlacementError {
     TooManyMembers,
 }
 
-/// What a new layout must leave as it is.
+/// The parts of a layout that must not change.
 #[derive(Clone, Debug, Default)]
 pub struct PlacementLimits {
     /// The members that are absent or cannot write. They get a partition only if no other can.

@@ -1,4 +1,4 @@
-//! What the slots of a counter have too much: see [`PnCounter::correct`](crate::raw::PnCounter::correct).
+//! The repeated counts in the slots of a counter: see [`PnCounter::correct`](crate::raw::PnCounter::correct).
 
 use serde::{Deserialize, Serialize};
 
