@@ -29,7 +29,7 @@ const FIRST_AFTER: Duration = Duration::from_millis(500);
 /// How many entities are read from one snapshot.
 const PAGE_ENTITIES: usize = 2_000;
 /// After each page, the census pauses for this many times as long as the page took.
-const REST_FACTOR: u32 = 20;
+const REST_FACTOR: u32 = 50;
 
 /// The result of a round.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]

@@ -14,7 +14,7 @@ use grapevine_cluster::{
     driver::{Driver, MemberListRead},
 };
 use grapevine_crdt::raw::{ReplicaId, VersionVector};
-use grapevine_model::{PartitionId, Root, root_term};
+use grapevine_model::PartitionId;
 use grapevine_secret::Keyring;
 use grapevine_store::{Store, StoreError};
 use grapevine_sync::engine::EvictedStores;
@@ -85,7 +85,7 @@ pub(super) struct Membership {
 /// The time of the last read of the member list, and the root digest at that time.
 struct LastRead {
     at: Instant,
-    root: Root,
+    version: u64,
 }
 
 impl Membership {
@@ -100,7 +100,7 @@ impl Membership {
             if self.is_alone()
                 && last_read
                     .as_ref()
-                    .is_some_and(|it| it.root == self.watched_root())
+                    .is_some_and(|it| it.version == self.watched_version())
             {
                 tokio::select! {
                     () = stopping.cancelled() => return,
@@ -147,13 +147,13 @@ impl Membership {
             self.replica = self.member_list.enter(&self.ourselves).await?;
             tracing::warn!(replica = %self.replica, "this node started a new incarnation");
         }
-        let root = self.watched_root();
+        let version = self.watched_version();
         self.gossip.publish(self.replica).await;
         let peers = self.gossip.peers().await;
         // After a failed attempt to leave, this node must add itself again.
         let is_unlisted = may_write && !self.known.borrow().member_list.contains_key(&self.replica);
         let read_again = last_read.as_ref().is_none_or(|last_read| {
-            (last_read.root != root || self.has_earlier_entry() || is_unlisted)
+            (last_read.version != version || self.has_earlier_entry() || is_unlisted)
                 && last_read.at.elapsed() >= MEMBER_LIST_READ_PERIOD
         });
         let mut known = KnownMembers::clone(&self.known.borrow());
@@ -162,7 +162,7 @@ impl Membership {
         if read_again {
             *last_read = Some(LastRead {
                 at: Instant::now(),
-                root,
+                version,
             });
             // The version vector is read before the entries, so the entries may be newer than it,
             // but never older.
@@ -201,18 +201,14 @@ impl Membership {
         Ok(())
     }
 
-    /// Returns the root digest whose changes make this node read the member list. With a layout, it
-    /// covers only that list, so that the cost of a write does not grow with the number of members.
-    fn watched_root(&self) -> Root {
-        let (snapshot, member_list) = (self.store.snapshot(), PartitionId::member_list());
-        let state = snapshot.state();
-        if state.layout().is_none() {
-            return state.root();
+    /// Returns a number whose changes make this node read the member list. With a layout, it counts
+    /// only changes of that list, so that the cost of a write does not grow with the members.
+    fn watched_version(&self) -> u64 {
+        let snapshot = self.store.snapshot();
+        match snapshot.state().layout() {
+            None => snapshot.group(),
+            Some(_) => snapshot.state().partition(PartitionId::member_list()).steps,
         }
-        Root(root_term(
-            member_list,
-            state.partition(member_list).summary(),
-        ))
     }
 
     /// Returns true if the member list has another incarnation of this store.

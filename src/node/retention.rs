@@ -161,6 +161,10 @@ fn changed_topics(
     };
     for id in snapshot.state().present().iter() {
         let (state, base) = (snapshot.state().partition(id), &since.partition(id).vector);
+        // One look-up saves reading the log of a busy partition that has no topics.
+        if state.steps == since.partition(id).steps || !snapshot.may_have(id, Collection::Topics)? {
+            continue;
+        }
         let add =
             &mut |id: EntityId| topics.extend(read_topic_key(id.key()).map(|(topic, _)| topic));
         visit_changed(snapshot, (id, state), base, Collection::Topics, add)?;

@@ -376,3 +376,28 @@ async fn a_read_can_wait_until_a_counter_reaches_a_value() {
     let listed = expect(server.get("/v1/counters?prefix=vis").await, 200).await;
     assert_eq!(listed["items"].as_array().expect("items").len(), 1);
 }
+
+#[tokio::test]
+async fn concurrent_counts_share_writes_and_each_gets_its_own_value_and_a_session_token() {
+    let server = TestServer::start().await;
+    let counts = (0..200).map(|_| send(server.request("POST", "/v1/counters/hot/increment")));
+    let mut seqs = std::collections::BTreeMap::new();
+    for response in futures_util::future::join_all(counts).await {
+        let token = response.headers()["grapevine-token"]
+            .to_str()
+            .expect("ASCII");
+        let token = grapevine_model::SessionToken::from_text(token).expect("a session token");
+        let (_, vector) = token.writes().next().expect("the token names a write");
+        let value = expect(response, 200).await["value"]
+            .as_u64()
+            .expect("a number");
+        seqs.insert(value, vector.iter().map(|(_, seq)| seq.get()).sum::<u64>());
+    }
+    assert!(seqs.keys().copied().eq(1..=200));
+    assert!(seqs.values().is_sorted() && seqs[&1] < seqs[&2]);
+    assert!(seqs[&200] < 200, "no two counts shared a write");
+    assert_eq!(
+        expect(server.get("/v1/counters/hot").await, 200).await["value"],
+        200
+    );
+}

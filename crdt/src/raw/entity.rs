@@ -107,7 +107,16 @@ impl Entity {
         &self,
         first: FieldKey,
     ) -> impl Iterator<Item = (&FieldKey, &Field)> + use<'_> {
-        self.fields.range(first..)
+        // Most entities have no removals or clearings, which sort last. They need no search.
+        let has_any = self
+            .fields
+            .last_key_value()
+            .is_some_and(|(last, _)| *last >= first);
+        if has_any {
+            self.fields.range(first..)
+        } else {
+            std::collections::btree_map::Range::default()
+        }
     }
 
     /// Returns the attributes whose names begin with `prefix`, sorted by name. The others are not

@@ -40,8 +40,8 @@ impl Entity {
     pub(crate) fn legacy_cells(&self) -> impl Iterator<Item = (&FieldKey, &Cell)> {
         let least = ReplicaId::from_bytes([0; 16]);
         let fields = self
-            .fields
-            .range(FieldKey::Removal(least)..FieldKey::Clearing(least));
+            .fields_from(FieldKey::Removal(least))
+            .take_while(|(key, _)| !matches!(key, FieldKey::Clearing(_)));
         fields.map(|(key, field)| (key, field.winner()))
     }
 

@@ -4,6 +4,8 @@
 //! before it. A failed write changes nothing and does not stop the others. But a write that
 //! does not match the schema refuses the whole request, as any other invalid body does.
 
+use std::collections::BTreeMap;
+
 use axum::http::StatusCode;
 use base64::{Engine as _, engine::general_purpose::STANDARD};
 use grapevine_api::{BatchBody, BatchResults, InvalidField, WriteBody, WriteResult};
@@ -14,8 +16,10 @@ use grapevine_service::{
     Command, CounterCommand, KvCommand, MapCommand, Preconditions, Reply, ServiceError, SetCommand,
     Write,
 };
+use serde::Serialize;
 use serde::de::DeserializeOwned;
 use serde_json::Value;
+use serde_json::value::RawValue;
 
 use super::{
     counters::counter_id,
@@ -97,8 +101,8 @@ pub(super) async fn post(mut request: ApiRequest) -> ApiResult {
         .write_all(&request.caller, request.session, writes.collect());
     let (replies, token) = writes.await?;
     let results = replies.into_iter().map(|it| result(&request.state, it));
-    let results = results.collect::<Result<_, _>>()?;
-    let response = json(StatusCode::OK, &BatchResults { results })?;
+    let results = results.collect::<Result<Vec<_>, _>>()?;
+    let response = json(StatusCode::OK, &BTreeMap::from([("results", results)]))?;
     Ok(with_token(response, &token))
 }
 
@@ -315,27 +319,37 @@ pub fn read<T: DeserializeOwned>(value: Value) -> Result<T, ServiceError> {
     Ok(read.map_err(InvalidField::from)?)
 }
 
+/// A result whose value is JSON already.
+#[derive(Serialize)]
+struct EncodedResult {
+    #[serde(flatten)]
+    result: WriteResult,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    value: Option<Box<RawValue>>,
+}
+
 fn result(
     state: &HttpState,
     reply: Result<Reply, ServiceError>,
-) -> Result<WriteResult, ServiceError> {
-    let reply = match reply {
-        Ok(reply) => reply,
+) -> Result<EncodedResult, ServiceError> {
+    let (status, tag, json, problem) = match reply {
+        Ok(reply) => {
+            let outcome = state.outcome(&reply)?;
+            (outcome.status, outcome.tag, outcome.json, None)
+        }
         Err(error) => {
             let (status, problem) = Problem::from(error).into_parts();
-            return Ok(WriteResult {
-                status: status.as_u16(),
-                etag: None,
-                value: None,
-                problem: Some(problem),
-            });
+            (status, None, None, Some(problem))
         }
     };
-    let outcome = state.outcome(&reply)?;
-    Ok(WriteResult {
-        status: outcome.status.as_u16(),
-        etag: outcome.tag.as_ref().map(ToString::to_string),
-        value: outcome.to_value()?,
-        problem: None,
+    let value = json.as_deref().map(serde_json::from_slice).transpose();
+    Ok(EncodedResult {
+        result: WriteResult {
+            status: status.as_u16(),
+            etag: tag.as_ref().map(ToString::to_string),
+            value: None,
+            problem,
+        },
+        value: value.map_err(ServiceError::internal)?,
     })
 }

@@ -3,8 +3,7 @@
 
 use axum::{
     body::Body,
-    http::{HeaderMap, HeaderValue, header},
-    response::Response,
+    http::{HeaderMap, HeaderValue, StatusCode, header},
 };
 use grapevine_api::{AddBody, KeyEntry, Number, Page};
 use grapevine_crdt::raw::Timestamp;
@@ -32,6 +31,7 @@ use super::{
         query::PrefixQuery,
     },
 };
+use crate::request::body::empty;
 
 /// List the keys
 ///
@@ -83,7 +83,8 @@ pub(super) async fn get(PathOf(key): PathOf<String>, request: ApiRequest) -> Api
     reader.value(&id, |value| {
         let value = value.ok_or_else(|| Problem::not_found("there is no value for this key"))?;
         tagged_response(&preconditions, &value_tag(&value), || {
-            let mut response = Response::new(Body::from(value.bytes.to_vec()));
+            let mut response = empty(StatusCode::OK);
+            *response.body_mut() = Body::from(value.bytes.to_vec());
             let content_type = HeaderValue::try_from(value.content_type)
                 .unwrap_or(HeaderValue::from_static(DEFAULT_CONTENT_TYPE));
             let headers = response.headers_mut();

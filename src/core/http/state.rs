@@ -200,7 +200,7 @@ impl HttpState {
     }
 
     /// Returns the result of a write, whether the core or a feature made `reply`.
-    pub(crate) fn outcome<'a>(&self, reply: &'a Reply) -> Result<WriteOutcome<'a>, ServiceError> {
+    pub(crate) fn outcome(&self, reply: &Reply) -> Result<WriteOutcome, ServiceError> {
         for hooks in &self.write_hooks {
             if let Some(outcome) = (hooks.render)(reply)? {
                 return Ok(outcome);

@@ -1,31 +1,21 @@
 //! Times as users see them: RFC 3339 in UTC with milliseconds.
 
-use grapevine_crdt::raw::Timestamp;
-use time::{
-    OffsetDateTime,
-    format_description::{BorrowedFormatItem, well_known::Rfc3339},
-    macros::format_description,
-};
+use std::time::{Duration, UNIX_EPOCH};
 
-const FORMAT: &[BorrowedFormatItem<'_>] =
-    format_description!("[year]-[month]-[day]T[hour]:[minute]:[second].[subsecond digits:3]Z");
+use grapevine_crdt::raw::Timestamp;
+use time::{OffsetDateTime, format_description::well_known::Rfc3339};
 
 /// The greatest time that a client may give as a number, in milliseconds before or after 1970: the
 /// year 9999.
 const MAX_CLIENT_MS: u64 = 253_402_300_799_999;
-
-/// The text for all times after the year 9999, which RFC 3339 cannot express.
-const LAST: &str = "9999-12-31T23:59:59.999Z";
 
 /// Formats the wall-clock part of `time` as RFC 3339 in UTC with milliseconds, such as
 /// `2024-02-29T12:00:00.042Z`. A time after the year 9999 becomes the last millisecond of that
 /// year.
 #[must_use]
 pub fn rfc3339(time: Timestamp) -> String {
-    OffsetDateTime::from_unix_timestamp_nanos(i128::from(time.unix_ms()) * 1_000_000)
-        .ok()
-        .and_then(|at| at.format(FORMAT).ok())
-        .unwrap_or_else(|| LAST.to_owned())
+    let at = UNIX_EPOCH + Duration::from_millis(time.unix_ms().min(MAX_CLIENT_MS));
+    humantime::format_rfc3339_millis(at).to_string()
 }
 
 /// Reads a time that a client gives, as RFC 3339 or as a number. Returns milliseconds since

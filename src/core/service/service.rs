@@ -14,6 +14,7 @@ use grapevine_config::{AuditLog, NodeConfig};
 use grapevine_crdt::raw::{Fence, HybridClock};
 use grapevine_model::{PartitionId, Retention, WriteConcern};
 use grapevine_secret::Keyring;
+use grapevine_store::CommitThread;
 use grapevine_store::Store;
 use grapevine_telemetry::metrics::Exposition;
 use grapevine_util::clock::{SystemClock, WallClock};
@@ -22,7 +23,7 @@ use tokio_util::sync::CancellationToken;
 
 use crate::{
     Caller, Checkpoints, Feature, Features, Feed, Hints, IdempotencyKeys, RequestSource,
-    ServiceError, TombstoneRetention,
+    ServiceError, SharedCommits, TombstoneRetention,
     access::{Principal, Refusal},
     access_control::AccessControl,
     audit,
@@ -141,6 +142,7 @@ pub(crate) struct Settings {
 /// Everything that a client can ask of this node.
 pub struct Service {
     pub(crate) store: Store,
+    pub(crate) shared_commits: SharedCommits,
     pub(crate) features: Features,
     pub(crate) cluster: Arc<dyn ClusterView>,
     pub(crate) clock: Arc<dyn WallClock>,
@@ -205,6 +207,7 @@ impl Service {
                 failover_urls: options.failover_urls,
             },
             limits: Limits::default(),
+            shared_commits: SharedCommits::new(store.clone(), CommitThread::Writer),
             lease_hook: options.lease_hook,
             store,
             cluster,

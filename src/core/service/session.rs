@@ -198,9 +198,9 @@ impl Service {
     /// Returns the token of the session after `writes`. If it gets too long, one moment stands for
     /// everything that this node holds now.
     pub fn token_after(&self, session: Session, writes: Writes) -> String {
-        let mut token = session.0.unwrap_or_default();
-        for (partition, dot) in writes.into_dots() {
-            token.insert(partition, dot);
+        let Writes(mut token) = writes;
+        if let Some(earlier) = session.0 {
+            token.join(&earlier);
         }
         if self.is_sharded() {
             token.observe(self.store.clock());

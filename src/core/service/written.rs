@@ -1,43 +1,21 @@
 //! The writes that a node must hold to show a client's write. Session tokens name them.
 
-use std::collections::BTreeMap;
-
-use grapevine_crdt::raw::{Dot, Entity, FieldCell, ReplicaId, Seq};
-use grapevine_model::{EntityId, PartitionId};
+use grapevine_crdt::raw::{Dot, Entity, FieldCell};
+use grapevine_model::{EntityId, PartitionId, SessionToken};
 use grapevine_store::Edit;
 use serde::{Deserialize, Serialize};
 
 /// The same as [`WriteReceipt`], added up for many writes. The memory is bounded, however many
 /// writes there are.
 #[derive(Debug, Default)]
-pub struct Writes {
-    /// The writes themselves.
-    own: BTreeMap<(ReplicaId, PartitionId), Seq>,
-    /// The older writes that are part of the results.
-    retained: BTreeMap<(ReplicaId, PartitionId), Seq>,
-}
+pub struct Writes(pub(crate) SessionToken);
 
 impl Writes {
     /// Adds one write.
-    pub fn add(&mut self, written: WriteReceipt) {
-        let raise = |highest: &mut BTreeMap<_, Seq>, dot: Dot| {
-            let seq: &mut Seq = highest.entry((dot.replica, written.partition)).or_default();
-            *seq = dot.seq.max(*seq);
-        };
-        if let Some(own) = written.own {
-            raise(&mut self.own, own);
+    pub fn add(&mut self, receipt: &WriteReceipt) {
+        for (partition, dot) in receipt.dots() {
+            self.0.insert(partition, dot);
         }
-        for dot in written.retained {
-            raise(&mut self.retained, dot);
-        }
-    }
-}
-
-impl Writes {
-    /// Returns all dots, each with its partition.
-    pub(crate) fn into_dots(self) -> impl Iterator<Item = (PartitionId, Dot)> {
-        let highest = self.own.into_iter().chain(self.retained);
-        highest.map(|((replica, partition), seq)| (partition, Dot::new(replica, seq)))
     }
 }
 

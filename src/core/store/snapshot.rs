@@ -93,6 +93,20 @@ impl Snapshot {
         read_entity(self, id)
     }
 
+    /// Returns false if `collection` has no entity in `partition`.
+    pub fn may_have(
+        &self,
+        partition: PartitionId,
+        collection: Collection,
+    ) -> Result<bool, StoreError> {
+        let prefix = [partition.get(), collection.into()];
+        let frozen = self.frozen.iter().map(|frozen| &frozen.rows);
+        let is_in_memtable = frozen
+            .chain([&self.active])
+            .any(|it| it.has_prefix(Table::Entities, &prefix));
+        Ok(is_in_memtable || self.data.may_have_entity(&prefix)?)
+    }
+
     /// Returns the history of an entity, the newest change first; see `read_history`.
     pub fn history<V: DeserializeOwned>(
         &self,

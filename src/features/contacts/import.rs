@@ -334,7 +334,7 @@ impl Import {
             ids.extend([card.identity.id.clone(), holder.id.clone()]);
             let report = report(index, &holder, &card);
             if let Some(entity) = is_known {
-                self.written.add(WriteReceipt::nothing(&id, &entity));
+                self.written.add(&WriteReceipt::nothing(&id, &entity));
                 reports.push(report);
             } else {
                 let owner = holder;

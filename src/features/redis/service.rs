@@ -1,18 +1,16 @@
 //! The service as Redis clients use it.
 
-use std::{
-    ops::Deref,
-    sync::{Arc, OnceLock},
-};
+use std::{ops::Deref, sync::Arc};
 
 use bytes::Bytes;
 use grapevine_service::{
     Call as _, CallKind, Caller, Command, FeatureCalls, Replies, Reply, Service, ServiceError,
-    Write, WriteList,
+    SharedCommits, Write, WriteList,
 };
+use grapevine_store::CommitThread;
 
 use super::{
-    keyspace::{CountKeys, KeysReply, SharedCommits},
+    keyspace::{CountKeys, KeysReply},
     subscribers::{Subscribers, SubscribersCall},
 };
 
@@ -23,7 +21,7 @@ pub struct RedisService {
     /// The subscriptions of the clients of this node.
     pub(crate) subscribers: Subscribers,
     /// It starts with the first write, on the threads that serve Redis clients.
-    commits: OnceLock<SharedCommits>,
+    commits: SharedCommits,
 }
 
 impl RedisService {
@@ -31,9 +29,9 @@ impl RedisService {
     #[must_use]
     pub fn new(service: Arc<Service>) -> Self {
         Self {
+            commits: SharedCommits::new(service.store().clone(), CommitThread::Caller),
             service,
             subscribers: Subscribers::default(),
-            commits: OnceLock::new(),
         }
     }
 
@@ -48,11 +46,7 @@ impl RedisService {
         caller: &Caller,
         writes: WriteList,
     ) -> Result<(Replies, WriteList), ServiceError> {
-        let commit_here = |writes, context| {
-            let start = || SharedCommits::start(self.store().clone());
-            self.commits.get_or_init(start).commit(writes, context)
-        };
-        let result = self.write_some(caller, writes, commit_here).await?;
+        let result = self.write_some(caller, writes, &self.commits).await?;
         let replies = result.replies.into_iter();
         let replies = replies.map(|outcome| outcome.map(|(reply, _written)| reply));
         let (mut replies, mut rest): (Replies, _) = (replies.collect(), result.rest);

@@ -2,11 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::{
-    Generation, OrMap, OrMapWrite,
-    keys::{content, lifetimes_key},
-    part::Content,
-};
+use super::{Generation, OrMap, OrMapWrite, keys::content, part::Content};
 use crate::raw::{Cell, Dot, Field, FieldCell, FieldKey, Origin, Timestamp, Value, VersionVector};
 
 impl OrMap<'_> {
@@ -143,10 +139,9 @@ impl OrMap<'_> {
         lifetimes: bool,
         cancellations: bool,
     ) -> impl Iterator<Item = (&FieldKey, &Cell)> {
-        let fields = self.entity.fields_with_prefix("-".to_owned());
-        let fields = fields.chain(self.entity.fields.get_key_value(&lifetimes_key()));
-        fields
-            .flat_map(|(key, field)| field.cells().map(move |cell| (key, cell)))
+        self.metadata
+            .iter()
+            .copied()
             .filter(move |(_, cell)| match content(cell) {
                 Some(Content::Lifetimes(_)) => {
                     lifetimes

@@ -1,5 +1,6 @@
 //! Reads an observed-remove map.
 
+use std::sync::LazyLock;
 use std::{borrow::Cow, cmp::Reverse};
 
 use super::{
@@ -10,6 +11,8 @@ use super::{
     slot::{Run, Slot},
 };
 use crate::raw::{Cell, Entity, Field, FieldKey, Observation, Origin, Timestamp};
+
+static NO_LIFETIMES: LazyLock<Lifetimes> = LazyLock::new(Lifetimes::default);
 
 /// A view of an entity as an observed-remove map.
 ///
@@ -35,7 +38,9 @@ pub struct OrMap<'a> {
     pub(crate) cancelled: Vec<Entry<'a>>,
     /// Sorted by name, then by owner.
     pub(crate) slots: Vec<StoredSlot<'a>>,
-    pub(crate) lifetimes: Lifetimes,
+    pub(crate) lifetimes: Cow<'a, Lifetimes>,
+    /// The cells of the lifetimes and of the cancellations.
+    pub(crate) metadata: Vec<(&'a FieldKey, &'a Cell)>,
     pub(crate) cancellations: Vec<&'a Cancellation>,
     /// In a view of some fields: generations of the other fields, each with the bytes of its values.
     pub(crate) omitted: Vec<(Generation, usize)>,
@@ -94,7 +99,8 @@ impl<'a> OrMap<'a> {
             entries: Vec::with_capacity(fields.len()),
             cancelled: Vec::new(),
             slots: Vec::new(),
-            lifetimes: Lifetimes::default(),
+            lifetimes: Cow::Borrowed(&NO_LIFETIMES),
+            metadata: Vec::new(),
             cancellations: Vec::new(),
             omitted: Vec::new(),
         };
@@ -119,8 +125,14 @@ impl<'a> OrMap<'a> {
                         is_dirty: false,
                     }),
                 },
-                Some(Content::Lifetimes(lifetimes)) => map.lifetimes.merge(lifetimes),
-                Some(Content::Cancellation(cancellation)) => map.cancellations.push(cancellation),
+                Some(Content::Lifetimes(lifetimes)) => {
+                    map.lifetimes.to_mut().merge(lifetimes);
+                    map.metadata.push((key, cell));
+                }
+                Some(Content::Cancellation(cancellation)) => {
+                    map.cancellations.push(cancellation);
+                    map.metadata.push((key, cell));
+                }
                 Some(Content::Corrections(_)) | None => {}
             }
         }

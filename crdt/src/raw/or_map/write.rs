@@ -218,7 +218,7 @@ impl<'a> OrMapWrite<'a> {
             return self;
         }
         let generations: BTreeSet<Generation> = self.map.generations().collect();
-        let mut lifetimes = self.map.lifetimes.clone();
+        let mut lifetimes = self.map.lifetimes.clone().into_owned();
         for generation in generations.iter().filter(|it| it.is_live(self.now_ms)) {
             lifetimes.set(generation.id, deadline, self.dot);
         }

@@ -31,32 +31,30 @@ pub enum InvalidToken {
 #[derive(Debug, Default, Serialize, Deserialize)]
 pub struct Packed {
     replicas: Vec<[u8; 16]>,
-    partitions: Vec<(u8, Vec<(u32, u64)>)>,
+    partitions: Vec<(u8, Vec<(usize, u64)>)>,
 }
 
 impl Packed {
     /// Lists each replica once.
     #[must_use]
     pub fn pack(vectors: &Vectors) -> Self {
-        let mut indexes: BTreeMap<ReplicaId, u32> = BTreeMap::new();
-        for (replica, _) in vectors.values().flat_map(VersionVector::iter) {
-            indexes.insert(replica, 0);
-        }
-        for (number, index) in (0..).zip(indexes.values_mut()) {
-            *index = number;
-        }
+        let all = vectors.values().flat_map(VersionVector::iter);
+        let mut replicas: Vec<_> = all.map(|(replica, _)| *replica.as_bytes()).collect();
+        replicas.sort_unstable();
+        replicas.dedup();
+        let index = |replica: ReplicaId| replicas.partition_point(|it| it < replica.as_bytes());
         let entries = |vector: &VersionVector| {
             let entries = vector.iter();
             entries
-                .map(|(replica, seq)| (indexes[&replica], seq.get()))
+                .map(|(replica, seq)| (index(replica), seq.get()))
                 .collect()
         };
         Self {
-            replicas: indexes.keys().map(|replica| *replica.as_bytes()).collect(),
             partitions: vectors
                 .iter()
                 .map(|(partition, vector)| (partition.get(), entries(vector)))
                 .collect(),
+            replicas,
         }
     }
 
@@ -66,8 +64,7 @@ impl Packed {
         for (partition, entries) in self.partitions {
             let mut vector = Vec::new();
             for (index, seq) in entries {
-                let replica = usize::try_from(index).ok();
-                let replica = replica.and_then(|index| self.replicas.get(index));
+                let replica = self.replicas.get(index);
                 let replica = replica.ok_or(InvalidToken::Unreadable)?;
                 vector.push((ReplicaId::from_bytes(*replica), Seq::new(seq)));
             }

@@ -27,6 +27,8 @@ pub(crate) const SESSION_TOKEN: header::HeaderName =
     header::HeaderName::from_static("grapevine-token");
 const JSON: HeaderValue = HeaderValue::from_static("application/json");
 
+/// Most responses have at most this many headers, with those that the server adds.
+const USUAL_HEADERS: usize = 12;
 /// JSON Patch (RFC 6902), which is not a merge patch.
 const JSON_PATCH: &str = "application/json-patch+json";
 
@@ -178,8 +180,8 @@ pub fn to_json<T: Serialize>(value: &T) -> Result<Vec<u8>, ServiceError> {
 /// Builds a JSON response from encoded bytes.
 #[must_use]
 pub fn json_bytes(status: StatusCode, bytes: Vec<u8>) -> Response {
-    let mut response = Response::new(Body::from(bytes));
-    *response.status_mut() = status;
+    let mut response = empty(status);
+    *response.body_mut() = Body::from(bytes);
     response.headers_mut().insert(header::CONTENT_TYPE, JSON);
     response
 }
@@ -230,6 +232,7 @@ pub fn with_location(mut response: Response, path: &str) -> Result<Response, Pro
 #[must_use]
 pub fn empty(status: StatusCode) -> Response {
     let mut response = Response::new(Body::empty());
+    response.headers_mut().reserve(USUAL_HEADERS);
     *response.status_mut() = status;
     response
 }

@@ -4,14 +4,10 @@ use axum::{
     http::{HeaderMap, HeaderValue, StatusCode},
     response::Response,
 };
-use grapevine_api::{
-    Counter, FieldNumber, Hinted, Message, Number, SetChange, Tally, TopicSettings,
-};
+
 use grapevine_crdt::raw::Timestamp;
 use grapevine_model::rfc3339;
 use grapevine_service::{Reply, ServiceError, Tag, message_tag};
-use serde::Serialize;
-use serde_json::{Map, Value};
 
 use super::{
     body::{empty, json_bytes, to_json, with_token},
@@ -22,36 +18,18 @@ use super::{
 const EXPIRES: &str = "grapevine-expires";
 
 /// Returns the result of a write of a feature, or `None` if the feature did not make the reply.
-pub type RenderReply = fn(&Reply) -> Result<Option<WriteOutcome<'static>>, ServiceError>;
+pub type RenderReply = fn(&Reply) -> Result<Option<WriteOutcome>, ServiceError>;
 
 /// The result of a write.
-pub struct WriteOutcome<'a> {
+pub struct WriteOutcome {
     pub(crate) status: StatusCode,
     /// The entity tag, unless the entity was deleted.
     pub(crate) tag: Option<Tag>,
     /// The new value as JSON, if the response shows it.
-    json: Option<Vec<u8>>,
-    /// The same, if the core knows its type.
-    value: Option<ResponseValue<'a>>,
+    pub(crate) json: Option<Vec<u8>>,
 }
 
-/// A value after a write.
-#[derive(Clone, Copy, Serialize)]
-#[serde(untagged)]
-enum ResponseValue<'a> {
-    Number(&'a Number),
-    Map(&'a Map<String, Value>),
-    Field(&'a Value),
-    FieldNumber(&'a FieldNumber),
-    Set(&'a SetChange),
-    Counter(&'a Counter),
-    Tally(&'a Tally),
-    Topic(&'a TopicSettings),
-    Message(&'a Message),
-    Hinted(&'a Hinted),
-}
-
-impl<'a> WriteOutcome<'a> {
+impl WriteOutcome {
     /// A write whose response shows `json`, or has no body. Without `tag`, the entity tag is that
     /// of `json`.
     #[must_use]
@@ -64,39 +42,34 @@ impl<'a> WriteOutcome<'a> {
             },
             tag: tag.or_else(|| json.as_deref().map(Tag::from_content)),
             json,
-            value: None,
         }
     }
 
-    pub(crate) fn from_reply(reply: &'a Reply) -> Result<Self, ServiceError> {
-        let (value, is_new, tag) = match reply {
+    pub(crate) fn from_reply(reply: &Reply) -> Result<Self, ServiceError> {
+        let (json, is_new, tag) = match reply {
             Reply::Stored { tag, .. } => (None, false, Some(tag.clone())),
-            Reply::Number { number, tag, .. } => (
-                Some(ResponseValue::Number(number)),
-                false,
-                Some(tag.clone()),
-            ),
-            Reply::Map { fields, is_new, .. } => (Some(ResponseValue::Map(fields)), *is_new, None),
-            Reply::Field { json, is_new } => (Some(ResponseValue::Field(json)), *is_new, None),
+            Reply::Number { number, tag, .. } => (Some(to_json(number)?), false, Some(tag.clone())),
+            Reply::Map { fields, is_new, .. } => (Some(to_json(fields)?), *is_new, None),
+            Reply::Field { json, is_new } => (Some(to_json(json)?), *is_new, None),
             Reply::FieldNumber(number) => {
                 let tag = Tag::from_json(&number.value)?;
-                (Some(ResponseValue::FieldNumber(number)), false, Some(tag))
+                (Some(to_json(number)?), false, Some(tag))
             }
-            Reply::Set(change) => (Some(ResponseValue::Set(change)), false, None),
-            Reply::Counter(counter) => (Some(ResponseValue::Counter(counter)), false, None),
-            Reply::Tally(tally) => (Some(ResponseValue::Tally(tally)), false, None),
-            Reply::Topic(topic) => (Some(ResponseValue::Topic(topic)), false, None),
+            Reply::Set(change) => (Some(to_json(change)?), false, None),
+            Reply::Counter(counter) => (Some(to_json(counter)?), false, None),
+            Reply::Tally(tally) => (Some(to_json(tally)?), false, None),
+            Reply::Topic(topic) => (Some(to_json(topic)?), false, None),
             Reply::Hinted(hinted) => {
                 return Ok(Self {
                     status: StatusCode::ACCEPTED,
                     tag: None,
-                    value: Some(ResponseValue::Hinted(hinted)),
+
                     json: Some(to_json(hinted)?),
                 });
             }
             Reply::Message(message) => {
                 let tag = message_tag(message);
-                (Some(ResponseValue::Message(message)), true, Some(tag))
+                (Some(to_json(message)?), true, Some(tag))
             }
             Reply::Deleted
             | Reply::Recovered(_)
@@ -104,21 +77,7 @@ impl<'a> WriteOutcome<'a> {
             | Reply::Merged { .. }
             | Reply::Feature(_) => (None, false, None),
         };
-        let json = value.as_ref().map(to_json).transpose()?;
-        Ok(Self {
-            value,
-            ..Self::new(json, is_new, tag)
-        })
-    }
-
-    /// Returns the new value, if the response shows it.
-    pub(crate) fn to_value(&self) -> Result<Option<Value>, ServiceError> {
-        let value = match self.value {
-            Some(ResponseValue::Counter(counter)) => Some(Ok(counter.to_json())),
-            Some(value) => Some(serde_json::to_value(value)),
-            None => self.json.as_deref().map(serde_json::from_slice),
-        };
-        value.transpose().map_err(ServiceError::internal)
+        Ok(Self::new(json, is_new, tag))
     }
 
     /// Returns the response to the single write that made `reply`.

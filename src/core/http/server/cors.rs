@@ -77,11 +77,9 @@ impl Cors {
             let named = named.and_then(|named| named.parse::<Authority>().ok());
             origin == ANY || named.is_some_and(|named| named.host().eq_ignore_ascii_case(host))
         };
-        bare.parse::<IpAddr>().is_ok()
-            || !host.is_empty()
-                && host
-                    .chars()
-                    .all(|c| c.is_ascii_alphanumeric() || "-_".contains(c))
+        let is_plain = |byte: u8| byte.is_ascii_alphanumeric() || matches!(byte, b'-' | b'_');
+        (!host.is_empty() && host.bytes().all(is_plain))
+            || bare.parse::<IpAddr>().is_ok()
             || self.origins.iter().any(is_of)
     }
 

@@ -8,7 +8,10 @@ use std::collections::{BTreeSet, VecDeque};
 
 use grapevine_model::{EditOutcome, PartitionId, PartitionSet, Role};
 
-use super::{CommitContext, CommitResult, Outcome, Replies, Reply, RequestContext, Write, run_all};
+use super::{
+    CommitContext, CommitResult, Outcome, Replies, Reply, RequestContext, SharedCommits, Write,
+    run_all,
+};
 use crate::{
     Caller, Coordinator, RequiredWrites, Service, ServiceError, Session, Writes, audit::AuditEntry,
     sharding::Commits,
@@ -138,19 +141,18 @@ impl Service {
     }
 
     /// Makes writes that belong to no session: as many as fit in one commit. With a layout, all get
-    /// a reply. Without one, `commit_here` makes the commit, so it can share it with other
-    /// requests.
-    pub async fn write_some<F: Future<Output = Result<CommitResult, ServiceError>>>(
+    /// a reply. Without one, they share their commit with the other requests of `shared`.
+    pub async fn write_some(
         &self,
         caller: &Caller,
         writes: WriteList,
-        commit_here: impl FnOnce(WriteList, CommitContext) -> F,
+        shared: &SharedCommits,
     ) -> Result<CommitResult, ServiceError> {
         caller.require(Role::Add)?;
         let _writing = self.begin_writing()?;
         let writes = writes.into_iter().map(|it| authorize(it, caller)).collect();
         let needs = self.without_session();
-        self.commit_with(caller, needs.as_ref(), writes, Commits::Many, commit_here)
+        self.commit_with(caller, needs.as_ref(), writes, Commits::Many, Some(shared))
             .await
     }
 
@@ -231,25 +233,20 @@ impl Service {
         writes: WriteList,
         commits: Commits,
     ) -> Result<CommitResult, ServiceError> {
-        let on_writer_thread = |writes, context: CommitContext| async move {
-            let result = self.store.write_batch(move |batch| {
-                run_all(writes, batch, usize::MAX, |_, write, batch, read_bytes| {
-                    write.run(&context, batch, read_bytes)
-                })
-            });
-            Ok(result.await?)
-        };
-        self.commit_with(caller, needs, writes, commits, on_writer_thread)
+        // Gathering requests takes time, so only those that can share a write wait for others.
+        let can_share = matches!(&writes[..], [Ok(write)] if write.can_share());
+        let shared = can_share.then_some(&self.shared_commits);
+        self.commit_with(caller, needs, writes, commits, shared)
             .await
     }
 
-    async fn commit_with<F: Future<Output = Result<CommitResult, ServiceError>>>(
+    async fn commit_with(
         &self,
         caller: &Caller,
         needs: Option<&RequiredWrites>,
         mut writes: WriteList,
         commits: Commits,
-        commit_here: impl FnOnce(WriteList, CommitContext) -> F,
+        shared: Option<&SharedCommits>,
     ) -> Result<CommitResult, ServiceError> {
         self.track_writes(caller, &writes, needs.is_some())?;
         let audited = begin_audit(caller, &writes);
@@ -262,7 +259,17 @@ impl Service {
             }
         } else {
             self.prefetch(writes.iter().flatten());
-            commit_here(writes, self.context(caller)).await?
+            let context = self.context(caller);
+            if let Some(shared) = shared {
+                shared.commit(writes, context).await?
+            } else {
+                let result = self.store.write_batch(move |batch| {
+                    run_all(writes, batch, usize::MAX, |_, write, batch, read_bytes| {
+                        write.run(&context, batch, read_bytes)
+                    })
+                });
+                result.await?
+            }
         };
         end_commit(caller, audited, &result);
         Ok(result)
@@ -315,7 +322,7 @@ fn take_replies(
     outcomes.into_iter().map(|outcome| {
         let (reply, written) = outcome?;
         for receipt in written {
-            all_written.add(receipt);
+            all_written.add(&receipt);
         }
         Ok(reply)
     })

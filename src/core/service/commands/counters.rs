@@ -70,6 +70,39 @@ impl CounterCommand {
         )
     }
 
+    /// Returns the amount of a count that has no idempotency key and no deadline.
+    pub(super) fn plain_count(&self) -> Option<i128> {
+        match self {
+            Self::Count {
+                direction,
+                by,
+                key: None,
+                expires_ms: None,
+            } => Some(direction.signed(*by)),
+            _ => None,
+        }
+    }
+
+    /// Returns one count for this one and `sum`, and the reply that follows `last_reply`.
+    pub(super) fn share(&self, sum: i128, last_reply: &Reply) -> Option<(Self, Reply)> {
+        let (by, Reply::Counter(mut counter)) = (self.plain_count()?, last_reply.clone()) else {
+            return None;
+        };
+        // Near the limits of a counter, each count has its own check.
+        counter.value = i64::try_from(counter.value + by).ok()?.into();
+        let both = Self::Count {
+            direction: if sum + by < 0 {
+                Direction::Decrement
+            } else {
+                Direction::Increment
+            },
+            by: (sum + by).unsigned_abs().try_into().ok()?,
+            key: None,
+            expires_ms: None,
+        };
+        Some((both, Reply::Counter(counter)))
+    }
+
     pub(super) fn run(
         self,
         id: &EntityId,

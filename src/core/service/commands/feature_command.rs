@@ -55,6 +55,22 @@ pub trait FeatureCommand: Any + Debug + Send + Sync + erased_serde::Serialize {
         Box::new(std::iter::once(id.clone()))
     }
 
+    /// Returns true if the command changes only its own key, and [`Self::share`] may succeed.
+    fn can_share(&self) -> bool {
+        false
+    }
+
+    /// Returns one command that has the effect of `pending` and then of this one, and the reply to
+    /// this one. `last_reply` is that of the command before it on the same key. With `None`, the
+    /// command makes its own write.
+    fn share(
+        &self,
+        _pending: Option<&dyn FeatureCommand>,
+        _last_reply: &Reply,
+    ) -> Option<(Arc<dyn FeatureCommand>, Reply)> {
+        None
+    }
+
     /// Returns the partitions of the entities that the client names beside `id`.
     fn other_partitions(&self) -> Vec<PartitionId> {
         Vec::new()

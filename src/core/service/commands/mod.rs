@@ -17,6 +17,7 @@ mod commit;
 mod counters;
 mod feature_command;
 mod hint;
+mod hot_keys;
 mod keyed_count;
 mod kv;
 mod maps;
@@ -25,6 +26,7 @@ mod recovery;
 mod reply;
 mod run;
 pub mod sets;
+mod shared_commits;
 mod shared_names;
 mod topics;
 mod writer;
@@ -42,6 +44,7 @@ pub use self::{
     reply::{FeatureReply, Replies, Reply, check_reply_size},
     run::{CommitContext, CommitResult, Outcome, run_all},
     sets::SetCommand,
+    shared_commits::SharedCommits,
     topics::{TopicCommand, message_tag},
     writer::{OtherPartitions, RequestContext, Writer, bytes_of, map_edit},
 };

@@ -26,6 +26,12 @@ pub trait FeatureReply: Any + Debug + Send + Sync + erased_serde::Serialize {
     fn is_unfinished(&self) -> bool {
         false
     }
+
+    /// Returns true if the result of [`FeatureCommand::share`](super::FeatureCommand::share) has
+    /// succeeded with this reply.
+    fn confirms_shared_write(&self) -> bool {
+        false
+    }
 }
 
 /// The reply to a write.

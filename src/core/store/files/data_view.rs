@@ -89,7 +89,7 @@ impl DataView {
     }
 
     /// Returns false if the collection of the entity `key` is empty in its partition.
-    fn may_have_entity(&self, key: &[u8]) -> Result<bool, StoreError> {
+    pub(crate) fn may_have_entity(&self, key: &[u8]) -> Result<bool, StoreError> {
         let [partition, collection, ..] = *key else {
             return Ok(true);
         };

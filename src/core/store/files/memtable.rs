@@ -104,6 +104,15 @@ impl Generation {
         }
     }
 
+    /// Returns true if the key of any row begins with `prefix`. Unlike a scan, it needs no sort.
+    pub(crate) fn has_prefix(&self, table: Table, prefix: &[u8]) -> bool {
+        let rows = self
+            .shard(table, shard_of(prefix))
+            .read()
+            .expect(NOT_POISONED);
+        rows.keys().any(|key| key.starts_with(prefix))
+    }
+
     /// Adds the rows of `group`, which must be newer than all groups before.
     pub(crate) fn put(&self, rows: Vec<RowChange>, group: u64) {
         let (mut versions, mut bytes) = (0, 0);

@@ -113,6 +113,11 @@ impl Shard {
         rows.filter_map(move |row| Some((self.key(*row), self.version(*row, group)?)))
     }
 
+    /// Returns the keys of all rows, in no order.
+    pub(super) fn keys(&self) -> impl Iterator<Item = &[u8]> {
+        self.rows.iter().map(|row| self.bytes(&row.key))
+    }
+
     /// Returns the value of a version; `None` if it deletes its row.
     pub(super) fn value(&self, version: &Version) -> Option<&[u8]> {
         match &version.value {

@@ -52,21 +52,23 @@ pub fn count_entities<R: Rows + ?Sized>(
     let end = layout::partition_end(partition);
     let (mut page, mut last, mut read) = (CensusPage::default(), None, 0);
     rows.scan(Table::Entities, &from, true, &end, &mut |key, row| {
-        if read >= limit {
+        if last.is_some() {
             page.next = last.take();
             return ControlFlow::Break(());
         }
-        let Ok(id) = layout::parse_entity_key(key) else {
+        let Some(collection) = layout::collection_of(key) else {
             return ControlFlow::Continue(());
         };
         read += 1;
         let hidden = u64::from(layout::stored_hash(row) == 0);
-        *page.counts.entry(id.collection()).or_default() += EntityCounts {
+        *page.counts.entry(collection).or_default() += EntityCounts {
             visible: 1 - hidden,
             hidden,
             bytes: u64::try_from(key.len() + row.len()).unwrap_or(u64::MAX),
         };
-        last = Some(id);
+        if read >= limit {
+            last = layout::parse_entity_key(key).ok();
+        }
         ControlFlow::Continue(())
     })?;
     Ok(page)

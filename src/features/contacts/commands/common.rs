@@ -5,6 +5,7 @@ use grapevine_crdt::raw::FieldCell;
 use grapevine_model::{Collection, EntityId};
 use grapevine_service::{FeatureReply, Reply, RequestContext, ServiceError, Tag};
 use grapevine_store::Edit;
+use grapevine_util::codec;
 use serde::{Deserialize, Serialize};
 
 /// The tag under which a command on a contact is sent to another node.
@@ -48,7 +49,7 @@ pub enum ContactReply {
 impl FeatureReply for ContactReply {
     fn bytes(&self) -> usize {
         match self {
-            Self::Contact { contact, .. } => serde_json::to_vec(contact).map_or(0, |it| it.len()),
+            Self::Contact { contact, .. } => codec::encode(contact).map_or(0, |it| it.len()),
             Self::Card { .. } | Self::Imported(_) | Self::Restored { .. } | Self::Photo { .. } => 0,
         }
     }

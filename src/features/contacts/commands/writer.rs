@@ -22,7 +22,7 @@ use grapevine_service::{ServiceError, Writer, author};
 use grapevine_store::{Edit, Rows, StoreError};
 
 use super::{COMMAND_TAG, contact_id, groups::assign_current_groups, steps::ContactStep};
-use crate::search::{awaiting_groups, merged_into};
+use crate::search::{any_group_awaits, awaiting_groups, merged_into};
 
 /// The [`Writer`] of a command on contacts.
 pub struct ContactWriter<'c, 'a, 'w> {
@@ -116,6 +116,13 @@ pub(super) struct Arrival {
 impl Arrival {
     /// Ends the merge of the contact, and adds it to the groups whose cards wait for it.
     fn complete(&self, writer: &mut ContactWriter<'_, '_, '_>) -> Result<(), ServiceError> {
+        // Mostly no group waits. With a layout, that look-up would be one more call to each node.
+        if !self.was_merged
+            && writer.context.others.is_none()
+            && !any_group_awaits(writer.all_rows())?
+        {
+            return Ok(());
+        }
         let (key, entity) = (self.id.key(), writer.entity(&self.id)?);
         // A write under a lease would bind the other entities to it.
         if !entity.is_visible() || group_of_card(&entity).is_some() || writer.fence.is_some() {

@@ -47,7 +47,7 @@ pub(super) fn parse(
     }))
 }
 
-pub(super) fn render(reply: &Reply) -> Result<Option<WriteOutcome<'static>>, ServiceError> {
+pub(super) fn render(reply: &Reply) -> Result<Option<WriteOutcome>, ServiceError> {
     Ok(Some(match reply.as_feature() {
         Some(ContactReply::Contact { contact, is_new }) => {
             WriteOutcome::new(Some(to_json(contact)?), *is_new, None)

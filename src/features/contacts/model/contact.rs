@@ -36,13 +36,11 @@ pub fn read_contact(id: &str, entity: &Entity) -> Option<Contact> {
     if !is_contact(entity) {
         return None;
     }
-    let map = LwwMap::new(entity);
-    let text = |name: &str| {
-        map.get(name)
-            .map(|bytes| String::from_utf8_lossy(bytes).into_owned())
-    };
+    let attributes: Vec<_> = LwwMap::new(entity).iter().collect();
+    let get = |name: &str| Some(attributes.iter().find(|(it, _)| *it == name)?.1);
+    let text = |name: &str| get(name).map(|bytes| String::from_utf8_lossy(bytes).into_owned());
     let updated = updated(entity);
-    let created = map.get(CREATED).and_then(decode_time).unwrap_or(updated);
+    let created = get(CREATED).and_then(decode_time).unwrap_or(updated);
     let [
         name,
         nickname,
@@ -57,7 +55,7 @@ pub fn read_contact(id: &str, entity: &Entity) -> Option<Contact> {
     Some(Contact {
         id: id.to_owned(),
         name: name.unwrap_or_default(),
-        name_parts: map.get(NameParts::FIELD).and_then(NameParts::decode),
+        name_parts: get(NameParts::FIELD).and_then(NameParts::decode),
         nickname,
         phones: elements(entity, Kind::Phone),
         emails: elements(entity, Kind::Email),

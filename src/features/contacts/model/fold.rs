@@ -27,24 +27,23 @@ pub(crate) const TABLES: [(u8, u8, u8); 2] = [
 pub(super) fn fold(text: &str) -> String {
     let mut folded = String::with_capacity(text.len());
     let decomposed: Option<String> = (!text.is_ascii()).then(|| text.nfkd().collect());
-    let letters = decomposed
-        .as_deref()
-        .unwrap_or(text)
-        .chars()
-        .filter(|c| !is_dropped(*c));
-    for c in letters
-        .flat_map(char::to_lowercase)
-        .filter(|c| !is_dropped(*c))
-    {
-        if c.is_whitespace() || c.is_control() {
-            if !folded.is_empty() && !folded.ends_with(' ') {
-                folded.push(' ');
-            }
-            continue;
-        }
-        match plain(c) {
-            Some(letters) => folded.push_str(letters),
-            None => folded.push(digit(c).unwrap_or(c)),
+    let letters = match decomposed {
+        Some(text) => text
+            .chars()
+            .filter(|c| !is_dropped(*c))
+            .flat_map(char::to_lowercase)
+            .collect(),
+        None => text.to_ascii_lowercase(),
+    };
+    for c in letters.chars().filter(|c| !is_dropped(*c)) {
+        if c.is_ascii_graphic() {
+            folded.push(c);
+        } else if let Some(letters) = plain(c) {
+            folded.push_str(letters);
+        } else if !c.is_whitespace() && !c.is_control() {
+            folded.push(digit(c).unwrap_or(c));
+        } else if !folded.is_empty() && !folded.ends_with(' ') {
+            folded.push(' ');
         }
     }
     if folded.ends_with(' ') {

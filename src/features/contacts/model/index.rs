@@ -94,7 +94,12 @@ impl IndexList {
 
     /// The row of `parts`, the last of which is the id.
     fn row(self, parts: &[&str]) -> Bytes {
-        [&[self.tag()], parts.join("\0").as_bytes()].concat().into()
+        let mut row = Vec::with_capacity(parts.iter().map(|part| 1 + part.len()).sum());
+        for part in parts {
+            row.push(if row.is_empty() { self.tag() } else { 0 });
+            row.extend_from_slice(part.as_bytes());
+        }
+        row.into()
     }
 
     /// The number of parts before the id.

@@ -185,3 +185,12 @@ fn ids(rows: &dyn Rows, list: IndexList, first: &str) -> Result<BTreeSet<String>
     })?;
     Ok(ids)
 }
+
+/// Returns true if any group has a member that no contact has yet.
+pub(crate) fn any_group_awaits(rows: &dyn Rows) -> Result<bool, StoreError> {
+    let start = IndexList::AwaitedMembers.start("", true);
+    let first = walk(rows, &start, &after_prefix(&start), &mut |_, _| {
+        Ok::<_, StoreError>(ControlFlow::Break(()))
+    });
+    Ok(first?.is_some())
+}

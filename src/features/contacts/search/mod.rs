@@ -24,7 +24,7 @@ pub use duplicates::{DuplicateCursor, list_duplicates};
 pub use groups::{
     RenamedGroup, derived_group, load_group, next_group, outdated_members, renamed_groups,
 };
-pub(crate) use groups::{awaiting_groups, find_group};
+pub(crate) use groups::{any_group_awaits, awaiting_groups, find_group};
 pub use listing::list_contacts;
 pub(crate) use summary::summarize;
 pub(crate) use trash::list_trash;

@@ -40,6 +40,10 @@ impl FeatureReply for KeysReply {
         }
     }
 
+    fn confirms_shared_write(&self) -> bool {
+        matches!(self, Self::Keys(it) if matches!(it[..], [KeyReply::Done | KeyReply::Number(_)]))
+    }
+
     fn is_unfinished(&self) -> bool {
         matches!(self, Self::Unfinished(_))
     }

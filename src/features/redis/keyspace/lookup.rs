@@ -1,6 +1,6 @@
 //! Looks for a key in all collections, and says which type it has.
 
-use grapevine_crdt::raw::{Entity, PnCounter, Timestamp};
+use grapevine_crdt::raw::{Entity, OrMap, PnCounter, Timestamp};
 use grapevine_model::{
     Collection, EntityId, GroupSize,
     kv::KeyValue,
@@ -211,8 +211,9 @@ impl KeyEntities {
         }
         if sees(Collection::Counters)
             && needed == LookupScope::Visible
-            // A look-up costs less than a view of a large map.
-            && (!entities.map.is_empty() || matches!(entities.visible(), VisibleValue::Nothing))
+            && OrMap::new(&entities.value)
+                .deadline(entities.now_ms)
+                .is_none()
         {
             entities.counter = source.entity(&at(id, Collection::Counters))?;
         }
@@ -222,8 +223,12 @@ impl KeyEntities {
     /// Returns the latest of the value, the map and the set. A counter is shown if there is nothing
     /// else.
     pub(super) fn visible(&self) -> VisibleValue<'_> {
+        let mut value = KeyValue::read(&self.value, self.now_ms).map(VisibleValue::Value);
+        if let Some(only) = value.take_if(|_| self.map.is_empty() && self.set.is_none()) {
+            return only;
+        }
         let all = [
-            KeyValue::read(&self.value, self.now_ms).map(VisibleValue::Value),
+            value,
             Map::read(&self.map, self.now_ms).map(VisibleValue::Map),
             self.set
                 .as_ref()

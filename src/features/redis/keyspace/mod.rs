@@ -11,7 +11,6 @@
 mod command;
 mod count;
 mod flush;
-mod hot_keys;
 mod listing;
 mod lookup;
 mod members;
@@ -20,7 +19,6 @@ mod query;
 mod random;
 mod reply;
 mod run;
-mod shared_commits;
 
 pub use self::{
     command::{ExpiryCondition, KeyOperation, KeysCommand, KeysReply},
@@ -33,5 +31,4 @@ pub(crate) use self::{
     count::{CountKeys, count_keys},
     flush::flush_keys,
     listing::{can_be_set, key_names},
-    shared_commits::SharedCommits,
 };

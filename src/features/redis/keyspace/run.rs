@@ -18,6 +18,9 @@ use super::{
 /// The tag under which a command on keys is sent to another node.
 const COMMAND_TAG: &str = "Keys";
 
+/// A longer value is written at once, so that it counts for the size of its commit.
+const MAX_SHARED_BYTES: usize = 4 * 1_024;
+
 /// The hooks of Redis, for the service.
 pub const FEATURE: &dyn Feature = &Hooks;
 
@@ -93,6 +96,42 @@ impl FeatureCommand for KeysCommand {
 
     fn entities<'a>(&'a self, _id: &'a EntityId) -> Box<dyn Iterator<Item = EntityId> + 'a> {
         Box::new(self.stored_entities())
+    }
+
+    fn can_share(&self) -> bool {
+        match &self.0[..] {
+            [(_, KeyOperation::Add(_))] => true,
+            [(_, KeyOperation::Set { encoded, exists })] => {
+                exists.is_none() && encoded.size() <= MAX_SHARED_BYTES
+            }
+            _ => false,
+        }
+    }
+
+    fn share(
+        &self,
+        pending: Option<&dyn FeatureCommand>,
+        last_reply: &Reply,
+    ) -> Option<(Arc<dyn FeatureCommand>, Reply)> {
+        let KeysReply::Keys(last) = last_reply.as_feature()? else {
+            return None;
+        };
+        let pending = pending.and_then(|it| (it as &dyn Any).downcast_ref::<Self>()?.0.first());
+        let sum = match pending {
+            Some((_, KeyOperation::Add(sum))) => *sum,
+            _ => 0,
+        };
+        match (self.0.first()?, last.first()?) {
+            ((_, KeyOperation::Set { .. }), KeyReply::Done) => {
+                Some((Arc::new(self.clone()), last_reply.clone()))
+            }
+            ((id, KeyOperation::Add(by)), KeyReply::Number(number)) => {
+                let both = Self(vec![(id.clone(), KeyOperation::Add(sum.checked_add(*by)?))]);
+                let reply = KeysReply::Keys(vec![KeyReply::Number(number.checked_add(*by)?)]);
+                Some((Arc::new(both), reply.into()))
+            }
+            _ => None,
+        }
     }
 
     fn other_partitions(&self) -> Vec<PartitionId> {

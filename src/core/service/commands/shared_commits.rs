@@ -1,16 +1,16 @@
-//! Commits the requests of all Redis clients together.
+//! Commits the requests of many clients together, so that they can share the writes of
+//! [hot keys](super::hot_keys).
 //!
-//! One task gathers the requests that have arrived. It makes a small commit on its own thread,
-//! which then waits for the disk (`docs/decisions/redis-commits.md`). It hands a large one to the
-//! writer thread. The requests can share the writes of [hot keys](super::hot_keys). Each request
-//! still has its own limits, and nothing comes between its writes.
+//! One task gathers the requests that have arrived. Each request still has its own limits, and
+//! nothing comes between its writes.
+
+use std::sync::OnceLock;
 
 use grapevine_store::{BatchWriter, CommitThread, Store, StoreError};
 use tokio::sync::{mpsc, oneshot};
 
-use grapevine_service::{CommitContext, CommitResult, ServiceError, WriteList, run_all};
-
-use super::hot_keys::HotKeys;
+use super::{CommitContext, CommitResult, WriteList, hot_keys::HotKeys, run_all};
+use crate::ServiceError;
 
 /// The maximum number of requests in a commit, and in the queue. Further clients wait.
 const MAX_REQUESTS: usize = 1_024;
@@ -32,14 +32,24 @@ struct Request {
 
 type Client = oneshot::Sender<Result<CommitResult, ServiceError>>;
 
-/// The queue of the task that commits. The task ends when this is dropped.
-pub(crate) struct SharedCommits(mpsc::Sender<(Request, Client)>);
+/// The task that commits. It starts on the runtime of the first request, and ends when this is
+/// dropped.
+pub struct SharedCommits {
+    store: Store,
+    thread: CommitThread,
+    queue: OnceLock<mpsc::Sender<(Request, Client)>>,
+}
 
 impl SharedCommits {
-    pub(crate) fn start(store: Store) -> Self {
-        let (sender, queue) = mpsc::channel(MAX_REQUESTS);
-        tokio::spawn(keep_committing(store, queue));
-        Self(sender)
+    /// Small commits are made on `thread`, which then waits for the disk. Large ones always go to
+    /// the writer thread.
+    #[must_use]
+    pub const fn new(store: Store, thread: CommitThread) -> Self {
+        Self {
+            store,
+            thread,
+            queue: OnceLock::new(),
+        }
     }
 
     /// Makes as many writes as fit in one commit, and returns when they are durable.
@@ -49,16 +59,30 @@ impl SharedCommits {
         context: CommitContext,
     ) -> Result<CommitResult, ServiceError> {
         let (client, receiver) = oneshot::channel();
-        let sent = self.0.send((Request { writes, context }, client)).await;
+        let queue = self.queue.get_or_init(|| {
+            let (sender, queue) = mpsc::channel(MAX_REQUESTS);
+            tokio::spawn(keep_committing(self.store.clone(), self.thread, queue));
+            sender
+        });
+        let sent = queue.send((Request { writes, context }, client)).await;
         sent.map_err(|_ended| StoreError::Closed)?;
         receiver.await.map_err(|_ended| StoreError::Closed)?
     }
 }
 
-async fn keep_committing(store: Store, mut queue: mpsc::Receiver<(Request, Client)>) {
+async fn keep_committing(
+    store: Store,
+    thread: CommitThread,
+    mut queue: mpsc::Receiver<(Request, Client)>,
+) {
     let mut waiting = Vec::new();
     while !waiting.is_empty() || queue.recv_many(&mut waiting, MAX_REQUESTS).await > 0 {
-        let thread = gather(&mut queue, &mut waiting).await;
+        let is_small = gather(&mut queue, &mut waiting).await;
+        let thread = if is_small {
+            thread
+        } else {
+            CommitThread::Writer
+        };
         let (requests, clients): (Vec<_>, Vec<_>) = waiting.drain(..).unzip();
         let mut clients = clients.into_iter();
         match store
@@ -81,25 +105,25 @@ async fn keep_committing(store: Store, mut queue: mpsc::Receiver<(Request, Clien
     }
 }
 
-/// Lets the connections run as long as they bring more requests. Returns the thread for their
-/// commit.
+/// Lets the connections run as long as they bring more requests. Returns true if their commit is
+/// small.
 async fn gather(
     queue: &mut mpsc::Receiver<(Request, Client)>,
     waiting: &mut Vec<(Request, Client)>,
-) -> CommitThread {
+) -> bool {
     for _ in 0..MAX_GATHER_ROUNDS {
         tokio::task::yield_now().await;
         let before = waiting.len();
         waiting.extend(std::iter::from_fn(|| queue.try_recv().ok()).take(MAX_REQUESTS - before));
         let writes = waiting.iter().map(|(request, _)| request.writes.len());
         if writes.sum::<usize>() > MAX_OWN_WRITES {
-            return CommitThread::Writer;
+            return false;
         }
         if waiting.len() == before {
             break;
         }
     }
-    CommitThread::Caller
+    true
 }
 
 /// Runs requests until the commit is large enough. Returns their results, and the other requests.
@@ -135,8 +159,6 @@ fn run(
         count += result.replies.len();
         all.push(result);
     }
-    for ((request, index), error) in hot_keys.finish(batch) {
-        all[request].replies[index] = Err(error);
-    }
+    hot_keys.finish(batch, &mut all);
     (all, requests.collect())
 }

@@ -1,0 +1,132 @@
+//! Hot keys: keys that one commit changes several times, such as a counter of visits.
+//!
+//! The first command on a key runs as usual. Further ones of the same kind become one write, for
+//! example of their sum. That write is made before any other kind of command runs, and before the
+//! commit ends.
+//!
+//! Law: every reply, and the data after the commit, are as if each command had made its own write.
+
+use std::collections::BTreeMap;
+
+use grapevine_model::EntityId;
+use grapevine_store::BatchWriter;
+
+use super::{Command, CommitContext, CommitResult, Outcome, Reply, Write};
+use crate::{Preconditions, ServiceError};
+
+/// The maximum number of keys. Their writes may count for the limits of another request, so they
+/// must be few.
+const MAX_KEYS: usize = 64;
+
+/// The index of a request in the commit, and of a command in the request.
+type CommandIndex = (usize, usize);
+
+/// The keys that were changed since the last command that cannot share a write.
+#[derive(Default)]
+pub(super) struct HotKeys {
+    keys: BTreeMap<EntityId, HotKey>,
+    /// The outcome of each shared write, with its commands.
+    outcomes: Vec<(Outcome, Vec<CommandIndex>)>,
+}
+
+struct HotKey {
+    /// The context of the first command.
+    context: CommitContext,
+    last_reply: Reply,
+    /// The command that has the effect of all `commands`.
+    pending: Option<Command>,
+    commands: Vec<CommandIndex>,
+}
+
+impl HotKeys {
+    /// Runs a command, or adds it to the write of its key.
+    pub(super) fn run(
+        &mut self,
+        index: CommandIndex,
+        write: Write,
+        context: &CommitContext,
+        batch: &mut BatchWriter<'_, '_>,
+        read_bytes: &mut usize,
+    ) -> Outcome {
+        if !write.can_share() {
+            self.write_all(batch, read_bytes);
+            return write.run(context, batch, read_bytes);
+        }
+        if let Some(key) = self.keys.get_mut(&write.id) {
+            if key.context.request.only == context.request.only
+                && let Some((pending, reply)) = write.share(key.pending.as_ref(), &key.last_reply)
+            {
+                (key.pending, key.last_reply) = (Some(pending), reply.clone());
+                key.commands.push(index);
+                return Ok((reply, Vec::new()));
+            }
+            self.write_all(batch, read_bytes);
+        } else if self.keys.len() == MAX_KEYS {
+            self.write_all(batch, read_bytes);
+        }
+        let id = write.id.clone();
+        let (reply, receipts) = write.run(context, batch, read_bytes)?;
+        let key = HotKey {
+            context: context.clone(),
+            last_reply: reply.clone(),
+            pending: None,
+            commands: Vec::new(),
+        };
+        self.keys.insert(id, key);
+        Ok((reply, receipts))
+    }
+
+    /// Makes the writes that are left. Gives each command the receipts of its shared write, or the
+    /// error.
+    pub(super) fn finish(mut self, batch: &mut BatchWriter<'_, '_>, results: &mut [CommitResult]) {
+        self.write_all(batch, &mut 0);
+        for (shared, commands) in self.outcomes {
+            for (request, index) in commands {
+                match (&shared, &mut results[request].replies[index]) {
+                    (Ok((_, shared)), Ok((_, receipts))) => receipts.clone_from(shared),
+                    (_, outcome) => outcome.clone_from(&shared),
+                }
+            }
+        }
+    }
+
+    fn write_all(&mut self, batch: &mut BatchWriter<'_, '_>, read_bytes: &mut usize) {
+        for (id, key) in core::mem::take(&mut self.keys) {
+            let Some(command) = key.pending else { continue };
+            let outcome = match Write::new(id, command).run(&key.context, batch, read_bytes) {
+                Ok((Reply::Feature(reply), _)) if !reply.confirms_shared_write() => {
+                    Err(ServiceError::conflict(None, "the value cannot be changed"))
+                }
+                outcome => outcome,
+            };
+            self.outcomes.push((outcome, key.commands));
+        }
+    }
+}
+
+impl Write {
+    /// Returns true if the write changes one key, without a condition, in a way that adds up.
+    pub(super) fn can_share(&self) -> bool {
+        let adds_up = match &self.command {
+            Command::Counter(command) => command.plain_count().is_some(),
+            Command::Feature(command) => command.can_share(),
+            _ => false,
+        };
+        adds_up && self.preconditions == Preconditions::default()
+    }
+
+    /// See [`FeatureCommand::share`](super::FeatureCommand::share).
+    fn share(&self, pending: Option<&Command>, last_reply: &Reply) -> Option<(Command, Reply)> {
+        let Command::Counter(command) = &self.command else {
+            let pending = pending.and_then(Command::feature);
+            let (both, reply) = self.command.feature()?.share(pending, last_reply)?;
+            return Some((Command::Feature(both), reply));
+        };
+        let sum = match pending {
+            Some(Command::Counter(pending)) => pending.plain_count()?,
+            _ => 0,
+        };
+        let (both, reply) = command.share(sum, last_reply)?;
+        Some((both.into(), reply))
+    }
+}
