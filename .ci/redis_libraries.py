@@ -4,14 +4,17 @@ Each library writes through one node and reads through the other. The nodes need
 --redis-allow-set-nx-ttl.
 """
 
+import re
 import sys
 import time
 from importlib.metadata import version
+from pathlib import Path
 
 import django
 from django.conf import settings
 from flask import Flask
 from flask_caching import Cache
+from redis import Redis
 
 
 def eventually(read, expected):
@@ -76,6 +79,17 @@ def flask_caching(urls):
     eventually(lambda: here.has("view//"), False)
 
 
+def rate_limiter(here, there):
+    """Runs the function of the guide."""
+    guide, names = (Path(__file__).parent.parent / "docs/redis.md").read_text(), {}
+    exec(re.search(r"def is_allowed[^`]+", guide)[0], names)
+    is_allowed = names["is_allowed"]
+    assert all(is_allowed(node, "ada", 0) for node in (here, there, here, there, here))
+    eventually(lambda: there.get("attempts:ada:0"), b"5")
+    assert not is_allowed(there, "ada", 59) and is_allowed(there, "ada", 60)
+    assert 0 < there.ttl("attempts:ada:0") <= 120
+
+
 def main(urls):
     backend = "django.core.cache.backends.redis.RedisCache"
     aliases = {alias: {"BACKEND": backend, "LOCATION": url} for alias, url in zip(("default", "there"), urls)}
@@ -88,6 +102,8 @@ def main(urls):
     print(f"Django {version('django')}: its cache and its sessions work")
     flask_caching(urls)
     print(f"Flask-Caching {version('flask-caching')} works")
+    rate_limiter(*map(Redis.from_url, urls))
+    print("the rate limiter of docs/redis.md works")
 
 
 main(sys.argv[1:])

@@ -14,9 +14,11 @@ use crate::{
 };
 
 mod channels;
+mod copies;
 mod flush;
 mod growth;
 mod hot_keys;
+mod refusals;
 mod rights;
 mod sets;
 mod transactions;
@@ -70,6 +72,20 @@ async fn a_value_is_the_same_over_http() {
     assert_eq!(client.request("TTL greeting").await, ":100\r\n");
     let refused = client.request("GET \"\\xff\"").await;
     assert_eq!(refused, "-ERR a key must be UTF-8\r\n");
+    world.close().await;
+}
+
+#[tokio::test]
+async fn a_binary_name_of_a_field_is_base64_over_http() {
+    let world = world().await;
+    let mut client = connect(&world).await;
+    client.request("HSET a \"\\xff\" 1").await;
+    let map = expect(send(world.request(0, "", "GET", "/v1/maps/a")).await, 200).await;
+    assert_eq!(map, json!({"$grapevine-base64url:_w": "1"}));
+    send(world.request(0, "", "PUT", "/v1/maps/b").json(&map)).await;
+    assert_eq!(client.request("HKEYS b").await, "*1\r\n$1\r\n\u{ff}\r\n");
+    let alias = client.request("HSET a $grapevine-base64url:_w 2").await;
+    assert!(alias.starts_with("-ERR "), "{alias}");
     world.close().await;
 }
 

@@ -62,6 +62,9 @@ pub(super) struct Client {
     pub(super) name: String,
     pub(super) transaction: Option<Transaction>,
     pub(super) subscriptions: Subscriptions,
+    /// False after a refused `SELECT`. Some clients ignore that error, and would then change or
+    /// flush the keys of database 0.
+    pub(super) has_database: bool,
     /// Whether the connection ends after the replies so far.
     pub(super) has_ended: bool,
 }
@@ -85,6 +88,7 @@ impl Client {
             name: String::new(),
             transaction: None,
             subscriptions: Subscriptions::default(),
+            has_database: true,
             has_ended: false,
         }
     }
@@ -236,6 +240,7 @@ impl Client {
     pub(super) fn reset(&mut self, _arguments: &[Bytes]) -> Result<Reply, RedisError> {
         self.protocol = Protocol::default();
         self.name.clear();
+        self.has_database = true;
         self.transaction = None;
         self.subscriptions = Subscriptions::default();
         self.admit(None);

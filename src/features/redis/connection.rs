@@ -196,10 +196,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
     }
 
     fn put(&mut self, (index, reply): IndexedReply) {
-        self.client
-            .shared
-            .meter
-            .record_command(index, reply.is_error());
+        self.client.shared.meter.record_command(index, &reply);
         reply.encode(self.client.protocol, &mut self.out);
     }
 

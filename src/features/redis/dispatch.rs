@@ -29,6 +29,11 @@ const AT_ONCE: [&str; 6] = ["exec", "discard", "multi", "watch", "quit", "reset"
 /// Maximum number of `INFO` and `PUBSUB` in a transaction, whose replies all wait in memory.
 const MAX_REPORTS: usize = 4;
 
+const NO_DATABASE: RedisError = RedisError::refusal(
+    "ERR this connection has no database, because its SELECT was refused. Use database 0, and \
+     separate your data with key prefixes",
+);
+
 /// A command that runs alone, after those before it.
 type RunsAlone = (CommandIndex, Vec<Bytes>);
 
@@ -40,7 +45,10 @@ pub(super) fn take(
 ) -> Option<RunsAlone> {
     let Some(index) = find(&arguments[0]) else {
         fail_transaction(client);
-        pipeline.push_reply(None, Reply::Error(unknown(&arguments)));
+        if !client.is_public() {
+            client.shared.meter.warn_of_unknown(&arguments[0]);
+        }
+        pipeline.push_reply(None, Reply::Error(unknown(&arguments).into_refusal()));
         return None;
     };
     let command = &COMMANDS[index];
@@ -51,6 +59,7 @@ pub(super) fn take(
     }
     if client.transaction.is_some() && !AT_ONCE.contains(&command.name) {
         let reply = queue(client, index, &arguments).inspect_err(|_| fail_transaction(client));
+        let reply = reply.map_err(RedisError::into_refusal);
         pipeline.push_reply(Some(index), reply.into());
         return None;
     }
@@ -187,6 +196,9 @@ fn check(client: &Client, command: &CommandSpec, arguments: usize) -> Result<(),
     };
     if let Some(role) = role {
         client.caller()?.require(role)?;
+    }
+    if !client.has_database && command.uses_database() {
+        return Err(NO_DATABASE);
     }
     let is_subscribed = client.protocol == Protocol::Resp2 && !client.subscriptions.is_empty();
     if is_subscribed && !SUBSCRIBED.contains(&name) {

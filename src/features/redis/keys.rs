@@ -12,9 +12,11 @@ use grapevine_service::ServiceError;
 use super::{
     client::{Client, wrong_arguments},
     decoder::integer,
+    hashes::name_reply,
     keyspace::{KeyOperation, KeyQuery, KeyReply, KeyType, flush_keys},
     pipeline::Plan,
     reply::{RedisError, Reply},
+    server_info::check_database,
 };
 use crate::time_unit::Unit;
 
@@ -103,6 +105,46 @@ pub(super) fn del(_: &Client, arguments: &[Bytes]) -> PlanResult {
 
 pub(super) fn getdel(_: &Client, arguments: &[Bytes]) -> PlanResult {
     two(&arguments[1], [value(), KeyOperation::Delete], first)
+}
+
+/// `RENAME source target` and `RENAMENX`.
+pub(super) fn rename(_: &Client, arguments: &[Bytes]) -> PlanResult {
+    const NO_KEY: Reply = Reply::Error(RedisError::new("ERR no such key"));
+    let (source, target) = (id(&arguments[1])?, id(&arguments[2])?);
+    let replaces = arguments[0].eq_ignore_ascii_case(b"rename");
+    let render: fn(Replies) -> Reply = if replaces {
+        |replies| copy_count(replies).map_or(NO_KEY, |_| Reply::OK)
+    } else {
+        |replies| copy_count(replies).unwrap_or(NO_KEY)
+    };
+    let delete = (source.clone(), KeyOperation::Delete);
+    let copy = (target, KeyOperation::Copy { source, replaces });
+    Plan::from_keys(vec![copy, delete], render)
+}
+
+/// `COPY source target [DB 0] [REPLACE]`.
+pub(super) fn copy(_: &Client, arguments: &[Bytes]) -> PlanResult {
+    let (source, mut replaces) = (id(&arguments[1])?, false);
+    let mut options = arguments[3..].iter();
+    while let Some(option) = options.next() {
+        match option.to_ascii_lowercase().as_slice() {
+            b"replace" => replaces = true,
+            b"db" => check_database(options.next().ok_or(RedisError::SYNTAX)?)?,
+            _ => return Err(RedisError::SYNTAX),
+        }
+    }
+    if arguments[1] == arguments[2] {
+        let text = "ERR source and destination objects are the same";
+        return Err(RedisError::new(text));
+    }
+    let render = |replies| copy_count(replies).unwrap_or(Reply::Integer(0));
+    let operation = KeyOperation::Copy { source, replaces };
+    one(&arguments[2], operation, render)
+}
+
+/// Returns the number of keys that were copied; `None` if the source does not exist.
+fn copy_count(replies: Replies) -> Option<Reply> {
+    Some(first(replies)).filter(|reply| *reply != Reply::Nothing)
 }
 
 pub(super) fn strlen(_: &Client, arguments: &[Bytes]) -> PlanResult {
@@ -306,7 +348,7 @@ pub(super) fn to_reply(reply: KeyReply) -> Reply {
         }
         KeyReply::Fields(fields) => {
             let to_reply =
-                |(name, value): (String, Vec<u8>)| (name.into(), Reply::Bytes(value.into()));
+                |(name, value): (String, Vec<u8>)| (name_reply(name), Reply::Bytes(value.into()));
             Reply::Map(fields.into_iter().map(to_reply).collect())
         }
         KeyReply::Members(members) => {

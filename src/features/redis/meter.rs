@@ -1,11 +1,12 @@
-//! Counts commands and connections.
+//! Counts commands and connections, and warns of refusals, because some clients hide them.
 //!
 //! Invariant: the number of series is bounded. A label is the name of a known command, or
 //! `unknown`.
 
 use std::{
+    collections::BTreeSet,
     sync::{
-        Arc,
+        Arc, Mutex, PoisonError,
         atomic::{AtomicU64, Ordering},
     },
     time::Duration,
@@ -17,10 +18,15 @@ use prometheus_client::metrics::{
     histogram::{Histogram, exponential_buckets},
 };
 
-use super::pipeline::CommandIndex;
+use super::{pipeline::CommandIndex, reply::Reply};
 
 /// The results of a command.
 const OUTCOMES: [&str; 2] = ["ok", "error"];
+
+/// Maximum number of unknown commands that get a warning.
+const MAX_UNKNOWN_NAMES: usize = 256;
+/// A longer name is not logged: it is no command of Redis, and may be a secret.
+const MAX_NAME_BYTES: usize = 24;
 
 /// The metrics of the server for Redis clients.
 #[derive(Debug)]
@@ -28,6 +34,10 @@ pub struct Meter {
     names: Vec<&'static str>,
     /// By the index of the command, then by the result. The last entry is for unknown commands.
     commands: Vec<[AtomicU64; OUTCOMES.len()]>,
+    /// The errors that Redis would not return, in the same order.
+    refusals: Vec<AtomicU64>,
+    /// The unknown commands that have had their warning.
+    unknown_names: Mutex<BTreeSet<String>>,
     seconds: Histogram,
     connections: Gauge,
     accepted: AtomicU64,
@@ -41,6 +51,8 @@ impl Meter {
             commands: std::iter::repeat_with(Default::default)
                 .take(names.len() + 1)
                 .collect(),
+            refusals: (0..=names.len()).map(|_| AtomicU64::default()).collect(),
+            unknown_names: Mutex::default(),
             // 14 buckets from 0.1 ms to 15 s, each 2.5 times the one before.
             seconds: Histogram::new(exponential_buckets(0.000_1, 2.5, 14)),
             connections: Gauge::default(),
@@ -50,9 +62,28 @@ impl Meter {
     }
 
     /// Counts an answered command.
-    pub(super) fn record_command(&self, index: Option<CommandIndex>, is_error: bool) {
-        let counts = &self.commands[index.unwrap_or(self.names.len())];
-        counts[usize::from(is_error)].fetch_add(1, Ordering::Relaxed);
+    pub(super) fn record_command(&self, index: Option<CommandIndex>, reply: &Reply) {
+        let index = index.unwrap_or(self.names.len());
+        self.commands[index][usize::from(reply.is_error())].fetch_add(1, Ordering::Relaxed);
+        if let Reply::Error(error) = reply
+            && error.is_refusal
+            && self.refusals[index].fetch_add(1, Ordering::Relaxed) == 0
+            && let Some(name) = self.names.get(index)
+        {
+            warn(name, &error.text);
+        }
+    }
+
+    /// Logs the first use of an unknown command, without its arguments.
+    pub(super) fn warn_of_unknown(&self, name: &[u8]) {
+        let names = self.unknown_names.lock();
+        let mut names = names.unwrap_or_else(PoisonError::into_inner);
+        if name.len() <= MAX_NAME_BYTES && names.len() < MAX_UNKNOWN_NAMES {
+            let name = name.to_ascii_lowercase().escape_ascii().to_string();
+            if names.insert(name.clone()) {
+                warn(&name, "ERR unknown command");
+            }
+        }
     }
 
     /// Notes how long the replies to some commands took that had arrived together.
@@ -88,8 +119,17 @@ impl Meter {
 
     /// Writes the metrics to `out`.
     pub fn measure(&self, out: &mut Exposition) {
-        let names = self.names.iter().copied();
-        let names = names.chain(["unknown"]).zip(&self.commands);
+        let names = self.names.iter().copied().chain(["unknown"]);
+        let refusals = names.clone().zip(&self.refusals).map(|(name, count)| {
+            let labels = vec![("command", name.to_owned())];
+            (labels, count.load(Ordering::Relaxed))
+        });
+        out.counts(
+            "grapevine_redis_refusals",
+            "Commands that got an error that Redis would not return",
+            refusals.filter(|(_, count)| *count > 0),
+        );
+        let names = names.zip(&self.commands);
         let counts = names.flat_map(|(name, counts)| {
             OUTCOMES.iter().zip(counts).map(move |(outcome, count)| {
                 let labels = vec![
@@ -120,6 +160,14 @@ impl Meter {
             self.accepted.load(Ordering::Relaxed),
         );
     }
+}
+
+fn warn(command: &str, error: &str) {
+    tracing::warn!(
+        command,
+        error,
+        "a Redis command was refused, which clients may hide; this is logged once"
+    );
 }
 
 /// An open connection.

@@ -11,7 +11,7 @@ use super::{
     transaction::Transaction,
 };
 
-const NO_WATCH: RedisError = RedisError::new(
+const NO_WATCH: RedisError = RedisError::refusal(
     "ERR WATCH is not supported: another node can change the key at the same time, and both changes are kept. Use a database with consensus for transactions that depend on what they read",
 );
 const NO_SCRIPTS: RedisError = RedisError::refusal(

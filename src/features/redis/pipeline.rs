@@ -148,7 +148,7 @@ impl Pipeline {
             self.complete_next(&mut replies, result.map_err(RedisError::from));
         }
         let full = "ERR not tried, because the commands before it read too much";
-        self.refuse(&mut replies, &RedisError::new(full));
+        self.refuse(&mut replies, &RedisError::refusal(full));
         Ok(replies)
     }
 

@@ -18,7 +18,7 @@ pub(super) enum Protocol {
 /// An error as Redis writes it: a word in capitals, and a text.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct RedisError {
-    text: Cow<'static, str>,
+    pub(super) text: Cow<'static, str>,
     /// True if Redis would not have run the command and failed. Such an error aborts a transaction,
     /// because its client does not expect the other commands to run alone.
     pub(super) is_refusal: bool,
@@ -51,7 +51,8 @@ impl RedisError {
 
     /// Returns the reply to an `EXEC` that has changed nothing because of this error.
     pub(super) fn aborted(&self) -> Self {
-        format!("EXECABORT Transaction discarded because of: {}", self.text).into()
+        let text = format!("EXECABORT Transaction discarded because of: {}", self.text);
+        Self::from(text).into_refusal()
     }
 }
 

@@ -128,7 +128,7 @@ impl Client {
             let page = self.members(&arguments[1], after, usize::MAX).await?;
             bytes += bytes_of(&page.items);
             if bytes > MAX_LIST_BYTES {
-                return Err(RedisError::new("ERR the set is too large; use SSCAN"));
+                return Err(RedisError::refusal("ERR the set is too large; use SSCAN"));
             }
             let items = page.items.into_iter();
             members.extend(items.map(|member| Reply::Bytes(member.into())));
@@ -178,7 +178,7 @@ impl Client {
                 self.shared
                     .cursors
                     .get(cursor)
-                    .ok_or(RedisError::new(unknown))?
+                    .ok_or(RedisError::refusal(unknown))?
             }
         };
         let mut scan = ScanOptions {
@@ -229,7 +229,7 @@ impl Client {
             let (more, after) = self.page(pattern, position, usize::MAX).await?;
             bytes += bytes_of(&more);
             if bytes > MAX_LIST_BYTES {
-                return Err(RedisError::new("ERR too many keys match; use SCAN"));
+                return Err(RedisError::refusal("ERR too many keys match; use SCAN"));
             }
             keys.extend(more);
             next = after;
@@ -263,6 +263,7 @@ pub(super) fn checked_pattern(pattern: &Bytes) -> Result<&Bytes, RedisError> {
     let fits = pattern.len() <= MAX_PATTERN_BYTES;
     fits.then_some(pattern)
         .ok_or_else(|| format!("ERR a pattern must have at most {MAX_PATTERN_BYTES} bytes").into())
+        .map_err(RedisError::into_refusal)
 }
 
 fn bytes_of(items: &[Vec<u8>]) -> usize {

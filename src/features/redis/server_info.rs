@@ -50,10 +50,16 @@ pub(super) fn echo(_: &mut Client, arguments: &[Bytes]) -> Result<Reply, RedisEr
     Ok(Reply::Bytes(arguments[1].clone()))
 }
 
+pub(super) fn select(client: &mut Client, arguments: &[Bytes]) -> Result<Reply, RedisError> {
+    let result = check_database(&arguments[1]);
+    client.has_database = result.is_ok();
+    result.map(|()| Reply::OK)
+}
+
 /// There is one database, with the number 0.
-pub(super) fn select(_: &mut Client, arguments: &[Bytes]) -> Result<Reply, RedisError> {
-    match integer(&arguments[1]) {
-        Some(0) => Ok(Reply::OK),
+pub(super) fn check_database(index: &[u8]) -> Result<(), RedisError> {
+    match integer(index) {
+        Some(0) => Ok(()),
         Some(_) => Err(RedisError::refusal("ERR DB index is out of range")),
         None => Err(RedisError::NO_INTEGER),
     }

@@ -9,6 +9,7 @@ use super::{
     decoder::integer,
     keys::{PlanResult, first, id, one, only_item, text},
     keyspace::{KeyOperation, KeyQuery, SetOperation},
+    pipeline::Plan,
     reply::{RedisError, Reply},
 };
 
@@ -44,16 +45,33 @@ pub(super) fn scard(_: &Client, arguments: &[Bytes]) -> PlanResult {
     one(&arguments[1], query, first)
 }
 
-/// `SINTER`, `SUNION` and `SDIFF`; and `SMEMBERS` in a transaction.
+/// `SINTER`, `SUNION` and `SDIFF`, also with `STORE`; and `SMEMBERS` in a transaction.
 pub(super) fn combine(_: &Client, arguments: &[Bytes]) -> PlanResult {
-    let operation = match arguments[0].to_ascii_lowercase().as_slice() {
-        b"sinter" => SetOperation::Intersection,
-        b"sdiff" => SetOperation::Difference,
+    let name = arguments[0].to_ascii_lowercase();
+    let operation = match name.as_slice() {
+        b"sinter" | b"sinterstore" => SetOperation::Intersection,
+        b"sdiff" | b"sdiffstore" => SetOperation::Difference,
         _ => SetOperation::Union,
     };
     let others = arguments[2..].iter().map(|key| id(key));
-    let query = KeyQuery::Combined(operation, others.collect::<Result<_, _>>()?);
-    one(&arguments[1], KeyOperation::Read(query), first)
+    let others = others.collect::<Result<_, _>>()?;
+    let operation = if name.ends_with(b"store") {
+        KeyOperation::StoreCombined(operation, others)
+    } else {
+        KeyOperation::Read(KeyQuery::Combined(operation, others))
+    };
+    one(&arguments[1], operation, first)
+}
+
+/// `SMOVE source target member`.
+pub(super) fn smove(client: &Client, arguments: &[Bytes]) -> PlanResult {
+    let (source, target, member) = (&arguments[1], &arguments[2], &arguments[3]);
+    if source == target {
+        return sismember(client, &arguments[1..]);
+    }
+    let add = KeyOperation::CopyMember(id(source)?, member.clone());
+    let remove = KeyOperation::RemoveMembers(set_key(source)?, vec![member.clone()]);
+    Plan::from_keys(vec![(id(target)?, add), (id(source)?, remove)], first)
 }
 
 /// Reads the count of `SRANDMEMBER` or `HRANDFIELD`.

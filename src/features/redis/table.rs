@@ -97,6 +97,7 @@ const fn other(name: &'static str, arity: i8, access: Access, run: Run) -> Comma
 }
 
 const ONE: [i8; 3] = [1, 1, 1];
+const TWO: [i8; 3] = [1, 2, 1];
 const ALL: [i8; 3] = [1, -1, 1];
 const PAIRS: [i8; 3] = [1, -1, 2];
 const NONE: [i8; 3] = [0; 3];
@@ -164,6 +165,13 @@ pub(super) static COMMANDS: &[CommandSpec] = &[
     data("sinter", -2, Access::Read, ALL, sets::combine),
     data("sunion", -2, Access::Read, ALL, sets::combine),
     data("sdiff", -2, Access::Read, ALL, sets::combine),
+    data("sinterstore", -3, Access::Write, ALL, sets::combine),
+    data("sunionstore", -3, Access::Write, ALL, sets::combine),
+    data("sdiffstore", -3, Access::Write, ALL, sets::combine),
+    data("smove", 4, Access::Write, TWO, sets::smove),
+    data("rename", 3, Access::Write, TWO, keys::rename),
+    data("renamenx", 3, Access::Write, TWO, keys::rename),
+    data("copy", -3, Access::Write, TWO, keys::copy),
     other("flushdb", -1, Access::Write, Run::Alone(Alone::Flush)),
     other("flushall", -1, Access::Write, Run::Alone(Alone::Flush)),
     other("pubsub", -2, Access::Read, Run::Alone(Alone::PubSub)),
@@ -243,6 +251,12 @@ pub(super) fn find(name: &[u8]) -> Option<CommandIndex> {
 }
 
 impl CommandSpec {
+    /// Returns true if the command reads or changes keys. Channels belong to no database.
+    pub(super) fn uses_database(&self) -> bool {
+        !matches!(self.access, Access::NoLogin | Access::NoData)
+            && !matches!(self.name, "publish" | "subscribe" | "psubscribe" | "pubsub")
+    }
+
     /// Checks the number of arguments, with the name.
     pub(super) fn accepts_arity(&self, arguments: usize) -> bool {
         let expected = usize::from(self.arity.unsigned_abs());

@@ -52,7 +52,7 @@ async fn a_client_has_the_rights_of_its_access_token() {
 }
 
 /// Commands on keys that a limited token does not allow.
-const REFUSED: [&str; 20] = [
+const REFUSED: [&str; 28] = [
     "GET secret",
     "TYPE secret",
     "EXISTS secret-set",
@@ -73,6 +73,14 @@ const REFUSED: [&str; 20] = [
     "HRANDFIELD secret-hash",
     "MSETNX own/a 1 secret 1",
     "INCR secret",
+    "COPY secret own/a",
+    "COPY own/a secret",
+    "RENAME secret-hash own/a",
+    "RENAME own/a secret",
+    "SMOVE secret-set own/set a",
+    "SMOVE own/set secret-set a",
+    "SUNIONSTORE own/set secret-set",
+    "SUNIONSTORE secret-set own/set",
 ];
 
 #[tokio::test]
@@ -136,6 +144,7 @@ async fn a_limited_access_token_shows_and_changes_nothing_else() {
             ],
             &[
                 "SET own/visits 1",
+                "COPY own/visits own/a",
                 "EXPIRE own/visits 9",
                 "APPEND own/visits 1",
             ],

@@ -16,6 +16,7 @@ async fn a_command_that_the_node_refuses_aborts_its_transaction() {
         ("SELECT 1", true),
         ("CONFIG SET save x", true),
         ("SET {k}fenced 1", true),
+        ("RENAME {k}fenced {k}n", true),
         ("SETRANGE {k}long 9000000 x", true),
     ] {
         assert_eq!(client.request("MULTI").await, OK);
@@ -25,6 +26,7 @@ async fn a_command_that_the_node_refuses_aborts_its_transaction() {
         client.request("INCR {k}n").await;
         let reply = client.request("EXEC").await;
         assert!(reply.starts_with("-EXECABORT "), "{refused}: {reply}");
+        assert_eq!(client.request("SELECT 0").await, OK);
         assert_eq!(client.request("EXISTS {k}n").await, ":0\r\n", "{refused}");
     }
     world.close().await;

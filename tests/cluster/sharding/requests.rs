@@ -292,6 +292,10 @@ async fn a_transaction_needs_one_partition_and_other_commands_do_not() {
         let refused = redis.request(&format!("{command} {a} {a} {b} {b}")).await;
         assert!(refused.starts_with("-CROSSSLOT"), "{command}: {refused}");
     }
+    for command in ["RENAME", "COPY", "SUNIONSTORE", &format!("SMOVE {b}")] {
+        let refused = redis.request(&format!("{command} {a} {b}")).await;
+        assert!(refused.starts_with("-CROSSSLOT"), "{command}: {refused}");
+    }
     let values = redis.request(&format!("MGET {b} {a}")).await;
     assert_eq!(values, "*2\r\n$1\r\n2\r\n$1\r\n3\r\n");
     assert_eq!(redis.request(&format!("DEL {a} none {b}")).await, ":2\r\n");

@@ -182,8 +182,8 @@ pub fn make_room(
     shrink(large_sets.into_keys(), cursor, writer).map(Progress::Unfinished)
 }
 
-/// Refuses a command of a transaction that had to delete too many members.
-pub(super) fn refuse_large_sets(deletes: bool, writer: &Writer<'_, '_>) -> Result<()> {
+/// Refuses a command that had to delete too many members, and cannot take several commits.
+pub fn refuse_large_sets(deletes: bool, writer: &Writer<'_, '_>) -> Result<()> {
     // A large set that has expired can wait for its clean-up. But a deletion must cancel it, or a
     // renewal on another node would bring it back.
     if writer.large_sets.values().any(|size| deletes || *size > 0) {

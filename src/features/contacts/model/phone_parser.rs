@@ -10,7 +10,16 @@
 //! This module handles all other characters, so that user input reaches as little of the library as
 //! possible.
 
-use phonenumber::{Type, country, metadata::DATABASE};
+use std::{
+    collections::BTreeMap,
+    sync::{Mutex, PoisonError},
+};
+
+use phonenumber::{
+    Type, country,
+    metadata::{DATABASE, Descriptor},
+};
+use regex::Regex;
 
 use super::{Region, fold::fold};
 
@@ -20,6 +29,8 @@ const MAX_DIGITS: usize = 15;
 const MAX_DIALLED: usize = 8;
 /// Maximum number of digits of a country code.
 const MAX_CODE_DIGITS: usize = 3;
+/// Maximum number of compiled patterns in memory. A country needs about three.
+const MAX_COMPILED_PATTERNS: usize = 200;
 /// The types of numbers that can be called from other countries.
 const KINDS: [Type; 10] = [
     Type::FixedLine,
@@ -91,13 +102,31 @@ fn in_use(digits: &str) -> Option<String> {
             .filter(|code| *code > 0)
             .and_then(|code| DATABASE.by_code(&code));
         let mut kinds = regions.iter().flatten().flat_map(|region| {
-            let known = region.descriptors().general().is_match(national);
+            let known = is_match(region.descriptors().general(), national);
             let kinds = KINDS.iter().filter(move |_| known);
             kinds.filter_map(|kind| region.descriptors().get(*kind))
         });
-        kinds.any(|numbers| numbers.is_match(national))
+        kinds.any(|numbers| is_match(numbers, national))
     });
     (plain && known).then(|| format!("+{digits}"))
+}
+
+/// Like [`Descriptor::is_match`]. That finds its compiled pattern by a hash of the text, which has
+/// some kilobytes and takes longer than the match.
+fn is_match(numbers: &'static Descriptor, national: &str) -> bool {
+    static COMPILED: Mutex<BTreeMap<&str, Option<Regex>>> = Mutex::new(BTreeMap::new());
+    let lengths = numbers.possible_length();
+    if !lengths.is_empty() && lengths.iter().all(|it| usize::from(*it) != national.len()) {
+        return false;
+    }
+    let mut compiled = COMPILED.lock().unwrap_or_else(PoisonError::into_inner);
+    if compiled.len() > MAX_COMPILED_PATTERNS {
+        compiled.clear();
+    }
+    let regex = compiled
+        .entry(numbers.national_number().as_str())
+        .or_insert_with_key(|pattern| Regex::new(&format!("(?x)^(?:{pattern})")).ok());
+    regex.as_ref().is_some_and(|regex| regex.is_match(national))
 }
 
 /// Returns whether the number begins with a plus sign, and its digits without those of an

@@ -13,7 +13,7 @@ use serde::{Deserialize, Serialize};
 
 use grapevine_service::{Caller, FeatureReply, ServiceError};
 
-use super::{KeyQuery, KeyReply, lookup::at};
+use super::{KeyQuery, KeyReply, SetOperation, lookup::at};
 
 /// The content type of a value that is a text. All others are bytes.
 const TEXT: &str = "text/plain; charset=utf-8";
@@ -88,6 +88,19 @@ pub enum KeyOperation {
     RemoveMembers(SetKey, Vec<Bytes>),
     /// Removes so many random members from a set, and returns them.
     PopMembers(SetKey, u64),
+    /// Copies the value and the lifetime of another key to this one. The result is 1, or 0 if this
+    /// key stays as it is, or nothing without a source. Only after 1 do the later operations run.
+    Copy {
+        /// The key that is read.
+        source: EntityId,
+        /// Whether this key may exist.
+        replaces: bool,
+    },
+    /// Adds a member if the set under this other key has it. Otherwise the result is 0, and the
+    /// later operations are skipped.
+    CopyMember(EntityId, Bytes),
+    /// Replaces the key by the combination of these sets, and returns its size.
+    StoreCombined(SetOperation, Vec<EntityId>),
     /// Deletes the key.
     Delete,
     /// Changes when the key expires.
@@ -158,8 +171,18 @@ impl KeyOperation {
     /// Returns the keys that the operation reads beside its own.
     pub(super) fn other_keys(&self) -> &[EntityId] {
         match self {
-            Self::Read(KeyQuery::Combined(_, others)) => others,
+            Self::Read(KeyQuery::Combined(_, others)) | Self::StoreCombined(_, others) => others,
+            Self::Copy { source, .. } | Self::CopyMember(source, _) => std::slice::from_ref(source),
             _ => &[],
+        }
+    }
+
+    /// Returns true if the later changes of the command are skipped after this result.
+    pub(super) fn stops_command(&self, reply: &KeyReply) -> bool {
+        match self {
+            Self::RequireAbsent => *reply == KeyReply::Nothing,
+            Self::Copy { .. } | Self::CopyMember(..) => *reply != KeyReply::Number(1),
+            _ => *reply == KeyReply::WrongType,
         }
     }
 
@@ -171,7 +194,8 @@ impl KeyOperation {
             Self::Append(_) => "keys append",
             Self::Add(_) | Self::AddToField(..) => "keys increment",
             Self::ChangeFields(_) | Self::CreateField(..) => "keys change fields",
-            Self::AddMembers(..) => "keys add members",
+            Self::AddMembers(..) | Self::CopyMember(..) => "keys add members",
+            Self::Copy { .. } | Self::StoreCombined(..) => "keys copy",
             Self::RemoveMembers(..) | Self::PopMembers(..) => "keys remove members",
             Self::Delete => "keys delete",
             Self::Expire { .. } => "keys expire",
@@ -186,17 +210,24 @@ impl KeyOperation {
             Self::ChangeFields(_) | Self::CreateField(..) | Self::AddToField(..) => {
                 Collection::Maps
             }
-            Self::AddMembers(..) | Self::RemoveMembers(..) | Self::PopMembers(..) => {
-                Collection::Sets
-            }
+            Self::AddMembers(..)
+            | Self::RemoveMembers(..)
+            | Self::PopMembers(..)
+            | Self::CopyMember(..)
+            | Self::StoreCombined(..) => Collection::Sets,
             Self::Add(_) if matches!(only, Collection::Counters) => only,
-            Self::Expire { .. } if matches!(only, Collection::Maps | Collection::Sets) => only,
+            Self::Copy { .. } | Self::Expire { .. }
+                if matches!(only, Collection::Maps | Collection::Sets) =>
+            {
+                only
+            }
             Self::Delete | Self::RequireAbsent | Self::Resume(_) => only,
             Self::Set { .. }
             | Self::Replace { .. }
             | Self::Append(_)
             | Self::Overwrite(..)
             | Self::Add(_)
+            | Self::Copy { .. }
             | Self::Expire { .. } => Collection::Kv,
         }
     }

@@ -9,6 +9,7 @@
 //! `shared_commits` commits the commands of all clients together.
 
 mod command;
+mod copy;
 mod count;
 mod flush;
 mod listing;

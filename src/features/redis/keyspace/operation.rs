@@ -15,6 +15,7 @@ use grapevine_service::{ServiceError, Writer, commands::sets, delete_value, map_
 use super::{
     ExpiryCondition, KeyOperation, KeyReply, KeyType,
     command::encode,
+    copy::{copy_key, copy_member, store_combined},
     lookup::{KeyEntities, LookupScope, VisibleValue, at},
     members::random_members,
 };
@@ -37,6 +38,9 @@ impl KeyOperation {
             | Self::Resume(_)
             | Self::Set { .. }
             | Self::Replace { .. }
+            | Self::Copy { .. }
+            | Self::CopyMember(..)
+            | Self::StoreCombined(..)
             | Self::Delete
             | Self::Expire { .. } => None,
         }
@@ -105,6 +109,13 @@ impl KeyOperation {
                 sets::remove(set, members, writer).map(KeyReply::count)
             }
             Self::PopMembers(set, count) => pop(set, *count, &visible, writer),
+            Self::Copy { source, replaces } => copy_key(id, (source, *replaces), &entities, writer),
+            Self::CopyMember(source, member) => {
+                copy_member(id, (source, member), &entities, writer)
+            }
+            Self::StoreCombined(operation, sources) => {
+                store_combined(id, (*operation, sources), &entities, writer)
+            }
             Self::Resume(_) => Err(ServiceError::internal("a cursor is no operation")),
         }
     }
@@ -208,7 +219,7 @@ fn add_to_field(
 }
 
 /// Stores an encoded value, and removes what the other collections hold under the key.
-fn put(
+pub(super) fn put(
     id: &EntityId,
     encoded: EncodedValue,
     entities: &KeyEntities,
@@ -293,7 +304,7 @@ fn expire(
 
 impl KeyEntities {
     /// Deletes what the collections hold under the key, but not what has the type `retained`.
-    fn clear(
+    pub(super) fn clear(
         &self,
         id: &EntityId,
         retained: Option<KeyType>,

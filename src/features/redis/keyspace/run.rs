@@ -12,6 +12,7 @@ use grapevine_service::{
 
 use super::{
     KeyOperation, KeyReply, KeysCommand, KeysReply,
+    copy::sets_too_large,
     lookup::{KeyData, KeyEntities, LookupScope, SnapshotData},
 };
 
@@ -62,6 +63,10 @@ impl FeatureCommand for KeysCommand {
             Some(_) | None => (&self.0[..], None),
         };
         let replies = run_once(operations, writer)?;
+        if !self.is_read() && operations.iter().any(|(_, it)| !it.other_keys().is_empty()) {
+            // Making room could shrink a source, which the next run would then copy.
+            sets::refuse_large_sets(true, writer).map_err(|_| sets_too_large())?;
+        }
         let reply = match sets::make_room(cursor, self.deletes(), writer)? {
             Progress::Finished => KeysReply::Keys(replies),
             Progress::Unfinished(cursor) => {
@@ -191,8 +196,7 @@ fn run_once(
     operations: &[(EntityId, KeyOperation)],
     writer: &mut Writer<'_, '_>,
 ) -> Result<Vec<KeyReply>, ServiceError> {
-    // The result of all further changes, once the command has failed to read a key or has found
-    // one that must be absent.
+    // The result of all further changes, once an operation has stopped the command.
     let mut skipped: Option<KeyReply> = None;
     collect(operations.iter().map(|(id, operation)| {
         if let Some(reply) = &skipped
@@ -201,9 +205,7 @@ fn run_once(
             return Ok(reply.clone());
         }
         let reply = operation.run(id, writer)?;
-        if let (KeyReply::WrongType, _) | (KeyReply::Nothing, KeyOperation::RequireAbsent) =
-            (&reply, operation)
-        {
+        if operation.stops_command(&reply) {
             skipped = Some(reply.clone());
         }
         Ok(reply)
