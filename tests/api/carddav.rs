@@ -14,6 +14,7 @@ use crate::{
 
 mod device;
 mod edits;
+mod errors;
 mod groups;
 mod refusals;
 mod restores;

@@ -549,11 +549,12 @@ async fn the_documentation_page_works_without_a_network() {
     let mut files = String::new();
     for link in links.into_iter().flatten() {
         let (path, _) = link.split_once('"').expect("the attribute ends");
+        let path = path.strip_prefix('.').expect("the link is relative");
         let file = get(&client, &http, path).await;
         assert_eq!(file.status(), 200, "{path}");
         files += &file.text().await.expect("the response is complete");
     }
-    assert!(files.contains(r#""url": "/openapi.json""#));
+    assert!(files.contains(r#""url": "./openapi.json""#));
     here.shutdown().await;
 }
 

@@ -5,7 +5,7 @@ import { Contacts, Counters, KeyValues, Maps, Sets, Topics } from "./collections
 import { GrapevineError, readProblem } from "./error.js";
 import { Subscription } from "./subscription.js";
 import { Trash } from "./trash.js";
-import { MAX_BACKOFF_MS, MIN_BACKOFF_MS, readJson, sleep, writeJson } from "./util.js";
+import { MAX_BACKOFF_MS, MIN_BACKOFF_MS, nodeUrl, readJson, sleep, writeJson } from "./util.js";
 
 /** @import { Call, Change, ClientOptions, Lease, SubscriptionOptions } from "./types.js" */
 /** @import { WriteConcern } from "./types.js" */
@@ -23,6 +23,8 @@ const ROUNDS = 3;
  * first.
  */
 const FRESH_MS = 1_000;
+/** What follows the address of a node in the URL of this file. */
+const MODULE_PATH = /(\/web\/\w+\/client)?\/[^/]*$/;
 /** Maximum number of nodes that the client knows. */
 const MAX_NODES = 64;
 /** How often a client that finds its nodes itself asks for them again, while it makes requests. */
@@ -71,8 +73,8 @@ export class Grapevine {
     this.#discoverAt = nodes.length === 0 ? 0 : Infinity;
     if (nodes.length === 0 && !import.meta.url.startsWith("http"))
       throw new TypeError("nodes is missing: give the address of a node");
-    if (nodes.length === 0) nodes.push(import.meta.url);
-    this.#nodes = [...new Set(nodes.map((node) => new URL(node).origin))].slice(0, MAX_NODES);
+    if (nodes.length === 0) nodes.push(import.meta.url.replace(MODULE_PATH, ""));
+    this.#nodes = [...new Set(nodes.map(nodeUrl))].slice(0, MAX_NODES);
     this.#timeoutMs = options.timeoutMs ?? TIMEOUT_MS;
     this.#rounds = options.rounds ?? ROUNDS;
     this.#writeConcern = options.writeConcern;
@@ -170,8 +172,8 @@ export class Grapevine {
    * @param {string} address
    */
   addNode(address) {
-    const { origin } = new URL(address);
-    if (!this.#nodes.includes(origin) && this.#nodes.length < MAX_NODES) this.#nodes.push(origin);
+    const url = nodeUrl(address);
+    if (!this.#nodes.includes(url) && this.#nodes.length < MAX_NODES) this.#nodes.push(url);
   }
 
   /**
@@ -188,7 +190,7 @@ export class Grapevine {
     const members = announced.filter((url) => URL.canParse(url)).map((url) => new URL(url).origin);
     this.#discovered = {
       token,
-      urls: [...allowed.filter((url) => url !== "*"), ...(token ? [] : members)],
+      urls: [...allowed.filter((url) => url !== "*").map(nodeUrl), ...(token ? [] : members)],
       members: allowed.includes("*") ? members.filter(isPrivate) : [],
       at: Date.now(),
     };

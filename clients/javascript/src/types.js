@@ -5,8 +5,8 @@
 /**
  * @typedef {object} ClientOptions
  * @property {string | string[]} [nodes] The addresses of the nodes, such as
- *   `https://ship.example:7801`. Without them, the client uses the node that served this file, and
- *   asks it for the others.
+ *   `localhost:7801` or `https://ship.example/gv/`. Without them, the client uses the node that
+ *   served this file, and asks it for the others.
  * @property {string[]} [failoverUrls] The `failoverUrls` of an earlier client with the same token.
  * @property {string} [token] The access token.
  * @property {number} [timeoutMs] How long a node may be silent: before its response, and between
@@ -50,8 +50,9 @@
 /** @typedef {Entry & { address: string }} Email */
 /** @typedef {Entry & { url: string }} Url */
 /**
- * @typedef {Entry & Partial<Record<"street" | "locality" | "region" | "postal_code" | "country" |
- *   "po_box" | "extended", string | null>>} Address
+ * @typedef {"street" | "locality" | "region" | "postal_code" | "country" | "po_box" | "extended"}
+ *   AddressPart
+ * @typedef {Entry & Partial<Record<AddressPart, string | null>>} Address
  */
 /**
  * @typedef {Partial<Record<"family" | "given" | "additional" | "prefix" | "suffix", string |

@@ -163,3 +163,9 @@ export function sleep(ms, signal) {
     if (signal?.aborted) end();
   });
 }
+
+/** Returns the URL to which API paths are added; `http` by default. @param {string} address */
+export function nodeUrl(address) {
+  const { origin, pathname } = new URL(address.includes("://") ? address : `http://${address}`);
+  return origin + pathname.replace(/\/+$/, "");
+}

@@ -8,7 +8,7 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { createInterface } from "node:readline";
 
-const program = process.env.GRAPEVINE ?? new URL("../../../target/debug/grapevine", import.meta.url).pathname;
+export const program = process.env.GRAPEVINE ?? new URL("../../../target/debug/grapevine", import.meta.url).pathname;
 
 /** A cluster of processes. Close it at the end: that deletes the data. */
 export class Cluster {
@@ -64,7 +64,7 @@ export class Cluster {
 let portIndex = process.pid * 1009;
 
 /** Returns an address below the ephemeral range, so the system gives it to no one while a node is down. */
-async function unusedAddress() {
+export async function unusedAddress() {
   for (;;) {
     const port = 11_000 + (portIndex++ % 21_000);
     const socket = connect(port, "127.0.0.1");

@@ -10,6 +10,7 @@ use hyper::{
 use super::error::ClientError;
 
 /// The address of a node: `http://host:port` or `https://host:port`. The default scheme is `http`.
+/// A path can follow, if a proxy serves the node under one.
 ///
 /// ```
 /// use grapevine_client::NodeAddress;
@@ -18,6 +19,8 @@ use super::error::ClientError;
 /// assert_eq!(address.to_string(), "http://localhost:7801");
 /// let address: NodeAddress = "https://ship.example:7801".parse()?;
 /// assert!(address.is_encrypted());
+/// let address: NodeAddress = "example.org/gv/".parse()?;
+/// assert_eq!(address.to_string(), "http://example.org/gv");
 /// assert!("ftp://localhost".parse::<NodeAddress>().is_err());
 /// # Ok::<(), grapevine_client::ClientError>(())
 /// ```
@@ -25,6 +28,8 @@ use super::error::ClientError;
 pub struct NodeAddress {
     scheme: Scheme,
     authority: Authority,
+    /// Empty, or a path without a slash at its end.
+    prefix: String,
 }
 
 impl NodeAddress {
@@ -47,7 +52,7 @@ impl NodeAddress {
         Uri::builder()
             .scheme(self.scheme.clone())
             .authority(self.authority.clone())
-            .path_and_query(path)
+            .path_and_query([&self.prefix, path].concat())
             .build()
             .map_err(|error| ClientError::Request(format!("{path}: {error}")))
     }
@@ -70,20 +75,31 @@ impl FromStr for NodeAddress {
         let scheme = uri.scheme().cloned();
         let scheme = scheme.filter(|scheme| [Scheme::HTTP, Scheme::HTTPS].contains(scheme));
         let scheme = scheme.ok_or_else(|| wrong("the scheme must be http or https"))?;
-        if uri.path().len() > 1 || uri.query().is_some() {
-            return Err(wrong("it must have only a scheme, a host and a port"));
+        let prefix = uri.path().trim_end_matches('/').to_owned();
+        if prefix.ends_with("/v1") || uri.query().is_some() {
+            return Err(wrong("it must not end with /v1 or a query"));
         }
         let authority = uri.into_parts().authority;
         let authority = authority.ok_or_else(|| wrong("the host is missing"))?;
         if authority.host().is_empty() || authority.as_str().contains('@') {
-            return Err(wrong("it must have only a scheme, a host and a port"));
+            return Err(wrong(
+                "it must have only a scheme, a host, a port and a path",
+            ));
         }
-        Ok(Self { scheme, authority })
+        Ok(Self {
+            scheme,
+            authority,
+            prefix,
+        })
     }
 }
 
 impl fmt::Display for NodeAddress {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(formatter, "{}://{}", self.scheme, self.authority)
+        write!(
+            formatter,
+            "{}://{}{}",
+            self.scheme, self.authority, self.prefix
+        )
     }
 }

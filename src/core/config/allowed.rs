@@ -153,6 +153,17 @@ pub(super) fn origin() -> CheckedParser<String> {
     text(description, is_origin)
 }
 
+/// One of several addresses of nodes: an origin, and the path of a proxy if there is one.
+pub(super) fn node_url() -> CheckedParser<String> {
+    let description = format!(
+        "up to {MAX_LIST_VALUES} URLs such as https://example.org or http://localhost:8080/gv, or * for all"
+    );
+    text(description, |url| {
+        let path_start = url.match_indices('/').nth(2);
+        is_origin(path_start.map_or(url, |(index, _)| &url[..index]))
+    })
+}
+
 /// One of several IP addresses or networks.
 pub(super) fn network() -> CheckedParser<IpNet> {
     let description = format!(

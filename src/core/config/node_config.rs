@@ -14,8 +14,8 @@ use serde_json::Value;
 use super::{
     ConfigError, Origin,
     allowed::{
-        address, choice, locale, name, network, number, origin, path, reachable, reachable_host,
-        region, seed, switch, write_concern,
+        address, choice, locale, name, network, node_url, number, origin, path, reachable,
+        reachable_host, region, seed, switch, write_concern,
     },
     setting::{settings, text_of},
 };
@@ -231,7 +231,7 @@ settings! {
     cors_origins as "cors-origin": Vec<String>, "ORIGIN", origin();
     /// Nodes to which the web page and the JavaScript client may send their access token if this
     /// node fails; `*` stands for the addresses that the current members announce
-    failover_urls as "failover-url": Vec<String>, "ORIGIN", origin();
+    failover_urls as "failover-url": Vec<String>, "URL", node_url();
     /// Compress the data that this node sends to its peers; the size of compressed data depends on
     /// its content
     peer_compression: bool = true, "BOOL", switch();

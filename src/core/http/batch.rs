@@ -16,10 +16,8 @@ use grapevine_service::{
     Command, CounterCommand, KvCommand, MapCommand, Preconditions, Reply, ServiceError, SetCommand,
     Write,
 };
-use serde::Serialize;
-use serde::de::DeserializeOwned;
-use serde_json::Value;
-use serde_json::value::RawValue;
+use serde::{Serialize, de::DeserializeOwned};
+use serde_json::{Value, value::RawValue};
 
 use super::{
     counters::counter_id,

@@ -117,7 +117,7 @@ pub(super) async fn token(request: ApiRequest) -> ApiResult {
     post, path = "/v1/bundle", tag = "bundles", operation_id = "importBundle",
     params(FileKeyHeader),
     request_body(
-        content(("application/vnd.grapevine.bundle")),
+        content(("application/octet-stream")),
         description = "A bundle that another node exported"
     ),
     responses(

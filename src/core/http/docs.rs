@@ -6,13 +6,17 @@ use std::sync::Arc;
 use axum::{
     body::Body,
     extract::{Path, State},
-    http::header::{CONTENT_SECURITY_POLICY, CONTENT_TYPE},
+    http::{
+        HeaderMap,
+        header::{CONTENT_SECURITY_POLICY, CONTENT_TYPE},
+    },
     response::{IntoResponse as _, Response},
 };
 use utoipa_swagger_ui::Config;
 
 use crate::{
-    openapi::description, problem::Problem, request::api_request::ApiResult, state::HttpState,
+    openapi::description, path_prefix, problem::Problem, request::api_request::ApiResult,
+    state::HttpState,
 };
 
 /// The path prefix of the scripts and styles.
@@ -32,12 +36,22 @@ const POLICY: &str = "default-src 'none'; script-src 'self'; style-src 'self' 'u
     responses((status = 200, description = "The API description", body = Object))
 )]
 #[allow(clippy::unused_async, reason = "handlers are async")]
-pub(crate) async fn get_description(State(state): State<Arc<HttpState>>) -> Response {
+pub(crate) async fn get_description(
+    State(state): State<Arc<HttpState>>,
+    headers: HeaderMap,
+) -> Response {
     let json = state.description_json.get_or_init(|| {
         let description = description(&state.descriptions, &state.path_rules);
         description.to_string().into()
     });
-    ([(CONTENT_TYPE, "application/json")], json.clone()).into_response()
+    let json = match path_prefix(&headers) {
+        "" => json.clone(),
+        // This is the URL in `servers`.
+        prefix => String::from_utf8_lossy(json)
+            .replace(r#""url":"/""#, &format!(r#""url":"{prefix}""#))
+            .into(),
+    };
+    ([(CONTENT_TYPE, "application/json")], json).into_response()
 }
 
 /// Read this API description as a web page
@@ -60,14 +74,14 @@ pub(crate) async fn get_file(Path(name): Path<String>) -> ApiResult {
 /// Responds with a file of Swagger UI.
 fn file(name: &str) -> ApiResult {
     // The base layout has no field for other descriptions, and calls no online validator.
-    let config = Config::from("/openapi.json").use_base_layout();
+    let config = Config::from("./openapi.json").use_base_layout();
     let file = utoipa_swagger_ui::serve(name, Arc::new(config))
         .map_err(|error| Problem::internal(&error))?
         .ok_or_else(|| Problem::not_found(format!("the page has no file {name}")))?;
     let body = if name == INDEX {
         // Its links are relative, but `/docs` is outside the folder.
         let html = String::from_utf8_lossy(&file.bytes).replace("\"index.css", "\"./index.css");
-        Body::from(html.replace("\"./", &format!("\"{FOLDER}")))
+        Body::from(html.replace("\"./", &format!("\".{FOLDER}")))
     } else {
         Body::from(file.bytes)
     };

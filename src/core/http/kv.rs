@@ -117,7 +117,8 @@ impl TtlQuery {
     put, path = "/v1/kv/{*key}", tag = "key-values", operation_id = "putKeyValue",
     params(KeyPath, TtlQuery, ConditionalHeaders, FencingHeaders, SessionTokenHeader),
     request_body(
-        content(("application/octet-stream"), (String = "text/plain", example = json!("hello")))
+        content(("application/octet-stream", example = json!("hello"))),
+        description = "The value. It can have any other content type too"
     ),
     responses(
         (

@@ -20,6 +20,7 @@ mod maps;
 mod offline;
 pub mod openapi;
 mod operation;
+mod path_prefix;
 mod path_rules;
 pub mod problem;
 mod recovery;
@@ -38,6 +39,7 @@ mod unbind;
 pub use operation::Operation;
 #[doc(hidden)]
 pub use pastey::paste;
+pub use path_prefix::path_prefix;
 pub use path_rules::{FindPathRules, PathRules};
 pub use router::router;
 pub use routes::{FeatureRoutes, FeatureState};

@@ -75,8 +75,8 @@ pub struct OperationTag {
 pub struct DescriptionOptions {
     /// The tags that the operations use.
     pub tags: &'static [OperationTag],
-    /// Changes the JSON of each operation of the feature. It also gets all schemas by name.
-    pub amend: fn(&mut Value, &Value),
+    /// Changes the JSON of each operation of the feature. It can also add to the schemas.
+    pub amend: fn(&mut Value, &mut Value),
     /// Whether the writes of a session take `Grapevine-Write-Concern`.
     pub has_write_concern: bool,
 }
@@ -114,7 +114,6 @@ pub(crate) fn description(parts: &[Description], path_rules: &[FindPathRules]) -
         ProblemKind::ALL.iter().map(|kind| kind.urn()).collect();
     schemas["Hinted"] = json!(grapevine_api::Hinted::schema());
     name_items(schemas);
-    let schemas = schemas.clone();
     description["components"]["securitySchemes"]["bearer"] = json!({
         "type": "http",
         "scheme": "bearer",
@@ -124,14 +123,41 @@ pub(crate) fn description(parts: &[Description], path_rules: &[FindPathRules]) -
         add_tags(&mut description["tags"], options.tags);
         for (path, method, operation) in operations(&mut paths) {
             forget_null(operation);
-            (options.amend)(operation, &schemas);
+            (options.amend)(operation, &mut description["components"]["schemas"]);
             let guarded = !PathRules::find(path_rules, &Method::GET, path).is_open;
             complete(path, method, operation, guarded, options);
             // axum writes a parameter for the rest of a path as `{*name}`, OpenAPI as `{name}`.
             description["paths"][path.replace("{*", "{")][method] = operation.take();
         }
     }
+    allow_any_fields(&mut description);
     description
+}
+
+/// Says that an object without listed fields can have any. That is the default of JSON Schema, but
+/// generators of clients assume the opposite.
+fn allow_any_fields(value: &mut Value) {
+    let is_object = value["type"] == "object" || value["type"][0] == "object";
+    if let Some(fields) = value.as_object_mut() {
+        if is_object && !fields.contains_key("properties") {
+            fields.entry("additionalProperties").or_insert(true.into());
+        }
+        fields.values_mut().for_each(allow_any_fields);
+    } else if let Some(items) = value.as_array_mut() {
+        items.iter_mut().for_each(allow_any_fields);
+    }
+}
+
+/// Describes a body without a schema as bytes, in the only form that all generators know.
+fn describe_bytes(body: &mut Value) {
+    let mut contents = body["content"]
+        .as_object()
+        .into_iter()
+        .flat_map(Map::values);
+    if contents.any(|content| content["schema"].is_null()) {
+        body["content"]["application/octet-stream"]["schema"] =
+            json!({"type": "string", "format": "binary"});
+    }
 }
 
 fn add_tags(listed: &mut Value, tags: &[OperationTag]) {
@@ -214,6 +240,9 @@ fn complete(
     let fenced = has_parameter("Grapevine-Lease");
     let body = &operation["requestBody"]["content"];
     let (has_body, has_json) = (body.is_object(), body["application/json"].is_object());
+    if has_body {
+        describe_bytes(&mut operation["requestBody"]);
+    }
     if in_session && !reads && options.has_write_concern {
         write_concern::describe(operation);
     }
@@ -290,6 +319,7 @@ fn complete_problem(status: &str, response: &mut Value) {
 }
 
 fn complete_success(response: &mut Value, tagged: bool, in_session: bool) {
+    describe_bytes(response);
     if tagged {
         header(
             response,

@@ -1,15 +1,20 @@
 //! What the server must know about a request before it routes it.
 
+use crate::problem::Problem;
+
 use std::time::Duration;
 
-use axum::http::Method;
+use axum::{
+    http::{Method, request::Parts},
+    response::{IntoResponse, Response},
+};
 use grapevine_model::{FeatureName, Role};
 
 /// Returns the rules of a request by its method and path, or `None` to leave the path to others.
 pub type FindPathRules = fn(&Method, &str) -> Option<PathRules>;
 
 /// How the server admits and limits a request.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug)]
 pub struct PathRules {
     /// The request needs no access token.
     pub is_open: bool,
@@ -25,6 +30,8 @@ pub struct PathRules {
     pub is_spooled: bool,
     /// With a layout, the request is refused unless all owners of partitions have this feature.
     pub owner_feature: Option<FeatureName>,
+    /// Returns the response to a request that is not admitted.
+    pub render_problem: fn(Problem, &Parts) -> Response,
 }
 
 impl PathRules {
@@ -36,6 +43,7 @@ impl PathRules {
         extra_time: Duration::ZERO,
         is_spooled: false,
         owner_feature: None,
+        render_problem: |problem, _| problem.into_response(),
     };
 
     /// The rules of an ordinary request with `method`.

@@ -29,8 +29,10 @@ const INSUFFICIENT_SCOPE: HeaderValue =
 #[derive(Debug)]
 #[must_use]
 pub struct Problem {
-    kind: ProblemKind,
-    detail: String,
+    /// The kind, which decides the status.
+    pub kind: ProblemKind,
+    /// What happened this time.
+    pub detail: String,
     field: Option<String>,
     more: Map<String, Value>,
     headers: Vec<(HeaderName, HeaderValue)>,

@@ -45,7 +45,7 @@ pub(super) struct RecoveryQuery {
 #[utoipa::path(
     post, path = "/v1/recover", tag = "bundles", operation_id = "recover",
     params(RecoveryQuery, SessionTokenHeader),
-    request_body(content(("application/vnd.grapevine.bundle")), description = "A backup"),
+    request_body(content(("application/octet-stream")), description = "A backup"),
     responses(
         (status = 200, description = "What was recovered", body = RecoveryReport),
         (

@@ -64,7 +64,7 @@ pub(crate) fn assemble(
     }
     let shared = Arc::clone(&state);
     let router = router
-        .fallback(async move |uri: Uri| unknown(&shared, uri.path()))
+        .fallback(async move |uri: Uri| shared.unknown_path(uri.path()))
         .method_not_allowed_fallback(not_allowed)
         .with_state(());
     (state, router)
@@ -124,15 +124,6 @@ fn path_rules(method: &Method, path: &str) -> Option<PathRules> {
     Some(rules)
 }
 
-/// Returns the problem of a path that has no route.
-fn unknown(state: &HttpState, path: &str) -> Problem {
-    let mut missing = state.missing_features.iter();
-    match missing.find(|feature| feature.has_path(path)) {
-        Some(feature) => feature.refusal().into(),
-        None => Problem::not_found(format!("{path} is not a path of this API; see /docs")),
-    }
-}
-
 #[allow(clippy::unused_async, reason = "handlers are async")]
 async fn not_allowed(method: Method, uri: Uri) -> Problem {
     let detail = format!(
@@ -161,6 +152,17 @@ mod tests {
                 !source.contains(other),
                 "use operations! in place of {other}"
             );
+        }
+    }
+}
+
+impl HttpState {
+    /// Returns the problem of a path that has no route.
+    pub fn unknown_path(&self, path: &str) -> Problem {
+        let mut missing = self.missing_features.iter();
+        match missing.find(|feature| feature.has_path(path)) {
+            Some(feature) => feature.refusal().into(),
+            None => Problem::not_found(format!("{path} is not a path of this API; see /docs")),
         }
     }
 }

@@ -14,7 +14,8 @@ use crate::{
 /// The state of the handlers of a feature whose struct is `F`. Such a handler can take
 /// `State<Arc<F>>` beside its `ApiRequest`.
 pub struct FeatureState<F> {
-    http: Arc<HttpState>,
+    /// The state of the server.
+    pub http: Arc<HttpState>,
     feature: Arc<F>,
 }
 

@@ -55,6 +55,7 @@ use tower::Service;
 
 use super::{
     live::events::{self, is_live},
+    path_prefix::{path_prefix, prefix_location},
     path_rules::PathRules,
     problem::{Problem, ProblemKind},
     router::assemble,
@@ -258,13 +259,17 @@ async fn handle_request(
         response = preflight;
     } else {
         let allowed = state.cors.allowed(request.headers());
+        let prefix = path_prefix(request.headers()).to_owned();
         let id = authorization.id(&request);
         let rules = PathRules::find(&state.path_rules, request.method(), request.uri().path());
         let passed = authorization.pass(&mut request, rules, &id, context.client);
         let response_future = pin!(async {
             let (mut response, caller) = match passed {
                 Ok(caller) => (context.route(request, rules, caller.as_ref()).await, caller),
-                Err(problem) => (problem.into_response(), None),
+                Err(problem) => (
+                    (rules.render_problem)(problem, &request.into_parts().0),
+                    None,
+                ),
             };
             if let Some(caller) = caller.as_ref().filter(|it| it.tracker().is_some()) {
                 response = Box::pin(write_concern::confirmed(state, caller, response)).await;
@@ -279,6 +284,7 @@ async fn handle_request(
         if id.is_given() {
             id.put(headers);
         }
+        prefix_location(&prefix, headers);
         add_security_headers(headers, state.tls.is_some());
         state.cors.put(allowed, headers);
     }

@@ -1,21 +1,18 @@
 //! The address book for programs that synchronize it as cards.
 
-use grapevine_contacts::{
-    CardVersion,
-    cards::{
-        BOOK_KEY, CardCondition, CardSender, CardTag, CardWrite, Program, SentCard, SentGroup,
-        book_name, has_uid, is_group_card,
-    },
-    identity::id_of_uid,
-    read_contact,
-};
 use grapevine_crdt::raw::Entity;
 use grapevine_model::{Collection, EntityId, PartitionId, PartitionSet, Role, Since};
 use grapevine_store::Snapshot;
 
 use grapevine_contacts::{
-    ContactReply,
+    CardVersion, ContactReply,
+    cards::{
+        BOOK_KEY, CardCondition, CardSender, CardTag, CardWrite, Program, SentCard, SentGroup,
+        book_name, card_name, has_uid, is_group_card,
+    },
     commands::contact_id,
+    identity::id_of_uid,
+    read_contact,
     search::{contact_with_id, contact_with_uid},
 };
 use grapevine_service::{
@@ -38,6 +35,8 @@ pub struct AddressBook {
     pub holder: String,
     /// Whether the client may write.
     pub may_write: bool,
+    /// Whether its token allows all contacts. Otherwise it cannot add cards under names of its choice.
+    pub is_unlimited: bool,
     /// A text that changes with the data. It is the same on all nodes that hold the same.
     pub state: String,
     /// The position of a client that has read everything.
@@ -66,6 +65,7 @@ impl CardDav {
             name: name.unwrap_or_else(|| "Contacts".to_owned()),
             holder,
             may_write,
+            is_unlimited: caller.check_all(Collection::Contacts, "").is_ok(),
             state: format!("{state:032x}"),
             position: Since::Position(position).to_text(),
         })
@@ -170,9 +170,12 @@ impl CardDav {
         preconditions: Preconditions,
     ) -> Result<CardWritten, ServiceError> {
         self.wait_for_read(caller, &named, &write.sender).await;
-        let (data, _) = self.view_entity(&named).await?;
+        let (data, entity) = self.view_entity(&named).await?;
+        let viewer = self.viewer(&write.sender.program);
         let target = data.resolve(|| {
             let mut write = write.clone();
+            let now = CardTag::from_entity(&*view(&data, &viewer, &entity)?);
+            write.sender.expand(&entity, now);
             Ok((self.card_target(&data, caller, &named, &mut write)?, write))
         });
         let (id, mut write) = target.await?;
@@ -190,7 +193,7 @@ impl CardDav {
             written => written?,
         };
         let is_new = reply.as_feature() == Some(&ContactReply::Card { is_new: true });
-        let (data, viewer) = (self.view()?, self.viewer(&write.sender.program));
+        let data = self.view()?;
         let tag = data.resolve(|| {
             let stored = data.entity(&id)?.unwrap_or_default();
             Ok(write
@@ -234,9 +237,14 @@ impl CardDav {
         }
         let owner = uid.map(|uid| contact_with_uid(data, uid));
         let owner = owner.transpose()?.flatten().filter(|id| id != named.key());
-        if !self.merges_cards && owner.is_some() {
-            let detail = "another card of the address book has this UID";
-            return Err(ServiceError::conflict(Some("UID"), detail));
+        if let Some(owner) = owner.as_ref().filter(|_| !self.merges_cards) {
+            let id = contact_id(owner.clone())?;
+            caller.check(&id)?;
+            let name = card_name(owner, &data.entity(&id)?.unwrap_or_default());
+            return Err(ServiceError::conflict(
+                Some(&name),
+                "another card of the address book has this UID",
+            ));
         }
         let is_described = |id: &str, entity: &Entity| {
             read_contact(id, entity).is_some_and(|contact| write.sent.describes(&contact))
@@ -285,7 +293,12 @@ impl CardDav {
             let Some(now) = &now else {
                 return Ok(());
             };
-            if read.includes(now, &entity) {
+            let mut sender = CardSender {
+                condition: CardCondition::Replaces(read),
+                ..CardSender::default()
+            };
+            sender.expand(&entity, now.clone());
+            if sender.tags().all(|read| read.includes(now, &entity)) {
                 preconditions = Preconditions::matching(&header_tag(now));
             }
         }

@@ -141,7 +141,7 @@ fn check_strictly(
     let is_other = |uid| entity.is_visible() && !has_uid(id, entity, uid);
     if write.sent.uid().is_some_and(is_other) {
         let detail = "another contact has this card; its UID must not change";
-        return Err(ServiceError::conflict(Some("UID"), detail));
+        return Err(ServiceError::conflict(None, detail));
     }
     Ok(())
 }

@@ -3,19 +3,15 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use grapevine_contacts::{
-    cards::{
-        CardSender, Group, GroupWrite, SeenMembers, SentGroup, awaited_members, group_of_card,
-    },
-    identity::id_of_uid,
-    membership::{GroupName, MembershipChange},
-};
 use grapevine_crdt::raw::{Entity, Timestamp};
 use grapevine_model::{Collection, EntityId, PartitionSet, Role};
 use grapevine_store::Rows;
 
 use grapevine_contacts::{
+    cards::{CardSender, Group, GroupWrite, SentGroup, awaited_members, group_of_card},
     commands::{contact_id, membership_writes},
+    identity::id_of_uid,
+    membership::{GroupName, MembershipChange},
     search::{contact_with_uid, derived_group, load_group, outdated_members},
 };
 use grapevine_service::{Caller, Preconditions, ServiceError, Session, Write};
@@ -52,14 +48,13 @@ impl MemberChanges {
             return Ok(changes);
         };
         let read = sender.read(entity);
-        let now = group.map(|group| group.tag(entity)).unwrap_or_default();
-        let seen = SeenMembers::new(&read, &now);
+
         for uid in uids {
             let (own_id, contact) = (id_of_uid(uid), contact_with_uid(rows, uid)?);
             let is_awaited = awaited.remove(&own_id).is_some();
             let id = contact.as_ref().unwrap_or(&own_id).clone();
             // If the program had read it and it is gone now, somebody else has removed it.
-            if is_awaited || !(seen.contains(&id) || seen.contains(&own_id)) {
+            if is_awaited || !(read.has_member(&id) || read.has_member(&own_id)) {
                 match contact {
                     Some(id) => changes.entering.push(id),
                     None => changes.awaited.extend([uid.clone()]),
@@ -67,10 +62,10 @@ impl MemberChanges {
             }
             changes.sent.insert(id);
         }
-        awaited.retain(|id, _| !seen.contains(id));
+        awaited.retain(|id, _| !read.has_member(id));
         changes.awaited.extend(awaited.into_values());
         let members = group.into_iter().flat_map(|group| &group.members);
-        let leaving = members.filter(|id| seen.contains(id) && !changes.sent.contains(*id));
+        let leaving = members.filter(|id| read.has_member(id) && !changes.sent.contains(*id));
         changes.leaving = leaving.cloned().collect();
         Ok(changes)
     }
@@ -82,7 +77,7 @@ impl CardDav {
         &self,
         caller: &Caller,
         (mut id, name): (EntityId, &str),
-        (mut sent, sender): (SentGroup, CardSender),
+        (mut sent, mut sender): (SentGroup, CardSender),
         preconditions: &Preconditions,
     ) -> Result<CardWritten, ServiceError> {
         caller.require(Role::Write)?;
@@ -93,17 +88,18 @@ impl CardDav {
         let is_taken = entity.is_visible() && group_of_card(&entity).is_none();
         if is_taken && !self.merges_cards {
             let detail = "a contact has this card; it cannot become a group";
-            return Err(ServiceError::conflict(Some("UID"), detail));
+            return Err(ServiceError::conflict(None, detail));
         } else if is_taken {
             // The contact stays, and the group gets a card of its own.
             id = contact_id(id_of_uid(&format!("\0\0group\0{name}")))?;
             (entity, group) = self.read_group(&id).await?;
             sent.omit_uid();
         }
+        let now = group.as_ref().map(|group| group.tag(&entity));
         if !self.merges_cards {
-            let tag = group.as_ref().map(|group| header_tag(&group.tag(&entity)));
-            preconditions.check_write(|| Ok(tag))?;
+            preconditions.check_write(|| Ok(now.as_ref().map(header_tag)))?;
         }
+        sender.expand(&entity, now.unwrap_or_default());
         let data = self.view()?;
         let changes = data.resolve(|| {
             let members = MemberChanges::new(&data, (&entity, group.as_ref()), &sent, &sender)?;

@@ -88,9 +88,9 @@ pub fn routes() -> FeatureRoutes {
     FeatureRoutes::undescribed(Arc::new(()), router, &[]).with_path_rules(path_rules)
 }
 
-fn path_rules(_: &Method, path: &str) -> Option<PathRules> {
+fn path_rules(method: &Method, path: &str) -> Option<PathRules> {
     let is_own = ["/", "/client.js", "/service-worker.js"].contains(&path);
-    (is_own || path.starts_with(FOLDER)).then_some(PathRules::OPEN)
+    (is_own && method != "PROPFIND" || path.starts_with(FOLDER)).then_some(PathRules::OPEN)
 }
 
 /// Answers with a file, of the version `requested` if there is one.
@@ -109,8 +109,8 @@ fn respond(name: &str, headers: &HeaderMap, requested: Option<&str>) -> ApiResul
                 .into()
         }
         // At `/client.js`, the modules are not beside the file that imports them.
-        data if name == CLIENT => String::from_utf8_lossy(&data)
-            .replace("from \"./", &format!("from \"{FOLDER}{version}/client/"))
+        data if name == CLIENT && requested.is_none() => String::from_utf8_lossy(&data)
+            .replace("from \"./", &format!("from \".{FOLDER}{version}/client/"))
             .into(),
         data if media_type(name) == SCRIPT => without_short_docs(&String::from_utf8_lossy(&data))
             .replace(CLIENT_IN_REPOSITORY, "client/")
@@ -158,7 +158,7 @@ fn preloads() -> String {
     page.chain(client)
         .filter(|name| media_type(name) == SCRIPT)
         .filter(|name| !NOT_PRELOADED.iter().any(|prefix| name.starts_with(prefix)))
-        .map(|name| format!("<link rel=\"modulepreload\" href=\"{PLACEHOLDER}{name}\" />"))
+        .map(|name| format!("<link rel=\"modulepreload\" href=\".{PLACEHOLDER}{name}\" />"))
         .collect::<Vec<_>>()
         .concat()
 }

@@ -142,7 +142,7 @@ async fn the_page_and_its_files_need_no_token_and_run_only_scripts_of_the_node()
         "{policy}"
     );
     let html = page.text().await.expect("the page is text");
-    let files = html.split('"').filter(|text| text.starts_with("/web/"));
+    let files = html.split('"').filter_map(|text| text.strip_prefix('.'));
     for path in files.chain(["/client.js", "/service-worker.js"]) {
         let file = read(path).await;
         assert_eq!(file.status().as_u16(), 200, "{path}");
@@ -206,4 +206,28 @@ async fn a_page_of_this_machine_may_use_a_node_on_this_machine() {
         count.headers()["access-control-allow-origin"],
         "http://localhost:5173"
     );
+}
+
+#[tokio::test]
+async fn only_a_plain_path_of_a_proxy_is_put_in_front_of_a_location() {
+    let world = World::set(|_| {}).await;
+    let long = "/a".repeat(65);
+    let plain = [("/gv", "/gv"), ("/apps/gv-1/", "/apps/gv-1")];
+    let ignored = [
+        "/",
+        "gv",
+        "//evil.example",
+        "/\\evil",
+        "/a/..",
+        "/a\"",
+        EVIL,
+        &long,
+    ];
+    for (sent, prefix) in plain.into_iter().chain(ignored.map(|sent| (sent, ""))) {
+        let request = world.request(0, "", "POST", "/v1/topics/news/messages");
+        let request = request.json(&serde_json::json!({"author": "ann", "body": "hello"}));
+        let response = send(request.header("x-forwarded-prefix", sent)).await;
+        let location = response.headers()["location"].to_str().expect("ASCII");
+        assert!(location.starts_with(&format!("{prefix}/v1/")), "{location}");
+    }
 }

@@ -251,3 +251,27 @@ async fn photo_birthday_and_url_go_only_if_the_program_had_them_and_can_come_bac
         ([false; 3], json!([]))
     );
 }
+
+#[tokio::test]
+async fn a_rich_card_has_a_short_tag_and_its_stale_edits_lose_nothing() {
+    let server = TestServer::start().await;
+    let phone = Device::new(&server, IPHONE);
+    let rich = include_str!("../../data/reports/rich-contact-long-etag.vcf");
+    phone.create("rich", rich.to_owned()).await;
+    let state = async || {
+        let (it, _) = phone.contact("Dr.").await;
+        json!([it["title"], it["nickname"], it["birthday"], it["conflicts"]])
+    };
+    // The receipt has the facts of this version.
+    let old = phone.fetch("rich.vcf").await.without(&[TAG]);
+    assert!(old.tag.as_ref().is_some_and(|tag| tag.len() <= 128));
+    phone.patch("Dr.", json!({"title": "Pilot"})).await;
+    phone.save(old.without(&["NICKNAME"])).await;
+    assert_eq!(state().await, json!(["Pilot", null, "1980-04-02", 0]));
+
+    // Nobody has the facts of this one.
+    let old = phone.fetch("rich.vcf").await.without(&[TAG]);
+    phone.patch("Dr.", json!({"title": "Cook"})).await;
+    phone.save(old.without(&["BDAY"])).await;
+    assert_eq!(state().await, json!(["Pilot", null, "1980-04-02", 1]));
+}

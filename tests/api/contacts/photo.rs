@@ -140,13 +140,22 @@ async fn a_photo_that_has_changed_is_not_replaced_or_removed_by_an_old_tag() {
 }
 
 #[tokio::test]
+async fn the_type_of_a_photo_that_is_sent_as_bytes_is_detected() {
+    let server = with_ada().await;
+    put(&server, "application/octet-stream", PNG).await;
+    assert_eq!(ada(&server).await["photo"]["media_type"], "image/png");
+}
+
+#[tokio::test]
 async fn an_invalid_or_too_large_photo_is_refused_and_writes_nothing() {
     let server = with_ada().await;
     let before = ada(&server).await;
-    for media_type in ["text/html", "image/", "image/*", "application/octet-stream"] {
+    for media_type in ["text/html", "image/", "image/*"] {
         let refused = put(&server, media_type, PNG).await;
         expect_problem(refused, 415, Some("Content-Type")).await;
     }
+    let unknown = put(&server, "application/octet-stream", b"<html>").await;
+    expect_problem(unknown, 415, Some("Content-Type")).await;
     let untyped = send(server.request("PUT", PHOTO).body(PNG)).await;
     expect_problem(untyped, 415, Some("Content-Type")).await;
     expect_problem(put(&server, "image/png", b"").await, 400, Some("body")).await;

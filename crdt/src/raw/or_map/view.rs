@@ -1,7 +1,6 @@
 //! Reads an observed-remove map.
 
-use std::sync::LazyLock;
-use std::{borrow::Cow, cmp::Reverse};
+use std::{borrow::Cow, cmp::Reverse, sync::LazyLock};
 
 use super::{
     Count, Deadline, Generation,

@@ -19,8 +19,8 @@ const REPLACEMENT: char = char::REPLACEMENT_CHARACTER;
 /// The same character as a client writes it in a URL.
 const REPLACEMENT_ESCAPED: &str = "%EF%BF%BD";
 /// Maximum size of a decoded cursor. The longest is that of a conflict, with a key and the name
-/// of a field.
-const MAX_CURSOR_BYTES: usize = 4_096;
+/// of a field. These are 4,096 characters: half of the request line that nginx accepts by default.
+const MAX_CURSOR_BYTES: usize = 2_046;
 /// The number of items of a page if the request has no `limit`.
 const DEFAULT_PAGE_LIMIT: usize = 100;
 
@@ -70,7 +70,7 @@ pub struct PageQuery {
     pub limit: Limit,
     /// The `next` of the previous page. Send it back unchanged.
     #[serde(default)]
-    #[param(value_type = String, max_length = 16384)]
+    #[param(value_type = String, max_length = 4096)]
     pub cursor: Cursor,
 }
 
@@ -96,7 +96,7 @@ pub struct PrefixQuery {
     limit: Limit,
     /// The `next` of the previous page. Send it back unchanged.
     #[serde(default)]
-    #[param(value_type = String, max_length = 16384)]
+    #[param(value_type = String, max_length = 4096)]
     cursor: Cursor,
 }
 

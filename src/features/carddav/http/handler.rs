@@ -32,13 +32,17 @@ pub(crate) async fn handle(
 ) -> Result<DavResponse, ServiceError> {
     let Some(resource) = Resource::from_path(request.path) else {
         let detail = format!("{} is not a path of the address book", request.path);
-        return Err(ServiceError::NotFound(detail));
+        // The collection for a new card does not exist (RFC 4918, section 9.7.1).
+        return Err(match request.method {
+            "PUT" => ServiceError::conflict(None, detail),
+            _ => ServiceError::NotFound(detail),
+        });
     };
     let result = match (request.method, &resource) {
         ("OPTIONS", _) => Ok(DavResponse::new(StatusCode::OK)),
         ("PROPFIND", _) => propfind::propfind(service, caller, &resource, &request).await,
         ("PROPPATCH", _) => propfind::proppatch(service, caller, &resource, &request).await,
-        ("REPORT", Resource::Book) => report::report(service, caller, &request).await,
+        ("REPORT", _) => report::report(service, caller, &resource, &request).await,
         ("GET" | "HEAD", Resource::Card(name)) => get(service, caller, name, request).await,
         ("PUT", Resource::Card(name)) => put(service, caller, name, request).await,
         ("DELETE", Resource::Card(name)) => {
@@ -49,7 +53,14 @@ pub(crate) async fn handle(
         _ => Ok(DavResponse::new(StatusCode::METHOD_NOT_ALLOWED)),
     };
     let mut response = result.or_else(Refusal::into_response)?;
-    response.headers.insert(header::ALLOW, METHODS);
+    // Evolution takes the address book for read-only unless it announces the methods of its cards.
+    let methods = match (response.status, resource) {
+        (StatusCode::METHOD_NOT_ALLOWED, Resource::Root | Resource::Principal | Resource::Book) => {
+            HeaderValue::from_static("OPTIONS, PROPFIND, PROPPATCH, REPORT")
+        }
+        _ => METHODS,
+    };
+    response.headers.insert(header::ALLOW, methods);
     response.headers.insert("dav", SUPPORTED);
     Ok(response)
 }
@@ -90,7 +101,9 @@ async fn put(
 ) -> Result<DavResponse, Refusal> {
     let (card, program) = ((name, request.body), request.program(caller));
     let put = service.put_card(caller, card, program, request.preconditions);
-    let written = put.await.map_err(Refusal::from_card_error)?;
+    let written = put.await.map_err(|error| {
+        Refusal::from_card_error(error, name, grapevine_http::path_prefix(request.headers))
+    })?;
     let mut response = DavResponse::new(if written.is_new {
         StatusCode::CREATED
     } else {

@@ -1,6 +1,7 @@
 //! Writes responses about several resources (RFC 4918, section 13).
 
 use super::{
+    path::BOOK,
     selection::{PropertySelection, Which},
     xml::{Name, Space, escaped},
 };
@@ -70,7 +71,11 @@ pub(super) fn properties(
             None => missing.extend(["<", &open, "/>"]),
         }
     }
-    let mut text = format!("<response><href>{}</href>", escaped(path));
+    let mut text = format!(
+        "<response><href>{}{}</href>",
+        selection.prefix,
+        escaped(path)
+    );
     // A response needs at least one status.
     if !found.is_empty() || missing.is_empty() || selection.is_minimal {
         text.extend(["<propstat><prop>", &found, "</prop>", OK, "</propstat>"]);
@@ -98,9 +103,9 @@ pub(super) fn missing(path: &str) -> String {
 
 /// Returns the response which says that there are more results than the response has (RFC 6578,
 /// section 3.6).
-pub(super) fn has_more(path: &str) -> String {
+pub(super) fn has_more(prefix: &str) -> String {
     format!(
-        "<response><href>{path}</href><status>HTTP/1.1 507 Insufficient Storage</status>\
+        "<response><href>{prefix}{BOOK}</href><status>HTTP/1.1 507 Insufficient Storage</status>\
          <error><number-of-matches-within-limits/></error></response>"
     )
 }

@@ -21,6 +21,8 @@ const ENCODED: &AsciiSet = &NON_ALPHANUMERIC
 /// What a path names.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum Resource {
+    /// `/`, where some programs begin their search.
+    Server,
     Root,
     Principal,
     Book,
@@ -32,6 +34,7 @@ impl Resource {
     pub(super) fn from_path(path: &str) -> Option<Self> {
         let collection = format!("{}/", path.trim_end_matches('/'));
         match collection.as_str() {
+            "/" => return Some(Self::Server),
             ROOT => return Some(Self::Root),
             PRINCIPAL => return Some(Self::Principal),
             BOOK => return Some(Self::Book),
@@ -43,17 +46,18 @@ impl Resource {
     }
 
     /// Returns the resource of a `href` in a request: a path, or a whole URL.
-    pub(super) fn from_href(href: &str) -> Option<Self> {
+    pub(super) fn from_href(href: &str, prefix: &str) -> Option<Self> {
         let href = href.trim();
         let path = href.split_once("://").map_or(href, |(_, rest)| {
             rest.find('/').map_or("", |start| &rest[start..])
         });
-        Self::from_path(path)
+        Self::from_path(path.strip_prefix(prefix)?)
     }
 
     /// Returns the path.
     pub(super) fn path(&self) -> String {
         match self {
+            Self::Server => "/".to_owned(),
             Self::Root => ROOT.to_owned(),
             Self::Principal => PRINCIPAL.to_owned(),
             Self::Book => BOOK.to_owned(),

@@ -58,23 +58,25 @@ pub(super) fn collection_properties(
     book: &AddressBook,
 ) -> String {
     let known: &[&str] = match resource {
-        Resource::Root => &OF_ROOT,
+        Resource::Server | Resource::Root => &OF_ROOT,
         Resource::Principal => &OF_PRINCIPAL,
         Resource::Book => &OF_BOOK,
         Resource::Card(_) => &OF_CARD,
     };
     let value = |name: &Name| {
         let is_known = known.iter().any(|known| multistatus::name(known) == *name);
-        is_known.then(|| value(resource, name, book)).flatten()
+        is_known
+            .then(|| value(resource, name, book, &selection.prefix))
+            .flatten()
     };
     multistatus::properties(&resource.path(), selection, known, value)
 }
 
-fn value(resource: &Resource, name: &Name, book: &AddressBook) -> Option<String> {
-    let href = |path: &str| format!("<href>{path}</href>");
+fn value(resource: &Resource, name: &Name, book: &AddressBook, prefix: &str) -> Option<String> {
+    let href = |path: &str| format!("<href>{prefix}{path}</href>");
     Some(match name.local.as_str() {
         "resourcetype" => match resource {
-            Resource::Root => "<collection/>",
+            Resource::Server | Resource::Root => "<collection/>",
             Resource::Principal => "<collection/><principal/>",
             Resource::Book => "<collection/><C:addressbook/>",
             Resource::Card(_) => "",
@@ -90,14 +92,17 @@ fn value(resource: &Resource, name: &Name, book: &AddressBook) -> Option<String>
         "principal-collection-set" | "addressbook-home-set" => href(ROOT),
         "current-user-privilege-set" => {
             let read = ["read", "read-current-user-privilege-set"].as_slice();
-            let write = [
-                "write",
-                "write-content",
-                "write-properties",
-                "bind",
-                "unbind",
-            ];
-            let write = if book.may_write { &write[..] } else { &[] };
+            let write: &[&str] = match (book.may_write, book.is_unlimited) {
+                (true, true) => &[
+                    "write",
+                    "write-content",
+                    "write-properties",
+                    "bind",
+                    "unbind",
+                ],
+                (true, false) => &["write-content", "unbind"],
+                (false, _) => &[],
+            };
             let privileges = [read, write].concat();
             let privileges = privileges
                 .iter()
@@ -134,7 +139,9 @@ pub(super) fn card_properties(
             (Space::Dav, "getetag") => card.tag().to_string(),
             (Space::Dav, "getcontenttype") => "text/vcard; charset=utf-8".to_owned(),
             (Space::Dav, "getcontentlength") => card.text(selection.version).len().to_string(),
-            (Space::Dav, "current-user-principal") => format!("<href>{PRINCIPAL}</href>"),
+            (Space::Dav, "current-user-principal") => {
+                format!("<href>{}{PRINCIPAL}</href>", selection.prefix)
+            }
             // Lines are not folded here. All programs read long ones, and a photo takes less space.
             (Space::CardDav, "address-data") => {
                 escaped(&card.text(selection.version).replace("\r\n ", ""))

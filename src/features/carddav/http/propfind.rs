@@ -7,7 +7,7 @@ use grapevine_service::{Caller, ServiceError};
 
 use super::{
     multistatus::{self, END},
-    path::{BOOK, Resource, path_of_card},
+    path::{Resource, path_of_card},
     properties::{SYNC_TOKEN, card_properties, collection_properties},
     request::Request,
     response::{Content, DavResponse, Refusal},
@@ -47,7 +47,7 @@ pub(super) async fn propfind(
             }
             None
         }
-        Resource::Principal => {
+        Resource::Server | Resource::Principal => {
             text += &collection_properties(resource, &selection, &book);
             None
         }
@@ -77,10 +77,12 @@ pub(super) fn all(mut begin: String, selection: PropertySelection) -> RenderCard
         let mut text = std::mem::take(&mut begin);
         match event {
             CardEvent::Card(name, card) => text += &card_properties(name, &selection, card),
-            CardEvent::Missing(name) => text += &multistatus::missing(&path_of_card(name)),
+            CardEvent::Missing(name) => {
+                text += &multistatus::missing(&(selection.prefix.clone() + &path_of_card(name)));
+            }
             CardEvent::End { position, has_more } => {
                 if has_more {
-                    text += &multistatus::has_more(BOOK);
+                    text += &multistatus::has_more(&selection.prefix);
                 }
                 if let Some(position) = position {
                     text.extend(["<sync-token>", SYNC_TOKEN, &position, "</sync-token>"]);
@@ -118,19 +120,18 @@ pub(super) async fn proppatch(
         service.name_card_book(caller, name).await?;
     }
     // Either all changes are made or none (RFC 4918, section 9.2).
-    let status = if is_allowed {
-        "200 OK"
-    } else {
-        "403 Forbidden"
-    };
-    let names = changes
-        .iter()
-        .map(|(_, it)| format!("<{}/>", it.name.tags()[0]));
-    let text = format!(
-        "{}<response><href>{}</href><propstat><prop>{}</prop><status>HTTP/1.1 {status}</status></propstat></response>{END}",
-        multistatus::begin(),
-        resource.path(),
-        names.collect::<String>(),
-    );
+    let prefix = grapevine_http::path_prefix(request.headers);
+    let mut text = multistatus::begin();
+    text.extend(["<response><href>", prefix, &resource.path(), "</href>"]);
+    for (_, property) in changes {
+        let status = match *resource == Resource::Book && property.name == title {
+            true if is_allowed => "200 OK",
+            true => "424 Failed Dependency",
+            false => "403 Forbidden",
+        };
+        text.extend(["<propstat><prop><", &property.name.tags()[0], "/></prop>"]);
+        text.extend(["<status>HTTP/1.1 ", status, "</status></propstat>"]);
+    }
+    text.extend(["</response>", END]);
     Ok(DavResponse::multistatus(Content::Xml(text)))
 }

@@ -8,7 +8,7 @@ use grapevine_service::{Caller, ServiceError};
 
 use super::{
     multistatus::{self, END},
-    path::{BOOK, Resource},
+    path::Resource,
     properties::{SYNC_TOKEN, card_properties},
     propfind::all,
     query::filter,
@@ -22,18 +22,35 @@ use crate::{CardDav, CardEvent, CardsRequest, RenderCard};
 pub(super) async fn report(
     service: &CardDav,
     caller: &Caller,
+    resource: &Resource,
     request: &Request<'_>,
 ) -> Result<DavResponse, Refusal> {
     let body = Element::read(request.body)?;
     let body = body.ok_or_else(|| ServiceError::malformed("body", "REPORT needs a body"))?;
     let selection = PropertySelection::read(Some(&body), request.headers);
+    let program = request.program(caller);
+    let scope = match resource {
+        Resource::Book => CardsRequest::All,
+        Resource::Card(name) => {
+            service
+                .card(caller, &program, name, selection.version)
+                .await?;
+            CardsRequest::ByName(vec![name.clone()])
+        }
+        Resource::Server | Resource::Root | Resource::Principal => {
+            return Err(Refusal::forbidden(
+                "supported-report",
+                "send reports to the address book",
+            ));
+        }
+    };
     let (cards, render) = match (&body.name.space, body.name.local.as_str()) {
         (Space::CardDav, "addressbook-multiget") => multiget(&body, selection),
         (Space::CardDav, "addressbook-query") => {
             let found = search(filter(&body)?, limit(&body)?, selection);
-            (CardsRequest::All, found)
+            (scope, found)
         }
-        (Space::Dav, "sync-collection") => {
+        (Space::Dav, "sync-collection") if *resource == Resource::Book => {
             let since = since(&body)?;
             let limit = limit(&body)?;
             let begin = multistatus::begin_cards(&selection);
@@ -47,7 +64,6 @@ pub(super) async fn report(
             return Err(Refusal::forbidden("supported-report", detail));
         }
     };
-    let program = request.program(caller);
     let cards = service.cards(caller, &program, cards, render).await;
     let cards = cards.map_err(|error| match error {
         ServiceError::Gone(detail) => Refusal::invalid_sync_token(detail),
@@ -59,7 +75,7 @@ pub(super) async fn report(
 fn multiget(body: &Element, selection: PropertySelection) -> (CardsRequest, RenderCard) {
     let (mut names, mut begin) = (Vec::new(), multistatus::begin_cards(&selection));
     for href in body.all(&Space::Dav, "href") {
-        match Resource::from_href(&href.text) {
+        match Resource::from_href(&href.text, &selection.prefix) {
             Some(Resource::Card(name)) => names.push(name),
             _ => begin += &multistatus::missing(href.text.trim()),
         }
@@ -75,7 +91,7 @@ fn search(filter: CardFilter, limit: Option<usize>, selection: PropertySelection
         match event {
             CardEvent::Card(name, card) if filter.matches(&card.text(CardVersion::V3)) => {
                 if limit == Some(found) {
-                    text = text + &multistatus::has_more(BOOK) + END;
+                    text = text + &multistatus::has_more(&selection.prefix) + END;
                     return ControlFlow::Break(text.into_bytes());
                 }
                 found += 1;

@@ -3,7 +3,7 @@
 use axum::http::{HeaderMap, StatusCode};
 use grapevine_service::ServiceError;
 
-use super::{multistatus::NAMESPACES, xml::escaped};
+use super::{multistatus::NAMESPACES, path::path_of_card, xml::escaped};
 use crate::Cards;
 
 /// A response.
@@ -66,7 +66,8 @@ pub(super) enum Refusal {
     /// A condition with a name, such as `C:valid-address-data` (RFC 4918, section 16).
     Condition {
         status: StatusCode,
-        name: &'static str,
+        /// The XML element with that name.
+        element: String,
         detail: String,
     },
 }
@@ -82,7 +83,7 @@ impl Refusal {
     pub(super) fn forbidden(name: &'static str, detail: impl Into<String>) -> Self {
         Self::Condition {
             status: StatusCode::FORBIDDEN,
-            name,
+            element: format!("<{name}/>"),
             detail: detail.into(),
         }
     }
@@ -92,18 +93,21 @@ impl Refusal {
     pub(super) fn invalid_sync_token(detail: impl Into<String>) -> Self {
         Self::Condition {
             status: StatusCode::BAD_REQUEST,
-            name: "valid-sync-token",
+            element: "<valid-sync-token/>".to_owned(),
             detail: detail.into(),
         }
     }
 
-    /// The refusal of a card that a program sent.
-    pub(super) fn from_card_error(error: ServiceError) -> Self {
+    /// The refusal of `card`. The field of a conflict is the other card that has its `UID`.
+    pub(super) fn from_card_error(error: ServiceError, card: &str, prefix: &str) -> Self {
         match error {
             ServiceError::Invalid { detail, .. } => Self::forbidden("C:valid-address-data", detail),
-            ServiceError::Conflict { detail, .. } => Self::Condition {
+            ServiceError::Conflict { detail, field } => Self::Condition {
                 status: StatusCode::CONFLICT,
-                name: "C:no-uid-conflict",
+                element: format!(
+                    "<C:no-uid-conflict><href>{prefix}{}</href></C:no-uid-conflict>",
+                    path_of_card(field.as_deref().unwrap_or(card))
+                ),
                 detail,
             },
             ServiceError::TooLarge { detail, .. } => Self::forbidden("C:max-resource-size", detail),
@@ -111,24 +115,27 @@ impl Refusal {
         }
     }
 
-    /// Returns the response. Other errors are the same as everywhere, so `http` answers them.
+    /// Returns the response. Other errors are the same as everywhere, and become a problem.
     pub(super) fn into_response(self) -> Result<DavResponse, ServiceError> {
         match self {
             Self::Service(error) => Err(error),
             Self::Condition {
                 status,
-                name,
+                element,
                 detail,
-            } => {
-                let detail = escaped(&detail);
-                let xml = format!(
-                    "<error{NAMESPACES}><{name}/><responsedescription>{detail}</responsedescription></error>"
-                );
-                Ok(DavResponse {
-                    content: Content::Xml(xml),
-                    ..DavResponse::new(status)
-                })
-            }
+            } => Ok(DavResponse {
+                content: Content::Xml(error_xml(&element, &detail)),
+                ..DavResponse::new(status)
+            }),
         }
     }
+}
+
+/// Returns the body of an error. `condition` is an XML element, or empty.
+pub(super) fn error_xml(condition: &str, detail: &str) -> String {
+    let detail = format!(
+        "<responsedescription>{}</responsedescription>",
+        escaped(detail)
+    );
+    format!("<error{NAMESPACES}>{condition}{detail}</error>")
 }

@@ -5,22 +5,25 @@ use std::sync::Arc;
 use axum::{
     Router,
     body::Body,
-    extract::State,
-    http::{HeaderValue, Method, StatusCode, header},
-    response::Response,
+    extract::{self, State},
+    handler::Handler,
+    http::{HeaderValue, Method, StatusCode, header, request::Parts},
+    response::{IntoResponse, Response},
     routing::any,
 };
 use grapevine_model::{FeatureName, Role};
 
 use super::{
     handler::{handle, is_read},
-    path::{ROOT, WELL_KNOWN},
+    path::{BOOK, ROOT, WELL_KNOWN},
     request::Request,
-    response::Content,
+    response::{Content, error_xml},
+    xml::escaped,
 };
 use crate::CardDav;
 use grapevine_http::{
-    FeatureRoutes, PathRules,
+    FeatureRoutes, FeatureState, PathRules,
+    problem::{Problem, ProblemKind},
     request::{
         api_request::{ApiRequest, ApiResult},
         body::{empty, with_location},
@@ -41,16 +44,19 @@ pub fn routes(service: Arc<CardDav>) -> FeatureRoutes {
         .route(all, any(serve))
         .route(root, any(serve))
         .route(short, any(serve))
+        .route("/", any(serve_top))
+        .route(&format!("{well_known}/"), any(find))
         .route(well_known, any(find));
     FeatureRoutes::undescribed(service, router, &PATTERNS).with_path_rules(path_rules)
 }
 
 fn path_rules(method: &Method, path: &str) -> Option<PathRules> {
-    if path == WELL_KNOWN {
+    if matches!(path.strip_prefix(WELL_KNOWN), Some("" | "/")) {
         return Some(PathRules::OPEN);
     }
-    let is_own = path.starts_with(ROOT) || path == ROOT.trim_end_matches('/');
-    is_own.then(|| PathRules {
+    let is_own = path.starts_with(ROOT) || path == "/dav";
+    (is_own || path == "/" && method == "PROPFIND").then(|| PathRules {
+        render_problem,
         // Address book programs know no other scheme.
         accepts_password: true,
         owner_feature: Some(FeatureName::CardDav),
@@ -68,7 +74,62 @@ async fn find() -> ApiResult {
     with_location(empty(StatusCode::MOVED_PERMANENTLY), ROOT)
 }
 
-async fn serve(State(service): State<Arc<CardDav>>, mut request: ApiRequest) -> ApiResult {
+/// Returns a problem as XML, with its condition if the RFCs name one.
+fn render_problem(problem: Problem, request: &Parts) -> Response {
+    let (prefix, path) = (
+        grapevine_http::path_prefix(&request.headers),
+        request.uri.path(),
+    );
+    let (path, privilege) = match request.method.as_str() {
+        "PUT" if request.headers.contains_key(header::IF_NONE_MATCH) => (BOOK, "bind"),
+        "PUT" => (path, "write-content"),
+        "DELETE" => (BOOK, "unbind"),
+        method if is_read(method) => (path, "read"),
+        _ => (path, "write-properties"),
+    };
+    let condition = match problem.kind {
+        // RFC 3744, section 7.1.1. Without it, DAVx5 ends its whole synchronization.
+        ProblemKind::Forbidden => format!(
+            "<need-privileges><resource><href>{prefix}{}</href>\
+             <privilege><{privilege}/></privilege></resource></need-privileges>",
+            escaped(path)
+        ),
+        ProblemKind::TooLarge if request.method == Method::PUT => "<C:max-resource-size/>".into(),
+        _ => String::new(),
+    };
+    let body = error_xml(&condition, &problem.detail);
+    let response = problem
+        .with_header(header::CONTENT_TYPE, XML)
+        .into_response();
+    response.map(|_json| body.into())
+}
+
+/// Gets the requests for `/` that the web page does not take.
+async fn serve_top(
+    State(state): State<FeatureState<CardDav>>,
+    request: extract::Request,
+) -> Response {
+    match request.method().as_str() {
+        "PROPFIND" => serve.call(request, state).await,
+        "GET" | "HEAD" => state.http.unknown_path("/").into_response(),
+        _ => Problem::new(
+            ProblemKind::MethodNotAllowed,
+            "the paths of the API begin with /v1/",
+        )
+        .with_header(
+            header::ALLOW,
+            HeaderValue::from_static("GET, HEAD, PROPFIND"),
+        )
+        .into_response(),
+    }
+}
+
+async fn serve(State(service): State<Arc<CardDav>>, mut request: ApiRequest) -> Response {
+    let response = respond(&service, &mut request).await;
+    response.unwrap_or_else(|problem| render_problem(problem, request.parts()))
+}
+
+async fn respond(service: &CardDav, request: &mut ApiRequest) -> ApiResult {
     let body = request.bytes(request.state.limits.max_body_bytes).await?;
     let parts = request.parts();
     let dav_request = Request {
@@ -78,7 +139,7 @@ async fn serve(State(service): State<Arc<CardDav>>, mut request: ApiRequest) -> 
         preconditions: request.preconditions()?,
         body: &body,
     };
-    let dav_response = handle(&service, &request.caller, dav_request).await?;
+    let dav_response = handle(service, &request.caller, dav_request).await?;
     let (media_type, body) = match dav_response.content {
         Content::Empty => (None, Body::empty()),
         Content::Card(text) => (Some(VCARD), text.into()),

@@ -9,6 +9,8 @@ use super::xml::{Element, Name, Space};
 #[derive(Clone, Debug)]
 pub(super) struct PropertySelection {
     pub(super) which: Which,
+    /// The path under which a proxy serves this node. Each `href` begins with it.
+    pub(super) prefix: String,
     /// The version of vCard for cards.
     pub(super) version: CardVersion,
     /// True if the client wants no names of missing properties (RFC 8144).
@@ -40,6 +42,7 @@ impl PropertySelection {
             values.any(|value| value.to_ascii_lowercase().contains(text))
         };
         Self {
+            prefix: grapevine_http::path_prefix(headers).to_owned(),
             which: match named {
                 Some(named) => Which::Named(each_once(named)),
                 None if child("propname").is_some() => Which::Names,

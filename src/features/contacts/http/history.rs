@@ -10,8 +10,10 @@ use grapevine_api::{Contact, ContactChange, Nothing, Page};
 use serde::Deserialize;
 use utoipa::IntoParams;
 
-use super::contact::{ContactPath, change_without_body, contact_id};
-use super::state::ContactsState;
+use super::{
+    contact::{ContactPath, change_without_body, contact_id},
+    state::ContactsState,
+};
 use crate::ContactCommand;
 use grapevine_http::{
     openapi::describe::{ConditionalHeaders, SessionTokenHeader},
@@ -32,7 +34,7 @@ const HISTORY: ListKind = ListKind::Feature(0xf7);
 pub(crate) struct HistoryQuery {
     /// The `next` of the previous page. Send it back unchanged.
     #[serde(default)]
-    #[param(value_type = String, max_length = 16384)]
+    #[param(value_type = String, max_length = 4096)]
     cursor: Cursor,
 }
 

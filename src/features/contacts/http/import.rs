@@ -2,11 +2,11 @@
 //!
 //! The body is first written to a temporary file, so an interrupted upload changes nothing.
 
-use axum::extract::State;
 use std::time::Duration;
 
 use axum::{
     body::Bytes,
+    extract::State,
     http::{HeaderMap, HeaderValue, StatusCode, header},
     response::Response,
 };
@@ -59,20 +59,15 @@ pub(crate) struct ImportQuery {
     request_body(
         content(
             (
-                String = "text/vcard",
+                "application/octet-stream",
                 example = json!(
                     "BEGIN:VCARD\r\nVERSION:4.0\r\n\
                         UID:urn:uuid:2f6e0a3c-5f6b-4f0e-9d52-2a8f0c1b7e11\r\nFN:Grace Hopper\r\nTEL:+1 202 555 0100\r\nEND:VCARD\r\n"
                 )
-            ),
-            (
-                String = "text/csv",
-                example = json!(
-                    "Name,E-mail,Phone\r\nGrace Hopper,grace@example.org,+1 202 555 0100\r\n"
-                )
             )
         ),
-        description = "vCards (2.1, 3.0 or 4.0), one after another, or CSV rows under a header"
+        description = "vCards (2.1, 3.0 or 4.0), one after another, or CSV rows under a header. \
+            For CSV, send the content type `text/csv`, or the parameter `map`, which can be empty"
     ),
     responses(
         (status = 200, description = "The result of each card", body = ImportReport),
@@ -189,7 +184,8 @@ fn lines_of(values: impl IntoIterator<Item = ImportLine>) -> Bytes {
 /// Returns the format of the body. `map` is the parameter of that name.
 fn format_of(headers: &HeaderMap, map: Option<&str>) -> Result<ImportFormat, Problem> {
     let charset = charset(headers);
-    if is_csv(headers)? {
+    let is_untyped = body::media_type(headers)?.as_deref() == Some("application/octet-stream");
+    if is_csv(headers)? || (is_untyped && map.is_some()) {
         return Ok(ImportFormat::csv(charset, map.unwrap_or_default())?);
     }
     if map.is_some() {

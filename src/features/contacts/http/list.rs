@@ -82,7 +82,7 @@ pub(crate) struct ContactsQuery {
     limit: Limit,
     /// The `next` of the previous page. Send it back unchanged.
     #[serde(default)]
-    #[param(value_type = String, max_length = 16384)]
+    #[param(value_type = String, max_length = 4096)]
     cursor: Cursor,
 }
 

@@ -5,17 +5,21 @@
 //! address, the node neither fetches it nor redirects to it: the response names the URI, and the
 //! client decides.
 
-use axum::extract::State;
 use axum::{
     body::Body,
+    extract::State,
     http::{HeaderValue, header},
     response::Response,
 };
 use grapevine_api::Photo;
-use grapevine_contacts_model::{InvalidPhoto, MAX_PHOTO_BYTES, NewPhoto, PhotoContent};
+use grapevine_contacts_model::{
+    InvalidPhoto, MAX_PHOTO_BYTES, NewPhoto, PhotoContent, sniffed_image,
+};
 
-use super::contact::{ContactPath, contact_id};
-use super::state::ContactsState;
+use super::{
+    contact::{ContactPath, contact_id},
+    state::ContactsState,
+};
 use crate::{ContactCommand, photo_tag};
 use grapevine_http::{
     openapi::describe::{ConditionalHeaders, SessionTokenHeader},
@@ -83,17 +87,16 @@ pub(crate) async fn get(
 
 /// Set the photo of a contact
 ///
-/// The body is the image, at most 393,024 bytes. The node does not check that it is an image, and
+/// The body is the image, at most 3,145,536 bytes. The node does not check that it is an image, and
 /// drops the parameters of the media type. If two clients set a photo at the same time on different
 /// nodes, one photo is shown and the other is a conflict.
 #[utoipa::path(
     put, path = "/v1/contacts/{id}/photo", tag = "contacts", operation_id = "putPhoto",
     params(ContactPath, ConditionalHeaders, SessionTokenHeader),
     request_body(
-        content(
-            ("image/*"),
-            (String = "image/x-portable-bitmap", example = json!("P1\n2 2\n1 0\n0 1\n"))
-        )
+        content(("application/octet-stream", example = json!("GIF89a"))),
+        description = "The image. Send its own content type, such as `image/svg+xml`, unless the \
+            node can detect it, as for JPEG, PNG, GIF and WebP"
     ),
     responses(
         (
@@ -117,7 +120,9 @@ pub(crate) async fn put(PathOf(id): PathOf<String>, mut request: ApiRequest) -> 
     let preconditions = request.preconditions()?;
     let media_type = media_type(request.headers())?.unwrap_or_default();
     let max_bytes = request.state.limits.max_body_bytes.min(MAX_PHOTO_BYTES);
-    let photo = NewPhoto::new(&media_type, &request.bytes(max_bytes).await?);
+    let bytes = request.bytes(max_bytes).await?;
+    let detected = sniffed_image(&bytes).filter(|_| media_type == "application/octet-stream");
+    let photo = NewPhoto::new(detected.unwrap_or(&media_type), &bytes);
     let photo = photo.map_err(photo_problem)?;
     request
         .write(id, ContactCommand::SetPhoto(photo), preconditions)

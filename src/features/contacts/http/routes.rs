@@ -75,10 +75,12 @@ fn path_rules(method: &Method, path: &str) -> Option<PathRules> {
         .then_some(rules)
 }
 
-fn amend(operation: &mut Value, schemas: &Value) {
+fn amend(operation: &mut Value, schemas: &mut Value) {
     let id = &operation["operationId"];
     let is_patch = id == "patchContact";
-    if is_patch || id == "createContact" || id == "putContact" {
+    if id == "listContacts" {
+        describe_contact_page(operation, schemas);
+    } else if is_patch || id == "createContact" || id == "putContact" {
         describe_hinted(operation);
     }
     if is_patch {
@@ -86,8 +88,22 @@ fn amend(operation: &mut Value, schemas: &Value) {
     }
 }
 
+/// Describes a page of contacts. The parameter `fields` can leave out each field except `id`.
+fn describe_contact_page(operation: &mut Value, schemas: &mut Value) {
+    schemas["ListedContact"] = schemas["Contact"].clone();
+    schemas["ListedContact"]["required"] = json!(["id"]);
+    schemas["ContactsPage"] = schemas["Page_Value"].clone();
+    schemas["ContactsPage"]["properties"]["items"]["items"] = reference("ListedContact");
+    operation["responses"]["200"]["content"]["application/json"]["schema"] =
+        reference("ContactsPage");
+}
+
+fn reference(schema: &str) -> Value {
+    json!({"$ref": format!("#/components/schemas/{schema}")})
+}
+
 /// Describes the patch of a contact: each list of entries may also be an object of patches by id.
-fn describe_contact_patch(operation: &mut Value, schemas: &Value) {
+fn describe_contact_patch(operation: &mut Value, schemas: &mut Value) {
     let mut schema = schemas["ContactBody"].clone();
     for (list, entry) in [
         ("phones", "PhoneBody"),
@@ -108,6 +124,7 @@ fn describe_contact_patch(operation: &mut Value, schemas: &Value) {
     }
     let contents = operation["requestBody"]["content"].as_object_mut();
     for content in contents.into_iter().flat_map(Map::values_mut) {
-        content["schema"] = schema.clone();
+        content["schema"] = reference("ContactPatch");
     }
+    schemas["ContactPatch"] = schema;
 }

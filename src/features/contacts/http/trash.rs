@@ -1,15 +1,13 @@
 //! `/v1/trash`: lists deleted contacts and groups, and restores them.
 
-use axum::extract::State;
-use axum::http::StatusCode;
+use axum::{extract::State, http::StatusCode};
 use grapevine_api::{RestoreBody, RestoreResult, TrashPage};
 use grapevine_crdt::raw::Timestamp;
 use grapevine_model::read_instant;
 use serde::Deserialize;
 use utoipa::IntoParams;
 
-use super::contact::entity_id;
-use super::state::ContactsState;
+use super::{contact::entity_id, state::ContactsState};
 use crate::TrashSelection;
 use grapevine_http::{
     openapi::describe::SessionTokenHeader,
@@ -41,7 +39,7 @@ pub(crate) struct TrashQuery {
     limit: Limit,
     /// The `next` of the previous page. Send it back unchanged.
     #[serde(default)]
-    #[param(value_type = String, max_length = 16384)]
+    #[param(value_type = String, max_length = 4096)]
     cursor: Cursor,
 }
 

@@ -21,6 +21,7 @@ pub(crate) mod parser;
 pub(crate) mod property;
 mod rejected;
 pub(crate) mod text;
+pub(crate) mod valid;
 pub(crate) mod version;
 
 use std::io::{self, BufRead};

@@ -21,6 +21,12 @@ export const LIST_WAIT_MS = 1_500;
 export const EDIT_WAIT_MS = 3_000;
 const sorter = new Intl.Collator(language);
 
+/** The path under which a proxy serves the node, such as `/gv`; usually empty. */
+export const PATH = location.pathname.replace(/\/+$/, "");
+export const NODE_URL = location.origin + PATH;
+/** Clusters under different paths of one origin must not share a token or a copy. @param {string} name */
+const scoped = (name) => name + PATH;
+
 /** The public part of an access token; empty without one. @param {string | null} token */
 const tokenId = (token) => token?.split(".")[1] ?? "";
 
@@ -28,12 +34,12 @@ const tokenId = (token) => token?.split(".")[1] ?? "";
  * Other nodes take over if the node of this page fails, also when the page opens without it.
  * @type {{ tokenId?: string, urls?: string[] }}
  */
-const failover = JSON.parse(localStorage.getItem("failover") ?? "{}");
+const failover = JSON.parse(localStorage.getItem(scoped("failover")) ?? "{}");
 
 export const grapevine = new Grapevine({
-  nodes: location.origin,
-  failoverUrls: failover.tokenId === tokenId(localStorage.getItem("token")) ? failover.urls : [],
-  token: localStorage.getItem("token") ?? "",
+  nodes: NODE_URL,
+  failoverUrls: failover.tokenId === tokenId(localStorage.getItem(scoped("token"))) ? failover.urls : [],
+  token: localStorage.getItem(scoped("token")) ?? "",
   rounds: 1,
   timeoutMs: 5_000,
   onUnauthorized,
@@ -55,7 +61,7 @@ function emitChange() {
 
 /** Opens the copy. @param {Promise<unknown>} downloadAfter */
 export async function open(downloadAfter) {
-  copy = await LocalCopy.open(grapevine, { downloadAfter }).catch(() => undefined);
+  copy = await LocalCopy.open(grapevine, { name: scoped("grapevine"), downloadAfter }).catch(() => undefined);
   let wasOnline = copy?.state.isOnline;
   copy?.addEventListener("change", emitChange);
   copy?.addEventListener("state", () => {
@@ -71,12 +77,12 @@ export async function open(downloadAfter) {
 /** Finds the other nodes, stores them for the next visit, and returns the state of the cluster. */
 async function discover() {
   const status = await grapevine.discover();
-  localStorage.setItem("failover", JSON.stringify({ tokenId: tokenId(grapevine.token), urls: grapevine.failoverUrls }));
+  localStorage.setItem(scoped("failover"), JSON.stringify({ tokenId: tokenId(grapevine.token), urls: grapevine.failoverUrls }));
   return status;
 }
 
 /** What the access token allows. It never changes. @type {Partial<import("../../../../clients/javascript/src/client.js").AccessToken>} */
-const rights = JSON.parse(localStorage.getItem("rights") ?? "{}");
+const rights = JSON.parse(localStorage.getItem(scoped("rights")) ?? "{}");
 
 /** Whether this person may change data, and the cluster. Others see no buttons for that. */
 export const mayWrite = rights.role !== "read";
@@ -110,7 +116,7 @@ let closing = /** @type {Promise<unknown> | undefined} */ (undefined);
 /** Creates the first access token, and uses it from now on. */
 export function createFirstToken() {
   const created = grapevine.tokens.createFirst().then(({ token }) => {
-    localStorage.setItem("token", token);
+    localStorage.setItem(scoped("token"), token);
     grapevine.token = token;
     return token;
   });
@@ -121,15 +127,15 @@ export function createFirstToken() {
 /** Ends the access, unless the refused token has been replaced. @param {string} token */
 async function onUnauthorized(token) {
   await closing;
-  if (!signedOut && token === (localStorage.getItem("token") ?? "")) await signOut(token ? "refused" : "missing");
+  if (!signedOut && token === (localStorage.getItem(scoped("token")) ?? "")) await signOut(token ? "refused" : "missing");
   else await followAccess();
 }
 
 /** Makes this tab follow the access that `localStorage` has. */
 async function followAccess() {
   await closing;
-  const token = localStorage.getItem("token") ?? "";
-  const reason = !token && localStorage.getItem("signedOut");
+  const token = localStorage.getItem(scoped("token")) ?? "";
+  const reason = !token && localStorage.getItem(scoped("signedOut"));
   if (reason) return endAccess(reason);
   // Another tab may have created the first token.
   if (!signedOut && [token, ""].includes(grapevine.token)) grapevine.token = token;
@@ -149,21 +155,21 @@ async function endAccess(reason) {
 
 /** Signs in. Without a token, it succeeds if the cluster needs none. @param {string} token */
 export async function signIn(token) {
-  const given = new Grapevine({ nodes: location.origin, token, rounds: 1 });
+  const given = new Grapevine({ nodes: NODE_URL, token, rounds: 1 });
   await given.cluster.status();
   if (token) {
-    localStorage.setItem("rights", JSON.stringify(await given.tokens.own()));
-    localStorage.setItem("token", token);
+    localStorage.setItem(scoped("rights"), JSON.stringify(await given.tokens.own()));
+    localStorage.setItem(scoped("token"), token);
   }
-  localStorage.removeItem("signedOut");
+  localStorage.removeItem(scoped("signedOut"));
   location.reload();
 }
 
 /** Ends the access in all tabs. */
 export function signOut(reason = "left") {
-  localStorage.setItem("signedOut", reason);
-  localStorage.removeItem("token");
-  localStorage.removeItem("rights");
+  localStorage.setItem(scoped("signedOut"), reason);
+  localStorage.removeItem(scoped("token"));
+  localStorage.removeItem(scoped("rights"));
   return endAccess(reason);
 }
 

@@ -47,7 +47,7 @@ function NotLoaded() {
     const { signal } = closing;
     const reload = async () => {
       do await sleep(RETRY_MS, signal);
-      while (!(await fetch("/", { cache: "no-store", signal }).catch(() => undefined))?.ok);
+      while (!(await fetch("./", { cache: "no-store", signal }).catch(() => undefined))?.ok);
       location.reload();
     };
     reload().catch(() => {});

@@ -1,6 +1,6 @@
 // Starts the page.
 import { App } from "./app.js";
-import { grapevine, open } from "./data.js";
+import { grapevine, open, PATH } from "./data.js";
 import { lazy, lazyModules, preload } from "./lazy.js";
 import { LANGUAGES, language, t } from "./texts.js";
 import { html, notify } from "./ui.js";
@@ -25,7 +25,7 @@ if (view === "setup") {
 /** Gives the files of this page to the service worker, so that the page opens without a network. */
 async function keepForOffline() {
   if (!navigator.serviceWorker) throw new Error("this page cannot have a service worker");
-  const worker = "/service-worker.js";
+  const worker = "./service-worker.js";
   /** @type {any} */
   const types = /** @type {any} */ (globalThis).trustedTypes;
   const policy = types?.createPolicy("grapevine", { createScriptURL: () => worker });
@@ -33,7 +33,7 @@ async function keepForOffline() {
   const { active } = await navigator.serviceWorker.ready;
   const loaded = performance.getEntriesByType("resource").map(({ name }) => new URL(name).pathname);
   const texts = Object.keys(LANGUAGES).map((id) => new URL(`texts/${id}.js`, import.meta.url).pathname);
-  const files = [...loaded.filter((name) => name.startsWith("/web/")), ...texts, ...lazyModules];
-  const [, , version] = new URL(import.meta.url).pathname.split("/");
-  active?.postMessage({ version, files: ["/", ...new Set(files)] });
+  const files = [...loaded.filter((name) => name.startsWith(`${PATH}/web/`)), ...texts, ...lazyModules];
+  const version = import.meta.url.split("/").at(-3);
+  active?.postMessage({ version, files: ["./", ...new Set(files)] });
 }

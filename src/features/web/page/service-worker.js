@@ -2,7 +2,10 @@
 //
 // The page says which files it consists of, once it has them all. Their addresses contain the version, so a cached file is
 // always right. The page itself comes from the node if that responds in time.
-const FILES = "/web/";
+const PAGE = new URL("./", location.href).pathname;
+const FILES = `${PAGE}web/`;
+// Other pages of this origin have caches too.
+const CACHE_PREFIX = PAGE.slice(1);
 const TIMEOUT_MS = 2_000;
 
 self.addEventListener("install", () => self.skipWaiting());
@@ -14,7 +17,7 @@ self.addEventListener("fetch", (event) => {
   const { origin, pathname } = new URL(event.request.url);
   if (event.request.method !== "GET" || origin !== location.origin) return;
   if (pathname.startsWith(FILES)) event.respondWith(file(event.request));
-  if (pathname === "/") event.respondWith(page(event.request));
+  if (pathname === PAGE) event.respondWith(page(event.request));
 });
 
 async function file(request) {
@@ -22,7 +25,7 @@ async function file(request) {
 }
 
 async function page(request) {
-  const cached = await caches.match("/");
+  const cached = await caches.match(PAGE);
   if (!cached) return fetch(request);
   const late = new Promise((resolve) => setTimeout(resolve, TIMEOUT_MS, cached));
   // A proxy responds with an error while its node is away.
@@ -33,17 +36,18 @@ async function page(request) {
 // The page is the first of `files`, and is stored last. So a copy that has the page is complete, and the next visit
 // repeats a copy that was interrupted.
 async function keep(version, files) {
-  if (!(await caches.match("/", { cacheName: version }))) {
+  const cacheName = CACHE_PREFIX + version;
+  if (!(await caches.match(PAGE, { cacheName }))) {
     const responses = await Promise.all(files.map((name) => fetch(name)));
     const [html, ...parts] = responses;
     const isWhole = responses.every(({ ok, headers }) => ok && !headers.get("Cache-Control")?.includes("no-store"));
     // Another version may have started meanwhile. The next visit keeps that one.
-    if (!isWhole || !(await html.clone().text()).includes(`${FILES}${version}/`)) return;
-    const cache = await caches.open(version);
+    if (!isWhole || !(await html.clone().text()).includes(`/web/${version}/`)) return;
+    const cache = await caches.open(cacheName);
     await Promise.all(parts.map((response, index) => cache.put(files[index + 1], response)));
-    await cache.put("/", html);
+    await cache.put(PAGE, html);
   }
   // The names are in the order of their creation. A tab with an old version must not delete a newer one.
-  const names = await caches.keys();
-  for (const name of names.slice(0, Math.max(names.indexOf(version), 0))) await caches.delete(name);
+  const names = (await caches.keys()).filter((name) => name.replace(/[0-9a-f]{16}$/, "") === CACHE_PREFIX);
+  for (const name of names.slice(0, Math.max(names.indexOf(cacheName), 0))) await caches.delete(name);
 }

@@ -9,10 +9,10 @@ const NO_NETWORK = /Failed to load resource: net::ERR_|net::ERR_INTERNET_DISCONN
 
 /** @typedef {import("playwright-core").Page} Page */
 
-/** Starts the browser that is named in `CHROMIUM`, or Debian's. */
-export function startBrowser() {
+/** Starts the browser that is named in `CHROMIUM`, or Debian's. @param {string[]} flags */
+export function startBrowser(...flags) {
   const executablePath = process.env.CHROMIUM ?? "/usr/bin/chromium";
-  return chromium.launch({ executablePath, args: ["--disable-gpu", "--disable-background-networking"] });
+  return chromium.launch({ executablePath, args: ["--disable-gpu", "--disable-background-networking", ...flags] });
 }
 
 /**

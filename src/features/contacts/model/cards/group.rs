@@ -16,7 +16,7 @@ use super::{
     name::own_name,
     program::CardSender,
     sent::{NO_NAME, SentCard, only_card, repaired},
-    tag::{CardRead, CardTag, facts, member_fact},
+    tag::{CardTag, facts, member_fact},
 };
 use crate::{
     attributes::{
@@ -28,10 +28,10 @@ use crate::{
     raw_property::{MAX_RAW_PROPERTIES, RawProperty},
     uid::{id_of_uid, parse_uuid},
     vcard::{
-        convert::line_in,
         groups::{group_name, is_group, named},
         parser::uid_and_id,
         text::{escaped, push_line},
+        valid::ValidLines,
         version::CardVersion,
     },
 };
@@ -207,30 +207,6 @@ fn remember_name(entity: &Entity, target: &mut Attributes, former: &str) {
     target.insert(format!("{FORMER_PREFIX}{former}"), Vec::new());
 }
 
-/// The members of a group, as a program had read them.
-#[derive(Debug)]
-pub struct SeenMembers<'a>(Option<&'a CardTag>);
-
-impl<'a> SeenMembers<'a> {
-    /// Takes them from `read`. `now` is the present tag of the group.
-    #[must_use]
-    pub fn new(read: &'a CardRead, now: &'a CardTag) -> Self {
-        Self(match read {
-            CardRead::Version(tag) if tag.member_sum.is_none() => Some(tag),
-            CardRead::Version(tag) if tag.member_sum == now.compact().member_sum => Some(now),
-            CardRead::Version(_) | CardRead::Nothing => None,
-            CardRead::Unknown => Some(now),
-        })
-    }
-
-    /// Returns true if the program had read that the contact `id` is a member.
-    #[must_use]
-    pub fn contains(&self, id: &str) -> bool {
-        self.0
-            .is_some_and(|it| it.members.contains(&member_fact(id)))
-    }
-}
-
 /// Returns the name of the group whose stored card `entity` is; `None` for a contact.
 #[must_use]
 pub fn group_of_card(entity: &Entity) -> Option<GroupName> {
@@ -335,7 +311,8 @@ impl Group {
         if raw.iter().all(|(_, raw)| raw.property != "UID") {
             lines.push(format!("UID:{}", escaped(id)));
         }
-        lines.extend(raw.iter().map(|(_, raw)| line_in(raw, version)));
+        let mut valid = ValidLines::new(version);
+        lines.extend(raw.iter().filter_map(|(_, raw)| valid.line(raw)));
         let awaited = awaited_members(entity).filter(|uid| !self.members.contains(&id_of_uid(uid)));
         for uid in uids.iter().map(String::as_str).chain(awaited) {
             let uid = parse_uuid(uid).map_or(uid, |_| uid.trim_start_matches(URN));

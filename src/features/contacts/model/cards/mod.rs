@@ -19,12 +19,13 @@ mod tag;
 use grapevine_crdt::raw::Entity;
 
 use super::vcard::{export::export_card, text::push_line, version::CardVersion};
+use crate::vcard::valid::TAG_PROPERTY;
 
 pub use book::{BOOK_KEY, book_name, name_book};
 pub use filter::{CardFilter, MatchKind, ParameterFilter, PropertyFilter, TextMatch};
 pub use group::{
-    Group, GroupWrite, SeenMembers, SentGroup, awaited_members, former_names, group_of_card,
-    is_group_card, stop_awaiting, uid_of_card,
+    Group, GroupWrite, SentGroup, awaited_members, former_names, group_of_card, is_group_card,
+    stop_awaiting, uid_of_card,
 };
 pub use name::{MAX_CARD_NAME_BYTES, card_name, contact_of_card};
 pub use program::{CardCondition, CardSender, Program};
@@ -33,10 +34,6 @@ pub use sent::SentCard;
 pub use sent::has_uid;
 pub use tag::CardRead;
 pub use tag::CardTag;
-
-/// The property with the tag of a card. A program that keeps unknown properties returns it with its
-/// edit.
-const TAG_PROPERTY: &str = "X-GRAPEVINE-VERSION";
 
 /// Returns the contact `id` as a card of `version` that names its own `tag`; `None` if `entity` is
 /// hidden.
@@ -55,5 +52,7 @@ pub fn served_card(
     Some(text)
 }
 
+#[cfg(test)]
+mod laws;
 #[cfg(test)]
 mod tests;

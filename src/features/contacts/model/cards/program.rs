@@ -6,7 +6,7 @@
 
 use std::{borrow::Cow, collections::BTreeSet};
 
-use grapevine_crdt::raw::{Dot, Entity, FieldCell, FieldKey, LwwMap};
+use grapevine_crdt::raw::{Dot, Entity, Field, FieldCell, FieldKey, LwwMap};
 use grapevine_model::EntityVersion;
 use grapevine_util::codec;
 use serde::{Deserialize, Serialize};
@@ -143,7 +143,26 @@ struct Receipt {
     sent: CardTag,
 }
 
+impl Receipt {
+    fn decode(field: &Field) -> Option<Self> {
+        codec::decode_versioned(FORMAT, field.winner().bytes()?).ok()
+    }
+}
+
 impl CardSender {
+    /// Completes a precondition that has only a digest. The facts may be on the card that was sent,
+    /// on the present card `now`, or in a receipt.
+    pub fn expand(&mut self, entity: &Entity, now: CardTag) {
+        if let CardCondition::Replaces(tag) = &mut self.condition {
+            let receipts = entity.attributes(RECEIPT_PREFIX);
+            let receipts = receipts.filter_map(|(_, field)| Receipt::decode(field));
+            let known = [now, tag.unchanged_part(entity)]
+                .into_iter()
+                .chain(self.returned.clone());
+            tag.expand(known.chain(receipts.map(|it| it.sent)));
+        }
+    }
+
     /// Returns what the program had read of the card `entity`.
     ///
     /// The tag in the text comes before the precondition, because a program that resolves conflicts
@@ -152,24 +171,32 @@ impl CardSender {
     pub fn read(&self, entity: &Entity) -> CardRead {
         // Without the tag in the text, any other program may have fetched the card since.
         let is_traceable = self.returned.is_some() || self.program.copies_cards();
-        let receipt = self.receipt(entity);
+        let mut receipt = self.receipt(entity);
+        // Without a precondition, only a newer tag in the text shows that the program has fetched.
+        let is_last_copy = |(receipt, _): &mut (Receipt, Dot)| {
+            matches!(self.condition, CardCondition::Missing)
+                && !self.program.is_anonymous()
+                && (self.returned.is_none() || receipt.returned == self.returned_hash())
+        };
+        if let Some((receipt, _)) = receipt.take_if(is_last_copy) {
+            return CardRead::Version(receipt.sent);
+        }
         let receipt = receipt.filter(|(it, _)| is_traceable && it.returned == self.returned_hash());
         let tag = match (&self.condition, &self.returned, receipt) {
-            (CardCondition::Replaces(tag), Some(returned), _) if returned.compact() == *tag => {
+            (CardCondition::Replaces(tag), Some(returned), _) if returned == tag => {
                 returned.clone()
             }
             (CardCondition::Replaces(tag), _, Some((receipt, dot))) if tag.version.covers(dot) => {
                 receipt.sent
             }
             (CardCondition::Adds, _, Some((receipt, _))) if !entity.is_visible() => receipt.sent,
-            (CardCondition::Replaces(tag), _, Some(_))
-            | (CardCondition::Replaces(tag), None, None)
-            | (_, Some(tag), _) => tag.clone(),
+            (CardCondition::Replaces(tag), _, Some(_)) if tag.digests.is_none() => tag.clone(),
+            (CardCondition::Replaces(tag), None, _) | (_, Some(tag), _) => tag.clone(),
             (CardCondition::Adds, None, _) => return CardRead::Nothing,
             (CardCondition::Missing, None, _) => return CardRead::Unknown,
         };
         match self.condition {
-            _ if tag.version.is_of(entity) => CardRead::Version(tag),
+            _ if tag.digests.is_none() && tag.version.is_of(entity) => CardRead::Version(tag),
             CardCondition::Adds => CardRead::Nothing,
             CardCondition::Replaces(_) | CardCondition::Missing => CardRead::Unknown,
         }
@@ -244,7 +271,9 @@ impl CardSender {
         let returned = self.returned_hash();
         let receipt = Receipt { returned, sent };
         let is_stored = self.receipt(entity).is_some_and(|(it, _)| it == receipt);
-        if matches!(self.condition, CardCondition::Missing) || (cells.is_empty() && is_stored) {
+        let is_useless =
+            matches!(self.condition, CardCondition::Missing) && self.program.is_anonymous();
+        if is_useless || (cells.is_empty() && is_stored) {
             return;
         }
         let bytes = codec::encode_versioned(FORMAT, &receipt);
@@ -265,9 +294,8 @@ impl CardSender {
 
     fn receipt(&self, entity: &Entity) -> Option<(Receipt, Dot)> {
         let key = FieldKey::Attribute(self.program.receipt_attribute());
-        let cell = entity.field(&key)?.winner();
-        let receipt = codec::decode_versioned(FORMAT, cell.bytes()?).ok()?;
-        Some((receipt, cell.dot))
+        let field = entity.field(&key)?;
+        Some((Receipt::decode(field)?, field.winner().dot))
     }
 
     fn returned_hash(&self) -> Option<Fact> {

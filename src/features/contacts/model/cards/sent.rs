@@ -27,14 +27,14 @@ use crate::{
         lines::{Line, RawCard, RawCards},
         property::Property,
         text::escaped,
+        valid::UNREADABLE,
         version::CardVersion,
     },
 };
 
 /// The name of a contact or group whose card has none.
 pub(super) const NO_NAME: &str = "(no name)";
-/// The property that holds a line which is not a property.
-const UNREADABLE: &str = "X-GRAPEVINE-UNREADABLE";
+
 /// The property that says which property was not stored, and why.
 pub(super) const OMITTED: &str = "X-GRAPEVINE-OMITTED";
 

@@ -6,6 +6,9 @@
 //! version of the contact, which names the writes whose effect the program could see. Any node can
 //! use the tag, also one that never held that version.
 //!
+//! The text of a card has the whole tag. A header has little room, so the `ETag` of a large card
+//! has only a digest of the facts, by which a node recognizes them elsewhere.
+//!
 //! Law: nodes that hold the same cells give a card the same tag.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -28,8 +31,8 @@ use crate::{
 const FORMAT: u8 = 2;
 /// Longer texts are not tags. A group of 100,000 members has one of half this length on its card.
 const MAX_TAG_CHARS: usize = 1_024 * 1_024;
-/// The `ETag` of a larger group has one hash for all members, because a header has little room.
-const MAX_TAGGED_MEMBERS: usize = 1_000;
+/// The maximum length of an `ETag`, without its two quotes. Roundcube can store 255 characters.
+const MAX_HEADER_CHARS: usize = 126;
 
 /// A hash of one fact. Of 4 billion changes of a card with one field, one would not be noticed.
 pub(super) type Fact = [u8; 4];
@@ -46,8 +49,8 @@ pub struct CardTag {
     pub(super) facts: Facts,
     /// The members, if the card is a group.
     pub(super) members: BTreeSet<Fact>,
-    /// A hash of all members, if they are not listed.
-    pub(super) member_sum: Option<Fact>,
+    /// A hash of the facts and members, and one of the version, if the tag was too long to list them.
+    pub(super) digests: Option<(Fact, Fact)>,
 }
 
 impl CardTag {
@@ -64,12 +67,48 @@ impl CardTag {
     /// Returns the tag in the form that fits into a header.
     #[must_use]
     pub fn compact(&self) -> Self {
-        let mut tag = self.clone();
-        if tag.members.len() > MAX_TAGGED_MEMBERS {
-            let members: Vec<Fact> = core::mem::take(&mut tag.members).into_iter().collect();
-            tag.member_sum = Some(hash_bytes(&[members.as_flattened()]));
+        let fits = |tag: &Self| tag.to_text().len() <= MAX_HEADER_CHARS;
+        if fits(self) {
+            return self.clone();
         }
-        tag
+        let digests = Some((self.content_digest(), hash(&[&self.version.to_text()])));
+        let shortest = Self {
+            digests,
+            ..Self::default()
+        };
+        let with_version = Self {
+            version: self.version.clone(),
+            ..shortest.clone()
+        };
+        if fits(&with_version) {
+            with_version
+        } else {
+            shortest
+        }
+    }
+
+    /// Reverses [`Self::compact`] if one of the `known` cards has the same content.
+    pub(super) fn expand(&mut self, mut known: impl Iterator<Item = Self>) {
+        if let Some((content, _)) = self.digests
+            && let Some(mut found) = known.find(|it| it.content_digest() == content)
+        {
+            if found.compact() != *self {
+                found.version = self.version.clone();
+            }
+            *self = found;
+        }
+    }
+
+    /// Returns the part of `entity` that has not changed since the version of this tag.
+    pub(super) fn unchanged_part(&self, entity: &Entity) -> Self {
+        let mut unchanged = entity.clone();
+        unchanged.retain(|_, cell| self.version.covers(cell.dot));
+        Self::from_entity(&unchanged)
+    }
+
+    fn content_digest(&self) -> Fact {
+        let all: Vec<Fact> = self.facts.keys().chain(&self.members).copied().collect();
+        hash_bytes(&[all.as_flattened()])
     }
 
     /// Returns true if both cards say the same.
@@ -85,10 +124,9 @@ impl CardTag {
         let groups = LwwMap::new(entity).iter();
         let groups = groups.filter(|(name, _)| name.starts_with(GROUP_PREFIX));
         let groups: Facts = groups.filter_map(entry).collect();
-        let is_seen = |fact| self.facts.contains_key(fact) || groups.contains_key(fact);
-        let has_members = now.members.is_subset(&self.members)
-            || (self.member_sum.is_some() && self.member_sum == now.compact().member_sum);
-        has_members && now.facts.keys().all(is_seen)
+        let seen = [&self.facts, &groups, &self.unchanged_part(entity).facts];
+        let is_seen = |fact| seen.iter().any(|facts| facts.contains_key(fact));
+        now.members.is_subset(&self.members) && now.facts.keys().all(is_seen)
     }
 
     /// Returns true if the card had this value of an attribute.
@@ -217,4 +255,12 @@ pub enum CardRead {
     Nothing,
     /// It does not say.
     Unknown,
+}
+
+impl CardRead {
+    /// Returns true if the program had read that the contact `id` is a member of the group.
+    #[must_use]
+    pub fn has_member(&self, id: &str) -> bool {
+        matches!(self, Self::Version(tag) if tag.members.contains(&member_fact(id)))
+    }
 }

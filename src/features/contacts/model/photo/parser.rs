@@ -65,7 +65,10 @@ impl<'a> PhotoSource<'a> {
             Self::data(value, declared)
         } else if is("http://") || is("https://") {
             Self::elsewhere(unescaped(&value))
-        } else if encoded.base64 || sniffed_base64(&value).is_some() {
+        } else if encoded.base64
+            || head_text.contains(";X-ENCODING=")
+            || sniffed_base64(&value).is_some()
+        {
             // Some programs do not declare the encoding.
             Self::inline(value, declared)
         } else {

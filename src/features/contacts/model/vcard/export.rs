@@ -18,6 +18,7 @@ use super::{
     origin::Origin,
     parser::{OWN_ID, raw_labels, reread, reread_all, uid_and_id},
     text::{escaped, push_line, structured},
+    valid::{ValidLines, free_group, line_group, with_unique_labels},
     version::CardVersion,
 };
 use crate::{
@@ -34,7 +35,7 @@ use crate::{
 #[must_use]
 pub fn export_card(id: &str, entity: &Entity, version: CardVersion) -> Option<String> {
     let contact = ContactDraft::from(&read_contact(id, entity)?);
-    let (names, raw): (Vec<_>, Vec<_>) = RawProperty::read_all(entity).into_iter().unzip();
+    let (names, raw): (Vec<_>, Vec<_>) = with_unique_labels(entity, &contact).into_iter().unzip();
     let uid = LwwMap::new(entity).get(CARD_UID);
     let uid = uid.map(String::from_utf8_lossy);
     let mut export = Export::new((id, uid.as_deref()), &contact, (&names, &raw), version);
@@ -45,18 +46,6 @@ pub fn export_card(id: &str, entity: &Entity, version: CardVersion) -> Option<St
     export.line("END:VCARD");
     Some(export.text)
 }
-
-/// Properties that a card of either version may have only once.
-const ONCE: [&str; 8] = [
-    "BDAY",
-    "ANNIVERSARY",
-    "GENDER",
-    "KIND",
-    "N",
-    "PRODID",
-    "REV",
-    "UID",
-];
 
 /// The relation of a raw line to the current contact.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -105,8 +94,7 @@ struct Export<'a> {
     covered: BTreeSet<&'static str>,
     /// Scalars whose value is joined from several raw lines.
     joined: BTreeSet<&'static str>,
-    /// The properties of [`ONCE`] that are already written.
-    once: BTreeSet<&'static str>,
+    valid: ValidLines,
     /// Groups that a raw line covers.
     covered_groups: BTreeSet<String>,
     /// The names of line groups that are in use, such as `item1`.
@@ -131,7 +119,7 @@ impl<'a> Export<'a> {
             lists: Kind::ALL.map(|kind| List::new(contact, kind)).into(),
             covered: BTreeSet::new(),
             joined: joined(contact, raw),
-            once: BTreeSet::new(),
+            valid: ValidLines::new(version),
             covered_groups: BTreeSet::new(),
             line_groups: raw.iter().filter_map(line_group).collect(),
             text: String::new(),
@@ -139,6 +127,9 @@ impl<'a> Export<'a> {
         let labels = raw_labels(raw);
         for (index, line) in raw.iter().enumerate() {
             let role = export.role_of(index, line, &labels);
+            if role == LineRole::Field {
+                export.valid.insert(&line.property);
+            }
             export.roles.push(role);
         }
         for (index, name) in names.iter().enumerate() {
@@ -173,9 +164,12 @@ impl<'a> Export<'a> {
             origin.remove_label();
             let group = line_group(raw);
             let is_in_group = |other: &RawProperty| group.is_some() && line_group(other) == group;
-            let fields = self.raw.iter().filter(|it| it.field.is_some());
+            let fields = self
+                .raw
+                .iter()
+                .filter(|it| !["X-ABLABEL", "X-ABADR"].contains(&it.property.as_str()));
             if fields.filter(|it| is_in_group(it)).count() > 1 {
-                // The label of the group is also that of another element.
+                // The label of the group is also that of another line.
                 origin.group = None;
             } else {
                 for (other, role) in self.raw.iter().zip(&mut self.roles) {
@@ -378,25 +372,9 @@ impl<'a> Export<'a> {
 
     fn raw_line(&mut self, index: usize, raw: &RawProperty) {
         match self.roles[index] {
-            LineRole::Extra | LineRole::Field => {
-                let line = line_in(raw, self.version);
-                // Some properties may be in a card only once. A second one from another version is
-                // written as an extension, with `X-` before its name. The line that a field was
-                // read from counts as the first.
-                let once = ONCE.into_iter().find(|name| *name == raw.property);
-                let is_second = once.is_some_and(|name| {
-                    let mut others = self.raw.iter().zip(&self.roles);
-                    let is_read = self.roles[index] == LineRole::Extra
-                        && others.any(|(other, role)| {
-                            other.property == name && *role == LineRole::Field
-                        });
-                    is_read || !self.once.insert(name)
-                });
-                if is_second && raw.version != self.version.name() {
-                    let name = line.find([':', ';']).unwrap_or(line.len());
-                    let name = line[..name].rfind('.').map_or(0, |position| position + 1);
-                    self.line(&format!("{}X-{}", &line[..name], &line[name..]));
-                } else {
+            LineRole::Field => self.line(&line_in(raw, self.version)),
+            LineRole::Extra => {
+                if let Some(line) = self.valid.line(raw) {
                     self.line(&line);
                 }
             }
@@ -457,25 +435,18 @@ impl<'a> Export<'a> {
         if words.iter().all(|word| is_type(word)) && label_of_types(&words) == label {
             return self.line(&origin.line(&format!("{name};TYPE={}", words.join(",")), &value));
         }
-        let group = origin.group.take().unwrap_or_else(|| self.free_group());
+        let group = origin
+            .group
+            .take()
+            .unwrap_or_else(|| free_group(&mut self.line_groups));
         self.line(&format!("{group}.{}", origin.line(name, &value)));
         self.line(&format!("{group}.X-ABLabel:{}", escaped(&label)));
     }
 
-    /// Returns an unused name for a group of lines.
-    fn free_group(&mut self) -> String {
-        let free = (1..u64::MAX)
-            .map(|number| format!("item{number}"))
-            .find(|name| !self.line_groups.contains(name))
-            .expect("there are more numbers than lines");
-        self.line_groups.insert(free.clone());
-        free
-    }
-
     fn line(&mut self, line: &str) {
-        let name = line.find([':', ';']).map(|end| &line[..end]);
-        self.once
-            .extend(ONCE.into_iter().find(|it| Some(*it) == name));
+        let name = line.split([':', ';']).next().unwrap_or_default();
+        self.valid
+            .insert(name.rsplit('.').next().unwrap_or_default());
         push_line(&mut self.text, line);
     }
 }
@@ -531,11 +502,4 @@ fn is_type(word: &str) -> bool {
         && word
             .bytes()
             .all(|byte| byte.is_ascii_lowercase() || byte.is_ascii_digit() || byte == b'-')
-}
-
-/// Returns the name of the line's group, in lower case.
-fn line_group(raw: &RawProperty) -> Option<String> {
-    let end = raw.line.find([':', ';'])?;
-    let (group, _) = raw.line[..end].split_once('.')?;
-    Some(group.to_ascii_lowercase())
 }

@@ -1,6 +1,11 @@
 //! Reads and writes single properties of a card: labels, dates, addresses and names.
 
-use super::{lines::head, property::Property, text::split_unquoted, version::CardVersion};
+use super::{
+    lines::head,
+    property::{NOT_LABELS, Property},
+    text::split_unquoted,
+    version::CardVersion,
+};
 use crate::{
     draft::fit_label,
     name_parts::{NameParts, NamePartsExt as _},
@@ -8,10 +13,6 @@ use crate::{
     rules::{MAX_LINE_CHARS, TextRule, check_birthday, scalar_rule},
 };
 
-/// Types that do not say what a number or an address is for.
-pub(super) const NOT_LABELS: [&str; 7] = [
-    "pref", "internet", "voice", "dom", "intl", "postal", "parcel",
-];
 /// The beginning of an `N` line that holds a full name without parts, for programs that show only
 /// the parts.
 pub(crate) const WHOLE_NAME: &str = "N;X-GRAPEVINE-FIELD=name:";

@@ -2,7 +2,7 @@
 //! them with the new value, so a corrected phone number is still the preferred one.
 
 use super::{
-    convert::line_in, fields::NOT_LABELS, lines::head, text::split_unquoted, version::CardVersion,
+    convert::line_in, lines::head, property::NOT_LABELS, text::split_unquoted, version::CardVersion,
 };
 use crate::raw_property::RawProperty;
 

@@ -19,6 +19,11 @@ const STANDARD_TYPES: &str = "acquaintance agent billing cell child co-resident 
     colleague contact crush date delivery emergency fax friend home kin main-number me met muse \
     neighbor pager parent sibling spouse sweetheart text textphone video voice work";
 
+/// Types that do not say what a number or an address is for.
+pub(super) const NOT_LABELS: [&str; 7] = [
+    "pref", "internet", "voice", "dom", "intl", "postal", "parcel",
+];
+
 /// A property of a card.
 #[derive(Clone, Debug)]
 pub(crate) struct Property {
@@ -107,7 +112,8 @@ impl Property {
         first.filter(|text| !text.is_empty())
     }
 
-    /// The types in lower case, and whether the parameters contain nothing else.
+    /// The types, and whether the parameters contain nothing else. A type is in lower case, unless
+    /// a person has typed it.
     pub(crate) fn types(&self) -> (Vec<String>, bool) {
         // Some programs escape the commas between types.
         let parameters = self.parameters.to_lowercase().replace("\\,", ",");
@@ -136,6 +142,19 @@ impl Property {
         // Some programs write `TYPE=HOME,TYPE=VOICE`, with a comma instead of a semicolon.
         all &= !types.iter().any(|word| word.starts_with("type="));
         let types = types.iter().map(|word| word.trim_start_matches("type="));
+        let types = types.map(|word| {
+            let mut spellings = self.parameters.split([';', ',', '=', '"']).map(str::trim);
+            let original = spellings.find(|it| it.to_lowercase() == word);
+            let is_custom = !is_standard(&word) && !NOT_LABELS.contains(&word);
+            let original = original.filter(|_| is_custom).unwrap_or(word);
+            all &= original == word && word.chars().all(|c| c.is_ascii_alphanumeric() || c == '-');
+            // Programs write their own words in capitals, such as `IPHONE`.
+            if original == original.to_uppercase() {
+                word
+            } else {
+                original
+            }
+        });
         (types.map(str::to_owned).collect(), all)
     }
 

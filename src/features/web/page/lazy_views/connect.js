@@ -1,5 +1,6 @@
 // Connects a phone: makes an access token for it, and shows what to enter, also as a QR code.
-import { grapevine, mayManage } from "../data.js";
+import { nodeUrl } from "../../../../../clients/javascript/src/util.js";
+import { grapevine, mayManage, NODE_URL } from "../data.js";
 import { t } from "../texts.js";
 import { Failure, html, link, useAction } from "../ui.js";
 import { useEffect, useRef, useState } from "../vendor/hooks.js";
@@ -9,7 +10,7 @@ import { Account } from "./setup.js";
 const LOOPBACK = /^(localhost|.*\.localhost|127(\.\d+){3}|\[::1\])$/;
 
 export default function Connect() {
-  const [address, setAddress] = useState(location.origin);
+  const [address, setAddress] = useState(NODE_URL);
   const [token, setToken] = useState("");
   const { run, isRunning, error } = useAction();
   const text = address.includes("://") ? address : `https://${address}`;
@@ -44,14 +45,14 @@ export default function Connect() {
       !needsToken &&
       url &&
       html`<section class="card qr-card">
-          <${QrCode} text=${`${url.origin}/${link("setup", token)}`} />
+          <${QrCode} text=${`${nodeUrl(text)}/${link("setup", token)}`} />
           <div class="grow">
             <h3>${t.connect.scan}</h3>
             <p class="muted">${t.connect.scanHelp}</p>
             ${token && html`<p class="muted">${t.connect.secret}</p>`}
           </div>
         </section>
-        <${Account} origin=${url.origin} token=${token} />
+        <${Account} nodeUrl=${nodeUrl(text)} token=${token} />
         ${token && html`<button type="button" onClick=${() => setToken("")}>${t.connect.another}</button>`}`
     }`;
 }
