@@ -34,6 +34,9 @@ jobs:
         with:
           node-version: 22
       - run: cargo install cargo-deny --locked
+      - uses: taiki-e/install-action@v2
+        with:
+          tool: mdbook
       - run: .ci/run
 
   nightly:
@@ -53,6 +56,7 @@ jobs:
           - deny
           - features
           - fuzz
+          - image
           - instructions
           - laptop
           - libraries
@@ -110,3 +114,9 @@ jobs:
           revision=$(git rev-parse --quiet --verify v0.3.0 ||
             git log --no-renames --diff-filter=A --format=%H -- tests/data/protocol/13.txt | tail -1)
           .ci/upgrade "$revision"
+      - name: Upgrade from 0.2.0 with a full stop
+        if: matrix.script == 'upgrade'
+        run: |
+          # It has no tag, so the commit that added its fixtures stands for it.
+          revision=$(git log --no-renames --diff-filter=A --format=%H -- tests/data/releases/0.2.0 | tail -1)
+          .ci/upgrade --full-stop "$revision"

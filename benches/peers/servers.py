@@ -14,7 +14,8 @@ def spawn(cleanup, command, **options):
 def start_node(cleanup, *arguments, **settings):
     node = Node(*arguments, **settings)
     cleanup.callback(node.kill)
-    node.start(env=ENVIRONMENT).settings["peer"] = node.peer
+    node.start(env=ENVIRONMENT)
+    node.settings["peer"] = node.peer
     return node
 
 

@@ -7,7 +7,7 @@ use clap::{CommandFactory as _, FromArgMatches as _, Parser, Subcommand};
 use super::{
     batch, bundle, cert, cluster, completions, counter, dev,
     dump::{self, load},
-    health, kv, lease, lock, man, map, ping, recover, secret, serve, set,
+    health, help, kv, lease, lock, man, map, ping, recover, secret, serve, set,
     store::{backup, compact, repair_clock, verify},
     stress,
     terminal::failure,
@@ -55,21 +55,22 @@ struct Cli {
     command: CliCommand,
 }
 
+// The order decides the group of a command in `--help`.
 #[derive(Debug, Subcommand)]
 enum CliCommand {
     Serve(serve::Serve),
     Dev(dev::Dev),
+    Kv(kv::Kv),
     #[cfg(feature = "contacts")]
     Contacts(super::contacts::Contacts),
     Counter(counter::CounterCommand),
-    Kv(kv::Kv),
     Map(map::MapCommand),
     Set(set::SetCommand),
     Topic(topic::Topic),
-    Lock(lock::Lock),
-    Lease(lease::LeaseCommand),
     Batch(batch::Batch),
     Watch(watch::Watch),
+    Lock(lock::Lock),
+    Lease(lease::LeaseCommand),
     Cluster(cluster::Cluster),
     Ping(ping::Ping),
     Health(health::Health),
@@ -81,11 +82,11 @@ enum CliCommand {
     Dump(dump::Dump),
     Load(load::Load),
     Token(token::Token),
+    Secret(secret::SecretCommand),
+    Cert(cert::Cert),
     Verify(verify::Verify),
     Compact(compact::Compact),
     RepairClock(repair_clock::RepairClock),
-    Secret(secret::SecretCommand),
-    Cert(cert::Cert),
     Completions(completions::Completions),
     Man(man::Man),
 }
@@ -99,10 +100,17 @@ fn with_aliases(command: clap::Command) -> clap::Command {
         .mut_subcommands(with_aliases)
 }
 
+/// Returns the definition of all commands, with their help texts.
+#[must_use]
+pub fn command() -> clap::Command {
+    help::with_groups(with_aliases(Cli::command()))
+}
+
 /// Runs the command that the process arguments name, until it ends.
 #[must_use]
 pub fn run() -> ExitCode {
-    let matches = with_aliases(Cli::command()).get_matches();
+    let matches = command().try_get_matches();
+    let matches = matches.unwrap_or_else(|error| help::with_tip(error).exit());
     let cli = Cli::from_arg_matches(&matches).unwrap_or_else(|error| error.exit());
     // Only the user may read the files that a command writes: data, backups, dumps, tokens. The
     // program that `lock` runs and the manual pages keep the mask of the user.

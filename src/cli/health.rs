@@ -4,6 +4,7 @@ use std::net::{Ipv4Addr, SocketAddr};
 
 use clap::Args;
 use grapevine_client::ClientOptions;
+use grapevine_config::resolve_address;
 
 /// Check whether the node on this machine works, for the health check of a container
 ///
@@ -17,7 +18,8 @@ pub(super) struct Health {
         long,
         env = "GRAPEVINE_HTTP",
         default_value = "127.0.0.1:7801",
-        value_name = "ADDR"
+        value_name = "ADDR",
+        value_parser = |text: &str| resolve_address(text).ok_or("expected a known host and a port")
     )]
     http: SocketAddr,
 }

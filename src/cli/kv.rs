@@ -8,8 +8,8 @@ use std::{
 
 use anyhow::{Context as _, bail};
 use base64::{Engine as _, prelude::BASE64_STANDARD};
-use clap::{Args, Subcommand};
-use grapevine_client::{Client, Condition, Tagged, Value};
+use clap::{Args, Subcommand, builder::NonEmptyStringValueParser};
+use grapevine_client::{Client, Condition, MAX_BATCH, Tagged, Value};
 use serde_json::json;
 use tokio::task::spawn_blocking;
 
@@ -17,7 +17,8 @@ use super::{
     nodes::{LeaseArgs, NodeArgs},
     terminal::{
         list_limit::{self, ListLimit},
-        output::{Output, printable},
+        output::{Output, counted, printable},
+        prompt::Confirmation,
     },
 };
 
@@ -26,6 +27,8 @@ const BYTES: &str = "application/octet-stream";
 /// Maximum number of bytes that are read from a file or standard input. The limit of a node is
 /// lower.
 const MAX_READ_BYTES: u64 = 64 * 1_024 * 1_024;
+/// Maximum number of characters of a value in a table.
+const MAX_CELL_CHARS: usize = 100;
 
 /// Read and write key-values
 #[derive(Debug, Args)]
@@ -63,11 +66,19 @@ enum Action {
     #[command(after_help = "Example:\n  grapevine kv decr stock/apples 3")]
     Decr(Count),
     /// Delete keys; a missing key is not an error
-    #[command(after_help = "Example:\n  grapevine kv delete greetings/en greetings/vi")]
+    #[command(
+        after_help = "Examples:\n  grapevine kv delete greetings/en greetings/vi\n  \
+            grapevine kv delete --prefix greetings/"
+    )]
     Delete {
         /// Keys to delete
-        #[arg(required = true, value_name = "KEY")]
+        #[arg(required_unless_present = "prefix", value_name = "KEY")]
         keys: Vec<String>,
+        /// Delete all keys that start with this text; a script also needs --yes
+        #[arg(long, conflicts_with = "keys", value_parser = NonEmptyStringValueParser::new())]
+        prefix: Option<String>,
+        #[command(flatten)]
+        confirmation: Confirmation,
     },
     /// List keys
     #[command(after_help = "Example:\n  grapevine kv list greetings/")]
@@ -75,6 +86,9 @@ enum Action {
         /// Only keys that start with this text
         #[arg(default_value = "")]
         prefix: String,
+        /// Show the values too; the table has their first 100 characters, --json has them whole
+        #[arg(long)]
+        values: bool,
         #[command(flatten)]
         limit: ListLimit,
     },
@@ -130,13 +144,36 @@ impl Kv {
                 let number = client.kv().add(&key, -by).await?;
                 output.emit(&number, |number| number.value.to_string())?;
             }
-            Action::Delete { keys } => {
+            Action::Delete {
+                prefix: Some(prefix),
+                confirmation,
+                ..
+            } => {
+                let consequence = format!("this deletes all keys that start with {prefix:?}");
+                confirmation.require(&consequence).await?;
+                delete_prefix(&client, &mut output, &prefix).await?;
+            }
+            Action::Delete { keys, .. } => {
                 for key in keys {
                     client.kv().delete(&key).await?;
                     output.deleted("key", &key)?;
                 }
             }
-            Action::List { prefix, limit } => {
+            Action::List {
+                prefix,
+                limit,
+                values: true,
+            } => {
+                let entries = client.kv().list_values(&prefix);
+                let header = ["KEY", "BYTES", "VALUE"];
+                list_limit::print(&mut output, entries, &limit, header, |entry| {
+                    let text = entry.text.as_deref().unwrap_or("(binary)");
+                    let text = printable(&format!("{text:.MAX_CELL_CHARS$}"));
+                    [printable(&entry.key), entry.size.to_string(), text]
+                })
+                .await?;
+            }
+            Action::List { prefix, limit, .. } => {
                 let keys = client.kv().list(&prefix);
                 let header = ["KEY", "BYTES", "TYPE", "UPDATED"];
                 list_limit::print(&mut output, keys, &limit, header, |entry| {
@@ -152,6 +189,25 @@ impl Kv {
         }
         output.flush()
     }
+}
+
+async fn delete_prefix(client: &Client, output: &mut Output, prefix: &str) -> anyhow::Result<()> {
+    let mut list = client.kv().list(prefix);
+    let mut count = 0_usize;
+    while let entries @ [_, ..] = list.take(MAX_BATCH).await?.as_slice() {
+        let deletion = |key: &str| json!({"collection": "kv", "op": "delete", "key": key});
+        let writes: Vec<_> = entries.iter().map(|entry| deletion(&entry.key)).collect();
+        for (entry, result) in entries.iter().zip(client.batch(&writes).await?) {
+            if let Some(problem) = result.problem {
+                let (key, detail) = (&entry.key, &problem["detail"]);
+                bail!("cannot delete {key:?}: {detail}; other keys may be deleted already");
+            }
+            output.deleted("key", &entry.key)?;
+        }
+        count += entries.len();
+    }
+    eprintln!("grapevine: deleted {}", counted(count, "key", "keys"));
+    Ok(())
 }
 
 async fn get(client: &Client, output: &mut Output, key: &str) -> anyhow::Result<()> {

@@ -26,6 +26,7 @@ mod dev;
 mod dump;
 mod flags;
 mod health;
+mod help;
 mod hints;
 mod kv;
 mod lease;
@@ -47,4 +48,4 @@ mod token;
 mod topic;
 mod watch;
 
-pub use command::run;
+pub use command::{command, run};

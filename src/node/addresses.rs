@@ -2,6 +2,7 @@
 
 use std::{io, net::SocketAddr};
 
+use grapevine_cluster::transport::NetworkSwitch;
 use grapevine_config::{LinkKind, NodeConfig};
 use tokio::net::{TcpListener, TcpSocket, UdpSocket};
 
@@ -21,6 +22,7 @@ pub(super) struct PeerAddresses {
     pub(super) sockets: Option<(TcpListener, UdpSocket)>,
     /// The address on which sync and gossip listen, or would.
     pub(super) peer_addr: SocketAddr,
+    pub(super) switch: NetworkSwitch,
 }
 
 impl PeerAddresses {
@@ -28,6 +30,7 @@ impl PeerAddresses {
         if config.link == LinkKind::Metered {
             return Ok(Self {
                 sockets: None,
+                switch: NetworkSwitch::default(),
                 peer_addr: config.peer,
             });
         }
@@ -36,6 +39,7 @@ impl PeerAddresses {
         Ok(Self {
             peer_addr: sockets.0.local_addr().map_err(failed)?,
             sockets: Some(sockets),
+            switch: NetworkSwitch::default(),
         })
     }
 }

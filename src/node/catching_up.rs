@@ -1,4 +1,4 @@
-//! Checks whether this node has caught up with its peers since its start.
+//! Checks whether this node has caught up since its start.
 //!
 //! A node that was away answers requests at once, with the data that it has. This check tells load
 //! balancers and coordinators when the node is as good as the others. Once a node has caught up, it
@@ -8,7 +8,8 @@
 use std::{sync::Arc, time::Duration};
 
 use grapevine_cluster::driver::{Driver, PeerReport};
-use grapevine_model::Condition;
+use grapevine_crdt::raw::VersionVector;
+use grapevine_model::{Condition, PartitionSet};
 use grapevine_service::Checkpoints;
 use grapevine_store::Store;
 use tokio::{
@@ -34,6 +35,8 @@ pub(super) struct CatchUp {
     pub(super) checkpoints: Arc<Checkpoints>,
     pub(super) driver: Driver,
     pub(super) known: watch::Receiver<Arc<KnownMembers>>,
+    /// The result of [`received_writes`] before the first connection.
+    pub(super) writes_before: u64,
     /// True if the node has seeds, and had met its cluster before this start.
     pub(super) expects_seeds: bool,
     /// With this token, the node has not caught up until it has a token.
@@ -52,6 +55,8 @@ impl CatchUp {
                 let is_done = reason.is_none();
                 sender.send_replace(reason);
                 if is_done {
+                    let writes = received_writes(&self.store).saturating_sub(self.writes_before);
+                    tracing::info!(writes, "this node has caught up with its peers");
                     return self.driver.set_phase(Condition::Healthy);
                 }
                 sleep(CHECK_PERIOD).await;
@@ -106,6 +111,20 @@ impl CatchUp {
         }
         None
     }
+}
+
+/// Counts the writes to user data that this incarnation did not make.
+pub(super) fn received_writes(store: &Store) -> u64 {
+    let (snapshot, ours) = (store.snapshot(), store.replica());
+    let partitions = snapshot
+        .state()
+        .partitions()
+        .filter(|(id, _)| PartitionSet::USER.contains(*id));
+    let counts = partitions.map(|(_, partition)| {
+        let others = partition.vector.iter().filter(|(id, _)| Some(*id) != ours);
+        others.collect::<VersionVector>().writes()
+    });
+    counts.fold(0, u64::saturating_add)
 }
 
 /// Returns what is still to be fetched from a peer, or `None`.

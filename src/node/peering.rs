@@ -5,7 +5,7 @@ use std::{collections::BTreeSet, net::SocketAddr, sync::Arc, time::Duration};
 use grapevine_cluster::{
     Gossip, GossipConfig, Member, MemberList,
     driver::{Driver, DriverConfig, LocalPeer},
-    transport::{LinkConfig, TcpConnector, TcpTransport},
+    transport::{LinkConfig, NetworkSwitch, Switched, TcpConnector, TcpTransport},
 };
 use grapevine_config::{LinkKind, NodeConfig};
 use grapevine_crdt::raw::ReplicaId;
@@ -25,6 +25,7 @@ use super::{
     absence::AbsenceTracker,
     addresses::PeerAddresses,
     advertiser::{AdvertisedAddresses, Advertiser},
+    catching_up::received_writes,
     features::StartingFeatures,
     leaving::LeaveState,
     membership::{KnownMembers, Membership, read_member_list},
@@ -46,6 +47,8 @@ pub(super) struct Peering {
     pub(super) leaving: LeaveState,
     /// Logs the tokens and members that arrive, unless the audit log is off.
     pub(super) audit: Option<PeerAudit>,
+    /// The result of [`received_writes`] before the first connection.
+    pub(super) writes_before: u64,
     /// Ends the tasks `membership` and `secrets`.
     pub(super) stopping: CancellationToken,
     pub(super) membership: JoinHandle<()>,
@@ -71,17 +74,26 @@ impl Peering {
         member.secret_fingerprints = keyring.fingerprints();
         let member_list = MemberList::new(store.clone());
         let replica = enter(&member_list, &member).await?;
+        let writes_before = received_writes(store);
         let audit = PeerAudit::open(config, store).await?;
+        let switch = addresses.switch;
+        let mut settings = driver_config(config, local.clone(), keyring.clone());
+        if switch.can_cut() {
+            // A person watches, and waits for the links to come back.
+            settings.max_redial_period = 5 * settings.min_redial_period;
+        }
         let driver = Driver::start(
-            driver_config(config, local.clone(), keyring.clone()),
+            settings,
             store.clone(),
             clock.clone(),
-            listener,
-            TcpConnector,
+            Switched(listener, switch.clone()),
+            Switched(TcpConnector, switch.clone()),
         );
         let features = StartingFeatures::start(config, store, &driver, clock).await?;
         let stopping = CancellationToken::new();
-        let gossip = Arc::new(start_gossip(config, store, clock, udp, &keyring, &driver));
+        let gossip = Arc::new(start_gossip(
+            config, store, clock, udp, switch, &keyring, &driver,
+        ));
         let secrets = SecretFile::watch(config, keys, &stopping);
         let (known_sender, known) = watch::channel(Arc::new(KnownMembers::default()));
         let leaving = LeaveState::default();
@@ -114,6 +126,7 @@ impl Peering {
             known,
             leaving,
             audit,
+            writes_before,
             membership: tokio::spawn(membership.run(stopping.clone())),
             stopping,
             secrets,
@@ -190,6 +203,7 @@ fn start_gossip(
     store: &Store,
     clock: &Arc<dyn WallClock>,
     socket: Option<UdpSocket>,
+    switch: NetworkSwitch,
     keyring: &Keyring,
     driver: &Driver,
 ) -> Gossip {
@@ -199,6 +213,7 @@ fn start_gossip(
         boots: store.identity().boots,
         seeds: config.seeds.clone(),
         interval: Duration::from_millis(config.gossip_interval_ms),
+        switch,
     };
     let (clock, keyring) = (Arc::clone(clock), keyring.clone());
     match socket {

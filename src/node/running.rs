@@ -217,6 +217,7 @@ impl NodeCore {
         let (driver, stopping) = (&peering.driver, &peering.stopping);
         let checkpoints = checkpoints::open(config, &clock, &store, driver);
         let catch_up = CatchUp {
+            writes_before: peering.writes_before,
             checkpoints: Arc::clone(&checkpoints),
             store: store.clone(),
             driver: driver.clone(),

@@ -2,6 +2,7 @@
 
 use std::{net::SocketAddr, ops::Deref, sync::Arc};
 
+use grapevine_cluster::transport::NetworkSwitch;
 use grapevine_config::NodeConfig;
 use grapevine_http as http;
 use grapevine_server::{Tls, TlsError, max_connections};
@@ -34,24 +35,39 @@ impl Node {
         config: NodeConfig,
         clock: Arc<dyn WallClock>,
     ) -> BoxFuture<'static, Result<Self, NodeError>> {
-        Box::pin(Self::bind_and_start(config, clock))
+        Box::pin(Self::bind_and_start(
+            config,
+            clock,
+            NetworkSwitch::default(),
+        ))
+    }
+
+    /// The same as [`Self::start`], with a `switch` that can cut the node off from its peers.
+    #[must_use]
+    pub fn start_with_switch(
+        config: NodeConfig,
+        switch: NetworkSwitch,
+    ) -> BoxFuture<'static, Result<Self, NodeError>> {
+        Box::pin(Self::bind_and_start(config, Arc::new(SystemClock), switch))
     }
 
     async fn bind_and_start(
         mut config: NodeConfig,
         clock: Arc<dyn WallClock>,
+        switch: NetworkSwitch,
     ) -> Result<Self, NodeError> {
         prepare(&mut config)?;
         // A listener is never idle, so listeners must not get all connections.
         config.max_listeners = config.max_listeners.min(max_connections() * 15 / 16);
         let tls = tls(&config)?;
         let Addresses {
-            peers,
+            mut peers,
             http,
             redis,
             http_addr,
             redis_addr,
         } = Addresses::bind(&config).await?;
+        peers.switch = switch;
         let core = NodeCore::start(&config, peers, Some(http_addr), clock).await?;
         let servers = Servers::start(config, (http, redis), &core, tls);
         tracing::info!(

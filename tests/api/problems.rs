@@ -346,3 +346,19 @@ async fn connections_that_are_too_slow_or_idle_are_closed() {
         .expect("the connection is closed in time");
     assert!(response.ends_with(b"pong"));
 }
+
+#[tokio::test]
+async fn a_wrong_path_or_method_names_the_likely_one() {
+    let server = TestServer::start().await;
+    for (path, status, advice) in [
+        ("/contacts", 404, "try /v1/contacts,"),
+        ("/api/counter/a/incr", 404, "/v1/counters/{name}/increment"),
+        ("/nowhere", 404, "API; see /docs"),
+        ("/v1/counters/a", 405, "POST /v1/counters/{name}/increment"),
+        ("/v1/kv/a", 400, "use PUT"),
+    ] {
+        let response = send(server.request("POST", path).body("hello")).await;
+        let problem = expect(response, status).await;
+        assert!(problem["detail"].to_string().contains(advice), "{problem}");
+    }
+}

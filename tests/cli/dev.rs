@@ -240,3 +240,56 @@ async fn dev_with_a_replication_factor_is_sharded() {
     .await;
     assert_eq!(layout["backup"], serde_json::json!(["node-1", "node-2"]));
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn only_the_own_origin_controls_the_nodes_and_the_next_run_knows_them_all() {
+    let directory = tempfile::tempdir().expect("a temporary directory can be made");
+    let data = directory.path();
+    let control = |args: &[&str]| run(grapevine().arg("dev").args(args).arg("--data").arg(data));
+    let dev = DevProcess::start_with(data, &["--nodes", "2", "--empty"]);
+    let nodes = dev.clients();
+    let url = std::fs::read_to_string(data.join("playground.url")).expect("the address");
+    let http = reqwest::Client::builder()
+        .no_proxy()
+        .build()
+        .expect("a client");
+    let stop = format!("{url}/dev/stop/node-1");
+    for request in [
+        http.get(&stop),
+        http.post(&stop).header("Origin", &dev.rows()[0][1]),
+        http.post(&stop).header("Origin", "null"),
+        http.post(&stop)
+            .header("Host", "evil.example")
+            .header("Origin", "http://evil.example"),
+    ] {
+        assert_eq!(request.send().await.expect("a response").status(), 403);
+    }
+    assert!(error_message(&control(&["cut", "node-9"])).contains("node-1 to node-2"));
+
+    assert!(control(&["cut", "node-2"]).status.success());
+    nodes[0].increment("likes", 2).await.expect("a count");
+    nodes[1].increment("likes", 3).await.expect("a count");
+    assert!(
+        nodes[0]
+            .get("/v1/cluster/convergence?wait=1s")
+            .await
+            .is_err()
+    );
+    assert_eq!(nodes[1].counter("likes").await.expect("a value"), 3);
+    assert!(control(&["heal"]).status.success());
+    all_agree(&nodes).await;
+    assert_eq!(nodes[1].counter("likes").await.expect("a value"), 5);
+
+    assert!(control(&["add"]).status.success());
+    let first_token = http.post(format!("{}/v1/tokens/first", dev.rows()[0][1]));
+    assert_eq!(first_token.send().await.expect("a response").status(), 201);
+    dev.interrupt();
+    let dev = DevProcess::start(data);
+    assert_eq!(dev.rows().len(), 3);
+    assert!(dev.output.iter().any(|line| line.contains("dev.token")));
+    let token = std::fs::read_to_string(data.join("dev.token")).expect("a token");
+    let request = http
+        .get(format!("{}/v1/cluster", dev.rows()[2][1]))
+        .bearer_auth(token);
+    assert_eq!(request.send().await.expect("a response").status(), 200);
+}

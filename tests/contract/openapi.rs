@@ -604,3 +604,31 @@ async fn every_operation_has_its_own_name_a_summary_and_tags() {
         }
     }
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn every_wrong_json_body_gets_a_valid_example() {
+    const JSON: &str = "application/json";
+    const FORM: &str = "application/x-www-form-urlencoded";
+    let directory = tempfile::tempdir().expect("a directory");
+    let here = node(directory.path(), "here", &[]).await;
+    let (client, http) = (http_client(), url(&here));
+    let description = described(&client, &http).await;
+    let known =
+        BTreeMap::from(["id", "conflict"].map(|it| (it.to_owned(), "0123456789abcdef".to_owned())));
+    for operation in operations(&description) {
+        let (name, request_body) = (operation.name(), &operation.documented["requestBody"]);
+        let Some(content) = request_body["content"].get(JSON) else {
+            continue;
+        };
+        let mut bodies = vec![(JSON, "{"), (JSON, r#"{"a": 1, "a": 1}"#), (FORM, "a=1")];
+        bodies.extend((request_body["required"] == true).then_some((JSON, "")));
+        for (kind, body) in bodies {
+            let request = operation.request(&client, &http, &known, false);
+            let response = request.header(CONTENT_TYPE, kind).body(body).send().await;
+            let problem: Value = response.expect("a response").json().await.expect("JSON");
+            assert!(!problem["example"].is_null(), "{name}: {problem}");
+            check(&description, &content["schema"], &problem["example"], name);
+        }
+    }
+    here.shutdown().await;
+}

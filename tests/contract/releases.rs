@@ -106,6 +106,10 @@ impl Fixture {
     /// Returns the cluster `kind` of each release.
     fn all(kind: &str) -> Vec<Self> {
         let releases = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/data/releases");
+        assert!(
+            releases.join(env!("CARGO_PKG_VERSION")).exists(),
+            "record the files of this version with .ci/fixtures"
+        );
         let read = |release: PathBuf| {
             let folder = release.join(kind);
             let json = fs::read(folder.join("checks.json")).expect("the file exists");
@@ -119,9 +123,7 @@ impl Fixture {
                 recording,
             }
         };
-        let all: Vec<_> = entries(&releases).map(read).collect();
-        assert!(!all.is_empty());
-        all
+        entries(&releases).map(read).collect()
     }
 
     /// Unpacks the data directory of the node `name`.

@@ -14,6 +14,7 @@ use crate::support::{
     client::{NodeClient, RequestError},
     cluster::{all_agree, all_see_all, clients},
     process::{NodeProcess, Start},
+    reference::check_page,
     wait::until,
 };
 
@@ -27,6 +28,7 @@ const BUILD_INFO: &str = concat!(
 #[derive(Debug, Default)]
 struct Scrape {
     kinds: BTreeMap<String, String>,
+    help: BTreeMap<String, String>,
     series: BTreeMap<String, f64>,
 }
 
@@ -37,6 +39,9 @@ impl Scrape {
             if let Some(kind) = line.strip_prefix("# TYPE ") {
                 let (name, kind) = kind.split_once(' ').expect("a name and a kind");
                 scrape.kinds.insert(name.to_owned(), kind.to_owned());
+            } else if let Some(help) = line.strip_prefix("# HELP ") {
+                let (name, help) = help.split_once(' ').expect("a name and a text");
+                scrape.help.insert(name.to_owned(), help.to_owned());
             } else if !line.starts_with('#') {
                 let (series, value) = line.rsplit_once(' ').expect("a series and a value");
                 let value = value.parse().expect("a number");
@@ -110,7 +115,7 @@ fn three_nodes(directory: &Path) -> Vec<NodeProcess> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_dashboard_the_alerts_and_the_documentation_use_only_metrics_that_exist() {
+async fn the_dashboard_the_alerts_and_the_reference_use_only_metrics_that_exist() {
     let directory = tempfile::tempdir().expect("a temporary directory");
     let nodes = three_nodes(directory.path());
     let nodes_of = clients(&nodes);
@@ -181,6 +186,15 @@ async fn the_dashboard_the_alerts_and_the_documentation_use_only_metrics_that_ex
         Some(0.0)
     );
     check_names(&scraped);
+    check_reference(&scraped);
+}
+
+fn check_reference(scraped: &Scrape) {
+    let mut lines = vec!["| metric | type | meaning |\n|---|---|---|".to_owned()];
+    for (name, kind) in &scraped.kinds {
+        lines.push(format!("| `{name}` | {kind} | {} |", scraped.help[name]));
+    }
+    check_page("Metrics", &lines);
 }
 
 /// Compares the metrics of a node with those that the dashboard, the alerts and the docs name.
@@ -199,15 +213,6 @@ fn check_names(scraped: &Scrape) {
 
     let documentation = file("docs/operations.md");
     let documented = metrics_in(&documentation);
-    let undocumented: Vec<_> = scraped
-        .kinds
-        .keys()
-        .filter(|name| !documented.contains(*name))
-        .collect();
-    assert!(
-        undocumented.is_empty(),
-        "docs/operations.md does not describe {undocumented:?}"
-    );
     let known = |name: &String| names.contains(name) || scraped.kinds.contains_key(name);
     let invented: Vec<_> = documented.iter().filter(|name| !known(name)).collect();
     assert!(

@@ -20,6 +20,7 @@ pub(crate) mod program;
 pub(crate) mod proxy;
 pub(crate) mod raw_peer;
 pub(crate) mod redis;
+pub(crate) mod reference;
 pub(crate) mod responses;
 pub(crate) mod server;
 pub(crate) mod shards;

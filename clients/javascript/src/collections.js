@@ -277,7 +277,7 @@ export class KeyValues {
   constructor(client) {
     this.#client = client;
   }
-  /** @param {Paging & { prefix?: string }} [query] @returns {Promise<Page<KeyEntry>>} */
+  /** @param {Paging & { prefix?: string, values?: boolean }} [query] @returns {Promise<Page<KeyEntry>>} */
   list(query) {
     return this.#client.request("GET", "/v1/kv", { query });
   }

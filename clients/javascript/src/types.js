@@ -131,7 +131,7 @@
 /** @typedef {{ writer: string, value: number | bigint, counted: number | bigint }} Tally */
 /**
  * @typedef {{ key: string, content_type: string, size: number, updated_at: string,
- *   expires_at?: string }} KeyEntry
+ *   expires_at?: string, text?: string, base64?: string }} KeyEntry
  */
 /** @typedef {Record<string, any>} Fields A JSON object. */
 /**

@@ -8,6 +8,7 @@ pub const FILE_KEY_HEADER: &str = "grapevine-file-key";
 
 /// What to export in a bundle.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
 pub struct ExportBody {
     /// A bundle token: export only the changes that it does not cover.
     pub since: Option<String>,

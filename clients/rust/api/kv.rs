@@ -26,7 +26,7 @@ impl Default for AddBody {
     }
 }
 
-/// A key in a list, without its value.
+/// A key in a list.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct KeyEntry {
     /// The key.
@@ -41,4 +41,12 @@ pub struct KeyEntry {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub expires_at: Option<String>,
+    /// The value, if the list has values and this one is UTF-8.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    pub text: Option<String>,
+    /// The value in base64, if the list has values and this one is not UTF-8.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    pub base64: Option<String>,
 }

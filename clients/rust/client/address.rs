@@ -9,8 +9,10 @@ use hyper::{
 
 use super::error::ClientError;
 
+const DEFAULT_PORT: u16 = 7801;
+
 /// The address of a node: `http://host:port` or `https://host:port`. The default scheme is `http`.
-/// A path can follow, if a proxy serves the node under one.
+/// A path can follow, if a proxy serves the node under one. A host alone has the port 7801.
 ///
 /// ```
 /// use grapevine_client::NodeAddress;
@@ -21,6 +23,7 @@ use super::error::ClientError;
 /// assert!(address.is_encrypted());
 /// let address: NodeAddress = "example.org/gv/".parse()?;
 /// assert_eq!(address.to_string(), "http://example.org/gv");
+/// assert_eq!("localhost".parse::<NodeAddress>()?.to_string(), "http://localhost:7801");
 /// assert!("ftp://localhost".parse::<NodeAddress>().is_err());
 /// # Ok::<(), grapevine_client::ClientError>(())
 /// ```
@@ -68,8 +71,10 @@ impl FromStr for NodeAddress {
         };
         let full = if text.contains("://") {
             text.to_owned()
-        } else {
+        } else if text.contains([':', '/', '?']) && !text.ends_with(']') {
             format!("http://{text}")
+        } else {
+            format!("http://{text}:{DEFAULT_PORT}")
         };
         let uri: Uri = full.parse().map_err(|_| wrong("it is not a URL"))?;
         let scheme = uri.scheme().cloned();

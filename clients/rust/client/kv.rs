@@ -3,7 +3,6 @@
 use bytes::Bytes;
 use grapevine_api::AddBody;
 use hyper::{Method, header};
-use serde::{Deserialize, Serialize};
 
 use super::{
     body::Payload,
@@ -12,7 +11,7 @@ use super::{
     error::ClientError,
     list::List,
 };
-pub use grapevine_api::Number;
+pub use grapevine_api::{KeyEntry, Number};
 
 const DEFAULT_CONTENT_TYPE: &str = "application/octet-stream";
 
@@ -23,20 +22,6 @@ pub struct Value {
     pub content_type: String,
     /// The bytes.
     pub bytes: Bytes,
-}
-
-/// An entry in a list of keys.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[non_exhaustive]
-pub struct KeyEntry {
-    /// The key.
-    pub key: String,
-    /// The media type of its value.
-    pub content_type: String,
-    /// The size of the value in bytes.
-    pub size: u64,
-    /// The time of the last write (RFC 3339).
-    pub updated_at: String,
 }
 
 /// The operations on key-values.
@@ -141,6 +126,13 @@ impl KeyValues<'_> {
     #[must_use]
     pub fn list(&self, prefix: &str) -> List<KeyEntry> {
         List::new(self.0, Call::get("/v1/kv").parameter("prefix", prefix))
+    }
+
+    /// Like [`Self::list`], and each entry has its value.
+    #[must_use]
+    pub fn list_values(&self, prefix: &str) -> List<KeyEntry> {
+        let call = Call::get("/v1/kv").parameter("prefix", prefix);
+        List::new(self.0, call.parameter("values", "true"))
     }
 }
 

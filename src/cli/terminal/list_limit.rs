@@ -40,13 +40,14 @@ where
         return Ok(());
     }
     let limit = limit.limit.unwrap_or(TABLE_ROWS);
-    let items = list.take(limit).await?;
-    if items.is_empty() {
-        return Ok(());
-    }
     let mut table = table(header);
-    for item in &items {
-        table.add_row(row(item));
+    while table.row_count() < limit
+        && let Some(item) = list.next().await?
+    {
+        table.add_row(row(&item));
+    }
+    if table.is_empty() {
+        return Ok(());
     }
     output.line(&rendered(&table))?;
     if list.next().await?.is_some() {

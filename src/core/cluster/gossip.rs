@@ -23,6 +23,7 @@ use super::{
     sealer::{RandomValues, Sealer},
     seeds::{Seeds, keep_resolving},
     socket::BoundSocket,
+    transport::NetworkSwitch,
 };
 use crate::socket::GossipTotals;
 
@@ -65,6 +66,8 @@ pub struct GossipConfig {
     pub seeds: Vec<String>,
     /// The time between two rounds of gossip.
     pub interval: Duration,
+    /// While the node is cut off, no message is sent or received.
+    pub switch: NetworkSwitch,
 }
 
 /// The gossip state of another node.
@@ -153,6 +156,7 @@ impl Gossip {
             Sealer::new(keyring, random),
             tcp_fallback,
             shared.excluded.subscribe(),
+            shared.config.switch.clone(),
         );
         let (_numbered, named) = split_seeds(&shared.config.seeds);
         let seeds = Seeds::resolve(named, stopping, tasks);

@@ -27,6 +27,7 @@ use super::{
     FallbackSender, TcpFallback, datagram,
     sealed_datagram::SealError,
     sealer::{Incoming, Outgoing, Sealer},
+    transport::NetworkSwitch,
 };
 
 /// The pause after a failed receive, so that a lasting error does not use all of a CPU.
@@ -47,6 +48,7 @@ struct SocketState {
     incoming: tokio::sync::Mutex<Option<mpsc::Receiver<(SocketAddr, Bytes)>>>,
     /// No message is sent to these addresses.
     excluded: watch::Receiver<BTreeSet<SocketAddr>>,
+    switch: NetworkSwitch,
     warnings: Warnings,
 }
 
@@ -62,6 +64,7 @@ impl BoundSocket {
         sealer: Sealer,
         tcp_fallback: Option<TcpFallback>,
         excluded: watch::Receiver<BTreeSet<SocketAddr>>,
+        switch: NetworkSwitch,
     ) -> Self {
         let (outgoing, incoming) = match tcp_fallback {
             Some(TcpFallback { outgoing, incoming }) => (Some(outgoing), Some(incoming)),
@@ -74,6 +77,7 @@ impl BoundSocket {
             outgoing,
             incoming: tokio::sync::Mutex::new(incoming),
             excluded,
+            switch,
             warnings: Warnings::default(),
         }))
     }
@@ -101,7 +105,7 @@ impl Transport for BoundSocket {
 impl Socket for DatagramSocket {
     async fn send(&mut self, to: SocketAddr, message: ChitchatMessage) -> anyhow::Result<()> {
         let bound = &self.bound;
-        if bound.excluded.borrow().contains(&to) {
+        if bound.excluded.borrow().contains(&to) || bound.switch.is_cut() {
             return Ok(());
         }
         let outgoing = bound.sealer().prepare(to, datagram::encode(&message));
@@ -136,6 +140,7 @@ impl Socket for DatagramSocket {
                 }
             };
             match received {
+                Ok(_) if bound.switch.is_cut() => {}
                 Ok((bytes, from)) => {
                     if let Some(message) = bound.take(from, &self.buffer[..bytes]) {
                         return Ok((from, message));

@@ -3,7 +3,7 @@
 
 use core::{fmt::Display, ops::RangeInclusive, str::FromStr};
 use std::{
-    net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr},
+    net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, ToSocketAddrs as _},
     path::PathBuf,
 };
 
@@ -102,17 +102,17 @@ pub(super) fn path(kind: &str) -> CheckedParser<PathBuf> {
 /// An address to listen on.
 pub(super) fn address() -> CheckedParser<SocketAddr> {
     allowed(
-        "an IP address and a port from 0 to 65535, such as 127.0.0.1:7801 or [::1]:7801 (port 0: any free port)",
-        socket_address,
+        "a known host name or an IP address and a port from 0 to 65535, such as localhost:7801 or [::1]:7801 (port 0: any free port)",
+        resolve_address,
     )
 }
 
 /// An address that others can reach.
 pub(super) fn reachable() -> CheckedParser<SocketAddr> {
     allowed(
-        "an IP address other than 0.0.0.0 and [::], and a port from 0 to 65535, such as 192.0.2.7:7901 (port 0: the port on which the node listens)",
+        "a known host name or an IP address other than 0.0.0.0 and [::], and a port from 0 to 65535, such as 192.0.2.7:7901 (port 0: the port on which the node listens)",
         |text| {
-            let address = socket_address(text)?;
+            let address = resolve_address(text)?;
             (!address.ip().is_unspecified()).then_some(address)
         },
     )
@@ -210,6 +210,12 @@ pub(crate) fn is_log_level(text: &str) -> bool {
             .any(|level| level.eq_ignore_ascii_case(word))
     };
     text.split(',').all(level) && EnvFilter::builder().parse(text).is_ok()
+}
+
+/// Parses `host:port`. Blocks to resolve a host name, and prefers its IPv4 address.
+#[must_use]
+pub fn resolve_address(text: &str) -> Option<SocketAddr> {
+    socket_address(text).or_else(|| text.to_socket_addrs().ok()?.min_by_key(SocketAddr::is_ipv6))
 }
 
 /// Parses an address. An IPv4 address may have brackets too, so that one template such as

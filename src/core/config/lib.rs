@@ -28,7 +28,7 @@ pub mod logging;
 mod node_config;
 mod setting;
 
-pub use allowed::MAX_LIST_VALUES;
+pub use allowed::{MAX_LIST_VALUES, resolve_address};
 pub use error::{ConfigError, Origin};
 #[cfg(feature = "clap")]
 pub use layers::{Layers, SETTINGS};

@@ -5,6 +5,7 @@ use axum::{
     body::Body,
     http::{HeaderMap, HeaderValue, StatusCode, header},
 };
+use base64::{Engine as _, prelude::BASE64_STANDARD};
 use grapevine_api::{AddBody, KeyEntry, Number, Page};
 use grapevine_crdt::raw::Timestamp;
 use grapevine_model::{
@@ -28,26 +29,57 @@ use super::{
         cursor::ListKind,
         idempotency,
         outcome::set_expiry,
-        query::PrefixQuery,
+        query::{Cursor, Limit},
     },
 };
 use crate::request::body::empty;
 
+#[derive(Deserialize, IntoParams)]
+#[serde(deny_unknown_fields)]
+#[into_params(parameter_in = Query)]
+pub(super) struct ListQuery {
+    /// Only the keys that begin with this text.
+    #[serde(default)]
+    #[param(example = "gr")]
+    prefix: String,
+    /// With `true`, each item has its value, as `text` or `base64`.
+    #[param(value_type = Option<bool>, example = true)]
+    values: Option<String>,
+    /// The maximum number of items in a page; the default is 100.
+    #[serde(default)]
+    #[param(value_type = u16, example = 10, minimum = 1, maximum = 1000)]
+    limit: Limit,
+    /// The `next` of the previous page. Send it back unchanged.
+    #[serde(default)]
+    #[param(value_type = String, max_length = 4096)]
+    cursor: Cursor,
+}
+
 /// List the keys
 ///
-/// The list has the sizes and types of the values, but not their bytes.
+/// The list has the sizes and types of the values, and on request the values too. A page ends
+/// early when it reaches 8 MiB.
 #[utoipa::path(
     get, path = "/v1/kv", tag = "key-values", operation_id = "listKeyValues",
-    params(PrefixQuery, SessionTokenHeader),
+    params(ListQuery, SessionTokenHeader),
     responses((
         status = 200, description = "A page, in the order of the keys", body = Page<KeyEntry>
     ))
 )]
-pub(super) async fn list(request: ApiRequest<PrefixQuery>) -> ApiResult {
+pub(super) async fn list(request: ApiRequest<ListQuery>) -> ApiResult {
     let kind = ListKind::Entities(Collection::Kv);
-    let page_request = request.query.page(kind)?;
+    let query = &request.query;
+    let mut page_request = query.cursor.page(kind, query.limit.0)?;
+    page_request.prefix.clone_from(&query.prefix);
+    let with_values = query
+        .values
+        .as_deref()
+        .map_or(Ok(false), str::parse::<bool>);
+    let with_values =
+        with_values.map_err(|_| Problem::malformed("values", "values must be true or false"))?;
     let reader = request.read().await?;
-    let values = reader.values(page_request, |key, value| {
+    let values = reader.values(page_request, move |key, value| {
+        let text = with_values.then(|| std::str::from_utf8(&value.bytes));
         let expires = value.expires_ms.map(Timestamp::from_unix_ms);
         to_json(&KeyEntry {
             key: key.to_owned(),
@@ -55,6 +87,8 @@ pub(super) async fn list(request: ApiRequest<PrefixQuery>) -> ApiResult {
             size: value.bytes.len() as u64,
             updated_at: rfc3339(value.updated),
             expires_at: expires.map(rfc3339),
+            text: text.and_then(Result::ok).map(str::to_owned),
+            base64: matches!(text, Some(Err(_))).then(|| BASE64_STANDARD.encode(&value.bytes)),
         })
     });
     page(kind, values.await?)
@@ -184,7 +218,8 @@ pub(super) async fn add(PathOf(key): PathOf<String>, mut request: ApiRequest) ->
     let id = kv_id(key)?;
     idempotency::refuse(request.headers(), idempotency::NO_KEYS_OF_NUMBERS)?;
     let preconditions = request.preconditions()?;
-    let AddBody { by } = request.json_or_default().await?;
+    let suggest_put = |it: Problem| it.after("POST adds to a number; to store a value, use PUT");
+    let AddBody { by } = request.json_or_default().await.map_err(suggest_put)?;
     request.write(id, KvCommand::Add(by), preconditions).await
 }
 

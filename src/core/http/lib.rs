@@ -30,6 +30,7 @@ mod routes;
 mod server;
 mod sets;
 mod state;
+mod suggestions;
 mod tallies;
 mod tokens;
 mod topic_settings;

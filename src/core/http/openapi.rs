@@ -134,6 +134,29 @@ pub(crate) fn description(parts: &[Description], path_rules: &[FindPathRules]) -
     description
 }
 
+/// The small part of the description of an operation that stays in memory.
+pub(crate) struct Usage {
+    pub(crate) method: String,
+    pub(crate) path: String,
+    pub(crate) summary: String,
+    /// `None` if the operation takes no JSON.
+    pub(crate) example: Option<Value>,
+}
+
+pub(crate) fn usages(parts: &[Description], path_rules: &[FindPathRules]) -> Vec<Usage> {
+    let mut description = description(parts, path_rules);
+    let usages = operations(&mut description["paths"]).map(|(path, method, operation)| {
+        let body = operation.pointer("/requestBody/content/application~1json");
+        Usage {
+            method: method.to_uppercase(),
+            path: path.to_owned(),
+            summary: operation["summary"].as_str().unwrap_or_default().to_owned(),
+            example: body.map(|body| body.get("example").cloned().unwrap_or(json!({}))),
+        }
+    });
+    usages.collect()
+}
+
 /// Says that an object without listed fields can have any. That is the default of JSON Schema, but
 /// generators of clients assume the opposite.
 fn allow_any_fields(value: &mut Value) {

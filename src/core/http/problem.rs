@@ -25,6 +25,10 @@ const RETRY_AFTER_S: HeaderValue = HeaderValue::from_static("1");
 const INSUFFICIENT_SCOPE: HeaderValue =
     HeaderValue::from_static("Bearer realm=\"grapevine\", error=\"insufficient_scope\"");
 
+/// An extension of the response to a wrong body or method: its JSON, which gets a suggestion.
+#[derive(Clone)]
+pub(crate) struct WrongRequest(pub(crate) Value);
+
 /// An error response.
 #[derive(Debug)]
 #[must_use]
@@ -84,7 +88,7 @@ impl Problem {
         )
     }
 
-    /// Adds to the detail what the request had already done.
+    /// Adds to the detail what the request had already done, or what to do instead.
     pub fn after(mut self, so_far: &str) -> Self {
         self.detail = format!("{}; {so_far}", self.detail);
         self
@@ -149,6 +153,12 @@ impl IntoResponse for Problem {
         }
         let mut response = Response::new(Body::from(body.to_string()));
         *response.status_mut() = status;
+        if matches!(
+            (status.as_u16(), body["field"].as_str()),
+            (405 | 415 | 422, _) | (400, Some("body"))
+        ) {
+            response.extensions_mut().insert(WrongRequest(body));
+        }
         let headers = response.headers_mut();
         headers.insert(header::CONTENT_TYPE, MEDIA_TYPE);
         if status == StatusCode::SERVICE_UNAVAILABLE {

@@ -34,6 +34,7 @@ use crate::{
     server::meter::HttpMetrics,
     sets,
     state::HttpState,
+    suggestions::likely_route,
     tallies, tokens, topic_settings, topics, unbind,
 };
 
@@ -160,9 +161,13 @@ impl HttpState {
     /// Returns the problem of a path that has no route.
     pub fn unknown_path(&self, path: &str) -> Problem {
         let mut missing = self.missing_features.iter();
-        match missing.find(|feature| feature.has_path(path)) {
-            Some(feature) => feature.refusal().into(),
-            None => Problem::not_found(format!("{path} is not a path of this API; see /docs")),
+        if let Some(feature) = missing.find(|feature| feature.has_path(path)) {
+            return feature.refusal().into();
         }
+        let advice = match likely_route(&self.meter.patterns, path) {
+            Some(route) => format!("try {route}, or see /docs"),
+            None => "see /docs".to_owned(),
+        };
+        Problem::not_found(format!("{path} is not a path of this API; {advice}"))
     }
 }

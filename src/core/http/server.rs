@@ -71,6 +71,7 @@ use super::{
         request_id::CURRENT,
     },
     state::HttpState,
+    suggestions::add_usage,
 };
 
 /// The maximum number of bytes that a connection buffers in each direction.
@@ -271,6 +272,7 @@ async fn handle_request(
                     None,
                 ),
             };
+            add_usage(state, timing.method(), timing.route(), &mut response);
             if let Some(caller) = caller.as_ref().filter(|it| it.tracker().is_some()) {
                 response = Box::pin(write_concern::confirmed(state, caller, response)).await;
             }

@@ -19,7 +19,7 @@ use ipnet::IpNet;
 use tokio_util::sync::CancellationToken;
 
 use super::{
-    openapi::Description,
+    openapi::{Description, Usage},
     path_rules::FindPathRules,
     problem::Problem,
     request::outcome::{RenderReply, WriteOutcome},
@@ -131,6 +131,8 @@ pub struct HttpState {
     pub(super) descriptions: Vec<Description>,
     /// The API description, made for the first client that asks for it.
     pub(super) description_json: OnceLock<Bytes>,
+    /// Made for the first request with a wrong body or method.
+    pub(super) usages: OnceLock<Vec<Usage>>,
 }
 
 impl Deref for HttpState {
@@ -159,6 +161,7 @@ impl HttpState {
             missing_features: Vec::new(),
             descriptions: Vec::new(),
             description_json: OnceLock::new(),
+            usages: OnceLock::new(),
         }
     }
 

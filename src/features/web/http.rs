@@ -15,7 +15,7 @@ use axum::{
     extract::Path,
     http::{HeaderMap, HeaderValue, Method, header},
     response::Response,
-    routing::get,
+    routing::{MethodRouter, get},
 };
 use flate2::{Compression, write::GzEncoder};
 use grapevine_http::{
@@ -32,6 +32,11 @@ use rust_embed::Embed;
 #[folder = "page/"]
 #[exclude = "*.d.ts"]
 struct PageFiles;
+
+/// The files of the page of `grapevine dev`.
+#[derive(Embed)]
+#[folder = "playground/"]
+struct PlaygroundFiles;
 
 /// The way from this crate to the modules of the client. The page imports them by their paths in
 /// the repository, so that editors and Node find them. In URLs, `client/` is beside `page/`.
@@ -70,22 +75,29 @@ const ACCEPT_ENCODING: HeaderValue = HeaderValue::from_static("Accept-Encoding")
 
 /// The routes of the page. They are not part of the API, so its description does not have them.
 pub fn routes() -> FeatureRoutes {
-    let file = |name: &'static str| {
-        get(move |headers: HeaderMap| async move { respond(name, &headers, None) })
-    };
-    let router = Router::new()
-        .route("/", file(PAGE))
+    let router = files(PAGE)
         .route("/client.js", file(CLIENT))
-        .route("/service-worker.js", file(SERVICE_WORKER))
-        .route(
-            "/web/{version}/{*name}",
-            get(
-                |Path((requested, name)): Path<(String, String)>, headers: HeaderMap| async move {
-                    respond(&name, &headers, Some(&requested))
-                },
-            ),
-        );
+        .route("/service-worker.js", file(SERVICE_WORKER));
     FeatureRoutes::undescribed(Arc::new(()), router, &[]).with_path_rules(path_rules)
+}
+
+/// The routes of the playground, for the server of `grapevine dev`.
+pub fn playground<S: Clone + Send + Sync + 'static>() -> Router<S> {
+    files("playground/index.html")
+}
+
+/// Serves `index` at `/`, and the files that it loads.
+fn files<S: Clone + Send + Sync + 'static>(index: &'static str) -> Router<S> {
+    let versioned = async |Path((version, name)): Path<(String, String)>, headers: HeaderMap| {
+        respond(&name, &headers, Some(&version))
+    };
+    Router::new()
+        .route("/", file(index))
+        .route("/web/{version}/{*name}", get(versioned))
+}
+
+fn file<S: Clone + Send + Sync + 'static>(name: &'static str) -> MethodRouter<S> {
+    get(move |headers: HeaderMap| async move { respond(name, &headers, None) })
 }
 
 fn path_rules(method: &Method, path: &str) -> Option<PathRules> {
@@ -97,6 +109,7 @@ fn path_rules(method: &Method, path: &str) -> Option<PathRules> {
 fn respond(name: &str, headers: &HeaderMap, requested: Option<&str>) -> ApiResult {
     let file = match name.split_once('/') {
         Some(("page", name)) => PageFiles::get(name),
+        Some(("playground", name)) => PlaygroundFiles::get(name),
         Some(("client", name)) => ClientFiles::get(name),
         _ => None,
     };

@@ -418,8 +418,8 @@ impl EventLoop {
                 }
             }
             Inbound::Down(link) => match self.peers.close(link) {
-                Some(Closed::LastLink(replica)) => {
-                    tracing::info!(%replica, "a peer is disconnected");
+                Some(Closed::LastLink(replica, name)) => {
+                    tracing::info!(peer = name, %replica, "a peer is disconnected");
                     self.step(Event::PeerDown(replica), None);
                     self.peers_changed();
                 }

@@ -30,10 +30,10 @@ struct Peer {
 }
 
 /// The effect of a closed link on its peer.
-#[derive(Clone, Copy, Debug)]
+#[derive(Debug)]
 pub(super) enum Closed {
-    /// The peer is down.
-    LastLink(ReplicaId),
+    /// The peer with this id and name is down.
+    LastLink(ReplicaId, String),
     /// The peer has another link, but frames to it were lost.
     SendingLink(ReplicaId),
 }
@@ -89,8 +89,8 @@ impl Peers {
         if !peer.links.is_empty() {
             return was_sending.then_some(Closed::SendingLink(open.peer));
         }
-        self.peers.remove(&open.peer);
-        Some(Closed::LastLink(open.peer))
+        let peer = self.peers.remove(&open.peer)?;
+        Some(Closed::LastLink(open.peer, peer.info.name))
     }
 
     pub(super) fn is_empty(&self) -> bool {

@@ -158,6 +158,7 @@ fn refuse(shared: &Shared, address: &str, error: &HandshakeError) {
         HandshakeError::Frame(error) => is_peer_fault(error),
         HandshakeError::Admission(error) => match error {
             AdmissionError::Foreign
+            | AdmissionError::Http
             | AdmissionError::Version { .. }
             | AdmissionError::Altered
             | AdmissionError::Unsealed

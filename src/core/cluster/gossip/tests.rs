@@ -12,6 +12,7 @@ async fn started(name: &str, seeds: Vec<String>) -> (Gossip, SocketAddr) {
     let socket = UdpSocket::bind("127.0.0.1:0").await.expect("a free port");
     let address = socket.local_addr().expect("the socket is bound");
     let config = GossipConfig {
+        switch: crate::transport::NetworkSwitch::default(),
         // Tests run in parallel, and one may get a port that another has just closed.
         cluster: seeds
             .first()

@@ -61,6 +61,9 @@ pub enum AdmissionError {
     /// Its first bytes are not a preface.
     #[error("it does not speak this protocol")]
     Foreign,
+    /// It responded in HTTP.
+    #[error("this is an HTTP port; use the port of that node's --peer address, 7901 by default")]
+    Http,
     /// The two sides have no protocol version in common.
     #[error("it speaks protocol versions {theirs}, this node {ours}; upgrade the older node")]
     Version {
@@ -216,6 +219,9 @@ async fn respond(
 async fn read_preface(connection: &mut Connection) -> Result<Preface, AdmissionError> {
     let mut bytes = [0; PREFACE_BYTES];
     read(connection, &mut bytes).await?;
+    if bytes.starts_with(b"HTTP/") {
+        return Err(AdmissionError::Http);
+    }
     Preface::decode(bytes).ok_or(AdmissionError::Foreign)
 }
 

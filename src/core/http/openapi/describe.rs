@@ -161,4 +161,7 @@ pub(crate) struct ProblemSchema {
     /// The field, parameter, header or part of the path that caused the problem.
     #[schema(nullable = false)]
     field: Option<String>,
+    /// A valid body for this operation, if the body of the request was wrong.
+    #[schema(nullable = false)]
+    example: Option<serde_json::Value>,
 }

@@ -56,7 +56,7 @@ struct RouteMetrics {
 #[derive(Debug)]
 pub(crate) struct HttpMetrics {
     routes: matchit::Router<usize>,
-    patterns: Vec<String>,
+    pub(crate) patterns: Vec<String>,
     /// By route, then by method. The last entry is for [`NO_ROUTE`].
     slots: Vec<[OnceLock<RouteMetrics>; METHODS.len()]>,
     requests: Family<Labels, Counter>,

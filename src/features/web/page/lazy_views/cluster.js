@@ -23,6 +23,7 @@ export default function ClusterView() {
   const trouble =
     (away && t.cluster.away(away)) || (sharding && shardingTrouble(sharding)) || (late && t.cluster.catchingUp(late));
   const state = trouble || (sharding ? t.layout.agree : t.cluster.agree(members.length));
+  const dataLabel = sharding ? t.layout.shared : t.cluster.data;
   const remove = async (/** @type {Member} */ member) => {
     const question = t.cluster.confirmRemove(member.name);
     const help = sharding ? t.layout.confirmRemoveHelp : t.cluster.confirmRemoveHelp;
@@ -41,7 +42,7 @@ export default function ClusterView() {
           <tr>
             <th scope="col">${t.cluster.node}</th>
             <th scope="col">${t.cluster.state}</th>
-            <th scope="col">${sharding ? t.layout.shared : t.cluster.data}</th>
+            <th scope="col">${dataLabel}</th>
             <th scope="col" class="number" title=${t.cluster.lagHelp}>${t.cluster.lag}</th>
             <th scope="col" class="number" title=${t.cluster.missingHelp}>${t.cluster.missing}</th>
             <th scope="col" class="number">${t.cluster.traffic}</th>
@@ -51,11 +52,12 @@ export default function ClusterView() {
           </tr>
         </thead>
         <tbody>
-          ${members.map((member) => html`<${Row} key=${member.replica} member=${member} isHere=${member.replica === node.replica} remove=${() => run(() => remove(member))} />`)}
+          ${members.map((member) => html`<${Row} key=${member.replica} member=${member} dataLabel=${dataLabel} isHere=${member.replica === node.replica} remove=${() => run(() => remove(member))} />`)}
         </tbody>
       </table>
     </div>
     <p class="muted">${t.cluster.version} ${node.version} · ${t.cluster.uptime} ${formatDuration(node.uptime_ms)}</p>
+    <p><a href=${`${grapevine.nodes[0]}/docs`}>${t.cluster.api}</a></p>
     <${Garbage} collection=${data.collection} />
     <${Leases} />
   </div>`;
@@ -77,8 +79,8 @@ function diskFault(name, condition) {
   return isSick && t.cluster[condition](name);
 }
 
-/** @param {{ member: Member, isHere: boolean, remove: () => void }} properties */
-function Row({ member, isHere, remove }) {
+/** @param {{ member: Member, dataLabel: string, isHere: boolean, remove: () => void }} properties */
+function Row({ member, dataLabel, isHere, remove }) {
   const { name, http, alive, agrees, lag, last_heard_ms, clock_offset_ms } = member;
   const { route, via, received_bytes, sent_bytes, missing, remaining_ms, stalled } = member;
   const ways = { direct: t.cluster.direct, relayed: t.cluster.via(via.join(", ")), bundle: t.cluster.bundle };
@@ -91,28 +93,29 @@ function Row({ member, isHere, remove }) {
   const heard = last_heard_ms === null ? "–" : formatAgo(new Date(Date.now() - last_heard_ms).toISOString());
   return html`<tr>
     <th scope="row">
-      ${name} ${isHere && html`<span class="badge">${t.cluster.here}</span>`}<br /><span class="muted mono">${http}</span>
+      ${isHere || !http ? name : html`<a href=${`${url}/#/cluster`} rel="noreferrer">${name}</a>`}${" "}
+      ${isHere && html`<span class="badge">${t.cluster.here}</span>`}<br /><span class="muted mono">${http}</span>
     </th>
-    <td>
+    <td data-label=${t.cluster.state}>
       <span class=${`summary ${alive ? "online" : "offline"}`}
         ><span class="dot"></span>${alive ? t.cluster.alive : t.cluster.silent}</span
       >
       ${way && html`<span class="muted">${way}</span>`}
     </td>
-    <td>
+    <td data-label=${dataLabel}>
       ${agrees ? t.cluster.same : stalled ? t.cluster.stalled : alive ? t.cluster.behind : "–"}
       ${left && html`<br /><span class="muted">${left}</span>`}
     </td>
-    <td class="number">${lag === null ? "–" : formatNumber(lag)}</td>
-    <td class="number">${missing === null ? "–" : formatNumber(missing)}</td>
-    <td class="number">
+    <td class="number" data-label=${t.cluster.lag}>${lag === null ? "–" : formatNumber(lag)}</td>
+    <td class="number" data-label=${t.cluster.missing}>${missing === null ? "–" : formatNumber(missing)}</td>
+    <td class="number" data-label=${t.cluster.traffic}>
       ${isHere ? "–" : html`${t.cluster.received(formatSize(received_bytes))}<br />${t.cluster.sent(formatSize(sent_bytes))}`}
     </td>
-    <td class="number">
+    <td class="number" data-label=${t.cluster.clock}>
       ${clock_offset_ms === null ? "–" : `${clock_offset_ms > 0 ? "+" : ""}${formatNumber(clock_offset_ms)} ms`}
     </td>
-    <td class="number">${disk === undefined ? "–" : formatSize(disk)}</td>
-    <td>
+    <td class="number" data-label=${t.cluster.disk}>${disk === undefined ? "–" : formatSize(disk)}</td>
+    <td data-label=${t.cluster.heard}>
       ${isHere ? t.common.now : heard}
       ${!alive && mayManage && html`<button type="button" class="link" onClick=${remove}>${t.cluster.remove}</button>`}
     </td>

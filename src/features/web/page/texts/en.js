@@ -352,6 +352,7 @@ export default {
     agree: (/** @type {number} */ n) => (n === 1 ? "This node is alone." : `All ${n} nodes have the same data.`),
     catchingUp: (/** @type {number} */ n) => (n === 1 ? "One node is catching up." : `${n} nodes are catching up.`),
     away: (/** @type {number} */ n) => (n === 1 ? "One node is away." : `${n} nodes are away.`),
+    api: "API description",
     awayHelp: "The others keep working. A node that comes back gets what it missed.",
     members: "Nodes",
     node: "Node",

@@ -350,6 +350,7 @@ export default {
     agree: (n) => (n === 1 ? "Nút này đang chạy một mình." : `Cả ${n} nút đều có cùng dữ liệu.`),
     catchingUp: (n) => `${n} nút đang nhận dữ liệu còn thiếu.`,
     away: (n) => `${n} nút đang vắng mặt.`,
+    api: "Mô tả API",
     awayHelp: "Các nút khác vẫn làm việc. Nút trở lại sẽ nhận những gì nó đã bỏ lỡ.",
     members: "Các nút",
     node: "Nút",

@@ -27,6 +27,9 @@ test("the page draws the partitions of each node, and says which cannot be reach
     assert.deepEqual(shapes, [`${x}+${owns.length}`]);
     x += owns.length;
   }
+  assert.equal(await page.getByRole("link", { name: "node-2" }).getAttribute("href"), `${second.url}/#/cluster`);
+  assert.equal(await page.getByRole("link", { name: "API description" }).getAttribute("href"), `${url}/docs`);
+  assert((await page.locator("table.members").evaluate((table) => table.scrollWidth)) <= 375);
   assert.deepEqual(errors, []);
 
   await second.kill();

@@ -432,12 +432,7 @@ test("the examples work as they stand", async () => {
   });
   await once(server.listen(0, "127.0.0.1"), "listening");
   const site = `http://localhost:${/** @type {import("node:net").AddressInfo} */ (server.address()).port}`;
-  const { page, context } = await visit(browser, `${site}/comments.html`);
-  await page.getByPlaceholder("Name").fill("ada");
-  await page.getByPlaceholder("Comment").fill("first");
-  await page.getByRole("button").click();
-  await page.getByText("ada: first").waitFor();
-  await page.goto(`${site}/visits.html`);
+  const { page, context } = await visit(browser, `${site}/visits.html`);
   await page.getByText(/opened \d+ times/).waitFor();
   await page.goto(`${site}/notebook.html`);
   await page.getByText("All notes are saved").waitFor();

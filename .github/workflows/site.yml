@@ -1,0 +1,38 @@
+# Publishes the documentation on request. First set the source of GitHub Pages to "GitHub Actions"
+# in the settings of the repository.
+name: Site
+
+on: workflow_dispatch
+
+permissions:
+  contents: read
+
+concurrency: site
+
+jobs:
+  build:
+    runs-on: ubuntu-latest
+    timeout-minutes: 15
+    steps:
+      - uses: actions/checkout@v5
+      - uses: taiki-e/install-action@v2
+        with:
+          tool: mdbook
+      - run: .ci/book
+      - uses: actions/upload-pages-artifact@v4
+        with:
+          path: target/book
+
+  publish:
+    needs: build
+    runs-on: ubuntu-latest
+    timeout-minutes: 15
+    permissions:
+      pages: write
+      id-token: write
+    environment:
+      name: github-pages
+      url: ${{ steps.deployment.outputs.page_url }}
+    steps:
+      - id: deployment
+        uses: actions/deploy-pages@v4

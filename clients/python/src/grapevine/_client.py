@@ -1,0 +1,82 @@
+"""The entry point of the package."""
+
+import os
+import socket
+import ssl
+from contextlib import AbstractContextManager
+from typing import Any
+
+import httpx
+
+from ._collections import Contacts, Counters, KeyValues, Maps, Sets, Topics
+from ._feed import Feed
+from ._lease import Lease, hold
+from ._transport import Transport
+
+
+class Client(AbstractContextManager["Client"]):
+    """A client for `nodes` such as `localhost:7801` or `https://ship.example/gv`.
+
+    `token` is the access token, and `ca` a PEM file with the certificates to trust. `timeout` is
+    how long a node may be silent, in seconds. `write_concern` is the number of replicas that must
+    store each write, or `majority` or `all`.
+    """
+
+    def __init__(
+        self,
+        *nodes: str,
+        token: str | None = None,
+        ca: str | None = None,
+        timeout: float = 10,
+        write_concern: int | str | None = None,
+    ) -> None:
+        if not nodes:
+            raise ValueError('name at least one node, such as Client("localhost:7801")')
+        urls = [(node if "://" in node else f"http://{node}").rstrip("/") for node in nodes]
+        verify = ssl.create_default_context(cafile=ca)
+        # With a limit, open feeds could block the renewal of a lease.
+        limits = httpx.Limits(max_connections=None)
+        http = httpx.Client(timeout=timeout, verify=verify, limits=limits, trust_env=False)
+        if token:
+            http.headers["Authorization"] = f"Bearer {token.strip()}"
+        if write_concern is not None:
+            http.headers["Grapevine-Write-Concern"] = str(write_concern)
+        self._transport = Transport(http, urls)
+        self.contacts = Contacts(self._transport)
+        self.counters = Counters(self._transport)
+        self.kv = KeyValues(self._transport)
+        self.maps = Maps(self._transport)
+        self.sets = Sets(self._transport)
+        self.topics = Topics(self._transport)
+
+    @property
+    def session(self) -> str | None:
+        """The session token of this thread. Set it to `None` to begin a new session."""
+        return self._transport.sessions.current.token
+
+    @session.setter
+    def session(self, token: str | None) -> None:
+        self._transport.sessions.current.token = token
+
+    def watch(
+        self, collection: str | None = None, *, prefix: str | None = None, since: str | None = None
+    ) -> Feed:
+        """Follows the changes from now on. Each has `collection`, `key` and `deleted`."""
+        return Feed(self._transport, "/v1/watch", collection=collection, prefix=prefix, since=since)
+
+    def lease(
+        self, name: str, *, holder: str | None = None, ttl: int = 15, wait: bool = True
+    ) -> AbstractContextManager[Lease]:
+        """Holds a lease during a `with` block. Without `wait`, fails if it is not free."""
+        holder = holder or f"{socket.gethostname()}:{os.getpid()}"
+        return hold(self._transport, name, holder, ttl, wait)
+
+    def request(self, method: str, path: str, **options: Any) -> httpx.Response:
+        """Sends any request, with the options of httpx. Repeats no write that may have happened."""
+        return self._transport.send(method.upper(), path, repeatable=False, **options)
+
+    def close(self) -> None:
+        self._transport.http.close()
+
+    def __exit__(self, *_: object) -> None:
+        self.close()

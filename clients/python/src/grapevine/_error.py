@@ -1,0 +1,32 @@
+"""The errors of the client."""
+
+import httpx
+
+_NOTHING_WRITTEN = {"behind", "clock-off", "no-replica", "overloaded"}
+_HAS_WAITED = {"not-converged", "unconfirmed"}
+
+
+class GrapevineError(Exception):
+    """A failed request. `kind` is the end of the problem's `type`, or `unreachable`."""
+
+    def __init__(self, message: str, kind: str = "unreachable", status: int = 0) -> None:
+        super().__init__(message)
+        self.kind = kind
+        self.status = status
+        self.is_retryable = (kind == "unreachable" or status >= 500) and kind not in _HAS_WAITED
+        self.may_have_happened = status >= 500 and kind not in _NOTHING_WRITTEN
+
+
+class LeaseLost(Exception):
+    """The holder must stop its work, because another one may get the lease."""
+
+
+def from_response(response: httpx.Response) -> GrapevineError:
+    status = response.status_code
+    if "problem+json" not in response.headers.get("Content-Type", ""):
+        # A 404 from a proxy without a route does not mean that the key is missing.
+        kind = "unreachable" if status == 404 or status >= 500 else "unknown"
+        return GrapevineError(f"{response.url} responded with status {status}", kind, status)
+    problem = response.json()
+    kind = problem.get("type", "unknown").rpartition(":")[2]
+    return GrapevineError(problem.get("detail", kind), kind, status)

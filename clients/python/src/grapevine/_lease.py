@@ -1,0 +1,111 @@
+"""Leases. The local clock decides when one is lost, so no response is needed for that."""
+
+import time
+from collections.abc import Iterator
+from contextlib import contextmanager, suppress
+from dataclasses import replace
+from itertools import count
+from threading import Event, Lock, Thread
+from urllib.parse import quote
+from uuid import uuid4
+
+from ._collections import KeyValues, Maps
+from ._error import GrapevineError, LeaseLost
+from ._transport import ThreadSessions, Transport, path
+
+_MAX_WAIT_S = 60
+_WAIT_MARGIN_S = 15
+
+
+class Lease:
+    """A held lease. `token` is its fencing token, and `kv` and `maps` make fenced writes."""
+
+    def __init__(self, transport: Transport, name: str, token: int, ttl: int) -> None:
+        self.name, self.token, self.ttl = name, token, ttl
+        self._transport = transport
+        self._ended, self._lock = Event(), Lock()
+        # Other threads must observe the writes of the last holder too.
+        sessions = ThreadSessions(transport.sessions.current.token)
+        sessions.current = transport.sessions.current
+        fenced = replace(transport, sessions=sessions, write_headers=self._fence)
+        self.kv, self.maps = KeyValues(fenced), Maps(fenced)
+        # The lease began at an unknown moment of `acquire`, so its time counts from a renewal.
+        self._renewed_at = time.monotonic()
+        transport.send("POST", path("leases", name, "renew"), json={"token": token})
+        Thread(target=self._keep_renewing, daemon=True).start()
+
+    @property
+    def lost(self) -> bool:
+        """True, for good, once a renewal is refused or none succeeded for two thirds of `ttl`."""
+        if time.monotonic() >= self._deadline():
+            self._ended.set()
+        return self._ended.is_set()
+
+    def check(self) -> None:
+        """Raises `LeaseLost` if the work must stop."""
+        if self.lost:
+            raise LeaseLost(f"the lease {self.name} is no longer held")
+
+    def sleep(self, seconds: float) -> None:
+        """Like `time.sleep`, but raises `LeaseLost` as soon as the lease is lost."""
+        end = time.monotonic() + seconds
+        while not self.lost and time.monotonic() < end:
+            self._ended.wait(min(end, self._deadline()) - time.monotonic())
+        self.check()
+
+    def _deadline(self) -> float:
+        return self._renewed_at + self.ttl * 2 / 3
+
+    def _fence(self) -> dict[str, str]:
+        self.check()
+        name = quote(self.name, safe="")
+        return {"Grapevine-Lease": name, "Grapevine-Fencing-Token": str(self.token)}
+
+    def _keep_renewing(self) -> None:
+        # A slow node may hang, or only wait for a new leader. So attempts overlap.
+        with suppress(LeaseLost):
+            for index in count(self._transport.preferred):
+                self.sleep(self._renewed_at + self.ttl / 3 - time.monotonic())
+                Thread(target=self._renew, args=[index], daemon=True).start()
+                self.sleep(self.ttl / 15)
+
+    def _renew(self, index: int) -> None:
+        url, sent_at = path("leases", self.name, "renew"), time.monotonic()
+        try:
+            # The copy keeps renewals from moving other requests to another node.
+            replace(self._transport).send_to(index, "POST", url, json={"token": self.token})
+            with self._lock:
+                if not self.lost:
+                    self._renewed_at = max(self._renewed_at, sent_at)
+        except GrapevineError as error:
+            if not error.is_retryable:
+                self._ended.set()
+
+
+def _acquire(transport: Transport, name: str, holder: str, ttl: int, wait: bool) -> Lease:
+    url, key = path("leases", name, "acquire"), str(uuid4())
+    wait_s = _MAX_WAIT_S if wait else 0
+    body = {"holder": holder, "ttl": ttl, "wait": wait_s}
+    while True:
+        try:
+            granted = transport.post_once(url, key, json=body, timeout=wait_s + _WAIT_MARGIN_S)
+            lease = Lease(transport, name, granted["token"], ttl)
+            if not lease.lost:
+                return lease
+        except GrapevineError as error:
+            can_wait = error.is_retryable or error.kind == "lease-not-held"
+            if not wait or not can_wait or error.kind == "behind":
+                raise
+
+
+@contextmanager
+def hold(transport: Transport, name: str, holder: str, ttl: int, wait: bool) -> Iterator[Lease]:
+    lease = _acquire(transport, name, holder, ttl, wait)
+    try:
+        yield lease
+        lease.check()
+    finally:
+        lease._ended.set()
+        # If the release fails, the lease expires.
+        with suppress(GrapevineError):
+            transport.send("POST", path("leases", name, "release"), json={"token": lease.token})

@@ -1,0 +1,141 @@
+//! The flags of `grapevine dev`, and the settings of each node that follow from them.
+
+use std::{
+    fs,
+    net::{Ipv4Addr, SocketAddr},
+    path::PathBuf,
+};
+
+use anyhow::Context as _;
+use clap::{Args, value_parser};
+use grapevine_config::{ConfigError, LogConfig, NodeConfig, Origin, Setting};
+use grapevine_model::MAX_REPLICATION_FACTOR;
+use grapevine_secret::{Secret, Secrets};
+
+use crate::{flags::SettingFlags, listen::ListenAddress, terminal::new_file::NewFile};
+
+pub(super) const MAX_NODES: u16 = 16;
+pub(super) const DEFAULT_DATA: &str = "./grapevine-data";
+
+#[derive(Debug, Args)]
+pub(super) struct DevOptions {
+    /// Number of nodes [default: as many as the directory has, or 3]
+    #[arg(long, value_name = "COUNT", value_parser = value_parser!(u16).range(1..=i64::from(MAX_NODES)))]
+    nodes: Option<u16>,
+    /// Shard the data: keep each partition on this many nodes, not on all
+    #[arg(long, value_name = "COPIES",
+        value_parser = value_parser!(u8).range(1..=i64::from(MAX_REPLICATION_FACTOR)))]
+    pub(super) replication_factor: Option<u8>,
+    /// Directory for the data of all nodes
+    #[arg(long, global = true, default_value = DEFAULT_DATA, value_name = "DIR")]
+    pub(super) data: PathBuf,
+    /// Add no sample data to a new directory
+    #[arg(long)]
+    pub(super) empty: bool,
+    /// HTTP port of the first node; the other nodes use the next ports, and the playground the one
+    /// before. 0 chooses free ports
+    #[arg(long, default_value_t = 7801, value_name = "PORT")]
+    http_port: u16,
+    /// Peer port of the first node; the other nodes use the next ports. 0 chooses free ports
+    #[arg(long, default_value_t = 7901, value_name = "PORT")]
+    peer_port: u16,
+    /// Port of the first node for Redis clients; the other nodes use the next ports. 0 chooses free
+    /// ports
+    #[arg(long, default_value_t = 7701, value_name = "PORT")]
+    redis_port: u16,
+    #[command(flatten)]
+    settings: SettingFlags<false>,
+}
+
+impl DevOptions {
+    /// Returns the number of nodes of earlier runs; `None` for a new directory.
+    pub(super) fn stored_size(&self) -> Option<u16> {
+        (1..=MAX_NODES).rfind(|size| self.data.join(name(size - 1)).is_dir())
+    }
+
+    pub(super) fn size(&self) -> u16 {
+        self.nodes.or_else(|| self.stored_size()).unwrap_or(3)
+    }
+
+    pub(super) fn playground_address(&self) -> SocketAddr {
+        (Ipv4Addr::LOCALHOST, self.http_port.saturating_sub(1)).into()
+    }
+
+    /// Returns the settings of a node, if its ports are free. Creates no file.
+    pub(super) fn config(&self, index: u16) -> anyhow::Result<(NodeConfig, LogConfig)> {
+        let mut layers = self.settings.layers()?;
+        layers.refuse_identity(
+            "`grapevine dev` chooses it for each node; see `grapevine dev --help`, or use `grapevine serve`",
+        )?;
+        let setting = |key| Setting::find(key).expect("a node has this setting");
+        let ports = [("http_port", self.http_port), ("peer_port", self.peer_port)];
+        let redis = cfg!(feature = "redis").then_some(("redis_port", self.redis_port));
+        let mut addresses = Vec::new();
+        for (key, first) in ports.into_iter().chain(redis) {
+            let (address, key) = (
+                self.address(key, first, index)?,
+                key.trim_end_matches("_port"),
+            );
+            layers.flag(setting(key), vec![address.to_string()]);
+            addresses.push((key, address));
+        }
+        for key in ["name", "data"] {
+            layers.flag(setting(key), vec![name(index)]);
+        }
+        let mut config = layers.node()?;
+        for (key, address) in addresses {
+            ListenAddress {
+                address,
+                udp: key == "peer",
+                what: &config.name,
+                flag: &format!("--{key}-port"),
+            }
+            .check()?;
+        }
+        // The path may not be text.
+        config.data = self.data.join(name(index));
+        if config.failover_urls.is_empty() {
+            // Peers can join only from this machine.
+            config.failover_urls.push("*".to_owned());
+        }
+        Ok((config, layers.log()?))
+    }
+
+    /// Gives a node the secret in the file `secret`, unless it has one. Creates a missing file.
+    pub(super) fn add_secret(&self, config: &mut NodeConfig) -> anyhow::Result<()> {
+        if config.cluster_secrets.is_empty() {
+            let (data, path) = (&self.data, self.data.join("secret"));
+            if !path.exists() {
+                fs::create_dir_all(data)
+                    .with_context(|| format!("cannot create {}", data.display()))?;
+                NewFile::create(&path)?.write(&Secret::random().reveal())?;
+            }
+            config.cluster_secrets = Secrets::read(&path)?;
+        }
+        Ok(())
+    }
+
+    /// Returns the address of node `index`. The flag `key` has the port of the `first` node.
+    fn address(
+        &self,
+        key: &'static str,
+        first: u16,
+        index: u16,
+    ) -> Result<SocketAddr, ConfigError> {
+        let last = index.max(self.size() - 1);
+        first
+            .checked_add(last)
+            .ok_or_else(|| ConfigError::NotAllowed {
+                key,
+                value: first.to_string(),
+                origin: Origin::Flag(format!("--{}", key.replace('_', "-"))),
+                allowed: format!("0 to {} with {} nodes", u16::MAX - last, last + 1),
+            })?;
+        let port = if first == 0 { 0 } else { first + index };
+        Ok((Ipv4Addr::LOCALHOST, port).into())
+    }
+}
+
+fn name(index: u16) -> String {
+    format!("node-{}", index + 1)
+}

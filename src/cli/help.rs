@@ -1,0 +1,66 @@
+//! Helps people find a command: the groups of `--help`, and tips for the words of other programs.
+
+use std::fmt::Write as _;
+
+use clap::{
+    Command,
+    error::{ContextKind, ContextValue},
+};
+
+/// The first command of each group, and its heading.
+const GROUPS: [(&str, &str); 8] = [
+    ("serve", "Run nodes"),
+    ("kv", "Read and write data"),
+    ("lock", "Coordinate workers"),
+    ("cluster", "Operate a cluster"),
+    ("bundle", "Back up and move data"),
+    ("token", "Secure a cluster"),
+    ("verify", "Repair a stopped node"),
+    ("completions", "Set up your shell"),
+];
+
+/// Lists the subcommands in groups, which clap cannot do.
+pub(super) fn with_groups(command: Command) -> Command {
+    let styles = command.get_styles();
+    let (header, literal) = (styles.get_header(), styles.get_literal());
+    let mut list = String::new();
+    for subcommand in command.get_subcommands() {
+        let name = subcommand.get_name();
+        if let Some((_, heading)) = GROUPS.iter().find(|(first, _)| *first == name) {
+            let _infallible = writeln!(list, "\n{header}{heading}:{header:#}");
+        }
+        let about = subcommand.get_about().cloned().unwrap_or_default();
+        let _infallible = writeln!(list, "  {literal}{name:14}{literal:#}{about}");
+    }
+    let template = format!(
+        "{{about}}\n\n{{usage-heading}} {{usage}}\n{list}\n\
+         {header}Options:{header:#}\n{{options}}{{after-help}}"
+    );
+    command.help_template(template)
+}
+
+/// Replaces the tip of clap, which only compares the spelling, if the meaning of a word is known.
+pub(super) fn with_tip(mut error: clap::Error) -> clap::Error {
+    let word = error.get(ContextKind::InvalidSubcommand);
+    let word = word.or_else(|| error.get(ContextKind::InvalidArg));
+    let tip = match word.map(ToString::to_string).unwrap_or_default().as_str() {
+        "status" | "info" | "nodes" | "peers" => "`grapevine cluster status` shows the nodes",
+        "start" | "run" | "up" | "init" => {
+            "`grapevine serve` runs a node, and `grapevine dev` runs a cluster to try things out"
+        }
+        "join" | "--join" | "--peers" => {
+            "`grapevine serve --seed HOST:7901` joins the cluster of that host"
+        }
+        "--port" | "--listen" | "--bind" | "--host" => {
+            "a node listens on `--http HOST:PORT`, and a client finds it with `--node HOST:PORT`"
+        }
+        _ => return error,
+    };
+    error.remove(ContextKind::SuggestedSubcommand);
+    error.remove(ContextKind::SuggestedArg);
+    error.insert(
+        ContextKind::Suggested,
+        ContextValue::StyledStrs(vec![tip.into()]),
+    );
+    error
+}

@@ -1,0 +1,62 @@
+// The playground of `grapevine dev`: the nodes side by side, with controls for their network.
+
+import { useEffect, useState } from "../page/vendor/hooks.js";
+import { render } from "../page/vendor/preact.js";
+import * as api from "./api.js";
+import { Links } from "./links.js";
+import { NodeView } from "./node.js";
+import { Tour } from "./tour.js";
+import { Field, html, useLoaded } from "./ui.js";
+
+const POLL_MS = 250;
+
+function Playground() {
+  const [tick, setTick] = useState(0);
+  const [failure, setFailure] = useState("");
+  useEffect(() => void setInterval(() => document.hidden || setTick((it) => it + 1), POLL_MS), []);
+  const { value: nodes, error } = useLoaded(() => api.control(), `${tick}`);
+  /** @type {import("./ui.js").Run} */
+  const run = (action) =>
+    action().then(
+      () => setFailure(""),
+      (error) => setFailure(error.message),
+    );
+  return html`<header>
+      <img src="web/dev/page/icon.svg" alt="" /><h1>Grapevine playground</h1>
+      <button onClick=${() => run(() => api.control("add"))}>Add a node</button>
+    </header>
+    <main>
+      <p class="error" role="alert">${error ? "`grapevine dev` does not respond. Start it again." : failure}</p>
+      ${nodes && html`<${Cluster} nodes=${nodes} run=${run} />`}
+    </main>`;
+}
+
+/** @param {{ nodes: api.Node[], run: import("./ui.js").Run }} props */
+function Cluster({ nodes, run }) {
+  // With a layout, a node shows the data of others, so any change can matter to it.
+  const version = JSON.stringify(nodes.map((it) => [it.version, it.sharded && it.applied, it.state, Object.keys(it.links)]));
+  const running = nodes.find((it) => it.state !== "stopped");
+  const { error } = useLoaded(async () => running && api.readCounter(running), version);
+  const signIn = html`<section class="tour" aria-label="Access">
+    <p>This cluster has access tokens. Paste one, for example from the file that <code>grapevine dev</code> names.</p>
+    <${Field} label="Token" type="password" save=${(/** @type {string} */ it) => sessionStorage.setItem("token", it.trim())} />
+  </section>`;
+  const guide = running?.sharded
+    ? html`<${Locator} node=${running} version=${version} />`
+    : nodes.length > 1 && html`<${Tour} nodes=${nodes} run=${run} />`;
+  return html`${error?.cause === 401 ? signIn : guide}
+    <${Links} nodes=${nodes} />
+    <div class="nodes">${nodes.map((node) => html`<${NodeView} key=${node.name} ...${{ node, version, run }} />`)}</div>`;
+}
+
+/** @param {{ node: api.Node, version: string }} props */
+function Locator({ node, version }) {
+  const [key, setKey] = useState(api.KEYS.contact);
+  const { value } = useLoaded(() => api.owners(node, key), version + key);
+  return html`<section class="tour" aria-label="Owners">
+    <${Field} label="Key" value=${key} save=${(/** @type {string} */ it) => it && setKey(it)} />
+    <p aria-live="polite">is stored on <b>${value?.join(", ")}</b>. The other nodes forward requests for it. Cut one off, and see.</p>
+  </section>`;
+}
+
+render(html`<${Playground} />`, document.body);

@@ -1,0 +1,77 @@
+// The column of one node: its controls, and its own view of the contact, the counter and the messages.
+
+import * as api from "./api.js";
+import { Field, html, useLoaded } from "./ui.js";
+
+/** @typedef {{ node: api.Node, version: string, run: import("./ui.js").Run }} Props */
+
+const STATES = { running: "connected", cut: "cut off", stopped: "stopped" };
+const FIELDS = { title: "Title", organization: "Company", note: "Note" };
+
+/** @param {Props} props */
+export function NodeView(props) {
+  const { node, run } = props;
+  const button = (/** @type {string} */ action, /** @type {string} */ label) =>
+    html`<button onClick=${() => run(() => api.control(`${action}/${node.name}`))}>${label}</button>`;
+  const isStopped = node.state === "stopped";
+  const isAlone = node.state === "running" && Object.keys(node.links).length === 0;
+  return html`<section class="node ${node.state}" aria-label=${node.name}>
+    <header>
+      <h2>${node.name}</h2><span class="state">${isAlone ? "alone" : STATES[node.state]}</span>
+      ${!isStopped && (node.state === "cut" ? button("heal", "Heal") : button("cut", "Cut off"))}
+      ${isStopped ? button("start", "Start") : button("stop", "Stop")}
+    </header>
+    ${
+      isStopped
+        ? html`<p class="part muted">Its data stays on its disk. It catches up when you start it.</p>`
+        : html`<${Part} ...${props} title="Contact" id=${api.KEYS.contact} load=${api.readContact} view=${Contact} />
+          <${Part} ...${props} title="Counter" id=${api.KEYS.counter} load=${api.readCounter} view=${Counter} />
+          <${Part} ...${props} title="Messages" id=${api.KEYS.topic} load=${api.readMessages} view=${Messages} />`
+    }
+    <footer>
+      <a href=${node.url}>${new URL(node.url).host}</a><a href="${node.url}/docs">API</a>
+      ${node.seed && html`<span>seed: ${node.seed}</span>`}
+    </footer>
+  </section>`;
+}
+
+/** @param {Props & { title: string, id: string, load: (node: api.Node) => Promise<any>, view: Function }} props */
+function Part({ node, version, run, title, id, load, view }) {
+  const { value, error } = useLoaded(() => load(node), version);
+  const owners = useLoaded(async () => node.sharded && api.owners(node, id), version).value;
+  return html`<div class="part">
+    <h3>${title} <code>${id}</code>
+      ${owners && html`<span class="owners">${owners.includes(node.name) ? "stored here" : `on ${owners.join(", ")}`}</span>`}
+    </h3>
+    ${error && html`<p class="error">${error.cause === 401 ? "Enter an access token above." : error.message}</p>`}
+    ${value && html`<${view} ...${{ node, run, value }} />`}
+  </div>`;
+}
+
+/** @param {Props & { value: any }} props */
+function Contact({ node, run, value }) {
+  const field = (/** @type {string[]} */ [name, label]) => html`<${Field} label=${label} value=${value[name]}
+    save=${(/** @type {string} */ text) => run(() => api.edit(node, { [name]: text || null }))} />`;
+  const conflict = (/** @type {any} */ it) => html`<p class="conflict" key=${it.id}>
+    <span>Conflict: the ${it.field} ${JSON.stringify(it.value)} lost</span>
+    <button onClick=${() => run(() => api.choose(node, it.id))}>Use it</button>
+  </p>`;
+  return html`<b>${value.name}</b>${Object.entries(FIELDS).map(field)}${value.conflicts.map(conflict)}`;
+}
+
+/** @param {Props & { value: any }} props */
+function Counter({ node, run, value }) {
+  return html`<p class="counter">
+    <output class="changed" key=${value.value}>${value.value}</output>
+    <button onClick=${() => run(() => api.count(node, -1))}>−1</button>
+    <button onClick=${() => run(() => api.count(node, 1))}>+1</button>
+  </p>`;
+}
+
+/** @param {Props & { value: any }} props */
+function Messages({ node, run, value }) {
+  const message = (/** @type {any} */ it) => html`<li class="changed" key=${it.id}><span>${it.author}</span> ${it.body}</li>`;
+  return html`<ul>${value.items.toReversed().map(message)}</ul>
+    <${Field} label="Post" placeholder="Type, then press Enter"
+      save=${(/** @type {string} */ text) => text && run(() => api.post(node, text))} />`;
+}

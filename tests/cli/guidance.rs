@@ -1,0 +1,59 @@
+//! What a new user tries either works, or says what to do.
+
+use crate::support::{
+    process::{NodeProcess, Start},
+    program::{error_message, grapevine, json_of, run, run_on, run_with_input, text_of},
+    wait::until,
+};
+
+#[test]
+fn the_words_of_other_programs_get_a_tip() {
+    for (line, tip) in [
+        ("status", "cluster status"),
+        ("start", "grapevine serve"),
+        ("serve --join ann", "--seed"),
+        ("", "Run nodes:\n  serve"),
+    ] {
+        let message = error_message(&run(grapevine().args(line.split_whitespace())));
+        assert!(message.contains(tip), "{message}");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_log_explains_a_wrong_seed_and_counts_the_fetched_writes() {
+    let directory = tempfile::tempdir().expect("a directory");
+    let start =
+        |name, seeds: &[String]| NodeProcess::start(Start::new(name, directory.path(), seeds));
+    let ann = start("ann", &[]);
+    text_of(&ann.url(), &["kv", "put", "a", "1"]);
+    for (name, seed, text) in [
+        ("bob", ann.http.to_string(), "this is an HTTP port"),
+        ("cyd", ann.seed(), r#"with its peers","writes":1,"#),
+    ] {
+        let node = start(name, &[seed]);
+        until(text, async || {
+            let log = node.logged();
+            log.contains(text).then_some(()).ok_or(log)
+        })
+        .await;
+    }
+}
+
+#[test]
+fn a_node_on_localhost_lists_values_and_deletes_by_prefix() {
+    let directory = tempfile::tempdir().expect("a directory");
+    let mut start = Start::new("ann", directory.path(), &[]);
+    (start.http, start.peer) = ("localhost:0".to_owned(), "localhost:0".to_owned());
+    let node = NodeProcess::start(start);
+    let url = node.url();
+    for (key, value) in [("a/1", b"x"), ("a/2", b"\xff"), ("b", b"y")] {
+        run_with_input(&url, &["kv", "put", key], value);
+    }
+    let unconfirmed = run_on(&url, &["kv", "delete", "--prefix", "a/"]);
+    assert!(error_message(&unconfirmed).contains("--yes"));
+    let entries = json_of(&url, &["kv", "list", "--values"]);
+    assert_eq!(entries[0]["text"], "x");
+    assert_eq!(entries[1]["base64"], "/w==");
+    text_of(&url, &["kv", "delete", "--prefix", "a/", "--yes"]);
+    assert_eq!(json_of(&url, &["kv", "list", "--values"]), entries[2..]);
+}
