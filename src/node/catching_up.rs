@@ -55,15 +55,42 @@ impl CatchUp {
                 let is_done = reason.is_none();
                 sender.send_replace(reason);
                 if is_done {
-                    let writes = received_writes(&self.store).saturating_sub(self.writes_before);
-                    tracing::info!(writes, "this node has caught up with its peers");
-                    return self.driver.set_phase(Condition::Healthy);
+                    self.log_writes_since(self.writes_before);
+                    self.driver.set_phase(Condition::Healthy);
+                    return self.log_reconnections().await;
                 }
                 sleep(CHECK_PERIOD).await;
             }
         };
         tokio::spawn(async move { stopping.run_until_cancelled(check).await });
         receiver
+    }
+
+    /// Logs each time that this node has caught up after it had lost all its links.
+    async fn log_reconnections(&self) {
+        let (mut links, mut alone_since) = (self.driver.up_changes(), None);
+        loop {
+            let peers = self.driver.peers().await;
+            let linked: Vec<_> = peers.iter().filter(|it| it.status.up).collect();
+            if linked.is_empty() {
+                alone_since.get_or_insert_with(|| received_writes(&self.store));
+            } else if let Some(writes_before) = alone_since {
+                if linked.into_iter().any(|it| behind(it).is_some()) {
+                    sleep(5 * CHECK_PERIOD).await;
+                    continue;
+                }
+                self.log_writes_since(writes_before);
+                alone_since = None;
+            }
+            if links.changed().await.is_err() {
+                return;
+            }
+        }
+    }
+
+    fn log_writes_since(&self, writes_before: u64) {
+        let writes = received_writes(&self.store).saturating_sub(writes_before);
+        tracing::info!(writes, "this node has caught up");
     }
 
     async fn check(&self, uptime: Duration) -> Option<String> {

@@ -60,6 +60,6 @@ mod tests {
 
     #[test]
     fn times_after_the_year_9999_are_shown_as_its_last_millisecond() {
-        assert_eq!(rfc3339(Timestamp::MAX), LAST);
+        assert_eq!(rfc3339(Timestamp::MAX), "9999-12-31T23:59:59.999Z");
     }
 }

@@ -18,7 +18,6 @@ pub mod commands;
 mod concern;
 mod data_view;
 mod error;
-mod fair_semaphore;
 mod features;
 mod fencing;
 mod hints;
@@ -33,7 +32,6 @@ mod preconditions;
 mod reader;
 mod reads;
 mod recovery;
-mod request;
 #[allow(
     clippy::module_inception,
     reason = "the file is named after the type in it"
@@ -49,7 +47,7 @@ mod topics;
 pub mod worker;
 mod written;
 
-pub use access::AccessEnded;
+pub use access::{AccessEnded, ClientAddress, RequestId, RequestSource};
 pub use audit::AuditEntry;
 pub use bundles::BundleImport;
 pub use caller::{Caller, author};
@@ -85,7 +83,6 @@ pub use preconditions::{ListedTag, Preconditions, Tags};
 pub use reader::Reader;
 pub use reads::ViewSource;
 pub use recovery::Recovery;
-pub use request::{ClientAddress, RequestId, RequestSource};
 pub use service::{LeaseHook, Service, ServiceOptions};
 pub use session::{Session, behind};
 pub use sets::{SetCleanUp, first_members, read_set, sample_members};

@@ -10,7 +10,7 @@ use tokio::sync::Semaphore;
 
 use crate::{
     Caller,
-    fair_semaphore::{FairPermit, FairSemaphore},
+    access::{FairPermit, FairSemaphore},
 };
 
 /// The maximum number of reads that wait for counters at once.
@@ -76,7 +76,7 @@ impl Default for SessionWaiters {
 impl SessionWaiters {
     /// Returns a permit to wait, unless too many requests do.
     pub(crate) fn try_acquire(&self, caller: &Caller) -> Option<FairPermit> {
-        self.permits.try_acquire(caller)
+        self.permits.try_acquire(&caller.principal, &caller.source)
     }
 
     /// Asks the peers for new writes, once for all waiting requests. A client can wait for writes

@@ -157,7 +157,11 @@ impl Service {
     ) -> Result<Counter, ServiceError> {
         let deadline = Instant::now() + wait;
         let mut commits = self.store.changes();
-        let Some(permit) = self.limits.counters.try_acquire(caller) else {
+        let Some(permit) = self
+            .limits
+            .counters
+            .try_acquire(&caller.principal, &caller.source)
+        else {
             let detail = "too many requests wait for counters of this node; try again";
             return Err(ServiceError::Overloaded(detail.to_owned()));
         };

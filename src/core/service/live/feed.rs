@@ -30,7 +30,7 @@ use tokio_util::sync::CancellationToken;
 
 use crate::{
     Caller, ServiceError,
-    fair_semaphore::FairSemaphore,
+    access::FairSemaphore,
     live::events::{Changes, Event, WaitingEvent, WaitingEvents},
 };
 

@@ -23,8 +23,7 @@ use super::{
     messages::PAGE,
 };
 use crate::{
-    Caller, ChangesRead, CutView, Filter, PositionError, Service, ServiceError, fair_semaphore,
-    long_read,
+    Caller, ChangesRead, CutView, Filter, PositionError, Service, ServiceError, access, long_read,
 };
 
 /// The subject of a listener.
@@ -99,7 +98,7 @@ pub struct Listener {
     /// The first event to send.
     first: Option<Changes>,
     /// A permit from the first large page of missed changes until the last page is sent.
-    catching_up: Option<fair_semaphore::FairPermit>,
+    catching_up: Option<access::FairPermit>,
     _permit: ListenerPermit,
 }
 
@@ -297,7 +296,11 @@ impl Listener {
             };
             if page.are_large() && self.catching_up.is_none() {
                 let detail = "too many listeners read missed changes at the moment; try again";
-                let permit = self.service.feed.catching_up.try_acquire(&self.caller);
+                let permit = self
+                    .service
+                    .feed
+                    .catching_up
+                    .try_acquire(&self.caller.principal, &self.caller.source);
                 self.catching_up =
                     Some(permit.ok_or_else(|| ServiceError::Overloaded(detail.to_owned()))?);
             }

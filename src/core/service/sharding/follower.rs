@@ -20,7 +20,7 @@ use super::{
 };
 use crate::{
     ChangeItem, Changes, Service, ServiceError,
-    fair_semaphore::pause_for,
+    access::pause_for,
     live::{
         changes::{is_changed_by, render_change},
         feed::{FeedSubject, POSITION_PERIOD, Sender},

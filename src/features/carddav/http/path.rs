@@ -81,7 +81,7 @@ mod tests {
             let card = Some(Resource::Card(name.to_owned()));
             let path = path_of_card(name);
             assert_eq!(Resource::from_path(&path), card);
-            assert_eq!(Resource::from_href(&format!("https://a:1{path}")), card);
+            assert_eq!(Resource::from_href(&format!("https://a:1{path}"), ""), card);
         }
         assert_eq!(Resource::from_path("/dav/contacts"), Some(Resource::Book));
         for other in ["/dav/contacts/a/b", "/dav/x", "/", "", "/dav/contacts/%ff"] {

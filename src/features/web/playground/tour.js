@@ -43,7 +43,7 @@ function steps(nodes) {
       action: heal,
     },
     {
-      text: "Merged! The company, the note and all 5 likes are there. The later title won, and the other is kept as a conflict. Now try it yourself.",
+      text: "Merged! The company, the note and the 5 new likes are there. The later title won, and the other is kept as a conflict. Now try it yourself.",
       button: "Start again",
       action: async () => {},
     },

@@ -23,7 +23,7 @@ use tokio_util::sync::CancellationToken;
 use super::{Channels, Events, Feed, FeedSubject, POSITION_PERIOD, Sender, lock};
 use crate::{
     CutView, Features, Positions, Service,
-    fair_semaphore::pause_for,
+    access::pause_for,
     live::{
         changes::{change_item, is_changed_by},
         events::{ChangeItem, Changes, Event, WaitingEvents},

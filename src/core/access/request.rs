@@ -68,7 +68,7 @@ impl ClientAddress {
 
     /// Returns the address of the trusted proxy, if the request came through one.
     #[must_use]
-    pub(crate) fn proxy(self) -> Option<SocketAddr> {
+    pub fn proxy(self) -> Option<SocketAddr> {
         self.behind.map(|_| self.peer)
     }
 }

@@ -10,15 +10,15 @@ use std::{
 
 use grapevine_model::GrantId;
 
-use super::Caller;
-use crate::access::Principal;
+use crate::{Principal, RequestSource};
 
 const NOT_POISONED: &str = "no holder of the lock panics";
 
 /// Returns the least time between two wake-ups of so many `clients` that wait for changes: a
 /// millisecond for every 32 of them. If each commit woke thousands, they would take the cores from
 /// the clients that write.
-pub(super) const fn pause_for(clients: usize) -> Duration {
+#[must_use]
+pub const fn pause_for(clients: usize) -> Duration {
     Duration::from_millis(clients as u64 / 32)
 }
 
@@ -31,16 +31,18 @@ enum Client {
 
 /// A limited number of permits. Clones share them.
 #[derive(Clone, Debug)]
-pub(super) struct FairSemaphore {
+pub struct FairSemaphore {
     limit: usize,
     permits: Arc<Mutex<BTreeMap<Client, usize>>>,
 }
 
 /// A permit, which is free again when this is dropped.
-pub(super) struct FairPermit(FairSemaphore, Client);
+pub struct FairPermit(FairSemaphore, Client);
 
 impl FairSemaphore {
-    pub(super) fn new(limit: usize) -> Self {
+    /// Creates a semaphore with `limit` permits for all clients together.
+    #[must_use]
+    pub fn new(limit: usize) -> Self {
         Self {
             limit,
             permits: Arc::default(),
@@ -48,10 +50,11 @@ impl FairSemaphore {
     }
 
     /// Takes a permit, unless the client has its share already.
-    pub(super) fn try_acquire(&self, caller: &Caller) -> Option<FairPermit> {
-        self.try_acquire_for(match &caller.principal {
+    #[must_use]
+    pub fn try_acquire(&self, principal: &Principal, source: &RequestSource) -> Option<FairPermit> {
+        self.try_acquire_for(match principal {
             Principal::By(grant) => Client::Token(grant.id()),
-            Principal::Open | Principal::Owner => Client::Address(caller.source.client.ip()),
+            Principal::Open | Principal::Owner => Client::Address(source.client.ip()),
         })
     }
 
@@ -68,13 +71,14 @@ impl FairSemaphore {
 
 impl FairPermit {
     /// Returns the number of other permits that the same client has.
-    pub(super) fn siblings(&self) -> u32 {
+    #[must_use]
+    pub fn siblings(&self) -> u32 {
         let own = self.0.permits.lock().expect(NOT_POISONED)[&self.1];
         u32::try_from(own - 1).unwrap_or(u32::MAX)
     }
 
     /// Waits for a moment if many permits are taken: see [`pause_for`].
-    pub(super) async fn pause(&self) {
+    pub async fn pause(&self) {
         let pause = pause_for(self.0.permits.lock().expect(NOT_POISONED).values().sum());
         if !pause.is_zero() {
             tokio::time::sleep(pause).await;
