@@ -85,7 +85,7 @@ pub(super) struct Membership {
 /// The time of the last read of the member list, and the root digest at that time.
 struct LastRead {
     at: Instant,
-    version: u64,
+    version: (u64, Option<u64>),
 }
 
 impl Membership {
@@ -201,14 +201,14 @@ impl Membership {
         Ok(())
     }
 
-    /// Returns a number whose changes make this node read the member list. With a layout, it counts
-    /// only changes of that list, so that the cost of a write does not grow with the members.
-    fn watched_version(&self) -> u64 {
+    /// Returns numbers whose changes make this node read the member list: the changes of that list,
+    /// and all commits. With a layout, commits do not count, so that the cost of a write does not
+    /// grow with the number of members.
+    fn watched_version(&self) -> (u64, Option<u64>) {
         let snapshot = self.store.snapshot();
-        match snapshot.state().layout() {
-            None => snapshot.group(),
-            Some(_) => snapshot.state().partition(PartitionId::member_list()).steps,
-        }
+        let state = snapshot.state();
+        let commits = state.layout().is_none().then(|| snapshot.group());
+        (state.partition(PartitionId::member_list()).steps, commits)
     }
 
     /// Returns true if the member list has another incarnation of this store.

@@ -208,7 +208,8 @@ impl NodeView {
     /// Returns the live members that do not hold this node's present data. A member counts as
     /// agreeing only if it reported the present root digest after it had seen `poll`.
     async fn disagreeing(&self, poll: u64) -> Vec<MemberStatus> {
-        let known = Arc::clone(&self.known.borrow());
+        // The cached member list may lack a member that has just joined, and has lost its link.
+        let members = self.members().await;
         let reports = self.driver.peers().await;
         let agreed = |replica| {
             let mut statuses = reports.iter().map(|report| &report.status);
@@ -220,7 +221,7 @@ impl NodeView {
             })
         };
         let ourselves = self.store.replica();
-        self.member_statuses(&known, &reports)
+        members
             .into_iter()
             .filter(|member| member.alive && Some(member.replica) != ourselves)
             .filter(|member| !agreed(member.replica))

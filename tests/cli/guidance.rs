@@ -28,7 +28,7 @@ async fn the_log_explains_a_wrong_seed_and_counts_the_fetched_writes() {
     text_of(&ann.url(), &["kv", "put", "a", "1"]);
     for (name, seed, text) in [
         ("bob", ann.http.to_string(), "this is an HTTP port"),
-        ("cyd", ann.seed(), r#"with its peers","writes":1,"#),
+        ("cyd", ann.seed(), r#"has caught up","writes":1,"#),
     ] {
         let node = start(name, &[seed]);
         until(text, async || {

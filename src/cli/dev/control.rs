@@ -25,28 +25,34 @@ type SharedCluster = Arc<Mutex<DevCluster>>;
 #[derive(Debug, Subcommand)]
 pub(super) enum Control {
     /// Cut a node off from the other nodes; it still serves clients
+    #[command(after_help = "Example:\n  grapevine dev cut node-3")]
     Cut {
         /// Name of the node, such as node-3
         node: String,
     },
     /// Connect a node again, or all nodes
+    #[command(after_help = "Example:\n  grapevine dev heal")]
     Heal {
         /// Name of the node
         node: Option<String>,
     },
     /// Stop a node; its data stays
+    #[command(after_help = "Example:\n  grapevine dev stop node-2")]
     Stop {
         /// Name of the node
         node: String,
     },
     /// Start a node again
+    #[command(after_help = "Example:\n  grapevine dev start node-2")]
     Start {
         /// Name of the node
         node: String,
     },
     /// Add a node, which joins through a seed
+    #[command(after_help = "Example:\n  grapevine dev add")]
     Add,
     /// Show the state of each node
+    #[command(after_help = "Example:\n  grapevine dev status")]
     Status,
 }
 

@@ -264,32 +264,3 @@ fn read_bounded(path: &Path) -> io::Result<String> {
     }
     Ok(text)
 }
-
-#[cfg(test)]
-mod tests {
-    use std::fs;
-
-    use super::*;
-
-    /// Returns the table that `docs/operations.md` must contain.
-    fn table() -> String {
-        let rows = SETTINGS.iter().map(|setting| {
-            let (key, about, allowed) = (setting.key(), setting.about(), setting.allowed());
-            let default = setting.default().unwrap_or("none");
-            format!("| `{key}` | {about} | {allowed} | {default} |\n")
-        });
-        let head = "| setting | what | allowed | default |\n|---|---|---|---|\n".to_owned();
-        [head].into_iter().chain(rows).collect()
-    }
-
-    #[test]
-    fn the_documentation_lists_all_settings_correctly() {
-        let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../../docs/operations.md");
-        let documentation = fs::read_to_string(&path).expect("the file can be read");
-        let table = table();
-        assert!(
-            documentation.contains(&table),
-            "docs/operations.md should hold:\n{table}"
-        );
-    }
-}

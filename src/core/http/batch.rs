@@ -332,7 +332,11 @@ fn result(
 ) -> Result<EncodedResult, ServiceError> {
     let (status, tag, json, problem) = match reply {
         Ok(reply) => {
-            let outcome = state.outcome(&reply)?;
+            let mut outcome = state.outcome(&reply)?;
+            if let Reply::Counter(counter) = &reply {
+                // Clients read a result as any JSON, which would round a value beyond 64 bits.
+                outcome.json = Some(counter.to_json().to_string().into());
+            }
             (outcome.status, outcome.tag, outcome.json, None)
         }
         Err(error) => {

@@ -264,7 +264,11 @@ fn complete(
     let body = &operation["requestBody"]["content"];
     let (has_body, has_json) = (body.is_object(), body["application/json"].is_object());
     if has_body {
-        describe_bytes(&mut operation["requestBody"]);
+        let body = &mut operation["requestBody"];
+        describe_bytes(body);
+        if body["content"].get("application/octet-stream").is_some() {
+            body["required"] = true.into();
+        }
     }
     if in_session && !reads && options.has_write_concern {
         write_concern::describe(operation);

@@ -14,7 +14,7 @@ use grapevine_config::{AuditLog, NodeConfig};
 use grapevine_crdt::raw::{Fence, HybridClock};
 use grapevine_model::{PartitionId, Retention, WriteConcern};
 use grapevine_secret::Keyring;
-use grapevine_store::{CommitThread, Store};
+use grapevine_store::Store;
 use grapevine_telemetry::metrics::Exposition;
 use grapevine_util::clock::{SystemClock, WallClock};
 use tokio::sync::{RwLock, RwLockReadGuard, RwLockWriteGuard};
@@ -206,7 +206,7 @@ impl Service {
                 failover_urls: options.failover_urls,
             },
             limits: Limits::default(),
-            shared_commits: SharedCommits::new(store.clone(), CommitThread::Writer),
+            shared_commits: SharedCommits::new(store.clone()),
             lease_hook: options.lease_hook,
             store,
             cluster,

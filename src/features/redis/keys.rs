@@ -12,7 +12,7 @@ use grapevine_service::ServiceError;
 use super::{
     client::{Client, wrong_arguments},
     decoder::integer,
-    hashes::name_reply,
+    field_name::name_reply,
     keyspace::{KeyOperation, KeyQuery, KeyReply, KeyType, flush_keys},
     pipeline::Plan,
     reply::{RedisError, Reply},

@@ -19,6 +19,7 @@ mod cursors;
 mod decoder;
 mod dispatch;
 mod expiry;
+mod field_name;
 mod glob;
 mod hashes;
 mod keys;

@@ -7,7 +7,6 @@ use grapevine_service::{
     Call as _, CallKind, Caller, Command, FeatureCalls, Replies, Reply, Service, ServiceError,
     SharedCommits, Write, WriteList,
 };
-use grapevine_store::CommitThread;
 
 use super::{
     keyspace::{CountKeys, KeysReply},
@@ -29,7 +28,7 @@ impl RedisService {
     #[must_use]
     pub fn new(service: Arc<Service>) -> Self {
         Self {
-            commits: SharedCommits::new(service.store().clone(), CommitThread::Caller),
+            commits: SharedCommits::new(service.store().clone()).on_own_thread(),
             service,
             subscribers: Subscribers::default(),
         }

@@ -175,7 +175,8 @@ async fn the_client_is_sent_compressed_and_once() {
     let path = entry
         .split('"')
         .find(|text| text.ends_with("/grapevine.js"));
-    let path = path.expect("the client imports its main module");
+    let path = path.and_then(|path| path.strip_prefix('.'));
+    let path = path.expect("the client imports its main module by a relative path");
     let read = async |name: &str, value: &str| {
         let request = world.request(0, "", "GET", path).header(name, value);
         send(request).await

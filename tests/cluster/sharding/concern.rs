@@ -176,7 +176,13 @@ async fn a_concern_that_the_stores_cannot_meet_is_refused_before_the_write() {
     let bob = start(config(&site, "bob", &[&ann], LONG_MS)).await;
     let backup = backup_of(&ann).await;
     for write in all_writes(&ann, "3", &backup) {
-        let problem = expect_problem(send(write).await, 422, Some(HEADER)).await;
+        let response = send(write).await;
+        if response.url().path().starts_with("/dav/") {
+            assert_eq!(response.status(), 422);
+            assert!(response.text().await.expect("XML").contains("replicas"));
+            continue;
+        }
+        let problem = expect_problem(response, 422, Some(HEADER)).await;
         assert_eq!(problem["type"], ProblemKind::TooFewReplicas.urn());
     }
     for wrong in ["0", "most", ""] {

@@ -10,7 +10,7 @@ use grapevine_model::{EditOutcome, PartitionId, PartitionSet, Role};
 
 use super::{
     CommitContext, CommitResult, Outcome, Replies, Reply, RequestContext, SharedCommits, Write,
-    run_all,
+    WriteList, run_all,
 };
 use crate::{
     Caller, Coordinator, RequiredWrites, Service, ServiceError, Session, Writes, audit::AuditEntry,
@@ -19,9 +19,6 @@ use crate::{
 
 /// The number of writes that [`Service::write_in_chunks`] commits at once.
 const WRITES_PER_CHUNK: usize = 500;
-
-/// Writes in their order. A write that could not be parsed, or that was refused, has its error.
-pub type WriteList = Vec<Result<Write, ServiceError>>;
 
 impl Service {
     /// Makes one write, and returns its reply and the new session token once the write is durable.

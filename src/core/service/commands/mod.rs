@@ -33,7 +33,6 @@ mod writer;
 
 pub use self::{
     command::{Command, Write},
-    commit::WriteList,
     counters::CounterCommand,
     feature_command::{CommandPart, FeatureCommand},
     hint::HintedChange,
@@ -42,7 +41,7 @@ pub use self::{
     offline::{EditSource, OfflineCommand},
     recovery::RecoverCommand,
     reply::{FeatureReply, Replies, Reply, check_reply_size},
-    run::{CommitContext, CommitResult, Outcome, run_all},
+    run::{CommitContext, CommitResult, Outcome, WriteList, run_all},
     sets::SetCommand,
     shared_commits::SharedCommits,
     topics::{TopicCommand, message_tag},

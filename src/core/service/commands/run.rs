@@ -16,6 +16,9 @@ use crate::{
 /// are refused before they run, because even a small write may return a large entity.
 const MAX_REPLY_BYTES: usize = 8 * 1_024 * 1_024;
 
+/// Writes in their order. A write that could not be parsed, or that was refused, has its error.
+pub type WriteList = Vec<Result<Write, ServiceError>>;
+
 /// The reply to a write, with the writes that a node must have to show the result.
 pub type Outcome = Result<(Reply, Vec<WriteReceipt>), ServiceError>;
 

@@ -41,15 +41,22 @@ pub struct SharedCommits {
 }
 
 impl SharedCommits {
-    /// Small commits are made on `thread`, which then waits for the disk. Large ones always go to
-    /// the writer thread.
+    /// Hands its commits to the writer thread of `store`.
     #[must_use]
-    pub const fn new(store: Store, thread: CommitThread) -> Self {
+    pub const fn new(store: Store) -> Self {
         Self {
             store,
-            thread,
+            thread: CommitThread::Writer,
             queue: OnceLock::new(),
         }
+    }
+
+    /// Lets the task make small commits on its own thread, which then waits for the disk
+    /// (`docs/decisions/redis-commits.md`).
+    #[must_use]
+    pub const fn on_own_thread(mut self) -> Self {
+        self.thread = CommitThread::Caller;
+        self
     }
 
     /// Makes as many writes as fit in one commit, and returns when they are durable.

@@ -84,7 +84,8 @@ mod tests {
             assert_eq!(Resource::from_href(&format!("https://a:1{path}"), ""), card);
         }
         assert_eq!(Resource::from_path("/dav/contacts"), Some(Resource::Book));
-        for other in ["/dav/contacts/a/b", "/dav/x", "/", "", "/dav/contacts/%ff"] {
+        assert_eq!(Resource::from_path("/"), Some(Resource::Server));
+        for other in ["/dav/contacts/a/b", "/dav/x", "/x", "/dav/contacts/%ff"] {
             assert_eq!(Resource::from_path(other), None, "{other}");
         }
     }

@@ -14,15 +14,15 @@ use grapevine_service::{
 };
 
 use super::{
-    KeyOperation, KeyReply, KeyType, SetOperation,
+    KeyReply, KeyType, SetOperation,
     command::encode,
     lookup::{KeyEntities, LookupScope, VisibleValue, at},
-    operation::put,
+    replace::put,
 };
 
 type Result<T> = core::result::Result<T, ServiceError>;
 
-/// Runs [`KeyOperation::Copy`].
+/// Runs [`KeyOperation::Copy`](super::KeyOperation::Copy).
 pub(super) fn copy_key(
     id: &EntityId,
     (source_id, replaces): (&EntityId, bool),
@@ -62,7 +62,7 @@ pub(super) fn copy_key(
     Ok(KeyReply::Number(1))
 }
 
-/// Runs [`KeyOperation::CopyMember`].
+/// Runs [`KeyOperation::CopyMember`](super::KeyOperation::CopyMember).
 pub(super) fn copy_member(
     id: &EntityId,
     (source_id, member): (&EntityId, &Bytes),
@@ -78,12 +78,17 @@ pub(super) fn copy_member(
     let entity = writer.entity(&set.key.member_id(member))?;
     let is_member = set.state.contains(&entity);
     if is_member {
-        KeyOperation::AddMembers(SetKey::new(id.key())?, vec![member.clone()]).run(id, writer)?;
+        target.clear(id, Some(KeyType::Set), writer)?;
+        sets::add(
+            &SetKey::new(id.key())?,
+            std::slice::from_ref(member),
+            writer,
+        )?;
     }
     Ok(KeyReply::Number(is_member.into()))
 }
 
-/// Runs [`KeyOperation::StoreCombined`].
+/// Runs [`KeyOperation::StoreCombined`](super::KeyOperation::StoreCombined).
 pub(super) fn store_combined(
     id: &EntityId,
     (operation, sources): (SetOperation, &[EntityId]),

@@ -18,6 +18,7 @@ mod members;
 mod operation;
 mod query;
 mod random;
+mod replace;
 mod reply;
 mod run;
 

@@ -14,7 +14,7 @@ use crate::{
     vcard::{
         lines::{Head, head},
         media_types::media_type_named,
-        text::{TOLERANT_BASE64, readable, split_unquoted, unescaped},
+        text::{BROKEN_ENCODING, TOLERANT_BASE64, readable, split_unquoted, unescaped},
     },
 };
 
@@ -66,7 +66,7 @@ impl<'a> PhotoSource<'a> {
         } else if is("http://") || is("https://") {
             Self::elsewhere(unescaped(&value))
         } else if encoded.base64
-            || head_text.contains(";X-ENCODING=")
+            || head_text.contains(BROKEN_ENCODING)
             || sniffed_base64(&value).is_some()
         {
             // Some programs do not declare the encoding.

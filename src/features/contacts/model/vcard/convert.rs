@@ -10,7 +10,7 @@ use super::{
     lines::{Head, head},
     media_types::{MEDIA_TYPES, media_type_named},
     property::Property,
-    text::{escaped, readable, split_unquoted},
+    text::{BROKEN_ENCODING, escaped, readable, split_unquoted},
     version::CardVersion,
 };
 use crate::raw_property::RawProperty;
@@ -138,7 +138,7 @@ fn time_line(head: &str, value: &str, version: CardVersion) -> Option<String> {
 
 /// Returns the line of `raw`, with encoded text and data written as in `version`.
 fn text_in(raw: &RawProperty, version: CardVersion) -> String {
-    let line = raw.line.as_str();
+    let line = &*raw.line.replacen(BROKEN_ENCODING, ";ENCODING=", 1);
     let Some(head_text) = head(line.as_bytes()).and_then(|head| core::str::from_utf8(head).ok())
     else {
         return one_line(line);

@@ -245,7 +245,8 @@ mod tests {
     #[test]
     fn only_standard_types_count_without_their_name_or_in_a_quoted_list() {
         for (head, types, is_all) in [
-            ("TEL;HOME;type=Boat,cell", "home boat cell", true),
+            ("TEL;HOME;type=Boat,cell", "home Boat cell", false),
+            ("TEL;HOME;type=boat,cell", "home boat cell", true),
             ("TEL;HOME;BOAT", "home", false),
             ("TEL;TYPE=\"boat,cell\"", "cell", false),
             ("TEL;TYPE=HOME,TYPE=VOICE", "home voice", false),

@@ -18,6 +18,9 @@ pub(crate) const TOLERANT_BASE64: GeneralPurpose = GeneralPurpose::new(
         .with_decode_allow_trailing_bits(true),
 );
 
+/// Stands for `;ENCODING=` before data that cannot be decoded.
+pub(crate) const BROKEN_ENCODING: &str = ";X-GRAPEVINE-ENCODING=";
+
 /// Escapes `text` as the value of a text property, or as a component of one.
 pub(crate) fn escaped(text: &str) -> String {
     let mut escaped = String::with_capacity(text.len());

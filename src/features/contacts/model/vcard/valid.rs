@@ -11,7 +11,7 @@ use grapevine_crdt::raw::{Entity, FieldKey};
 use super::{
     convert::line_in,
     parser::{raw_labels, reread},
-    text::{TOLERANT_BASE64, escaped},
+    text::{BROKEN_ENCODING, TOLERANT_BASE64, escaped},
     version::CardVersion,
 };
 use crate::{ContactDraft, RawProperty, element::Kind};
@@ -84,11 +84,11 @@ impl ValidLines {
     }
 }
 
-/// Adds missing padding. Data that cannot be decoded stays, but is declared as `X-ENCODING`, because
+/// Adds missing padding. Data that cannot be decoded stays, but gets another parameter, because
 /// other programs would refuse the whole card.
 fn repair_base64(line: &mut String) -> Option<()> {
     let (head, value) = line.split_once(':')?;
-    let parameter = head.to_ascii_uppercase().find(";ENCODING=B")? + 1;
+    let parameter = head.to_ascii_uppercase().find(";ENCODING=B")?;
     let padded: String = value.split_ascii_whitespace().collect();
     let digits = padded.trim_end_matches('=');
     if TOLERANT_BASE64.decode(digits).is_ok() {
@@ -98,7 +98,7 @@ fn repair_base64(line: &mut String) -> Option<()> {
             .saturating_sub(padded.len());
         line.push_str(&"=".repeat(missing));
     } else {
-        line.insert_str(parameter, "X-");
+        line.replace_range(parameter..parameter + ";ENCODING=".len(), BROKEN_ENCODING);
     }
     Some(())
 }
