@@ -134,6 +134,21 @@ async fn not_allowed(method: Method, uri: Uri) -> Problem {
     Problem::new(ProblemKind::MethodNotAllowed, detail)
 }
 
+impl HttpState {
+    /// Returns the problem of a path that has no route.
+    pub fn unknown_path(&self, path: &str) -> Problem {
+        let mut missing = self.missing_features.iter();
+        if let Some(feature) = missing.find(|feature| feature.has_path(path)) {
+            return feature.refusal().into();
+        }
+        let advice = match likely_route(&self.meter.patterns, path) {
+            Some(route) => format!("try {route}, or see /docs"),
+            None => "see /docs".to_owned(),
+        };
+        Problem::not_found(format!("{path} is not a path of this API; {advice}"))
+    }
+}
+
 #[cfg(test)]
 mod tests {
     #[test]
@@ -154,20 +169,5 @@ mod tests {
                 "use operations! in place of {other}"
             );
         }
-    }
-}
-
-impl HttpState {
-    /// Returns the problem of a path that has no route.
-    pub fn unknown_path(&self, path: &str) -> Problem {
-        let mut missing = self.missing_features.iter();
-        if let Some(feature) = missing.find(|feature| feature.has_path(path)) {
-            return feature.refusal().into();
-        }
-        let advice = match likely_route(&self.meter.patterns, path) {
-            Some(route) => format!("try {route}, or see /docs"),
-            None => "see /docs".to_owned(),
-        };
-        Problem::not_found(format!("{path} is not a path of this API; {advice}"))
     }
 }
