@@ -1,4 +1,4 @@
-//! What a new user tries either works, or says what to do.
+//! The first attempts of a new user either work, or get an error that says what to do.
 
 use crate::support::{
     process::{NodeProcess, Start},

@@ -35,7 +35,7 @@ pub(crate) struct WrongRequest(pub(crate) Value);
 pub struct Problem {
     /// The kind, which decides the status.
     pub kind: ProblemKind,
-    /// What happened this time.
+    /// A description of this occurrence, for a person.
     pub detail: String,
     field: Option<String>,
     more: Map<String, Value>,

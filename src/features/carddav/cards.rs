@@ -35,7 +35,7 @@ pub struct AddressBook {
     pub holder: String,
     /// Whether the client may write.
     pub may_write: bool,
-    /// Whether its token allows all contacts. Otherwise it cannot add cards under names of its choice.
+    /// True if the token allows all contacts, so the client can add a card under any name.
     pub is_unlimited: bool,
     /// A text that changes with the data. It is the same on all nodes that hold the same.
     pub state: String,

@@ -93,7 +93,7 @@ pub enum KeyOperation {
     Copy {
         /// The key that is read.
         source: EntityId,
-        /// Whether this key may exist.
+        /// True if the copy replaces an existing key.
         replaces: bool,
     },
     /// Adds a member if the set under this other key has it. Otherwise the result is 0, and the
