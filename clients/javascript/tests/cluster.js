@@ -48,7 +48,8 @@ export class Cluster {
     const seeds = this.nodes.slice(0, 1).flatMap((node) => ["--seed", node.peer]);
     const secret = ["--cluster-secret-file", join(this.directory, "secret")];
     const node = new Node(name, ["--data", join(this.directory, name), ...secret, ...seeds, ...settings]);
-    await node.start();
+    // Without this flag, the first node waits seven seconds for other members.
+    await node.start(this.nodes.length === 0 ? ["--new-cluster"] : []);
     this.nodes.push(node);
     await until(async () => (await fetch(`${node.url}/readyz`)).ok, `${name} has met its cluster`);
     return node;
@@ -91,12 +92,12 @@ class Node {
     return `http://${this.http}`;
   }
 
-  /** Starts the node, the second time at the same addresses. */
-  async start() {
+  /** Starts the node, the second time at the same addresses. @param {string[]} flags Only for this start. */
+  async start(flags = []) {
     this.http ||= await unusedAddress();
     this.peer ||= await unusedAddress();
     const addresses = ["--http", this.http, "--peer", this.peer];
-    const started = spawn(program, ["serve", "--name", this.name, ...addresses, ...this.settings], {
+    const started = spawn(program, ["serve", "--name", this.name, ...addresses, ...this.settings, ...flags], {
       stdio: ["ignore", "pipe", process.env.SHOW_LOGS ? "inherit" : "ignore"],
     });
     this.#process = started;

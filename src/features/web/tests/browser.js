@@ -1,9 +1,12 @@
 // A browser for tests. It notes what a person should never cause: errors on the console, and scripts that stored data ran.
+import { existsSync } from "node:fs";
 import { readFile } from "node:fs/promises";
 import { createRequire } from "node:module";
 import { chromium } from "playwright-core";
 
 const axe = await readFile(createRequire(import.meta.url).resolve("axe-core/axe.min.js"), "utf8");
+/** Chromium without its user interface needs half the CPU time. */
+const HEADLESS_SHELL = "/usr/bin/chromium-headless-shell";
 /** What Chromium writes when it cannot reach a node. */
 const NO_NETWORK = /Failed to load resource: net::ERR_|net::ERR_INTERNET_DISCONNECTED|ERR_CONNECTION_REFUSED/;
 
@@ -11,7 +14,7 @@ const NO_NETWORK = /Failed to load resource: net::ERR_|net::ERR_INTERNET_DISCONN
 
 /** Starts the browser that is named in `CHROMIUM`, or Debian's. @param {string[]} flags */
 export function startBrowser(...flags) {
-  const executablePath = process.env.CHROMIUM ?? "/usr/bin/chromium";
+  const executablePath = process.env.CHROMIUM ?? (existsSync(HEADLESS_SHELL) ? HEADLESS_SHELL : "/usr/bin/chromium");
   return chromium.launch({ executablePath, args: ["--disable-gpu", "--disable-background-networking", ...flags] });
 }
 
