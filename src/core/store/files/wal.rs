@@ -30,7 +30,11 @@ const MAGIC: &[u8; 8] = b"GRAPEWAL";
 
 /// The format of the whole data directory. Raise it whenever the format of the data in either file
 /// changes, so that the store refuses directories of other versions.
-const DIRECTORY_FORMAT: u8 = 13;
+const DIRECTORY_FORMAT: u8 = 14;
+/// The format of version 0.2.0. A start converts such a directory.
+const OLDEST_FORMAT: u8 = 13;
+/// The position of the format in the header.
+const FORMAT: usize = MAGIC.len();
 
 /// The length of the header with its padding. The segments follow it.
 const HEADER_BYTES: usize = 4 * 1024;
@@ -99,7 +103,9 @@ impl Wal {
             (None, Some(store_id)) if length <= HEADER_BYTES => {
                 let marker = rand::random();
                 file.set_len(HEADER_BYTES as u64)
-                    .and_then(|()| file.write(0, &encode_header(store_id, &marker)))
+                    .and_then(|()| {
+                        file.write(0, &encode_header(DIRECTORY_FORMAT, store_id, &marker))
+                    })
                     .and_then(|()| file.sync_data())
                     .map_err(StoreError::storage)?;
                 length = HEADER_BYTES;
@@ -203,7 +209,7 @@ impl Wal {
     /// bytes that the disk does not have, and never write them. All earlier records are durable,
     /// because each was synced before the next one was written.
     pub(crate) fn settle(&self) -> Result<(), StoreError> {
-        let header = encode_header(self.store_id, &self.marker);
+        let header = encode_header(DIRECTORY_FORMAT, self.store_id, &self.marker);
         self.file.write(0, &header).map_err(StoreError::storage)?;
         let mut last = vec![0; self.last.len()];
         self.read(self.last.start, &mut last)?;
@@ -403,23 +409,27 @@ pub(crate) fn encode_record(
 
 /// Encodes the header: the magic bytes, the format of the directory, the store id, the marker, and
 /// a hash.
-fn encode_header(store_id: Uuid, marker: &Marker) -> Vec<u8> {
-    let mut header = [MAGIC, &[DIRECTORY_FORMAT][..], store_id.as_bytes(), marker].concat();
+///
+/// The hash is always that of the oldest format. So an upgrade changes one byte, and a power
+/// failure cannot leave half of the change.
+fn encode_header(format: u8, store_id: Uuid, marker: &Marker) -> Vec<u8> {
+    let mut header = [MAGIC, &[OLDEST_FORMAT][..], store_id.as_bytes(), marker].concat();
     let hash = short_hash(&header);
     header.extend_from_slice(&hash.to_be_bytes());
+    header[FORMAT] = format;
     header
 }
 
 /// Decodes a header. Returns `None` if it is damaged or was never written.
 fn parse_header(header: &[u8], directory: &Path) -> Result<Option<(Uuid, Marker)>, StoreError> {
-    if header.starts_with(MAGIC) && header[8] != DIRECTORY_FORMAT {
+    if header.starts_with(MAGIC) && !(OLDEST_FORMAT..=DIRECTORY_FORMAT).contains(&header[FORMAT]) {
         return Err(StoreError::OtherVersion {
             directory: directory.to_owned(),
         });
     }
     let store_id = Uuid::from_bytes(field(header, 9..25));
     let marker = field(header, 25..41);
-    let is_sound = header.starts_with(&encode_header(store_id, &marker));
+    let is_sound = header.starts_with(&encode_header(header[FORMAT], store_id, &marker));
     Ok(is_sound.then_some((store_id, marker)))
 }
 
