@@ -2,13 +2,15 @@
 //! `SEARCH_BENCH_CONTACTS` sets the number of contacts (default: 20,000). As in real data, a few
 //! names are common and most are rare.
 
-use std::{hint::black_box, sync::Arc, time::Instant};
+use std::{hint::black_box, ops::ControlFlow, sync::Arc, time::Instant};
 
 use criterion::{Criterion, criterion_group, criterion_main};
-use grapevine_contacts::search::{VisitOutcome, list_contacts, list_duplicates, search};
-use grapevine_contacts::{ContactDraft, ContactOrder, ContactQuery, SCHEMA, WriteStamp, edits};
+use grapevine_contacts::{
+    ContactDraft, ContactOrder, ContactQuery, SCHEMA, WriteStamp, edits,
+    search::{list_contacts, list_duplicates, search},
+};
 use grapevine_model::{Collection, EntityId};
-use grapevine_store::{Snapshot, Store, StoreError, StoreOptions};
+use grapevine_store::{Snapshot, Store, StoreOptions};
 use grapevine_util::clock::SystemClock;
 use serde_json::json;
 use tokio::runtime::Runtime;
@@ -89,13 +91,13 @@ async fn fill(store: &Store) {
 
 fn one_page(snapshot: &Snapshot, query: Option<&ContactQuery>, group: Option<&str>) -> usize {
     let mut count = 0;
-    let mut visit = |_: &EntityId, entity: &grapevine_crdt::raw::Entity| {
+    let mut visit = |_: &str, entity: &grapevine_crdt::raw::Entity| {
         if count == PAGE {
-            return Ok::<_, StoreError>(VisitOutcome::Full);
+            return ControlFlow::Break(());
         }
         black_box(entity);
         count += 1;
-        Ok(VisitOutcome::Yes)
+        ControlFlow::Continue(())
     };
     match query {
         Some(query) => {
@@ -154,11 +156,11 @@ fn pages(criterion: &mut Criterion) {
             list_duplicates(&*snapshot, None, &mut |group| {
                 black_box(group);
                 count += 1;
-                Ok::<_, StoreError>(if count < PAGE {
-                    VisitOutcome::Yes
+                if count < PAGE {
+                    ControlFlow::Continue(())
                 } else {
-                    VisitOutcome::Full
-                })
+                    ControlFlow::Break(())
+                }
             })
         });
     });

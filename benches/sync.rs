@@ -71,9 +71,9 @@ impl NodeData {
     }
 
     fn page(&self, request: &PullRequest) -> Message {
-        let state = self.state.partition(request.partition);
+        let state = self.state.partition(request.id.partition);
         let (base, cursor) = (&request.base, request.cursor);
-        let delta = read_delta(&self.rows, request.partition, state, base, cursor, PAGE);
+        let delta = read_delta(&self.rows, request.id.partition, state, base, cursor, PAGE);
         let delta = delta.expect("rows in memory can be read");
         request.response(self.state.clock(), state, delta)
     }

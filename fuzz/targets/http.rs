@@ -9,7 +9,6 @@ use std::{
 };
 
 use axum::{
-    Router,
     body::Body,
     http::{HeaderName, HeaderValue, Method, Request, StatusCode, Uri},
 };
@@ -17,12 +16,11 @@ use grapevine_carddav::CardDav;
 use grapevine_cluster::{ClusterView, ForgetError, Health, MemberStatus, NodeStatus};
 use grapevine_contacts::{Contacts, SCHEMA, SortLocale};
 use grapevine_crdt::raw::ReplicaId;
-use grapevine_http::{HttpLimits, HttpState, router};
+use grapevine_http::{HttpLimits, HttpState, InProcessApi};
 use grapevine_model::Root;
 use grapevine_service::{Service, ServiceOptions};
 use grapevine_store::{Store, StoreOptions};
 use grapevine_util::clock::SystemClock;
-use tower::ServiceExt;
 
 const EVENTS: HeaderValue = HeaderValue::from_static("text/event-stream");
 
@@ -32,7 +30,7 @@ const MAX_RESPONSE_BYTES: usize = 64 * 1024 * 1024;
 /// A server without a socket, shared by all inputs.
 struct Server {
     runtime: tokio::runtime::Runtime,
-    router: Router,
+    api: InProcessApi,
     _directory: tempfile::TempDir,
 }
 
@@ -101,7 +99,7 @@ fn server() -> &'static Server {
                 .enable_all()
                 .build()
                 .expect("the runtime starts"),
-            router: router(state, routes),
+            api: InProcessApi::new(state, routes),
             _directory: directory,
         }
     })
@@ -112,12 +110,9 @@ pub(super) fn run(bytes: &[u8]) {
         return;
     };
     let summary = format!("{} {}", request.method(), request.uri());
-    let Server {
-        runtime, router, ..
-    } = server();
+    let Server { runtime, api, .. } = server();
     let (status, body) = runtime.block_on(async {
-        let result = router.clone().oneshot(request).await;
-        let response = result.unwrap_or_else(|never| match never {});
+        let response = api.respond(request).await;
         let status = response.status();
         if response.headers().get("content-type") == Some(&EVENTS) {
             // A stream of events never ends.

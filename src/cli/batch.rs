@@ -6,15 +6,11 @@ use anyhow::{Context as _, bail};
 use clap::Args;
 use grapevine_client::MAX_BATCH;
 use grapevine_model::check_exact_json;
-use serde_json::{Value, json};
+use serde_json::Value;
 
 use super::{
-    kv,
     nodes::NodeArgs,
-    terminal::{
-        output::{counted, printable},
-        progress,
-    },
+    terminal::{counted, input, printable, progress},
 };
 
 /// Send many writes from a file, up to 1,000 in one durable commit
@@ -38,7 +34,7 @@ impl Batch {
     pub(super) async fn run(self) -> anyhow::Result<()> {
         let client = self.nodes.client()?;
         let mut output = self.nodes.output();
-        let writes = writes(&kv::read(&self.file).await?)
+        let writes = writes(&input::read(&self.file).await?)
             .with_context(|| format!("{} does not contain valid writes", self.file.display()))?;
         let bar = progress::items("writing", writes.len() as u64);
         let (mut done, mut failed) = (0_u64, 0_u64);
@@ -65,9 +61,8 @@ impl Batch {
         }
         bar.finish_and_clear();
         if !output.is_json() {
-            output.emit(&json!({}), |_| {
-                format!("{} done, {failed} failed", counted(done, "write", "writes"))
-            })?;
+            let done = counted(done, "write", "writes");
+            output.line(&format!("{done} done, {failed} failed"))?;
         }
         output.flush()?;
         if failed > 0 {
@@ -107,6 +102,8 @@ fn writes(bytes: &[u8]) -> anyhow::Result<Vec<Value>> {
 
 #[cfg(test)]
 mod tests {
+    use serde_json::json;
+
     use super::*;
 
     #[test]

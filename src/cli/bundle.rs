@@ -16,15 +16,11 @@ use serde_json::{Value, json};
 use tokio::{fs::File, task::spawn_blocking};
 
 use super::{
+    nodes::OneNode,
     recover::Recover,
     secret_file::{FileAccess, SecretFile},
-    terminal::{
-        output::{Output, Summary},
-        partial::beside,
-        progress,
-    },
+    terminal::{Output, Summary, input, partial},
 };
-use crate::nodes::OneNode;
 
 /// A longer token is not shown to a person.
 const MAX_SHOWN_TOKEN_CHARS: usize = 200;
@@ -36,14 +32,8 @@ const MAX_SHOWN_TOKEN_CHARS: usize = 200;
 /// `bundle import` there. You can import a file twice, and files in any order. A damaged file is
 /// refused. With a cluster secret, bundles are encrypted, and only nodes with that secret import
 /// them.
-#[derive(Debug, Args)]
-pub(super) struct Bundle {
-    #[command(subcommand)]
-    action: Action,
-}
-
 #[derive(Debug, Subcommand)]
-enum Action {
+pub(super) enum Bundle {
     /// Write a token that names all data of a node
     #[command(
         after_help = "Example:\n  grapevine bundle token --node http://ship:7801 -o ship.token"
@@ -66,7 +56,7 @@ enum Action {
 }
 
 #[derive(Debug, Args)]
-struct Token {
+pub(crate) struct Token {
     #[command(flatten)]
     node: OneNode,
     /// File to write [default: standard output]
@@ -75,7 +65,7 @@ struct Token {
 }
 
 #[derive(Debug, Args)]
-struct Export {
+pub(crate) struct Export {
     #[command(flatten)]
     node: OneNode,
     /// File from `bundle token` on the other node, or the token itself [default: export
@@ -90,7 +80,7 @@ struct Export {
 }
 
 #[derive(Debug, Args)]
-struct Import {
+pub(crate) struct Import {
     #[command(flatten)]
     node: OneNode,
     /// File to import
@@ -109,12 +99,11 @@ struct Import {
 impl Bundle {
     /// Runs the command.
     pub(super) async fn run(self) -> anyhow::Result<()> {
-        match self.action {
-            Action::Token(token) => token.run().await?,
-            Action::Export(export) => export.run().await?,
-            Action::Import(import) => import.run().await?,
+        match self {
+            Self::Token(token) => token.run().await,
+            Self::Export(export) => export.run().await,
+            Self::Import(import) => import.run().await,
         }
-        Ok(())
     }
 }
 
@@ -128,7 +117,11 @@ impl Token {
             None if token.len() > MAX_SHOWN_TOKEN_CHARS && std::io::stdout().is_terminal() => {
                 anyhow::bail!("the token is too long to copy; write it to a file with -o FILE")
             }
-            None => print(&token),
+            None => {
+                let mut output = Output::new(false);
+                output.line(&token)?;
+                output.flush()
+            }
         }
     }
 }
@@ -211,31 +204,16 @@ pub(super) async fn save_verified(
     doing: &'static str,
     write: impl AsyncFnOnce(&mut File, &ProgressBar) -> Result<(), ClientError>,
 ) -> anyhow::Result<bundle::ImportStats> {
-    let cannot_write = || format!("cannot write {}", output.display());
-    let partial = beside(output).with_context(cannot_write)?;
-    let mut file = File::from_std(partial.reopen().with_context(cannot_write)?);
-    let bar = progress::growing(doing);
-    let written = write(&mut file, &bar).await;
-    bar.finish_and_clear();
-    written?;
-    file.sync_all().await.with_context(cannot_write)?;
-    let verified = verify(partial.path()).await?;
-    partial.persist(output).with_context(cannot_write)?;
+    let file = partial::download(output, doing, write).await?;
+    let verified = verify(file.path()).await?;
+    partial::persist(file, output)?;
     Ok(verified)
-}
-
-fn print(line: &str) -> anyhow::Result<()> {
-    let mut output = Output::new(false);
-    output.line(line)?;
-    output.flush()
 }
 
 async fn verify(path: &Path) -> anyhow::Result<bundle::ImportStats> {
     let path = path.to_owned();
     spawn_blocking(move || {
-        let file =
-            fs::File::open(&path).with_context(|| format!("cannot read {}", path.display()))?;
-        bundle::verify(std::io::BufReader::new(file))
+        bundle::verify(input::open(&path)?)
             .with_context(|| format!("{} is not a valid bundle", path.display()))
     })
     .await?

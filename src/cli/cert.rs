@@ -7,21 +7,15 @@ use clap::{Args, Subcommand};
 use rcgen::{CertificateParams, DnType, ExtendedKeyUsagePurpose, KeyPair};
 use time::{Duration, OffsetDateTime};
 
-use super::terminal::new_file::NewFile;
+use super::terminal::NewFile;
 
 /// How long a certificate is valid. Some systems refuse certificates that are valid for more than
 /// 825 days.
 const VALID_FOR: Duration = Duration::days(365);
 
 /// Create a certificate, to try HTTPS
-#[derive(Debug, Args)]
-pub(super) struct Cert {
-    #[command(subcommand)]
-    action: Action,
-}
-
 #[derive(Debug, Subcommand)]
-enum Action {
+pub(super) enum Cert {
     /// Create a self-signed certificate and its private key, valid for one year
     ///
     /// Nodes use both files (`--tls-cert`, `--tls-key`). Clients need the certificate alone
@@ -33,7 +27,7 @@ enum Action {
 }
 
 #[derive(Debug, Args)]
-struct New {
+pub(crate) struct New {
     /// Host name or IP address that clients use for the node. Repeat the flag to add more
     #[arg(long = "host", value_name = "HOST", default_values = ["localhost", "127.0.0.1"])]
     hosts: Vec<String>,
@@ -48,7 +42,7 @@ struct New {
 impl Cert {
     /// Runs the command.
     pub(super) fn run(self) -> anyhow::Result<()> {
-        let Action::New(New { hosts, cert, key }) = self.action;
+        let Self::New(New { hosts, cert, key }) = self;
         let mut params =
             CertificateParams::new(hosts).context("a host must be a DNS name or an IP address")?;
         let now = OffsetDateTime::now_utc();
@@ -59,13 +53,7 @@ impl Cert {
         let pair = KeyPair::generate()?;
         let signed = params.self_signed(&pair)?;
         let cert = NewFile::create(&cert)?;
-        match NewFile::create(&key) {
-            Ok(key) => key.write(&pair.serialize_pem())?,
-            Err(error) => {
-                cert.discard();
-                return Err(error);
-            }
-        }
+        NewFile::create(&key)?.write(&pair.serialize_pem())?;
         cert.write(&signed.pem())
     }
 }

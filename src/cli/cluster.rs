@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use anyhow::bail;
 use clap::{Args, Subcommand};
+use grapevine_api::Voter;
 use grapevine_client::{
     Client, ClientError, ClusterStatus, Convergence, Member, Route, Voters, VotersBody,
 };
@@ -16,14 +17,8 @@ use uuid::Uuid;
 
 use super::{
     hints::Hints,
-    nodes::NodeArgs,
-    terminal::{
-        output::{Output, counted, printable, rendered, table},
-        prompt::Confirmation,
-        stop::Stop,
-    },
+    terminal::{Column, Confirmation, Output, Stop, counted, or_dash, printable, table, yes_no},
 };
-use crate::terminal::output::{or_dash, yes_no};
 
 /// The longest wait for convergence in one request.
 const MAX_WAIT: Duration = Duration::from_secs(60);
@@ -38,16 +33,8 @@ const FORGET_NOTE: &str = "a removed member can rejoin while it has the cluster 
 const ANEW_NOTE: &str = "with --anew, all leases end, and their holders lose them";
 
 /// Show the cluster, wait for it, shard it, and remove members
-#[derive(Debug, Args)]
-pub(super) struct Cluster {
-    #[command(flatten)]
-    nodes: NodeArgs,
-    #[command(subcommand)]
-    action: Action,
-}
-
 #[derive(Debug, Subcommand)]
-enum Action {
+pub(super) enum Action {
     /// Show the state of a node, its members and its warnings
     #[command(
         after_help = "Examples:\n  grapevine cluster status\n  grapevine cluster status --watch --every 5"
@@ -125,7 +112,7 @@ enum Action {
 }
 
 #[derive(Debug, Subcommand)]
-enum VotersAction {
+pub(crate) enum VotersAction {
     /// Show the voters, and whether they can be reached
     #[command(after_help = "Example:\n  grapevine cluster voters show")]
     Show,
@@ -154,7 +141,7 @@ enum VotersAction {
 }
 
 #[derive(Debug, Args)]
-struct Status {
+pub(crate) struct Status {
     /// Refresh the output until Ctrl-C
     #[arg(long)]
     watch: bool,
@@ -165,7 +152,7 @@ struct Status {
 }
 
 #[derive(Debug, Args)]
-struct Wait {
+pub(crate) struct Wait {
     /// Time limit, in seconds
     #[arg(long = "for", default_value_t = 60, value_name = "SECONDS",
         value_parser = clap::value_parser!(u64).range(0..=86_400))]
@@ -178,14 +165,12 @@ struct Wait {
     live: bool,
 }
 
-impl Cluster {
+impl Action {
     /// Runs the command.
-    pub(super) async fn run(self) -> anyhow::Result<()> {
-        let client = self.nodes.client()?;
-        let mut output = self.nodes.output();
-        match self.action {
-            Action::Status(status) => status.run(&client, &mut output).await?,
-            Action::Members => {
+    pub(super) async fn run(self, client: &Client, output: &mut Output) -> anyhow::Result<()> {
+        match self {
+            Self::Status(status) => status.run(client, output).await?,
+            Self::Members => {
                 let status = client.cluster().status().await?;
                 if output.is_json() {
                     for member in &status.members {
@@ -195,43 +180,41 @@ impl Cluster {
                     output.line(&members(&status.members))?;
                 }
             }
-            Action::Layout => {
+            Self::Layout => {
                 output.emit(&client.cluster().layout().await?, layout::layout_text)?;
             }
-            Action::Rebalance(rebalance) => rebalance.run(&client, &mut output).await?,
-            Action::Replace(replace) => replace.run(&client, &mut output).await?,
-            Action::Locate { key } => {
+            Self::Rebalance(rebalance) => rebalance.run(client, output).await?,
+            Self::Replace(replace) => replace.run(client, output).await?,
+            Self::Locate { key } => {
                 output.emit(&client.cluster().locate(&key).await?, layout::location_text)?;
             }
-            Action::Forget {
+            Self::Forget {
                 member,
                 confirmation,
             } => {
-                let replicas = replicas(&client, &member).await?;
+                let replicas = replicas(client, &member).await?;
                 confirmation
-                    .ask(&layout::removal_text(&client, &member).await)
+                    .ask(&layout::removal_text(client, &member).await)
                     .await?;
                 for replica in replicas {
                     client.cluster().forget(&replica).await?;
                     let result = json!({ "replica": replica, "forgotten": true });
-                    output.emit(&result, |_| {
-                        format!("removed {} ({replica})", printable(&member))
-                    })?;
+                    let text = format!("removed {} ({replica})", printable(&member));
+                    output.emit_text(&result, &text)?;
                 }
                 eprintln!("grapevine: {FORGET_NOTE}");
             }
-            Action::Leave { seconds } => {
+            Self::Leave { seconds } => {
                 // With several nodes it would be unclear which one leaves.
                 let [node] = &client.each_node()?[..] else {
                     bail!("give exactly one --node: the node that leaves");
                 };
                 layout::hand_over(node).await?;
                 node.cluster().leave(Duration::from_secs(seconds)).await?;
-                output.emit(&json!({ "left": true }), |_| {
-                    "the node has left the cluster; stop it when no client reads from it".to_owned()
-                })?;
+                let text = "the node has left the cluster; stop it when no client reads from it";
+                output.emit_text(&json!({ "left": true }), text)?;
             }
-            Action::Voters { action } => {
+            Self::Voters { action } => {
                 let voters = match action {
                     Some(VotersAction::Set {
                         members,
@@ -253,10 +236,10 @@ impl Cluster {
                 };
                 output.emit(&voters, voters_text)?;
             }
-            Action::Hints(hints) => hints.run(&client, &mut output).await?,
-            Action::Wait(wait) => wait.run(&client, &mut output).await?,
+            Self::Hints(hints) => hints.run(client, output).await?,
+            Self::Wait(wait) => wait.run(client, output).await?,
         }
-        output.flush()
+        Ok(())
     }
 }
 
@@ -340,24 +323,20 @@ impl Wait {
 }
 
 fn convergence_text(convergence: &Convergence) -> String {
-    let Convergence {
-        converged,
-        disagreeing,
-        uncompared,
-        ..
-    } = convergence;
+    let (disagreeing, uncompared) = (&convergence.disagreeing, &convergence.uncompared);
     let live = if uncompared.is_empty() { "" } else { "live " };
-    let success = converged.then(|| format!("all {live}members have the same data"));
-    let lists = [
-        ("these members do not have the same data yet", disagreeing),
-        (
-            "these members are not alive and could not be compared",
-            uncompared,
-        ),
-    ];
-    let lists = lists.into_iter().filter(|(_, names)| !names.is_empty());
-    let lists = lists.map(|(what, names)| format!("{what}: {}", printable(&names.join(", "))));
-    let parts: Vec<String> = success.into_iter().chain(lists).collect();
+    let mut parts = Vec::new();
+    if convergence.converged {
+        parts.push(format!("all {live}members have the same data"));
+    }
+    let mut list = |names: &[String], what: &str| {
+        if !names.is_empty() {
+            let names = printable(&names.join(", "));
+            parts.push(format!("these members {what}: {names}"));
+        }
+    };
+    list(disagreeing, "do not have the same data yet");
+    list(uncompared, "are not alive and could not be compared");
     parts.join("; ")
 }
 
@@ -453,16 +432,13 @@ fn voters_text(voters: &Voters) -> String {
     if voters.voters.is_empty() {
         return "there are no voters; name them with `grapevine cluster voters set`".to_owned();
     }
-    let mut table = table(["NAME", "REACHABLE", "VOTES", "LEADS"]);
-    for voter in &voters.voters {
-        table.add_row([
-            printable(&voter.name),
-            yes_no(voter.reachable),
-            yes_no(voter.voting),
-            yes_no(voter.leading),
-        ]);
-    }
-    let mut lines = vec![rendered(&table)];
+    let columns: &[Column<Voter>] = &[
+        ("NAME", |it| it.name.clone()),
+        ("REACHABLE", |it| yes_no(it.reachable)),
+        ("VOTES", |it| yes_no(it.voting)),
+        ("LEADS", |it| yes_no(it.leading)),
+    ];
+    let mut lines = vec![table(&voters.voters, columns)];
     if !voters.working {
         lines.push("leases do not work now".to_owned());
     }
@@ -489,55 +465,44 @@ fn voters_text(voters: &Voters) -> String {
 }
 
 fn members(members: &[Member]) -> String {
-    let mut table = table([
-        "NAME", "ALIVE", "AGREES", "LAG", "HEARD", "CLOCK", "HTTP", "PEER", "VERSION", "SECRETS",
-    ]);
-    for member in members {
-        table.add_row([
-            printable(&member.name),
-            yes_no(member.alive),
-            yes_no(member.agrees),
-            or_dash(member.lag.map(|lag| lag.to_string())),
-            or_dash(member.last_heard_ms.map(duration)),
-            or_dash(
-                member
-                    .clock_offset_ms
-                    .map(|offset| format!("{offset:+} ms")),
-            ),
-            printable(&member.http),
-            printable(&member.peer),
-            printable(&member.version),
-            printable(&member.secret_fingerprints.join(",")),
-        ]);
-    }
-    rendered(&table)
+    let columns: &[Column<Member>] = &[
+        ("NAME", |it| it.name.clone()),
+        ("ALIVE", |it| yes_no(it.alive)),
+        ("AGREES", |it| yes_no(it.agrees)),
+        ("LAG", |it| or_dash(it.lag)),
+        ("HEARD", |it| or_dash(it.last_heard_ms.map(duration))),
+        ("CLOCK", |it| {
+            or_dash(it.clock_offset_ms.map(|offset| format!("{offset:+} ms")))
+        }),
+        ("HTTP", |it| it.http.clone()),
+        ("PEER", |it| it.peer.clone()),
+        ("VERSION", |it| it.version.clone()),
+        ("SECRETS", |it| it.secret_fingerprints.join(",")),
+    ];
+    table(members, columns)
 }
 
 /// Returns the table of the routes to the other members, and of the progress of sync.
 fn transfers(members: &[Member]) -> String {
-    let mut table = table([
-        "NAME", "ROUTE", "LAG", "MISSING", "LEFT", "RECEIVED", "SENT",
-    ]);
-    for member in members {
-        let route = match member.route {
-            Route::Local => continue,
-            Route::Direct => "direct".to_owned(),
-            Route::Relayed => format!("via {}", printable(&member.via.join(", "))),
+    let columns: &[Column<Member>] = &[
+        ("NAME", |it| it.name.clone()),
+        ("ROUTE", |it| match it.route {
+            Route::Local | Route::Direct => "direct".to_owned(),
+            Route::Relayed => format!("via {}", it.via.join(", ")),
             Route::Bundle => "bundle".to_owned(),
             Route::Unreachable => "unreachable".to_owned(),
-        };
-        let left = member.remaining_ms.filter(|ms| *ms > 0).map(duration);
-        table.add_row([
-            printable(&member.name),
-            route,
-            or_dash(member.lag.map(|lag| lag.to_string())),
-            or_dash(member.missing.map(|missing| missing.to_string())),
-            or_dash(member.stalled.then(|| "stalled".to_owned()).or(left)),
-            DecimalBytes(member.received_bytes).to_string(),
-            DecimalBytes(member.sent_bytes).to_string(),
-        ]);
-    }
-    rendered(&table)
+        }),
+        ("LAG", |it| or_dash(it.lag)),
+        ("MISSING", |it| or_dash(it.missing)),
+        ("LEFT", |it| {
+            let left = it.remaining_ms.filter(|ms| *ms > 0).map(duration);
+            or_dash(it.stalled.then(|| "stalled".to_owned()).or(left))
+        }),
+        ("RECEIVED", |it| DecimalBytes(it.received_bytes).to_string()),
+        ("SENT", |it| DecimalBytes(it.sent_bytes).to_string()),
+    ];
+    let others = members.iter().filter(|it| it.route != Route::Local);
+    table(others, columns)
 }
 
 fn duration(ms: u64) -> String {

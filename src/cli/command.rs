@@ -7,7 +7,9 @@ use clap::{CommandFactory as _, FromArgMatches as _, Parser, Subcommand};
 use super::{
     batch, bundle, cert, cluster, completions, counter, dev,
     dump::{self, load},
-    health, help, kv, lease, lock, man, map, ping, recover, secret, serve, set,
+    health, help, kv, lease, lock, man, map,
+    nodes::ClientCommand,
+    ping, recover, secret, serve, set,
     store::{backup, compact, repair_clock, verify},
     stress,
     terminal::failure,
@@ -62,19 +64,20 @@ enum CliCommand {
     Dev(dev::Dev),
     Kv(kv::Kv),
     #[cfg(feature = "contacts")]
-    Contacts(super::contacts::Contacts),
-    Counter(counter::CounterCommand),
+    Contacts(ClientCommand<super::contacts::Action>),
+    Counter(ClientCommand<counter::Action>),
     Map(map::MapCommand),
-    Set(set::SetCommand),
-    Topic(topic::Topic),
+    Set(ClientCommand<set::Action>),
+    Topic(ClientCommand<topic::Action>),
     Batch(batch::Batch),
     Watch(watch::Watch),
     Lock(lock::Lock),
-    Lease(lease::LeaseCommand),
-    Cluster(cluster::Cluster),
+    Lease(ClientCommand<lease::Action>),
+    Cluster(ClientCommand<cluster::Action>),
     Ping(ping::Ping),
     Health(health::Health),
     Stress(stress::Stress),
+    #[command(subcommand)]
     Bundle(bundle::Bundle),
     Backup(backup::Backup),
     Restore(backup::Restore),
@@ -82,7 +85,9 @@ enum CliCommand {
     Dump(dump::Dump),
     Load(load::Load),
     Token(token::Token),
+    #[command(subcommand)]
     Secret(secret::SecretCommand),
+    #[command(subcommand)]
     Cert(cert::Cert),
     Verify(verify::Verify),
     Compact(compact::Compact),
@@ -124,48 +129,42 @@ pub fn run() -> ExitCode {
     };
     let result = runtime.block_on(async {
         match cli.command {
-            CliCommand::Serve(serve) => done(serve.run().await),
-            CliCommand::Dev(dev) => done(dev.run().await),
+            CliCommand::Serve(serve) => serve.run().await,
+            CliCommand::Dev(dev) => dev.run().await,
             #[cfg(feature = "contacts")]
-            CliCommand::Contacts(contacts) => done(contacts.run().await),
-            CliCommand::Counter(counter) => done(counter.run().await),
-            CliCommand::Kv(kv) => done(kv.run().await),
-            CliCommand::Map(map) => done(map.run().await),
-            CliCommand::Set(set) => set.run().await,
-            CliCommand::Topic(topic) => done(topic.run().await),
-            CliCommand::Lock(lock) => lock.run().await,
-            CliCommand::Lease(lease) => done(lease.run().await),
-            CliCommand::Batch(batch) => done(batch.run().await),
-            CliCommand::Watch(watch) => done(watch.run().await),
-            CliCommand::Cluster(cluster) => done(cluster.run().await),
+            CliCommand::Contacts(contacts) => contacts.run(super::contacts::Action::run).await,
+            CliCommand::Counter(counter) => counter.run(counter::Action::run).await,
+            CliCommand::Kv(kv) => kv.run().await,
+            CliCommand::Map(map) => map.run().await,
+            CliCommand::Set(set) => set.run(set::Action::run).await,
+            CliCommand::Topic(topic) => topic.run(topic::Action::run).await,
+            CliCommand::Lock(lock) => return lock.run().await,
+            CliCommand::Lease(lease) => lease.run(lease::Action::run).await,
+            CliCommand::Batch(batch) => batch.run().await,
+            CliCommand::Watch(watch) => watch.run().await,
+            CliCommand::Cluster(cluster) => cluster.run(cluster::Action::run).await,
             CliCommand::Ping(ping) => ping.run().await,
-            CliCommand::Health(health) => done(health.run().await),
-            CliCommand::Stress(stress) => done(stress.run().await),
+            CliCommand::Health(health) => health.run().await,
+            CliCommand::Stress(stress) => stress.run().await,
             CliCommand::Verify(verify) => verify.run(),
             CliCommand::Compact(compact) => compact.run(),
             CliCommand::RepairClock(repair) => repair.run(),
-            CliCommand::Secret(secret) => done(secret.run()),
-            CliCommand::Cert(cert) => done(cert.run()),
-            CliCommand::Bundle(bundle) => done(bundle.run().await),
-            CliCommand::Backup(backup) => done(backup.run().await),
-            CliCommand::Restore(restore) => done(restore.run().await),
-            CliCommand::Recover(recover) => done(recover.run().await),
-            CliCommand::Dump(dump) => done(dump.run().await),
-            CliCommand::Load(load) => done(load.run().await),
+            CliCommand::Secret(secret) => secret.run(),
+            CliCommand::Cert(cert) => cert.run(),
+            CliCommand::Bundle(bundle) => bundle.run().await,
+            CliCommand::Backup(backup) => backup.run().await,
+            CliCommand::Restore(restore) => restore.run().await,
+            CliCommand::Recover(recover) => recover.run().await,
+            CliCommand::Dump(dump) => dump.run().await,
+            CliCommand::Load(load) => load.run().await,
             CliCommand::Token(token) => token.run().await,
-            CliCommand::Completions(completions) => done(completions.run::<Cli>()),
-            CliCommand::Man(man) => done(man.run::<Cli>()),
-        }
+            CliCommand::Completions(completions) => completions.run::<Cli>(),
+            CliCommand::Man(man) => man.run::<Cli>(),
+        }?;
+        Ok(ExitCode::SUCCESS)
     });
     runtime.shutdown_timeout(THREADS_ABANDONED_AFTER);
-    match result {
-        Ok(code) => code,
-        Err(error) => failure::report(&error),
-    }
-}
-
-fn done(result: anyhow::Result<()>) -> anyhow::Result<ExitCode> {
-    result.map(|()| ExitCode::SUCCESS)
+    result.unwrap_or_else(|error| failure::report(&error))
 }
 
 #[cfg(test)]

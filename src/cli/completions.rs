@@ -3,7 +3,7 @@
 use clap::{Args, CommandFactory};
 use clap_complete::{Shell, generate};
 
-use super::terminal::output::Output;
+use super::terminal::Output;
 
 /// Print the shell completion script
 #[derive(Debug, Args)]

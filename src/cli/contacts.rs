@@ -10,7 +10,7 @@ mod text;
 pub(crate) mod trash;
 
 use clap::{Args, Subcommand};
-use grapevine_client::{Client, Conflict, Contact, List};
+use grapevine_client::{Client, Conflict, Contact, Duplicates};
 use grapevine_contacts::SortLocale;
 
 use self::{
@@ -19,28 +19,14 @@ use self::{
     import::Import,
     lookup::{any_id_of, exact_id_of, id_of},
     photo::PhotoOf,
-    text::{described, writer},
+    text::{described, field_name, writer},
     trash::{Restore, Trash},
 };
-use super::{
-    nodes::NodeArgs,
-    terminal::{
-        list_limit::{self, ListLimit},
-        output::{Output, printable},
-    },
-};
+use super::terminal::{Column, ListLimit, Output, or_dash};
 
 /// Manage the address book
-#[derive(Debug, Args)]
-pub(super) struct Contacts {
-    #[command(flatten)]
-    nodes: NodeArgs,
-    #[command(subcommand)]
-    action: Action,
-}
-
 #[derive(Debug, Subcommand)]
-enum Action {
+pub(super) enum Action {
     /// List contacts, sorted by name
     #[command(
         after_help = "Examples:\n  grapevine contacts list --group friends --limit 20\n  grapevine contacts list --sort family --locale sv"
@@ -109,6 +95,7 @@ enum Action {
         ids: Vec<String>,
     },
     /// Save, replace or delete the photo of a contact
+    #[command(subcommand)]
     Photo(PhotoOf),
     /// Import contacts from a vCard or CSV file; importing the same file again changes nothing
     ///
@@ -155,26 +142,25 @@ enum Action {
 }
 
 #[derive(Debug, Args)]
-struct Id {
+pub(crate) struct Id {
     /// Id of the contact, or its name if the name is unique
     id: String,
 }
 
 #[derive(Debug, Args)]
-struct Settle {
+pub(crate) struct Settle {
     /// Id of the contact, or its name if the name is unique
     id: String,
     /// Id of the conflict, from `contacts conflicts`
     conflict: String,
 }
 
-impl Contacts {
+impl Action {
     /// Runs the command.
-    pub(super) async fn run(self) -> anyhow::Result<()> {
-        let client = self.nodes.client()?;
-        let mut output = self.nodes.output();
-        match self.action {
-            Action::List {
+    pub(super) async fn run(self, client: &Client, output: &mut Output) -> anyhow::Result<()> {
+        let contacts = client.contacts();
+        match self {
+            Self::List {
                 sort,
                 locale,
                 group,
@@ -182,72 +168,65 @@ impl Contacts {
             } => {
                 let locale = locale.or_else(locale_of_reader);
                 let (group, sort) = (group.as_deref(), sort.as_deref());
-                let found = client.contacts().sorted(group, sort, locale.as_deref());
-                print(&mut output, found, &limit).await?;
+                let found = contacts.sorted(group, sort, locale.as_deref());
+                limit.print(output, found, CONTACT_COLUMNS).await?;
             }
-            Action::Search {
+            Self::Search {
                 words,
                 group,
                 limit,
             } => {
                 let query = words.join(" ");
-                let found = client.contacts().find(Some(&query), group.as_deref());
-                print(&mut output, found, &limit).await?;
+                let found = contacts.find(Some(&query), group.as_deref());
+                limit.print(output, found, CONTACT_COLUMNS).await?;
             }
-            Action::Duplicates(limit) => duplicates(&client, &mut output, &limit).await?,
-            Action::Merge { id, other } => {
-                let (id, other) = (id_of(&client, &id).await?, id_of(&client, &other).await?);
-                let contact = client.contacts().merge(&id, &other).await?;
-                output.emit(&contact, described)?;
+            Self::Duplicates(limit) => {
+                let list = contacts.duplicates();
+                limit.print(output, list, DUPLICATE_COLUMNS).await?;
             }
-            Action::Show(Id { id }) => {
-                let id = id_of(&client, &id).await?;
-                let contact = client.contacts().get(&id).await?.value;
-                output.emit(&contact, described)?;
+            Self::Merge { id, other } => {
+                let (id, other) = (id_of(client, &id).await?, id_of(client, &other).await?);
+                output.emit(&contacts.merge(&id, &other).await?, described)?;
             }
-            Action::Add(add) => {
-                let contact = add.run(&client).await?;
+            Self::Show(Id { id }) => {
+                let id = id_of(client, &id).await?;
+                output.emit(&contacts.get(&id).await?.value, described)?;
+            }
+            Self::Add(add) => {
+                let contact = add.run(client).await?;
                 output.emit(&contact, |contact| contact.id.clone())?;
             }
-            Action::Edit(edit) => {
-                let contact = edit.run(&client).await?;
-                output.emit(&contact, described)?;
+            Self::Edit(edit) => {
+                output.emit(&edit.run(client).await?, described)?;
             }
-            Action::Delete { ids } => remove(&client, &mut output, &ids).await?,
-            Action::Photo(photo) => photo.run(&client, &mut output).await?,
-            Action::Import(import) => import.run(&client, &mut output).await?,
-            Action::Export(export) => export.run(&client).await?,
-            Action::History { id, limit } => {
-                let id = any_id_of(&client, &id).await?;
-                history::list(&client, &mut output, &id, &limit).await?;
+            Self::Delete { ids } => remove(client, output, &ids).await?,
+            Self::Photo(photo) => photo.run(client, output).await?,
+            Self::Import(import) => import.run(client, output).await?,
+            Self::Export(export) => export.run(client).await?,
+            Self::History { id, limit } => {
+                let changes = contacts.history(&any_id_of(client, &id).await?);
+                limit.print(output, changes, history::COLUMNS).await?;
             }
-            Action::Undo(Id { id }) => {
-                let id = any_id_of(&client, &id).await?;
-                history::undo(&client, &mut output, &id).await?;
-            }
-            Action::Trash(trash) => trash.run(&client, &mut output).await?,
-            Action::Restore(restore) => restore.run(&client, &mut output).await?,
-            Action::Conflicts { id, limit } => {
+            Self::Undo(Id { id }) => history::undo(client, output, &id).await?,
+            Self::Trash(trash) => trash.run(client, output).await?,
+            Self::Restore(restore) => restore.run(client, output).await?,
+            Self::Conflicts { id, limit } => {
                 let list = match &id {
-                    Some(id) => client.contacts().conflicts_of(&id_of(&client, id).await?),
-                    None => client.contacts().conflicts(),
+                    Some(id) => contacts.conflicts_of(&id_of(client, id).await?),
+                    None => contacts.conflicts(),
                 };
-                conflicts(&mut output, list, &limit).await?;
+                limit.print(output, list, CONFLICT_COLUMNS).await?;
             }
-            Action::Choose(settle) => {
-                let id = id_of(&client, &settle.id).await?;
-                let contacts = client.contacts();
-                let contact = contacts.choose(&id, &settle.conflict).await?;
-                output.emit(&contact, described)?;
+            Self::Choose(settle) => {
+                let id = id_of(client, &settle.id).await?;
+                output.emit(&contacts.choose(&id, &settle.conflict).await?, described)?;
             }
-            Action::Dismiss(settle) => {
-                let id = id_of(&client, &settle.id).await?;
-                let contacts = client.contacts();
-                let contact = contacts.dismiss(&id, &settle.conflict).await?;
-                output.emit(&contact, described)?;
+            Self::Dismiss(settle) => {
+                let id = id_of(client, &settle.id).await?;
+                output.emit(&contacts.dismiss(&id, &settle.conflict).await?, described)?;
             }
         }
-        output.flush()
+        Ok(())
     }
 }
 
@@ -259,25 +238,6 @@ fn locale_of_reader() -> Option<String> {
     let name = set.find(|locale| !locale.is_empty())?;
     let is_own = SortLocale::from_name(&name).is_some_and(|locale| locale != SortLocale::default());
     is_own.then_some(name)
-}
-
-async fn duplicates(client: &Client, output: &mut Output, limit: &ListLimit) -> anyhow::Result<()> {
-    let header = ["REASON", "VALUE", "CONTACTS"];
-    list_limit::print(
-        output,
-        client.contacts().duplicates(),
-        limit,
-        header,
-        |group| {
-            let named = group.contacts.iter();
-            let named =
-                named.map(|named| format!("{} ({})", printable(&named.name), printable(&named.id)));
-            let named: Vec<String> = named.collect();
-            let reason = group.reason.name().to_owned();
-            [reason, printable(&group.value), named.join(", ")]
-        },
-    )
-    .await
 }
 
 async fn remove(client: &Client, output: &mut Output, ids: &[String]) -> anyhow::Result<()> {
@@ -293,53 +253,38 @@ async fn remove(client: &Client, output: &mut Output, ids: &[String]) -> anyhow:
     Ok(())
 }
 
-/// Prints a list of contacts. The table has the fields that tell contacts apart.
-async fn print(
-    output: &mut Output,
-    contacts: List<Contact>,
-    limit: &ListLimit,
-) -> anyhow::Result<()> {
-    let header = ["ID", "NAME", "ORGANIZATION", "PHONE", "E-MAIL", "CONFLICTS"];
-    list_limit::print(output, contacts, limit, header, |contact| {
-        let or_dash = |text: Option<&str>| text.map_or_else(|| "-".to_owned(), printable);
-        let phone = contact.phones.first().map(|phone| phone.number.as_str());
-        let email = contact.emails.first().map(|email| email.address.as_str());
-        [
-            printable(&contact.id),
-            printable(&contact.name),
-            or_dash(contact.organization.as_deref()),
-            or_dash(phone),
-            or_dash(email),
-            contact.conflicts.to_string(),
-        ]
-    })
-    .await
-}
+/// The fields that tell contacts apart.
+const CONTACT_COLUMNS: &[Column<Contact>] = &[
+    ("ID", |it| it.id.clone()),
+    ("NAME", |it| it.name.clone()),
+    ("ORGANIZATION", |it| or_dash(it.organization.as_ref())),
+    ("PHONE", |it| {
+        or_dash(it.phones.first().map(|it| &it.number))
+    }),
+    ("E-MAIL", |it| {
+        or_dash(it.emails.first().map(|it| &it.address))
+    }),
+    ("CONFLICTS", |it| it.conflicts.to_string()),
+];
 
-async fn conflicts(
-    output: &mut Output,
-    conflicts: List<Conflict>,
-    limit: &ListLimit,
-) -> anyhow::Result<()> {
-    let header = ["CONTACT", "CONFLICT", "FIELD", "LOST", "SHOWN", "BY", "AT"];
-    list_limit::print(output, conflicts, limit, header, |conflict| {
-        let field = match &conflict.element {
-            Some(element) => format!("{}/{element}", conflict.field),
-            None => conflict.field.clone(),
-        };
-        let text = history::text;
-        [
-            printable(&conflict.contact),
-            conflict.id.clone(),
-            printable(&field),
-            text(&conflict.lost.value),
-            text(&conflict.shown.value),
-            writer(
-                conflict.lost.node.as_deref().unwrap_or("-"),
-                conflict.lost.author.as_deref(),
-            ),
-            conflict.lost.at.clone(),
-        ]
-    })
-    .await
-}
+const DUPLICATE_COLUMNS: &[Column<Duplicates>] = &[
+    ("REASON", |it| it.reason.name().to_owned()),
+    ("VALUE", |it| it.value.clone()),
+    ("CONTACTS", |it| {
+        let contacts = it.contacts.iter();
+        let names = contacts.map(|it| format!("{} ({})", it.name, it.id));
+        names.collect::<Vec<_>>().join(", ")
+    }),
+];
+
+const CONFLICT_COLUMNS: &[Column<Conflict>] = &[
+    ("CONTACT", |it| it.contact.clone()),
+    ("CONFLICT", |it| it.id.clone()),
+    ("FIELD", |it| field_name(&it.field, it.element.as_deref())),
+    ("LOST", |it| history::text(&it.lost.value)),
+    ("SHOWN", |it| history::text(&it.shown.value)),
+    ("BY", |it| {
+        writer(it.lost.node.as_deref(), it.lost.author.as_deref())
+    }),
+    ("AT", |it| it.lost.at.clone()),
+];

@@ -1,27 +1,14 @@
 //! `grapevine counter`: reads and changes counters.
 
 use clap::{Args, Subcommand};
-use grapevine_client::{Client, ClientError, Condition, Counter};
+use grapevine_client::{Client, Condition, Counter};
+use uuid::Uuid;
 
-use super::{
-    nodes::NodeArgs,
-    terminal::{
-        list_limit::{self, ListLimit},
-        output::printable,
-    },
-};
+use super::terminal::{Column, ListLimit, Output};
 
 /// Read and change counters
-#[derive(Debug, Args)]
-pub(super) struct CounterCommand {
-    #[command(flatten)]
-    nodes: NodeArgs,
-    #[command(subcommand)]
-    action: Action,
-}
-
 #[derive(Debug, Subcommand)]
-enum Action {
+pub(super) enum Action {
     /// Print the value of a counter; a new counter is 0
     #[command(after_help = "Example:\n  grapevine counter get visits")]
     Get {
@@ -77,7 +64,7 @@ enum Action {
 }
 
 #[derive(Debug, Args)]
-struct Count {
+pub(crate) struct Count {
     /// Name of the counter
     name: String,
     /// Amount
@@ -89,61 +76,41 @@ struct Count {
     key: Option<String>,
 }
 
-impl CounterCommand {
+impl Action {
     /// Runs the command.
-    pub(super) async fn run(self) -> anyhow::Result<()> {
-        let client = self.nodes.client()?;
-        let mut output = self.nodes.output();
-        let counter = match self.action {
-            Action::Get { name } => client.counters().get(&name).await?.value,
-            Action::Incr(count) => count.increment(&client).await?,
-            Action::Decr(count) => count.decrement(&client).await?,
-            Action::Reset { name } => client.counters().reset(&name, &Condition::None).await?,
-            Action::Expire { name, seconds } => client.counters().expire(&name, seconds).await?,
-            Action::Delete { names } => {
+    pub(super) async fn run(self, client: &Client, output: &mut Output) -> anyhow::Result<()> {
+        let counter = match self {
+            Self::Get { name } => client.counters().get(&name).await?.value,
+            Self::Incr(Count { name, by, key }) => {
+                let key = key.unwrap_or_else(|| Uuid::now_v7().to_string());
+                client.counters().increment_once(&name, by, &key).await?
+            }
+            Self::Decr(Count { name, by, key }) => {
+                let key = key.unwrap_or_else(|| Uuid::now_v7().to_string());
+                client.counters().decrement_once(&name, by, &key).await?
+            }
+            Self::Reset { name } => client.counters().reset(&name, &Condition::None).await?,
+            Self::Expire { name, seconds } => client.counters().expire(&name, seconds).await?,
+            Self::Delete { names } => {
                 for name in names {
                     client.counters().delete(&name).await?;
                     output.deleted("name", &name)?;
                 }
-                return output.flush();
+                return Ok(());
             }
-            Action::Purge { name } => {
+            Self::Purge { name } => {
                 client.counters().purge(&name).await?;
-                output.deleted("name", &name)?;
-                return output.flush();
+                return output.deleted("name", &name);
             }
-            Action::List { prefix, limit } => {
+            Self::List { prefix, limit } => {
                 let counters = client.counters().list(&prefix);
-                list_limit::print(
-                    &mut output,
-                    counters,
-                    &limit,
-                    ["NAME", "VALUE"],
-                    |counter| [printable(&counter.name), counter.value.to_string()],
-                )
-                .await?;
-                return output.flush();
+                let columns: &[Column<Counter>] = &[
+                    ("NAME", |it| it.name.clone()),
+                    ("VALUE", |it| it.value.to_string()),
+                ];
+                return limit.print(output, counters, columns).await;
             }
         };
-        output.emit(&counter, |counter| counter.value.to_string())?;
-        output.flush()
-    }
-}
-
-impl Count {
-    async fn increment(&self, client: &Client) -> Result<Counter, ClientError> {
-        let counters = client.counters();
-        match &self.key {
-            Some(key) => counters.increment_once(&self.name, self.by, key).await,
-            None => counters.increment(&self.name, self.by).await,
-        }
-    }
-
-    async fn decrement(&self, client: &Client) -> Result<Counter, ClientError> {
-        let counters = client.counters();
-        match &self.key {
-            Some(key) => counters.decrement_once(&self.name, self.by, key).await,
-            None => counters.decrement(&self.name, self.by).await,
-        }
+        output.emit(&counter, |counter| counter.value.to_string())
     }
 }

@@ -14,7 +14,6 @@ use std::{
 };
 
 use anyhow::{Context as _, bail};
-use base64::{Engine as _, engine::general_purpose::STANDARD};
 use clap::Args;
 use grapevine_api::MAX_MEMBERS_PER_WRITE;
 use grapevine_client::{Client, List};
@@ -26,12 +25,9 @@ use uuid::Uuid;
 
 use super::{
     dump::lines::{Counts, DUMP_VERSION, Kind},
+    kv,
     nodes::OneNode,
-    terminal::{
-        output::{Summary, escape_lines, output_error},
-        partial::beside,
-        progress,
-    },
+    terminal::{Summary, escape_lines, output_error, partial, progress},
 };
 
 /// Once the members of a set in one line have this size, the next line begins.
@@ -62,12 +58,11 @@ impl Dump {
     pub(super) async fn run(self) -> anyhow::Result<()> {
         let client = self.node.client()?;
         let Some(output) = &self.output else {
-            let out = BufWriter::new(io::stdout());
-            return write(&client, out).await.map(drop);
+            return write(&client, &mut io::stdout()).await.map(drop);
         };
         let written = async {
-            let partial = beside(output)?;
-            let counts = write(&client, BufWriter::new(partial.as_file())).await?;
+            let partial = partial::beside(output)?;
+            let counts = write(&client, &mut partial.as_file()).await?;
             partial.as_file().sync_all()?;
             partial.persist(output)?;
             Ok::<Counts, anyhow::Error>(counts)
@@ -78,12 +73,12 @@ impl Dump {
     }
 }
 
-async fn write(client: &Client, out: impl Write) -> anyhow::Result<Counts> {
+async fn write(client: &Client, out: &mut dyn Write) -> anyhow::Result<Counts> {
     let bar = progress::counting("dumping");
     bar.enable_steady_tick(Duration::from_millis(200));
     let mut dumper = Dumper {
         client,
-        out,
+        out: BufWriter::new(out),
         counts: Counts::default(),
         bar,
     };
@@ -119,14 +114,14 @@ async fn write(client: &Client, out: impl Write) -> anyhow::Result<Counts> {
     Ok(dumper.counts)
 }
 
-struct Dumper<'a, W> {
+struct Dumper<'a> {
     client: &'a Client,
-    out: W,
+    out: BufWriter<&'a mut dyn Write>,
     counts: Counts,
     bar: ProgressBar,
 }
 
-impl<W: Write> Dumper<'_, W> {
+impl Dumper<'_> {
     async fn all(&mut self, kind: Kind, mut list: List<Value>) -> anyhow::Result<()> {
         while let Some(item) = list.next().await? {
             self.item(kind, item)?;
@@ -166,11 +161,7 @@ impl<W: Write> Dumper<'_, W> {
             let Some(read) = read else {
                 continue;
             };
-            entry["content_type"] = read.value.content_type.into();
-            match std::str::from_utf8(&read.value.bytes) {
-                Ok(text) => entry["text"] = text.into(),
-                Err(_) => entry["base64"] = STANDARD.encode(&read.value.bytes).into(),
-            }
+            kv::add_value(&mut entry, read.value);
             self.item(Kind::KeyValue, entry)?;
         }
         Ok(())
@@ -207,9 +198,7 @@ impl<W: Write> Dumper<'_, W> {
     fn item(&mut self, kind: Kind, item: Value) -> anyhow::Result<()> {
         self.counts.add(kind);
         self.bar.inc(1);
-        let mut line = serde_json::Map::new();
-        line.insert(kind.field().to_owned(), item);
-        self.line(&Value::Object(line))
+        self.line(&Value::from_iter([(kind.field(), item)]))
     }
 
     fn line(&mut self, line: &Value) -> anyhow::Result<()> {

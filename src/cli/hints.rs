@@ -5,10 +5,7 @@ use clap::Args;
 use grapevine_client::{Client, Hint};
 use serde_json::json;
 
-use super::terminal::{
-    list_limit::{ListLimit, print},
-    output::{Output, printable},
-};
+use super::terminal::{Column, ListLimit, Output, or_dash, printable};
 
 /// The flags of the command.
 #[derive(Debug, Args)]
@@ -31,18 +28,15 @@ impl Hints {
             let result = json!({ "id": id, "dropped": true });
             return output.emit(&result, |_| format!("dropped {}", printable(&id)));
         }
-        let header = ["ID", "AT", "WRITE", "KEY", "TOKEN", "REFUSAL"];
-        print(output, node.cluster().hints(), &self.limit, header, row).await
+        let columns: &[Column<Hint>] = &[
+            ("ID", |it| it.id.clone()),
+            ("AT", |it| it.at.clone()),
+            ("WRITE", |it| format!("{} {}", it.collection, it.op)),
+            ("KEY", |it| it.key.clone()),
+            ("TOKEN", |it| or_dash(it.token.as_ref())),
+            ("REFUSAL", |it| or_dash(it.refusal.as_ref())),
+        ];
+        let hints = node.cluster().hints();
+        self.limit.print(output, hints, columns).await
     }
-}
-
-fn row(hint: &Hint) -> [String; 6] {
-    [
-        hint.id.clone(),
-        hint.at.clone(),
-        format!("{} {}", hint.collection, hint.op),
-        printable(&hint.key),
-        printable(hint.token.as_deref().unwrap_or("-")),
-        printable(hint.refusal.as_deref().unwrap_or("-")),
-    ]
 }

@@ -1,32 +1,24 @@
 //! `grapevine kv`: reads and writes key-values.
 
 use std::{
-    fs::File,
-    io::{self, IsTerminal as _, Read as _},
+    io::{self, IsTerminal as _},
     path::{Path, PathBuf},
 };
 
-use anyhow::{Context as _, bail};
+use anyhow::bail;
 use base64::{Engine as _, prelude::BASE64_STANDARD};
 use clap::{Args, Subcommand, builder::NonEmptyStringValueParser};
-use grapevine_client::{Client, Condition, MAX_BATCH, Tagged, Value};
+use grapevine_client::{Client, Condition, KeyEntry, MAX_BATCH, Tagged, Value};
 use serde_json::json;
-use tokio::task::spawn_blocking;
 
 use super::{
     nodes::{LeaseArgs, NodeArgs},
-    terminal::{
-        list_limit::{self, ListLimit},
-        output::{Output, counted, printable},
-        prompt::Confirmation,
-    },
+    terminal::{Column, Confirmation, ListLimit, Output, counted, input, printable},
 };
 
 const TEXT: &str = "text/plain; charset=utf-8";
 const BYTES: &str = "application/octet-stream";
-/// Maximum number of bytes that are read from a file or standard input. The limit of a node is
-/// lower.
-const MAX_READ_BYTES: u64 = 64 * 1_024 * 1_024;
+
 /// Maximum number of characters of a value in a table.
 const MAX_CELL_CHARS: usize = 100;
 
@@ -128,6 +120,22 @@ struct Put {
     if_match: Option<String>,
 }
 
+const KEY_COLUMNS: &[Column<KeyEntry>] = &[
+    ("KEY", |it| it.key.clone()),
+    ("BYTES", |it| it.size.to_string()),
+    ("TYPE", |it| it.content_type.clone()),
+    ("UPDATED", |it| it.updated_at.clone()),
+];
+
+const VALUE_COLUMNS: &[Column<KeyEntry>] = &[
+    ("KEY", |it| it.key.clone()),
+    ("BYTES", |it| it.size.to_string()),
+    ("VALUE", |it| {
+        let text = it.text.as_deref().unwrap_or("(binary)");
+        format!("{text:.MAX_CELL_CHARS$}")
+    }),
+];
+
 impl Kv {
     /// Runs the command.
     pub(super) async fn run(self) -> anyhow::Result<()> {
@@ -162,29 +170,14 @@ impl Kv {
             Action::List {
                 prefix,
                 limit,
-                values: true,
+                values,
             } => {
-                let entries = client.kv().list_values(&prefix);
-                let header = ["KEY", "BYTES", "VALUE"];
-                list_limit::print(&mut output, entries, &limit, header, |entry| {
-                    let text = entry.text.as_deref().unwrap_or("(binary)");
-                    let text = printable(&format!("{text:.MAX_CELL_CHARS$}"));
-                    [printable(&entry.key), entry.size.to_string(), text]
-                })
-                .await?;
-            }
-            Action::List { prefix, limit, .. } => {
-                let keys = client.kv().list(&prefix);
-                let header = ["KEY", "BYTES", "TYPE", "UPDATED"];
-                list_limit::print(&mut output, keys, &limit, header, |entry| {
-                    [
-                        printable(&entry.key),
-                        entry.size.to_string(),
-                        printable(&entry.content_type),
-                        entry.updated_at.clone(),
-                    ]
-                })
-                .await?;
+                let (entries, columns) = if values {
+                    (client.kv().list_values(&prefix), VALUE_COLUMNS)
+                } else {
+                    (client.kv().list(&prefix), KEY_COLUMNS)
+                };
+                limit.print(&mut output, entries, columns).await?;
             }
         }
         output.flush()
@@ -221,32 +214,16 @@ async fn get(client: &Client, output: &mut Output, key: &str) -> anyhow::Result<
         }
         return Ok(());
     }
-    let Value {
-        content_type,
-        bytes,
-    } = value;
-    let mut result = json!({
-        "key": key,
-        "content_type": content_type,
-        "size": bytes.len(),
-        "etag": tag,
-    });
-    match std::str::from_utf8(&bytes) {
-        Ok(text) => result["text"] = text.into(),
-        Err(_) => result["base64"] = BASE64_STANDARD.encode(&bytes).into(),
-    }
+    let mut result = json!({ "key": key, "size": value.bytes.len(), "etag": tag });
+    add_value(&mut result, value);
     output.json_line(&result)
 }
 
 impl Put {
     async fn run(self, client: &Client, output: &mut Output) -> anyhow::Result<()> {
-        let condition = match self.if_match {
-            Some(tag) => Condition::Unchanged(tag),
-            None if self.if_absent => Condition::Absent,
-            None => Condition::None,
-        };
+        let condition = condition(self.if_match, self.if_absent);
         let (bytes, default) = match (self.value, self.file) {
-            (_, Some(file)) => (read(&file).await?, BYTES),
+            (_, Some(file)) => (input::read(&file).await?, BYTES),
             (Some(text), None) if text != "-" => (text.into_bytes(), TEXT),
             (_, None) => (piped_value().await?, BYTES),
         };
@@ -275,34 +252,27 @@ async fn piped_value() -> anyhow::Result<Vec<u8>> {
     if io::stdin().is_terminal() {
         bail!("there is no value; write it after the key, or name a file with --file");
     }
-    let bytes = read(Path::new("-")).await?;
+    let bytes = input::read(Path::new("-")).await?;
     if bytes.is_empty() {
         bail!("standard input is empty; to store an empty value, write \"\" after the key");
     }
     Ok(bytes)
 }
 
-/// Reads a whole file, or standard input if `file` is `-`.
-pub(super) async fn read(file: &Path) -> anyhow::Result<Vec<u8>> {
-    let source = file.to_owned();
-    let reading = spawn_blocking(move || {
-        let mut bytes = Vec::new();
-        let limit = MAX_READ_BYTES + 1;
-        if source.as_os_str() == "-" {
-            io::stdin().lock().take(limit).read_to_end(&mut bytes)?;
-        } else {
-            File::open(source)?.take(limit).read_to_end(&mut bytes)?;
-        }
-        Ok::<_, io::Error>(bytes)
-    });
-    let bytes = reading
-        .await?
-        .with_context(|| format!("cannot read {}", file.display()))?;
-    if bytes.len() as u64 > MAX_READ_BYTES {
-        bail!(
-            "{} is too large: the limit is {MAX_READ_BYTES} bytes",
-            file.display()
-        );
+/// Adds a value to a JSON object: its media type, and `text` or `base64`.
+pub(super) fn add_value(object: &mut serde_json::Value, value: Value) {
+    object["content_type"] = value.content_type.into();
+    match std::str::from_utf8(&value.bytes) {
+        Ok(text) => object["text"] = text.into(),
+        Err(_) => object["base64"] = BASE64_STANDARD.encode(&value.bytes).into(),
     }
-    Ok(bytes)
+}
+
+/// Returns the condition for the flags `--if-match` and `--if-absent`.
+pub(super) fn condition(if_match: Option<String>, if_absent: bool) -> Condition {
+    match if_match {
+        Some(tag) => Condition::Unchanged(tag),
+        None if if_absent => Condition::Absent,
+        None => Condition::None,
+    }
 }

@@ -1,29 +1,15 @@
 //! `grapevine lease`: shows who holds which lease, releases leases, and unbinds keys.
 
-use anyhow::bail;
-use clap::{ArgGroup, Args, Subcommand};
-use grapevine_client::{Lease, UnbindBody, UnbindReport};
+use anyhow::Context as _;
+use clap::{ArgGroup, Subcommand};
+use grapevine_client::{BoundKey, Client, Lease, UnbindBody, UnbindReport};
 use serde_json::json;
 
-use super::{
-    nodes::NodeArgs,
-    terminal::{
-        list_limit::{self, ListLimit},
-        output::{printable, rendered, table},
-    },
-};
+use super::terminal::{Column, ListLimit, Output, printable, table};
 
 /// Show and release leases, and unbind their keys; `grapevine lock` acquires them
-#[derive(Debug, Args)]
-pub(super) struct LeaseCommand {
-    #[command(flatten)]
-    nodes: NodeArgs,
-    #[command(subcommand)]
-    action: Action,
-}
-
 #[derive(Debug, Subcommand)]
-enum Action {
+pub(super) enum Action {
     /// List the leases that are held
     #[command(after_help = "Example:\n  grapevine lease list")]
     List {
@@ -73,51 +59,34 @@ enum Action {
     },
 }
 
-const HEADER: [&str; 5] = ["NAME", "HOLDER", "TOKEN", "SINCE", "UNTIL"];
+const COLUMNS: &[Column<Lease>] = &[
+    ("NAME", |it| it.name.clone()),
+    ("HOLDER", |it| it.holder.clone()),
+    ("TOKEN", |it| it.token.to_string()),
+    ("SINCE", |it| it.since.clone()),
+    ("UNTIL", |it| it.until.clone()),
+];
 
-fn row(lease: &Lease) -> [String; 5] {
-    [
-        printable(&lease.name),
-        printable(&lease.holder),
-        lease.token.to_string(),
-        lease.since.clone(),
-        lease.until.clone(),
-    ]
-}
-
-impl LeaseCommand {
+impl Action {
     /// Runs the command.
-    pub(super) async fn run(self) -> anyhow::Result<()> {
-        let client = self.nodes.client()?;
-        let mut output = self.nodes.output();
-        match self.action {
-            Action::List { prefix, limit } => {
+    pub(super) async fn run(self, client: &Client, output: &mut Output) -> anyhow::Result<()> {
+        match self {
+            Self::List { prefix, limit } => {
                 let leases = client.leases().list(&prefix);
-                list_limit::print(&mut output, leases, &limit, HEADER, row).await?;
+                limit.print(output, leases, COLUMNS).await?;
             }
-            Action::Show { name } => {
-                let Some(lease) = client.leases().get(&name).await? else {
-                    bail!("nobody holds the lease {}", printable(&name));
-                };
-                output.emit(&lease, |lease| {
-                    let mut table = table(HEADER);
-                    table.add_row(row(lease));
-                    rendered(&table)
-                })?;
+            Self::Show { name } => {
+                let lease = current(client, &name).await?;
+                output.emit(&lease, |lease| table([lease], COLUMNS))?;
             }
-            Action::Release { name } => {
-                let Some(lease) = client.leases().get(&name).await? else {
-                    bail!("nobody holds the lease {}", printable(&name));
-                };
+            Self::Release { name } => {
+                let lease = current(client, &name).await?;
                 client.leases().release(&name, lease.token).await?;
-                output.emit(&json!({ "name": name, "released": true }), |_| {
-                    format!(
-                        "{} does not hold the lease any more",
-                        printable(&lease.holder)
-                    )
-                })?;
+                let holder = printable(&lease.holder);
+                let text = format!("{holder} does not hold the lease any more");
+                output.emit_text(&json!({ "name": name, "released": true }), &text)?;
             }
-            Action::Unbind {
+            Self::Unbind {
                 key,
                 prefix,
                 reset,
@@ -136,25 +105,27 @@ impl LeaseCommand {
                 output.emit(&report, |report| describe_unbound(report, dry_run))?;
             }
         }
-        output.flush()
+        Ok(())
     }
 }
 
 fn describe_unbound(report: &UnbindReport, is_dry_run: bool) -> String {
-    let mut table = table(["COLLECTION", "KEY", "LEASE", "TOKEN"]);
-    for key in &report.keys {
-        let row = [
-            &key.collection,
-            &key.key,
-            &key.lease,
-            &key.token.to_string(),
-        ];
-        table.add_row(row.map(|text| printable(text)));
-    }
+    let columns: &[Column<BoundKey>] = &[
+        ("COLLECTION", |it| it.collection.clone()),
+        ("KEY", |it| it.key.clone()),
+        ("LEASE", |it| it.lease.clone()),
+        ("TOKEN", |it| it.token.to_string()),
+    ];
+    let keys = table(&report.keys, columns);
     let result = if is_dry_run {
         "keys that would be unbound"
     } else {
         "unbound keys"
     };
-    format!("{}\n{result}: {}", rendered(&table), report.count)
+    format!("{keys}\n{result}: {}", report.count)
+}
+
+async fn current(client: &Client, name: &str) -> anyhow::Result<Lease> {
+    let lease = client.leases().get(name).await?;
+    lease.with_context(|| format!("nobody holds the lease {}", printable(name)))
 }

@@ -10,47 +10,23 @@ use std::{
 
 use anyhow::Context as _;
 
-/// An address to listen on.
-#[derive(Clone, Copy, Debug)]
-pub(super) struct ListenAddress<'a> {
-    /// The address. Port 0 is always free.
-    pub(super) address: SocketAddr,
-    /// True if the node needs UDP as well as TCP.
-    pub(super) udp: bool,
-    /// The purpose of the address, for the error message.
-    pub(super) what: &'a str,
-    /// The flag that changes the address.
-    pub(super) flag: &'a str,
-}
-
-impl ListenAddress<'_> {
-    /// Returns an error if the address cannot be used now.
-    pub(super) fn check(self) -> anyhow::Result<()> {
-        let Self {
-            address,
-            udp,
-            what,
-            flag,
-        } = self;
-        let bind = || -> Result<(), (&str, io::Error)> {
-            TcpListener::bind(address).map_err(|error| ("TCP", error))?;
-            if udp {
-                UdpSocket::bind(address).map_err(|error| ("UDP", error))?;
-            }
-            Ok(())
-        };
-        match bind() {
-            Ok(()) => Ok(()),
-            Err((protocol, error)) if error.kind() == io::ErrorKind::AddrInUse => {
-                anyhow::bail!(
-                    "{protocol} port {} on {} is already in use (needed for {what}); stop the program that uses it, or choose another port with {flag}",
-                    address.port(),
-                    address.ip(),
-                )
-            }
-            Err((protocol, error)) => Err(error).with_context(|| {
-                format!("cannot listen on {address} ({protocol}) for {what}; choose another address with {flag}")
-            }),
-        }
+/// Returns an error if `address` cannot be used now, for TCP and, if `udp`, for UDP. Port 0 is
+/// always free. The error names `what` the address is for, and the `flag` that changes it.
+pub(super) fn check(address: SocketAddr, udp: bool, what: &str, flag: &str) -> anyhow::Result<()> {
+    let (protocol, error) = if let Err(error) = TcpListener::bind(address) {
+        ("TCP", error)
+    } else if udp && let Err(error) = UdpSocket::bind(address) {
+        ("UDP", error)
+    } else {
+        return Ok(());
+    };
+    if error.kind() == io::ErrorKind::AddrInUse {
+        let (port, ip) = (address.port(), address.ip());
+        anyhow::bail!(
+            "{protocol} port {port} on {ip} is already in use (needed for {what}); stop the program that uses it, or choose another port with {flag}"
+        );
     }
+    Err(error).context(format!(
+        "cannot listen on {address} ({protocol}) for {what}; choose another address with {flag}"
+    ))
 }

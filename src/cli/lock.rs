@@ -4,7 +4,6 @@ mod args;
 #[cfg_attr(not(target_os = "linux"), path = "lock/process_group.rs")]
 mod descendants;
 mod job;
-mod signals;
 #[cfg(target_os = "linux")]
 mod supervisor;
 
@@ -18,8 +17,8 @@ use anyhow::bail;
 use grapevine_client::ProblemKind;
 use tokio::time::{sleep, timeout};
 
-use self::{job::Ending, signals::Signals};
-use super::terminal::{failure::LEASE_LOST, output::printable};
+use self::job::Ending;
+use super::terminal::{Stop, failure, printable};
 
 pub(super) use self::args::Lock;
 
@@ -36,7 +35,7 @@ impl Lock {
         }
         let client = self.nodes.client()?;
         let holder = self.holder.clone().unwrap_or_else(own_name);
-        let mut signals = Signals::catch()?;
+        let mut signals = Stop::catch_all()?;
         let leases = client.leases();
         let electing = leases.elect(&self.name, &holder, self.ttl());
         let electing = async {
@@ -66,7 +65,7 @@ impl Lock {
         };
         let leadership = tokio::select! {
             elected = electing => elected?,
-            () = signals.stop_requested() => return Ok(ExitCode::SUCCESS),
+            Ok(()) = signals.requested() => return Ok(ExitCode::SUCCESS),
         };
         #[cfg(target_os = "linux")]
         let ending = supervisor::run(&self, &leadership, &mut signals).await;
@@ -94,7 +93,7 @@ impl Lock {
     async fn run_directly(
         &self,
         leadership: &grapevine_client::Leadership,
-        signals: &mut Signals,
+        signals: &mut Stop,
     ) -> anyhow::Result<Ending> {
         #[cfg(unix)]
         let terminal_group = rustix::process::getpgrp().as_raw_nonzero().get();
@@ -108,7 +107,7 @@ impl Lock {
 
 fn lease_lost(message: &str) -> ExitCode {
     let _terminal_is_gone = writeln!(stderr(), "grapevine: {message}");
-    ExitCode::from(LEASE_LOST)
+    ExitCode::from(failure::LEASE_LOST)
 }
 
 /// Returns the exit code of the command as a shell does: 128 and the number of the signal if one
@@ -116,7 +115,7 @@ fn lease_lost(message: &str) -> ExitCode {
 fn exit_code(ending: Ending) -> ExitCode {
     let status: ExitStatus = match ending {
         Ending::Exited(status) => status,
-        Ending::LeaseLost => return ExitCode::from(LEASE_LOST),
+        Ending::LeaseLost => return ExitCode::from(failure::LEASE_LOST),
     };
     #[cfg(unix)]
     let signal = std::os::unix::process::ExitStatusExt::signal(&status);

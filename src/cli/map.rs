@@ -2,17 +2,13 @@
 
 use anyhow::{Context as _, bail};
 use clap::{Args, Subcommand};
-use grapevine_client::{Condition, Fields};
+use grapevine_client::{Condition, Fields, LostField, MapEntry};
 use grapevine_model::check_exact_json;
 use serde_json::Value;
 
 use super::{
-    kv,
     nodes::{LeaseArgs, NodeArgs},
-    terminal::{
-        list_limit::{self, ListLimit},
-        output::printable,
-    },
+    terminal::{Column, ListLimit, input, printable, unquoted},
 };
 
 /// Read and change maps: JSON objects whose fields merge one by one
@@ -121,10 +117,7 @@ impl MapCommand {
                         let value = map.value.get(&field);
                         let value = value
                             .with_context(|| format!("there is no field {}", printable(&field)))?;
-                        output.emit(value, |value| match value {
-                            Value::String(text) => text.clone(),
-                            other => other.to_string(),
-                        })?;
+                        output.emit(value, unquoted)?;
                     }
                 }
             }
@@ -153,28 +146,23 @@ impl MapCommand {
                 }
             }
             Action::List { prefix, limit } => {
-                let header = ["KEY", "FIELDS", "CONFLICTS", "UPDATED"];
-                list_limit::print(&mut output, maps.list(&prefix), &limit, header, |map| {
-                    [
-                        printable(&map.key),
-                        map.fields.len().to_string(),
-                        map.conflicts.to_string(),
-                        map.updated_at.clone(),
-                    ]
-                })
-                .await?;
+                let columns: &[Column<MapEntry>] = &[
+                    ("KEY", |it| it.key.clone()),
+                    ("FIELDS", |it| it.fields.len().to_string()),
+                    ("CONFLICTS", |it| it.conflicts.to_string()),
+                    ("UPDATED", |it| it.updated_at.clone()),
+                ];
+                let list = maps.list(&prefix);
+                limit.print(&mut output, list, columns).await?;
             }
             Action::Conflicts { key } => {
-                let header = ["FIELD", "LOST VALUE", "AT"];
-                let limit = ListLimit::default();
-                list_limit::print(&mut output, maps.conflicts(&key), &limit, header, |lost| {
-                    [
-                        printable(&lost.field),
-                        printable(&lost.value.to_string()),
-                        lost.at.clone(),
-                    ]
-                })
-                .await?;
+                let columns: &[Column<LostField>] = &[
+                    ("FIELD", |it| it.field.clone()),
+                    ("LOST VALUE", |it| it.value.to_string()),
+                    ("AT", |it| it.at.clone()),
+                ];
+                let (list, limit) = (maps.conflicts(&key), ListLimit::default());
+                limit.print(&mut output, list, columns).await?;
             }
         }
         output.flush()
@@ -183,11 +171,7 @@ impl MapCommand {
 
 /// Reads a JSON object from an argument, or from standard input.
 async fn object(text: String) -> anyhow::Result<Fields> {
-    let bytes = if text == "-" {
-        kv::read("-".as_ref()).await?
-    } else {
-        text.into_bytes()
-    };
+    let bytes = input::argument(text).await?;
     let fields = serde_json::from_slice(&bytes).context("the fields must be a JSON object")?;
     check_exact_json(&bytes)?;
     Ok(fields)

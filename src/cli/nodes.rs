@@ -9,10 +9,10 @@ use std::{
 };
 
 use anyhow::Context as _;
-use clap::Args;
+use clap::{Args, Subcommand};
 use grapevine_client::{Client, ClientOptions, WriteConcern};
 
-use super::terminal::output::Output;
+use super::terminal::Output;
 
 /// The environment variable with the access token.
 const TOKEN_VARIABLE: &str = "GRAPEVINE_TOKEN";
@@ -147,6 +147,28 @@ impl NodeArgs {
 
     pub(super) fn output(&self) -> Output {
         Output::new(self.json)
+    }
+}
+
+// A group of commands that call a node. It has no doc comment, because that would replace the help
+// text of `A`.
+#[derive(Debug, Args)]
+pub(super) struct ClientCommand<A: Subcommand> {
+    #[command(flatten)]
+    nodes: NodeArgs,
+    #[command(subcommand)]
+    action: A,
+}
+
+impl<A: Subcommand> ClientCommand<A> {
+    /// Calls `run` with the subcommand, and with the client and the output that the flags describe.
+    pub(super) async fn run(
+        self,
+        run: impl AsyncFnOnce(A, &Client, &mut Output) -> anyhow::Result<()>,
+    ) -> anyhow::Result<()> {
+        let mut output = self.nodes.output();
+        run(self.action, &self.nodes.client()?, &mut output).await?;
+        output.flush()
     }
 }
 

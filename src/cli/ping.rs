@@ -1,11 +1,15 @@
 //! `grapevine ping`: checks which nodes answer.
 
-use std::{process::ExitCode, time::Instant};
+use std::time::Instant;
 
+use anyhow::ensure;
 use clap::Args;
 use serde_json::json;
 
-use super::{nodes::NodeArgs, terminal::failure};
+use super::{
+    nodes::NodeArgs,
+    terminal::{Exit, failure},
+};
 
 /// Check which nodes answer, and how fast
 ///
@@ -21,30 +25,28 @@ pub(super) struct Ping {
 
 impl Ping {
     /// Sends one request to each node.
-    pub(super) async fn run(self) -> anyhow::Result<ExitCode> {
+    pub(super) async fn run(self) -> anyhow::Result<()> {
         let client = self.nodes.options()?.rounds(1).connect()?;
         let mut output = self.nodes.output();
-        let mut code = ExitCode::SUCCESS;
+        let mut all_respond = true;
         for node in client.each_node()? {
             let address = node.nodes().map(ToString::to_string).collect::<String>();
             let started = Instant::now();
             let response = node.ping().await;
             let ms = started.elapsed().as_secs_f64() * 1_000.0;
-            if response.is_err() {
-                code = ExitCode::from(failure::NOT_REACHED);
-            }
-            let result = match &response {
-                Ok(_) => json!({ "node": address, "answers": true, "ms": ms }),
-                Err(error) => {
-                    json!({ "node": address, "answers": false, "why": error.to_string() })
-                }
+            all_respond &= response.is_ok();
+            let mut result = json!({ "node": address, "answers": response.is_ok() });
+            let text = if let Err(error) = response {
+                result["why"] = error.to_string().into();
+                error.to_string()
+            } else {
+                result["ms"] = ms.into();
+                format!("{address} answered in {ms:.1} ms")
             };
-            output.emit(&result, |_| match &response {
-                Ok(_) => format!("{address} answered in {ms:.1} ms"),
-                Err(error) => error.to_string(),
-            })?;
+            output.emit_text(&result, &text)?;
             output.flush()?;
         }
-        Ok(code)
+        ensure!(all_respond, Exit(failure::NOT_REACHED));
+        Ok(())
     }
 }

@@ -3,25 +3,21 @@
 //! The command reads the file itself, and sends only the selected entities, in chunks. If only the
 //! node can decrypt the file, it sends all of it.
 
-use std::{fs::File, io::BufReader, path::PathBuf};
+use std::path::PathBuf;
 
 use anyhow::Context as _;
 use clap::Args;
-use grapevine_client::{Client, RecoveryCounts, RecoveryKey, RecoveryOptions, RecoveryReport};
+use grapevine_client::{RecoveryCounts, RecoveryKey, RecoveryOptions, RecoveryReport};
 use grapevine_model::RecoveryFilter;
 use grapevine_store::bundle::{BundleFile, FileKeys, Selection, encode_chunk};
-use indicatif::ProgressBar;
 use serde_json::json;
 use tokio::{runtime::Handle, task::spawn_blocking};
 
 use super::{
+    nodes::OneNode,
     secret_file::{FileAccess, SecretFile},
-    terminal::{
-        output::{Output, printable},
-        progress,
-    },
+    terminal::{Output, input, printable, progress, unquoted},
 };
-use crate::nodes::OneNode;
 
 /// Bring deleted or changed data back from a backup, while the cluster runs
 ///
@@ -97,61 +93,42 @@ impl Recover {
             foreign: self.foreign || matches!(access, FileAccess::Key(_)),
         };
         let filter = RecoveryFilter::new(&options.collections, &options.prefix)?;
-        let (path, json) = (self.file, self.json);
+        let (path, mut output) = (self.file, Output::new(self.json));
         let mut keys = FileKeys::default();
         match access {
             FileAccess::Unsealed => {}
             FileAccess::Key(key) => (keys.file_key, keys.needs_seal) = (Some(key), true),
             FileAccess::ByNode => {
                 let report = client.bundles().recover_file(&path, &options).await?;
-                let mut output = Output::new(json);
-                print_keys(&report, &options, &mut output)?;
-                return print_totals(report.counts, &options, &mut output);
+                print_keys(&report, options.dry_run, &mut output)?;
+                return print_totals(report.counts, options.dry_run, &mut output);
             }
         }
         let recovering = move || {
-            let file = File::open(&path);
-            let file = file.with_context(|| format!("cannot read {}", path.display()))?;
-            let selection = BundleFile::open(BufReader::new(file), &keys)
+            let selection = BundleFile::open(input::open(&path)?, &keys)
                 .and_then(|file| Selection::new(file, filter))
                 .with_context(|| format!("{} is not a valid backup", path.display()))?;
             let bar = progress::items("recovering", selection.count());
-            let mut output = Output::new(json);
-            let counts = send(&client, selection, &options, &bar, &mut output);
+            let header = selection.header().clone();
+            let mut counts = RecoveryCounts::default();
+            selection.for_each_chunk(|chunk| {
+                let backup = encode_chunk(&header, &chunk)?;
+                let report =
+                    Handle::current().block_on(client.bundles().recover(backup, &options))?;
+                counts += report.counts;
+                bar.inc(chunk.len() as u64);
+                bar.suspend(|| print_keys(&report, options.dry_run, &mut output))
+            })?;
             bar.finish_and_clear();
-            print_totals(counts?, &options, &mut output)
+            print_totals(counts, options.dry_run, &mut output)
         };
         spawn_blocking(recovering).await?
     }
 }
 
-/// Sends the chunks, and prints their keys.
-fn send(
-    client: &Client,
-    selection: Selection<BundleFile<BufReader<File>>>,
-    options: &RecoveryOptions,
-    bar: &ProgressBar,
-    output: &mut Output,
-) -> anyhow::Result<RecoveryCounts> {
-    let header = selection.header().clone();
-    let mut counts = RecoveryCounts::default();
-    selection.for_each_chunk(|chunk| {
-        let backup = encode_chunk(&header, &chunk)?;
-        let report = Handle::current().block_on(client.bundles().recover(backup, options))?;
-        counts += report.counts;
-        bar.inc(chunk.len() as u64);
-        bar.suspend(|| print_keys(&report, options, output))
-    })?;
-    Ok(counts)
-}
-
 /// Prints the skipped keys. A dry run also prints the keys that differ.
-fn print_keys(
-    report: &RecoveryReport,
-    options: &RecoveryOptions,
-    output: &mut Output,
-) -> anyhow::Result<()> {
-    let differing = report.differing.iter().filter(|_| options.dry_run);
+fn print_keys(report: &RecoveryReport, dry_run: bool, output: &mut Output) -> anyhow::Result<()> {
+    let differing = report.differing.iter().filter(|_| dry_run);
     for key in differing.chain(&report.skipped) {
         output.emit(key, line)?;
     }
@@ -159,40 +136,24 @@ fn print_keys(
 }
 
 fn line(key: &RecoveryKey) -> String {
-    let outcome = json!(key.outcome);
-    let outcome = outcome.as_str().unwrap_or_default();
-    format!(
-        "{outcome:<11}  {:<8}  {}",
-        key.collection,
-        printable(&key.key)
-    )
+    let (outcome, name) = (unquoted(&json!(key.outcome)), printable(&key.key));
+    format!("{outcome:<11}  {:<8}  {name}", key.collection)
 }
 
-fn print_totals(
-    counts: RecoveryCounts,
-    options: &RecoveryOptions,
-    output: &mut Output,
-) -> anyhow::Result<()> {
-    let RecoveryCounts {
-        recovered,
-        overwritten,
-        unchanged,
-        kept,
-        skipped,
-    } = counts;
-    output.emit(&counts, |_| {
+fn print_totals(counts: RecoveryCounts, dry_run: bool, output: &mut Output) -> anyhow::Result<()> {
+    output.emit(&counts, |counts| {
         format!(
-            "recovered: {recovered}\noverwritten: {overwritten}\nunchanged: {unchanged}\n\
-             kept: {kept}\nskipped: {skipped}"
+            "recovered: {}\noverwritten: {}\nunchanged: {}\nkept: {}\nskipped: {}",
+            counts.recovered, counts.overwritten, counts.unchanged, counts.kept, counts.skipped
         )
     })?;
     output.flush()?;
-    if kept > 0 {
+    if counts.kept > 0 {
         eprintln!(
             "grapevine: kept keys differ from the backup; `recover --overwrite` replaces them"
         );
     }
-    if options.dry_run {
+    if dry_run {
         eprintln!("grapevine: this was a dry run; nothing was written");
     }
     Ok(())

@@ -1,15 +1,17 @@
 //! `grapevine serve`: runs one node until it gets a signal to stop.
 
-use std::io::{self, Write as _};
-
 use anyhow::Context as _;
 use clap::Args;
-use grapevine_config::{LinkKind, NodeConfig, logging::Logging};
+use grapevine_config::{LinkKind, NodeConfig, logging};
 use grapevine_node::Node;
 use grapevine_telemetry::traces::Traces;
 use serde::Serialize;
 
-use super::{flags::SettingFlags, listen::ListenAddress, terminal::stop::Stop};
+use super::{
+    flags::SettingFlags,
+    listen,
+    terminal::{Stop, announce},
+};
 
 /// Run one node of a cluster
 ///
@@ -48,7 +50,7 @@ impl Serve {
     pub(super) async fn run(self) -> anyhow::Result<()> {
         let layers = self.settings.layers()?;
         let config = layers.node()?;
-        Logging::new(&layers.log()?, "info").start();
+        logging::start(&layers.log()?, "info");
         use_small_pages();
         let mut stop = Stop::catch()?;
         check_addresses(&config)?;
@@ -57,14 +59,15 @@ impl Serve {
         let node = Node::start(config)
             .await
             .with_context(|| format!("cannot start node {name}"))?;
-        announce(&Announcement {
+        announce(&serde_json::to_string(&Announcement {
             ready: true,
             name: &name,
             http: node.http_addr().to_string(),
             redis: node.redis_addr().map(|address| address.to_string()),
             peer: node.peer_addr().to_string(),
-        })?;
+        })?);
         stop.requested().await?;
+        node.announce_stop();
         tracing::info!("stopping");
         let closing = async {
             node.shutdown().await;
@@ -84,30 +87,12 @@ pub(super) fn use_small_pages() {
 }
 
 fn check_addresses(config: &NodeConfig) -> anyhow::Result<()> {
-    ListenAddress {
-        address: config.http,
-        udp: false,
-        what: "HTTP",
-        flag: "--http",
-    }
-    .check()?;
+    listen::check(config.http, false, "HTTP", "--http")?;
     if let Some(address) = config.redis {
-        ListenAddress {
-            address,
-            udp: false,
-            what: "Redis clients",
-            flag: "--redis",
-        }
-        .check()?;
+        listen::check(address, false, "Redis clients", "--redis")?;
     }
     if config.link == LinkKind::Normal {
-        ListenAddress {
-            address: config.peer,
-            udp: true,
-            what: "peers",
-            flag: "--peer",
-        }
-        .check()?;
+        listen::check(config.peer, true, "peers", "--peer")?;
     }
     if !config.is_local() {
         if config.insecure {
@@ -131,13 +116,5 @@ fn check_addresses(config: &NodeConfig) -> anyhow::Result<()> {
             "--insecure: anyone who can reach this address can read and write everything; use a cluster secret to stop this (`grapevine secret new`)"
         );
     }
-    Ok(())
-}
-
-/// Prints the line. Ignores a closed pipe, because the node must keep running.
-fn announce(announcement: &Announcement<'_>) -> anyhow::Result<()> {
-    let line = serde_json::to_string(announcement)?;
-    let mut out = io::stdout().lock();
-    let _reader_gone = writeln!(out, "{line}").and_then(|()| out.flush());
     Ok(())
 }

@@ -1,30 +1,16 @@
 //! `grapevine set`: reads and changes sets.
 
-use std::process::ExitCode;
-
-use clap::{Args, Subcommand};
+use anyhow::ensure;
+use clap::Subcommand;
 use grapevine_api::MAX_MEMBERS_PER_WRITE;
+use grapevine_client::{Client, SetEntry};
 use serde_json::{Value, json};
 
-use super::{
-    nodes::NodeArgs,
-    terminal::{
-        list_limit::{self, ListLimit},
-        output::printable,
-    },
-};
+use super::terminal::{Column, Exit, ListLimit, Output, failure, unquoted, yes_no};
 
 /// Read and change sets of members
-#[derive(Debug, Args)]
-pub(super) struct SetCommand {
-    #[command(flatten)]
-    nodes: NodeArgs,
-    #[command(subcommand)]
-    action: Action,
-}
-
 #[derive(Debug, Subcommand)]
-enum Action {
+pub(super) enum Action {
     /// Add members to a set, and print how many are new
     #[command(after_help = "Example:\n  grapevine set add online ada grace")]
     Add {
@@ -85,73 +71,54 @@ fn requests(members: &[String]) -> impl Iterator<Item = Vec<Value>> {
     requests.map(|members| members.iter().map(|member| json!(member)).collect())
 }
 
-impl SetCommand {
+impl Action {
     /// Runs the command.
-    pub(super) async fn run(self) -> anyhow::Result<ExitCode> {
-        let client = self.nodes.client()?;
+    pub(super) async fn run(self, client: &Client, output: &mut Output) -> anyhow::Result<()> {
         let sets = client.sets();
-        let mut output = self.nodes.output();
-        match self.action {
-            Action::Add { key, members } => {
+        match self {
+            Self::Add { key, members } => {
                 let mut changed = 0;
                 for members in requests(&members) {
                     changed += sets.add(&key, &members).await?.changed;
                 }
-                output.emit(&json!({ "key": key, "changed": changed }), |_| {
-                    changed.to_string()
-                })?;
+                let result = json!({ "key": key, "changed": changed });
+                output.emit_text(&result, &changed.to_string())?;
             }
-            Action::Delete { key, members } if members.is_empty() => {
+            Self::Delete { key, members } if members.is_empty() => {
                 sets.delete(&key).await?;
                 output.deleted("key", &key)?;
             }
-            Action::Delete { key, members } => {
+            Self::Delete { key, members } => {
                 let mut changed = 0;
                 for members in requests(&members) {
                     changed += sets.remove(&key, &members).await?.changed;
                 }
-                output.emit(&json!({ "key": key, "changed": changed }), |_| {
-                    changed.to_string()
-                })?;
+                let result = json!({ "key": key, "changed": changed });
+                output.emit_text(&result, &changed.to_string())?;
             }
-            Action::Get { key, limit } => {
-                let members = sets.members(&key);
-                list_limit::print(&mut output, members, &limit, ["MEMBER"], |member| {
-                    [match member {
-                        Value::String(text) => printable(text),
-                        other => other.to_string(),
-                    }]
-                })
-                .await?;
+            Self::Get { key, limit } => {
+                let columns: &[Column<Value>] = &[("MEMBER", unquoted)];
+                limit.print(output, sets.members(&key), columns).await?;
             }
-            Action::Has { key, member } => {
+            Self::Has { key, member } => {
                 let is_in = sets.has(&key, &member).await?;
-                output.emit(
-                    &json!({ "key": key, "member": member, "is_in": is_in }),
-                    |_| {
-                        if is_in {
-                            "yes".to_owned()
-                        } else {
-                            "no".to_owned()
-                        }
-                    },
-                )?;
+                let result = json!({ "key": key, "member": member, "is_in": is_in });
+                output.emit_text(&result, &yes_no(is_in))?;
                 output.flush()?;
-                return Ok(ExitCode::from(u8::from(!is_in)));
+                ensure!(is_in, Exit(failure::FAILED));
             }
-            Action::Size { key } => {
+            Self::Size { key } => {
                 let set = sets.get(&key).await?;
                 output.emit(&set, |set| set.size.to_string())?;
             }
-            Action::List { prefix, limit } => {
-                let header = ["KEY", "MEMBERS"];
-                list_limit::print(&mut output, sets.list(&prefix), &limit, header, |set| {
-                    [printable(&set.key), set.size.to_string()]
-                })
-                .await?;
+            Self::List { prefix, limit } => {
+                let columns: &[Column<SetEntry>] = &[
+                    ("KEY", |it| it.key.clone()),
+                    ("MEMBERS", |it| it.size.to_string()),
+                ];
+                limit.print(output, sets.list(&prefix), columns).await?;
             }
         }
-        output.flush()?;
-        Ok(ExitCode::SUCCESS)
+        Ok(())
     }
 }

@@ -2,7 +2,6 @@
 
 use std::{
     path::{Path, PathBuf},
-    process::ExitCode,
     sync::Arc,
 };
 
@@ -21,12 +20,7 @@ use tokio::task::spawn_blocking;
 use super::{
     nodes::NodeArgs,
     store::closed::cannot_open,
-    terminal::{
-        list_limit::{self, ListLimit},
-        new_file::NewFile,
-        output::{Output, printable},
-        prompt::prompt,
-    },
+    terminal::{Column, ListLimit, NewFile, Output, or_dash, printable, prompt, unquoted},
 };
 
 /// Create, list and revoke access tokens
@@ -180,65 +174,58 @@ struct Out {
 
 impl Token {
     /// Runs the command.
-    pub(super) async fn run(self) -> anyhow::Result<ExitCode> {
+    pub(super) async fn run(self) -> anyhow::Result<()> {
         let mut output = self.nodes.output();
         match self.action {
-            Action::Bootstrap(Bootstrap {
-                data: Some(data),
-                out,
-            }) => {
-                return create_offline(&data, &out, output, async |grants| {
-                    grants.create_first(SystemClock.unix_ms()).await
-                })
-                .await;
-            }
-            Action::Bootstrap(Bootstrap { data: None, out }) => {
-                let create = async |client: Client| client.tokens().create_first().await;
-                create_online(&self.nodes, &out, &mut output, create).await?;
+            Action::Bootstrap(Bootstrap { data, out }) => {
+                if let Some(data) = data {
+                    let create =
+                        async |grants: Grants| grants.create_first(SystemClock.unix_ms()).await;
+                    return create_offline(&data, &out, output, create).await;
+                }
+                let client = self.nodes.client()?;
+                out.save(&mut output, online(client.tokens().create_first()))
+                    .await?;
             }
             Action::Generate(out) => {
                 let token = random_first_token()?;
                 let generated = (json!({ "id": token.id().to_string() }), token.to_text());
-                output_token(&mut output, out.open()?, Ok(generated))?;
+                out.save(&mut output, async { Ok(generated) }).await?;
             }
             Action::New(new) if new.data.is_some() => return new.create_offline(output).await,
             Action::New(new) => {
-                let create = async |client: Client| client.tokens().create(&new.draft()).await;
-                create_online(&self.nodes, &new.out, &mut output, create).await?;
+                let (client, draft) = (self.nodes.client()?, new.draft());
+                new.out
+                    .save(&mut output, online(client.tokens().create(&draft)))
+                    .await?;
             }
             Action::List { limit } => {
                 let list = self.nodes.client()?.tokens().list();
-                let header = ["ID", "NAME", "ROLE", "ONLY", "MADE", "UNTIL"];
-                list_limit::print(&mut output, list, &limit, header, row).await?;
+                limit.print(&mut output, list, COLUMNS).await?;
             }
-            Action::RevokeAll(RevokeAll {
-                keep,
-                data: Some(data),
-                out,
-            }) => {
-                return create_offline(&data, &out, output, async |grants| {
-                    let keep = keep.into_iter().collect();
-                    grants.revoke_all(keep, SystemClock.unix_ms()).await
-                })
-                .await;
-            }
-            Action::RevokeAll(RevokeAll {
-                keep,
-                data: None,
-                out,
-            }) => {
+            Action::RevokeAll(RevokeAll { keep, data, out }) => {
+                if let Some(data) = data {
+                    return create_offline(&data, &out, output, async |grants| {
+                        let keep = keep.into_iter().collect();
+                        grants.revoke_all(keep, SystemClock.unix_ms()).await
+                    })
+                    .await;
+                }
+                let client = self.nodes.client()?;
                 let keep: Vec<_> = keep.iter().map(ToString::to_string).collect();
                 for id in &keep {
-                    show_rights(&self.nodes.client()?, id).await?;
+                    show_rights(&client, id).await?;
                 }
-                let create = async |client: Client| client.tokens().revoke_all(keep).await;
-                create_online(&self.nodes, &out, &mut output, create).await?;
+                out.save(&mut output, online(client.tokens().revoke_all(keep)))
+                    .await?;
             }
             Action::Confirm { ids } => {
                 let client = self.nodes.client()?;
                 for id in ids {
                     let token = confirm(&client, &id).await?;
-                    output.emit(&token, |token| row(token)[..3].join("  "))?;
+                    output.emit(&token, |token| {
+                        format!("{}  {}  {}", token.id, printable(&token.name), token.role)
+                    })?;
                 }
             }
             Action::Revoke { ids } => {
@@ -251,20 +238,15 @@ impl Token {
                 }
             }
         }
-        output.flush()?;
-        Ok(ExitCode::SUCCESS)
+        output.flush()
     }
 }
 
 /// Prints the rights of a token to standard error, and returns the token.
 async fn show_rights(client: &Client, id: &str) -> anyhow::Result<TokenInfo> {
     let token = client.tokens().get(id).await?;
-    let [id, name, role, only, ..] = row(&token);
-    let data = if token.collection.is_some() {
-        &only
-    } else {
-        "all data"
-    };
+    let (id, name, role) = (&token.id, printable(&token.name), &token.role);
+    let data = printable(scope(&token).as_deref().unwrap_or("all data"));
     let expiry = token.expires_at.as_deref().unwrap_or("never");
     eprintln!("token {id} \"{name}\": role {role}, for {data}, expires {expiry}");
     Ok(token)
@@ -283,25 +265,26 @@ async fn confirm(client: &Client, id: &str) -> anyhow::Result<TokenInfo> {
     Ok(client.tokens().confirm(id, &token.into()).await?)
 }
 
-/// Returns a token as a row of the list.
-fn row(token: &TokenInfo) -> [String; 6] {
-    let only = token
-        .collection
-        .as_deref()
-        .map(|collection| match &token.key {
-            Some(key) => format!("{collection}/{key}"),
-            None => format!("{collection}/{}*", token.prefix.as_deref().unwrap_or("")),
-        });
-    let until = token.expires_at.as_deref().unwrap_or("-");
-    [
-        token.id.clone(),
-        printable(&token.name),
-        token.role.clone(),
-        only.as_deref().map_or_else(|| "-".to_owned(), printable),
-        token.created_at.clone(),
-        if token.suspended { "suspended" } else { until }.to_owned(),
-    ]
+/// Returns the keys to which a token is limited.
+fn scope(token: &TokenInfo) -> Option<String> {
+    let collection = token.collection.as_ref()?;
+    Some(match &token.key {
+        Some(key) => format!("{collection}/{key}"),
+        None => format!("{collection}/{}*", token.prefix.as_deref().unwrap_or("")),
+    })
 }
+
+const COLUMNS: &[Column<TokenInfo>] = &[
+    ("ID", |it| it.id.clone()),
+    ("NAME", |it| it.name.clone()),
+    ("ROLE", |it| it.role.clone()),
+    ("ONLY", |it| or_dash(scope(it))),
+    ("MADE", |it| it.created_at.clone()),
+    ("UNTIL", |it| {
+        let suspended = it.suspended.then_some("suspended");
+        or_dash(suspended.or(it.expires_at.as_deref()))
+    }),
+];
 
 impl New {
     fn role(&self) -> model::Role {
@@ -314,7 +297,7 @@ impl New {
     }
 
     /// Creates the token in the store of a stopped node.
-    async fn create_offline(self, output: Output) -> anyhow::Result<ExitCode> {
+    async fn create_offline(self, output: Output) -> anyhow::Result<()> {
         let limit = match &self.collection {
             None => None,
             Some(name) => {
@@ -355,51 +338,32 @@ impl New {
 }
 
 impl Out {
-    fn open(&self) -> anyhow::Result<Option<NewFile>> {
-        self.out.as_deref().map(NewFile::create).transpose()
-    }
-}
-
-/// Writes a new token to the file or to standard output. With a file, standard output gets the id
-/// of the token.
-fn output_token(
-    output: &mut Output,
-    target: Option<NewFile>,
-    created: anyhow::Result<(Value, String)>,
-) -> anyhow::Result<()> {
-    let (mut info, token) = match created {
-        Ok(created) => created,
-        Err(error) => {
-            if let Some(target) = target {
-                target.discard();
-            }
-            return Err(error);
+    /// Creates the file, and only then the token with its description. Writes the token to the file
+    /// or to standard output. With a file, standard output gets the id of the token.
+    async fn save(
+        &self,
+        output: &mut Output,
+        create: impl Future<Output = anyhow::Result<(Value, String)>>,
+    ) -> anyhow::Result<()> {
+        let file = self.out.as_deref().map(NewFile::create).transpose()?;
+        let (mut info, token) = create.await?;
+        if let Some(file) = file {
+            file.write(&token)?;
+            output.emit_text(&info, &unquoted(&info["id"]))?;
+        } else {
+            info["token"] = token.clone().into();
+            output.emit_text(&info, &token)?;
         }
-    };
-    if let Some(target) = target {
-        target.write(&token)?;
-        output.emit(&info, |info| {
-            info["id"].as_str().unwrap_or_default().to_owned()
-        })?;
-    } else {
-        info["token"] = token.clone().into();
-        output.emit(&info, |_| token)?;
+        output.flush()
     }
-    output.flush()
 }
 
 /// Lets a running node create a token.
-async fn create_online(
-    nodes: &NodeArgs,
-    out: &Out,
-    output: &mut Output,
-    create: impl AsyncFnOnce(Client) -> Result<NewToken, ClientError>,
-) -> anyhow::Result<()> {
-    let client = nodes.client()?;
-    let target = out.open()?;
-    let created = create(client).await.map_err(Into::into);
-    let created = created.map(|created| (json!(created.info), created.token));
-    output_token(output, target, created)
+async fn online(
+    request: impl Future<Output = Result<NewToken, ClientError>>,
+) -> anyhow::Result<(Value, String)> {
+    let created = request.await?;
+    Ok((json!(created.info), created.token))
 }
 
 /// Creates a token in the store of a stopped node.
@@ -408,27 +372,19 @@ async fn create_offline(
     out: &Out,
     mut output: Output,
     create: impl AsyncFnOnce(Grants) -> Result<(Grant, Bearer), GrantError>,
-) -> anyhow::Result<ExitCode> {
+) -> anyhow::Result<()> {
     let options = StoreOptions::new(data.to_owned(), schema(BUILT_FEATURES));
     let opened = spawn_blocking(move || Store::open(options, Arc::new(SystemClock))).await;
-    let store = match opened.unwrap_or(Err(StoreError::Closed)) {
-        Ok(store) => store,
-        Err(error) => return cannot_open(error),
-    };
+    let store = opened
+        .unwrap_or(Err(StoreError::Closed))
+        .map_err(cannot_open)?;
     let created = async {
-        let target = out.open()?;
-        let created = create(Grants::new(store.clone())).await;
-        let created = created.map_err(anyhow::Error::from).map(|(grant, bearer)| {
-            let info = json!({
-                "id": grant.id().to_string(),
-                "name": grant.name(),
-                "role": grant.role().name(),
-            });
-            (info, bearer.to_text())
-        });
-        output_token(&mut output, target, created)
+        let (grant, bearer) = create(Grants::new(store.clone())).await?;
+        let (id, role) = (grant.id().to_string(), grant.role().name());
+        let info = json!({ "id": id, "name": grant.name(), "role": role });
+        Ok((info, bearer.to_text()))
     };
-    let created = created.await;
+    let saved = out.save(&mut output, created).await;
     store.close().await;
-    created.map(|()| ExitCode::SUCCESS)
+    saved
 }

@@ -1,29 +1,14 @@
 //! `grapevine topic`: posts and reads messages.
 
-use clap::{Args, Subcommand};
-use grapevine_client::Message;
+use clap::Subcommand;
+use grapevine_client::{Client, Message};
+use serde_json::Value;
 
-use super::{
-    kv,
-    nodes::NodeArgs,
-    terminal::{
-        following,
-        list_limit::{self, ListLimit},
-        output::printable,
-    },
-};
+use super::terminal::{Column, ListLimit, Output, following, input, printable};
 
 /// Post and read messages
-#[derive(Debug, Args)]
-pub(super) struct Topic {
-    #[command(flatten)]
-    nodes: NodeArgs,
-    #[command(subcommand)]
-    action: Action,
-}
-
 #[derive(Debug, Subcommand)]
-enum Action {
+pub(super) enum Action {
     /// List the topics
     #[command(after_help = "Example:\n  grapevine topic list")]
     List {
@@ -70,34 +55,26 @@ enum Action {
     },
 }
 
-impl Topic {
+impl Action {
     /// Runs the command.
-    pub(super) async fn run(self) -> anyhow::Result<()> {
-        let client = self.nodes.client()?;
+    pub(super) async fn run(self, client: &Client, output: &mut Output) -> anyhow::Result<()> {
         let topics = client.topics();
-        let mut output = self.nodes.output();
-        match self.action {
-            Action::List { limit } => {
+        match self {
+            Self::List { limit } => {
                 let topics = client.raw_data().topics();
-                list_limit::print(&mut output, topics, &limit, ["TOPIC"], |topic| {
-                    [printable(topic["topic"].as_str().unwrap_or("?"))]
-                })
-                .await?;
+                let name = |it: &Value| it["topic"].as_str().unwrap_or("?").to_owned();
+                limit.print(output, topics, &[("TOPIC", name)]).await?;
             }
-            Action::Post {
+            Self::Post {
                 topic,
                 body,
                 author,
             } => {
-                let body = if body == "-" {
-                    String::from_utf8(kv::read("-".as_ref()).await?)?
-                } else {
-                    body
-                };
+                let body = String::from_utf8(input::argument(body).await?)?;
                 let message = topics.post(&topic, &author, &body).await?;
                 output.emit(&message, |message| message.id.clone())?;
             }
-            Action::Read {
+            Self::Read {
                 topic,
                 since,
                 newest,
@@ -108,17 +85,14 @@ impl Topic {
                 } else {
                     topics.messages(&topic, since.as_deref())
                 };
-                let header = ["AT", "AUTHOR", "BODY"];
-                list_limit::print(&mut output, messages, &limit, header, |message| {
-                    [
-                        message.at.clone(),
-                        printable(&message.author),
-                        printable(&message.body),
-                    ]
-                })
-                .await?;
+                let columns: &[Column<Message>] = &[
+                    ("AT", |it| it.at.clone()),
+                    ("AUTHOR", |it| it.author.clone()),
+                    ("BODY", |it| it.body.clone()),
+                ];
+                limit.print(output, messages, columns).await?;
             }
-            Action::Follow { topic, since } => {
+            Self::Follow { topic, since } => {
                 let mut feed = topics.follow(&topic, since.as_deref()).await?;
                 loop {
                     let message: Message = following::next(&mut feed).await?;
@@ -130,6 +104,6 @@ impl Topic {
                 }
             }
         }
-        output.flush()
+        Ok(())
     }
 }

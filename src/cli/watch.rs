@@ -1,36 +1,12 @@
 //! `grapevine watch`: prints changes as they happen.
 
-use clap::{Args, ValueEnum};
+use clap::Args;
 use grapevine_client::Change;
 
 use super::{
     nodes::NodeArgs,
-    terminal::{following, output::printable},
+    terminal::{following, printable},
 };
-
-/// The collection to watch.
-#[derive(Clone, Copy, Debug, ValueEnum)]
-enum CollectionArg {
-    Contacts,
-    Counters,
-    Kv,
-    Maps,
-    Sets,
-    Topics,
-}
-
-impl CollectionArg {
-    const fn name(self) -> &'static str {
-        match self {
-            Self::Contacts => "contacts",
-            Self::Counters => "counters",
-            Self::Kv => "kv",
-            Self::Maps => "maps",
-            Self::Sets => "sets",
-            Self::Topics => "topics",
-        }
-    }
-}
 
 /// Print changes as they happen, until Ctrl-C
 ///
@@ -41,8 +17,8 @@ pub(super) struct Watch {
     #[command(flatten)]
     nodes: NodeArgs,
     /// Only changes in this collection
-    #[arg(long, value_enum)]
-    collection: Option<CollectionArg>,
+    #[arg(long, value_parser = ["contacts", "counters", "kv", "maps", "sets", "topics"])]
+    collection: Option<String>,
     /// Only changes of keys that start with this text
     #[arg(long)]
     prefix: Option<String>,
@@ -53,10 +29,8 @@ impl Watch {
     pub(super) async fn run(self) -> anyhow::Result<()> {
         let client = self.nodes.client()?;
         let mut output = self.nodes.output();
-        let collection = self.collection.map(CollectionArg::name);
-        let mut feed = client
-            .watch(collection, self.prefix.as_deref(), None)
-            .await?;
+        let (collection, prefix) = (self.collection.as_deref(), self.prefix.as_deref());
+        let mut feed = client.watch(collection, prefix, None).await?;
         loop {
             let change: Change = following::next(&mut feed).await?;
             output.emit(&change, |change| {

@@ -34,7 +34,7 @@ impl PeerAddresses {
                 peer_addr: config.peer,
             });
         }
-        let failed = |source| failed("peer", config.peer, source);
+        let failed = |source| listen_error("peer", config.peer, source);
         let sockets = bind_peer(config.peer).await.map_err(failed)?;
         Ok(Self {
             peer_addr: sockets.0.local_addr().map_err(failed)?,
@@ -61,33 +61,24 @@ pub(super) struct Addresses {
 impl Addresses {
     /// Binds the addresses of `config`.
     pub(super) async fn bind(config: &NodeConfig) -> Result<Self, NodeError> {
-        let http = listen(config.http).map_err(|source| failed("http", config.http, source))?;
-        let redis = config.redis.map(|configured| {
-            let listener =
-                listen(configured).map_err(|source| failed("redis", configured, source))?;
-            Ok::<_, NodeError>((listener, configured))
-        });
-        let redis = redis.transpose()?;
-        let peers = PeerAddresses::bind(config).await?;
-        let local = |listener: &TcpListener, what, configured| {
-            let address = listener.local_addr();
-            address.map_err(|source| failed(what, configured, source))
+        let bind = |what, address| {
+            let bound = listen(address).and_then(|listener| Ok((listener.local_addr()?, listener)));
+            bound.map_err(|source| listen_error(what, address, source))
         };
-        let http_addr = local(&http, "http", config.http)?;
-        let redis_addr = redis
-            .as_ref()
-            .map(|(bound, configured)| local(bound, "redis", *configured));
+        let (http_addr, http) = bind("http", config.http)?;
+        let redis = config.redis.map(|address| bind("redis", address));
+        let (redis_addr, redis) = redis.transpose()?.unzip();
         Ok(Self {
+            peers: PeerAddresses::bind(config).await?,
             http,
-            redis_addr: redis_addr.transpose()?,
-            redis: redis.map(|(listener, _)| listener),
-            peers,
+            redis,
             http_addr,
+            redis_addr,
         })
     }
 }
 
-fn failed(what: &'static str, address: SocketAddr, source: io::Error) -> NodeError {
+fn listen_error(what: &'static str, address: SocketAddr, source: io::Error) -> NodeError {
     if source.kind() == io::ErrorKind::AddrInUse {
         NodeError::AddressInUse { what, address }
     } else {

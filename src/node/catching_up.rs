@@ -7,18 +7,16 @@
 
 use std::{sync::Arc, time::Duration};
 
-use grapevine_cluster::driver::{Driver, PeerReport};
+use grapevine_cluster::driver::PeerReport;
 use grapevine_crdt::raw::VersionVector;
 use grapevine_model::{Condition, PartitionSet};
-use grapevine_service::Checkpoints;
 use grapevine_store::Store;
 use tokio::{
     sync::watch,
     time::{Instant, sleep},
 };
-use tokio_util::sync::CancellationToken;
 
-use super::{first_token::FirstToken, membership::KnownMembers};
+use super::{context::NodeContext, first_token::FirstToken};
 
 /// How often this is checked.
 const CHECK_PERIOD: Duration = Duration::from_millis(100);
@@ -31,10 +29,7 @@ pub(super) type CatchUpStatus = watch::Receiver<Option<String>>;
 
 /// Checks whether this node has caught up.
 pub(super) struct CatchUp {
-    pub(super) store: Store,
-    pub(super) checkpoints: Arc<Checkpoints>,
-    pub(super) driver: Driver,
-    pub(super) known: watch::Receiver<Arc<KnownMembers>>,
+    pub(super) node: Arc<NodeContext>,
     /// The result of [`received_writes`] before the first connection.
     pub(super) writes_before: u64,
     /// True if the node has seeds, and had met its cluster before this start.
@@ -44,36 +39,35 @@ pub(super) struct CatchUp {
 }
 
 impl CatchUp {
-    /// Starts to check, until this node has caught up or `stopping` is cancelled.
-    pub(super) fn start(self, stopping: CancellationToken) -> CatchUpStatus {
+    /// Starts to check, until this node has caught up or stops.
+    pub(super) fn start(self) -> CatchUpStatus {
         let first = Some("this node has just started".to_owned());
         let (sender, receiver) = watch::channel(first);
         let began = Instant::now();
-        let check = async move {
+        Arc::clone(&self.node).spawn(async move {
             loop {
                 let reason = self.check(began.elapsed()).await;
                 let is_done = reason.is_none();
                 sender.send_replace(reason);
                 if is_done {
                     self.log_writes_since(self.writes_before);
-                    self.driver.set_phase(Condition::Healthy);
+                    self.node.driver.set_phase(Condition::Healthy);
                     return self.log_reconnections().await;
                 }
                 sleep(CHECK_PERIOD).await;
             }
-        };
-        tokio::spawn(async move { stopping.run_until_cancelled(check).await });
+        });
         receiver
     }
 
     /// Logs each time that this node has caught up after it had lost all its links.
     async fn log_reconnections(&self) {
-        let (mut links, mut alone_since) = (self.driver.up_changes(), None);
+        let (mut links, mut alone_since) = (self.node.driver.up_changes(), None);
         loop {
-            let peers = self.driver.peers().await;
+            let peers = self.node.driver.peers().await;
             let linked: Vec<_> = peers.iter().filter(|it| it.status.up).collect();
             if linked.is_empty() {
-                alone_since.get_or_insert_with(|| received_writes(&self.store));
+                alone_since.get_or_insert_with(|| received_writes(&self.node.store));
             } else if let Some(writes_before) = alone_since {
                 if linked.into_iter().any(|it| behind(it).is_some()) {
                     sleep(5 * CHECK_PERIOD).await;
@@ -89,25 +83,28 @@ impl CatchUp {
     }
 
     fn log_writes_since(&self, writes_before: u64) {
-        let writes = received_writes(&self.store).saturating_sub(writes_before);
-        tracing::info!(writes, "this node has caught up");
+        let writes = received_writes(&self.node.store).saturating_sub(writes_before);
+        // The lock keeps this line before those of the stop.
+        if let Ok(false) = self.node.stop_announced.lock().as_deref() {
+            tracing::info!(writes, "this node has caught up");
+        }
     }
 
     async fn check(&self, uptime: Duration) -> Option<String> {
-        if !self.store.snapshot().state().has_met_cluster() {
+        if !self.node.has_met_cluster() {
             return Some("this node has not met its cluster".to_owned());
         }
-        let reports = self.driver.peers().await;
-        let known = Arc::clone(&self.known.borrow());
+        let reports = self.node.driver.peers().await;
+        let known = self.node.known();
         let up = || reports.iter().filter(|report| report.status.up);
         // A peer whose disk hangs may never respond.
-        let conditions = self.driver.conditions();
+        let conditions = self.node.driver.conditions();
         let condition = |it: &PeerReport| conditions.get(&it.info.as_ref()?.store).copied();
         let mut sources = up().filter(|it| condition(it).is_none_or(Condition::can_commit));
         if let Some(behind) = sources.find_map(behind) {
             return Some(behind);
         }
-        if let unheard @ 1.. = self.checkpoints.unheard_partitions() {
+        if let unheard @ 1.. = self.node.checkpoints.unheard_partitions() {
             return Some(format!(
                 "no replica of {unheard} partitions has responded yet"
             ));
@@ -120,7 +117,7 @@ impl CatchUp {
         if uptime >= AWAITED_FOR {
             return None;
         }
-        let ours = self.store.replica();
+        let ours = self.node.store.replica();
         let others = known
             .incarnations
             .iter()
@@ -132,7 +129,7 @@ impl CatchUp {
         let expected = self.expects_seeds || others.count() > 0 || !known.read;
         // With a layout, no node relays the data of another.
         let lacks_link =
-            self.driver.shards().borrow().is_some() && reachable().any(|it| !it.status.up);
+            self.node.driver.shards().borrow().is_some() && reachable().any(|it| !it.status.up);
         if silent > 0 || lacks_link || (expected && up().next().is_none()) {
             return Some("not connected yet to a peer that should be there".to_owned());
         }

@@ -15,12 +15,14 @@ use std::{
 
 use grapevine_model::{Collection, EntityId, PARTITIONS, PartitionId, PartitionState};
 use grapevine_store::{
-    CensusPage, EntityCounts, Store, StoreError, Table, count_entities, indexed,
+    CensusPage, EntityCounts, Snapshot, StoreError, Table, count_entities, indexed,
 };
-use grapevine_util::clock::WallClock;
-use tokio::{task::spawn_blocking, time::sleep};
+use tokio::time::sleep;
 
-use super::worker::Worker;
+use super::{
+    context::NodeContext,
+    worker::{Worker, blocking},
+};
 
 /// The pause before each round but the first.
 const ROUND_PERIOD: Duration = Duration::from_secs(20);
@@ -48,8 +50,7 @@ pub(super) type LastCensus = Arc<Mutex<Option<CensusTotals>>>;
 
 /// The counting task.
 pub(super) struct Census {
-    pub(super) store: Store,
-    pub(super) clock: Arc<dyn WallClock>,
+    pub(super) node: Arc<NodeContext>,
     pub(super) last: LastCensus,
     pub(super) partitions: tokio::sync::Mutex<BTreeMap<PartitionId, PartitionCensus>>,
 }
@@ -78,15 +79,11 @@ impl Worker for Census {
             partition_bytes: vec![0; PARTITIONS],
             ..CensusTotals::default()
         };
-        let (mut partitions, state) = (
-            self.partitions.lock().await,
-            self.store.snapshot().state().clone(),
-        );
+        let mut partitions = self.partitions.lock().await;
+        let state = self.node.store.snapshot().state().clone();
         for partition in state.present().iter() {
-            let (census, state) = (
-                partitions.entry(partition).or_default(),
-                state.partition(partition),
-            );
+            let census = partitions.entry(partition).or_default();
+            let state = state.partition(partition);
             if census.state != *state {
                 *census = self.count(partition).await?;
                 census.state = Arc::clone(state);
@@ -97,7 +94,7 @@ impl Worker for Census {
                 *totals.stats.entry(*collection).or_default() += *counts;
             }
         }
-        totals.unix_ms = self.clock.unix_ms();
+        totals.unix_ms = self.node.clock.unix_ms();
         *self.last.lock().expect("no holder panics") = Some(totals);
         Ok(())
     }
@@ -108,11 +105,8 @@ impl Census {
         let mut totals = PartitionCensus::default();
         let mut after: Option<EntityId> = None;
         loop {
-            let cursor = after.take();
-            let page = self.page(move |store| {
-                let snapshot = store.snapshot();
-                count_entities(&*snapshot, partition, cursor.as_ref(), PAGE_ENTITIES)
-            });
+            let page = self
+                .page(move |rows| count_entities(rows, partition, after.as_ref(), PAGE_ENTITIES));
             let CensusPage { counts, next } = page.await?;
             for (collection, counts) in counts {
                 *totals.stats.entry(collection).or_default() += counts;
@@ -123,16 +117,9 @@ impl Census {
             }
         }
         loop {
-            let cursor = after.take();
-            let page = self.page(move |store| {
-                let (snapshot, cursor) = (store.snapshot(), cursor.as_ref());
-                indexed(
-                    &*snapshot,
-                    Table::Conflicts,
-                    partition,
-                    cursor,
-                    PAGE_ENTITIES,
-                )
+            let page = self.page(move |rows| {
+                let cursor = after.as_ref();
+                indexed(rows, Table::Conflicts, partition, cursor, PAGE_ENTITIES)
             });
             let ids = page.await?;
             let contacts = ids
@@ -149,16 +136,14 @@ impl Census {
     /// Reads one page, then pauses.
     async fn page<T: Send + 'static>(
         &self,
-        read: impl FnOnce(&Store) -> Result<T, StoreError> + Send + 'static,
+        read: impl FnOnce(&Snapshot) -> Result<T, StoreError> + Send + 'static,
     ) -> Result<T, StoreError> {
-        let store = self.store.clone();
+        let store = self.node.store.clone();
         let timed = move || {
             let began = Instant::now();
-            (read(&store), began.elapsed())
+            Ok((read(&store.snapshot()), began.elapsed()))
         };
-        let (page, took) = spawn_blocking(timed)
-            .await
-            .unwrap_or((Err(StoreError::Closed), Duration::ZERO));
+        let (page, took) = blocking(timed).await?;
         sleep(took * REST_FACTOR).await;
         page
     }

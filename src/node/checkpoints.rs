@@ -9,64 +9,31 @@ use std::{
     time::Duration,
 };
 
-use grapevine_cluster::{ClusterView, driver::Driver};
+use grapevine_cluster::ClusterView;
 use grapevine_config::NodeConfig;
 use grapevine_model::CheckpointRetention;
-use grapevine_service::{Checkpoints, TombstoneRetention};
-use grapevine_store::{Store, StoreError};
-use grapevine_util::clock::WallClock;
+use grapevine_service::TombstoneRetention;
+use grapevine_store::StoreError;
 use tokio::time::{sleep, timeout};
 
-use super::worker::{Worker, alive, is_chosen};
+use super::{
+    context::NodeContext,
+    worker::{Worker, alive, is_chosen},
+};
 
 /// Old checkpoints are cleaned up once in this many rounds.
 const ROUNDS_PER_PRUNE: u64 = 6;
 
 /// The loop that maintains the checkpoints.
 pub(super) struct CheckpointWorker {
-    pub(super) store: Store,
+    pub(super) node: Arc<NodeContext>,
     pub(super) cluster: Arc<dyn ClusterView>,
-    pub(super) driver: Driver,
-    pub(super) checkpoints: Arc<Checkpoints>,
-    pub(super) period: Duration,
     pub(super) rounds: AtomicU64,
-}
-
-impl CheckpointWorker {
-    pub(super) fn new(
-        config: &NodeConfig,
-        checkpoints: &Arc<Checkpoints>,
-        store: &Store,
-        cluster: &Arc<dyn ClusterView>,
-        driver: &Driver,
-    ) -> Self {
-        Self {
-            store: store.clone(),
-            cluster: Arc::clone(cluster),
-            driver: driver.clone(),
-            period: Duration::from_millis(tombstone_retention(config).keeping.period_ms),
-            checkpoints: Arc::clone(checkpoints),
-            rounds: AtomicU64::new(0),
-        }
-    }
-}
-
-/// Returns the checkpoints of a node.
-pub(super) fn open(
-    config: &NodeConfig,
-    clock: &Arc<dyn WallClock>,
-    store: &Store,
-    driver: &Driver,
-) -> Arc<Checkpoints> {
-    let retention = tombstone_retention(config);
-    let checkpoints = Checkpoints::new(store.clone(), Arc::clone(clock), retention);
-    checkpoints.set_driver(driver);
-    Arc::new(checkpoints)
 }
 
 /// Returns how long deletions are remembered, and how much space they may take. While clients get new
 /// positions, the time between checkpoints is at most 10 s.
-fn tombstone_retention(config: &NodeConfig) -> TombstoneRetention {
+pub(super) fn tombstone_retention(config: &NodeConfig) -> TombstoneRetention {
     let good_for_ms = config.remember_deletions_s.saturating_mul(1_000);
     TombstoneRetention {
         keeping: CheckpointRetention {
@@ -79,12 +46,12 @@ fn tombstone_retention(config: &NodeConfig) -> TombstoneRetention {
 
 impl Worker for CheckpointWorker {
     fn period(&self) -> Duration {
-        self.period
+        Duration::from_millis(tombstone_retention(&self.node.config).keeping.period_ms)
     }
 
     async fn wait_for_work(&self) {
-        sleep(self.checkpoints.min_pause().min(self.period)).await;
-        let _due = timeout(self.period, self.checkpoints.requested()).await;
+        sleep(self.node.checkpoints.min_pause().min(self.period())).await;
+        let _due = timeout(self.period(), self.node.checkpoints.requested()).await;
     }
 
     fn failure(&self) -> &'static str {
@@ -92,22 +59,24 @@ impl Worker for CheckpointWorker {
     }
 
     async fn round(&self) -> Result<(), StoreError> {
+        let checkpoints = &self.node.checkpoints;
         // A checkpoint of a node that is still catching up would keep deletions from being
         // garbage-collected. But an unreachable seed or partition keeps it catching up, and its
         // clients need checkpoints.
-        let is_cut_off =
-            self.checkpoints.unheard_partitions() > 0 || self.cluster.unmet().is_some();
-        let is_awaited = is_cut_off && self.checkpoints.is_awaited().await;
+        let is_cut_off = checkpoints.unheard_partitions() > 0 || self.cluster.unmet().is_some();
+        let is_awaited = is_cut_off && checkpoints.is_awaited().await;
         if self.cluster.catching_up().is_none() || is_awaited {
-            self.checkpoints.publish_if_due().await?;
+            checkpoints.publish_if_due().await?;
         }
         let round = self.rounds.fetch_add(1, Ordering::Relaxed);
-        if let (true, Some(ours)) = (round.is_multiple_of(ROUNDS_PER_PRUNE), self.store.replica()) {
+        if round.is_multiple_of(ROUNDS_PER_PRUNE)
+            && let Some(ours) = self.node.store.replica()
+        {
             let alive = alive(&*self.cluster).await;
             let is_chosen = |key: &str| is_chosen(ours, &alive, key);
-            self.checkpoints.tidy(is_chosen).await?;
+            checkpoints.tidy(is_chosen).await?;
         }
-        self.driver.set_horizon(self.checkpoints.horizon()?).await;
+        self.node.driver.set_horizon(checkpoints.horizon()?).await;
         Ok(())
     }
 }

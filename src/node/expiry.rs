@@ -22,7 +22,6 @@ use std::{
 };
 
 use grapevine_cluster::ClusterView;
-use grapevine_config::NodeConfig;
 use grapevine_crdt::raw::{Dot, FieldCell, OrMap, PnCounter, VersionVector};
 use grapevine_model::{Collection, ExpiryRow, PartitionId, set::SetKey};
 use grapevine_service::SetCleanUp;
@@ -32,7 +31,10 @@ use grapevine_util::clock::WallClock;
 use tokio::sync::{Mutex, watch};
 
 use self::evicted::EvictedMembers;
-use super::worker::{WorkShare, Worker, blocking};
+use super::{
+    context::NodeContext,
+    worker::{WorkShare, Worker, blocking},
+};
 
 /// The pause between two rounds. Data needs two of them: for its barrier, and for its removal.
 const EXPIRY_PERIOD: Duration = Duration::from_secs(30);
@@ -130,18 +132,16 @@ type IsOurs<'a> = &'a (dyn Fn(&ExpiryRow) -> bool + Sync);
 
 impl Expiry {
     pub(super) fn new(
-        config: &NodeConfig,
-        clock: &Arc<dyn WallClock>,
-        store: &Store,
-        cluster: &Arc<dyn ClusterView>,
-        stable: watch::Receiver<BTreeMap<PartitionId, VersionVector>>,
+        node: &NodeContext,
+        cluster: Arc<dyn ClusterView>,
         metrics: Arc<ExpiryMetrics>,
     ) -> Self {
+        let config = &node.config;
         Self {
-            store: store.clone(),
-            cluster: cluster.clone(),
-            clock: clock.clone(),
-            stable,
+            store: node.store.clone(),
+            cluster,
+            clock: node.clock.clone(),
+            stable: node.driver.stable(),
             max_clock_skew_ms: config.max_clock_skew_ms,
             max_retained_bytes: config.retain_expired_mib.saturating_mul(1_024 * 1_024),
             remember_deletions_ms: config.remember_deletions_s.saturating_mul(1_000),
@@ -160,17 +160,9 @@ impl Expiry {
         {
             return Ok(false);
         }
-        let ranges = self
-            .scan(last.before_ms)
-            .0
-            .into_iter()
-            .zip(self.scan(now.before_ms).0);
-        let mut newly_due = DueRowScan(
-            ranges
-                .map(|(last, now)| last.end..now.end)
-                .filter(|it| !it.is_empty())
-                .collect(),
-        );
+        let ranges = std::iter::zip(self.scan(last.before_ms).0, self.scan(now.before_ms).0);
+        let ranges = ranges.map(|(last, now)| last.end..now.end);
+        let mut newly_due = DueRowScan(ranges.filter(|it| !it.is_empty()).collect());
         while let Some(rows) = newly_due.next(&self.store).await? {
             if !rows.is_empty() {
                 return Ok(false);
@@ -373,7 +365,6 @@ impl Expiry {
                             StoreError::Row { .. } | StoreError::NotReplica(_),
                         )) => {}
                         Err(WriteError::Store(error)) => return Err(error),
-                        Err(WriteError::Rejected(never)) => match never {},
                     }
                 }
                 Ok((rows, decide, written))
@@ -414,7 +405,7 @@ impl DueRowScan {
         let snapshot = store.snapshot();
         let page = blocking(move || {
             let (mut rows, mut cursor) = (Vec::new(), None);
-            snapshot.scan(Table::Search, &after, true, &end, &mut |row, _| {
+            snapshot.scan(Table::Search.range_after(&after, &end), &mut |row, _| {
                 rows.extend(ExpiryRow::read(row));
                 if rows.len() < ROWS_PER_STEP {
                     return ControlFlow::Continue(());

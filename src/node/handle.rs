@@ -34,13 +34,10 @@ impl NodeCore {
 
     /// Returns the state and the routes of the API.
     pub(super) fn http_parts(&self) -> (HttpState, Vec<FeatureRoutes>) {
-        let config = &self.config;
+        let config = &self.node.config;
         let state = HttpState::new(Arc::clone(&self.service), HttpLimits::from(config))
             .without(features::missing_features(config.features))
             .spooling_in(config.data.clone());
-        (
-            state,
-            features::routes(config, &self.service, &self.features),
-        )
+        (state, self.features.routes(config, &self.service))
     }
 }

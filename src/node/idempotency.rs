@@ -13,6 +13,8 @@ use super::worker::Worker;
 
 /// The least pause between two rounds.
 const MIN_PAUSE: Duration = Duration::from_millis(50);
+/// The least pause while no client uses idempotency keys.
+const UNUSED_PAUSE: Duration = Duration::from_millis(500);
 /// The pause is this many times as long as the last round has read the store.
 const PAUSE_FACTOR: u32 = 10;
 /// The time between two looks at the clock while keys wait to expire. The clock can be changed.
@@ -74,7 +76,12 @@ impl Worker for IdempotencyWorker {
         let keys: &Arc<IdempotencyKeys> = self.service.idempotency_keys();
         let (elapsed, due_ms) = keys.round(self.service.store(), stable, now_ms).await?;
         let is_behind = due_ms.is_some_and(|due_ms| due_ms <= now_ms);
-        schedule.pause = MIN_PAUSE.max(elapsed * if is_behind { 1 } else { PAUSE_FACTOR });
+        let least = if keys.is_empty() {
+            UNUSED_PAUSE
+        } else {
+            MIN_PAUSE
+        };
+        schedule.pause = least.max(elapsed * if is_behind { 1 } else { PAUSE_FACTOR });
         schedule.due_ms = due_ms;
         Ok(())
     }

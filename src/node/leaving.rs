@@ -6,87 +6,49 @@
 //! time loses no data.
 
 use std::{
-    sync::{
-        Arc,
-        atomic::{AtomicU8, Ordering},
-    },
+    sync::atomic::{AtomicBool, Ordering},
     time::{Duration, Instant},
 };
 
-use grapevine_cluster::{
-    ClusterView, Gossip, LeaveError, MemberList, MemberStatus, driver::Driver,
-};
+use grapevine_cluster::{ClusterView, LeaveError};
 use grapevine_model::PartitionSet;
 use tokio::time::sleep;
+
+use super::context::NodeContext;
 
 /// How often the members are compared again during the wait.
 const ASK_PERIOD: Duration = Duration::from_millis(50);
 
-const MEMBER: u8 = 0;
-const LEAVING: u8 = 1;
-const LEFT: u8 = 2;
-
-/// The state that all parts of this node share: member, leaving or left. Cheap to clone.
-#[derive(Clone, Debug, Default)]
-pub(super) struct LeaveState(Arc<AtomicU8>);
-
-impl LeaveState {
-    /// Returns true if the node is leaving or has left.
-    pub(super) fn is_set(&self) -> bool {
-        self.0.load(Ordering::SeqCst) != MEMBER
-    }
-
-    fn begin(&self) -> bool {
-        let order = Ordering::SeqCst;
-        let begun = self.0.compare_exchange(MEMBER, LEAVING, order, order);
-        begun.is_ok()
-    }
-
-    fn end(&self, left: bool) {
-        let state = if left { LEFT } else { MEMBER };
-        self.0.store(state, Ordering::SeqCst);
-    }
-}
-
-/// Makes the node a member again when dropped, unless it has left. The client's request may be
-/// cancelled before the end.
-struct LeaveAttempt<'a>(&'a LeaveState);
+/// Makes the node a member again when dropped. The client's request may be cancelled before the end.
+struct LeaveAttempt<'a>(&'a AtomicBool);
 
 impl Drop for LeaveAttempt<'_> {
     fn drop(&mut self) {
-        if self.0.0.load(Ordering::SeqCst) == LEAVING {
-            self.0.end(false);
-        }
+        self.0.store(false, Ordering::SeqCst);
     }
 }
 
-/// The parts of the node that leaving needs.
-pub(super) struct Departure<'a> {
-    pub(super) view: &'a dyn ClusterView,
-    pub(super) leaving: &'a LeaveState,
-    pub(super) member_list: &'a MemberList,
-    pub(super) driver: &'a Driver,
-    pub(super) gossip: &'a Arc<Gossip>,
-}
-
-impl Departure<'_> {
+impl NodeContext {
     /// Leaves the cluster within `wait`.
-    pub(super) async fn run(&self, wait: Duration) -> Result<(), LeaveError> {
-        if !self.leaving.begin() {
+    pub(super) async fn leave(
+        &self,
+        view: &dyn ClusterView,
+        wait: Duration,
+    ) -> Result<(), LeaveError> {
+        if self.leaving.swap(true, Ordering::SeqCst) {
             return Err(LeaveError::Leaving);
         }
-        let _attempt = LeaveAttempt(self.leaving);
+        let attempt = LeaveAttempt(&self.leaving);
         let deadline = Instant::now() + wait;
         let _polling = self.driver.poll();
-        self.wait_for_handover(deadline).await?;
-        let Some(replica) = self.view.node().replica else {
-            return Err(LeaveError::Alone);
-        };
+        self.wait_for_handover(view, deadline).await?;
+        let replica = self.store.replica().ok_or(LeaveError::Alone)?;
         let removed = self.member_list.remove(replica).await;
         removed.map_err(|error| LeaveError::MemberList(error.to_string()))?;
         // If this fails, `membership` adds the entry again.
-        self.wait_for_handover(deadline).await?;
-        self.leaving.end(true);
+        self.wait_for_handover(view, deadline).await?;
+        // The node has left, so the flag stays set.
+        std::mem::forget(attempt);
         self.driver.shutdown().await;
         self.gossip.shutdown().await;
         tracing::warn!(%replica, "this node has left its cluster");
@@ -112,18 +74,20 @@ impl Departure<'_> {
     }
 
     /// Waits until every live member holds what this node holds.
-    async fn wait_for_handover(&self, deadline: Instant) -> Result<(), LeaveError> {
+    async fn wait_for_handover(
+        &self,
+        view: &dyn ClusterView,
+        deadline: Instant,
+    ) -> Result<(), LeaveError> {
         loop {
-            let ours = self.view.node().replica;
-            let members = self.view.members().await;
-            let others = members.iter();
-            let others = others.filter(|member| member.alive && Some(member.replica) != ours);
-            let others: Vec<&MemberStatus> = others.collect();
+            let ours = self.store.replica();
+            let mut others = view.members().await;
+            others.retain(|member| member.alive && Some(member.replica) != ours);
             if others.is_empty() {
                 return Err(LeaveError::Alone);
             }
             let behind = others.into_iter().filter(|member| member.lag != Some(0));
-            let behind: Vec<String> = behind.map(|member| member.name.clone()).collect();
+            let behind: Vec<String> = behind.map(|member| member.name).collect();
             if behind.is_empty() {
                 return self.check_partitions();
             }

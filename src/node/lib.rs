@@ -6,10 +6,9 @@
 //! once. It waits for no other node.
 //!
 //! * `running` starts the parts in order, `peering` those that talk to other nodes, and `features`
-//!   the optional ones.
+//!   the optional ones. `context` has the parts that all tasks share.
 //! * `membership` combines gossip and the member list, and keeps this node's own entry correct.
 //! * `trimming`, `retention`, `expiry` and `checkpoints` delete what is no longer needed.
-//! * `tcp_fallback` carries gossip messages that are too large for a datagram.
 //! * `secret_file` reads the cluster secrets again when their file changes.
 //! * `first_token` adds the first admin token from a file.
 //! * `peer_audit` logs the tokens and members that arrive from other nodes.
@@ -26,6 +25,7 @@ mod advertiser;
 mod catching_up;
 mod census;
 mod checkpoints;
+mod context;
 mod error;
 mod expiry;
 mod features;
@@ -43,7 +43,6 @@ mod secret_file;
 mod seed_check;
 mod servers;
 mod takeover;
-mod tcp_fallback;
 mod trimming;
 mod view;
 mod worker;

@@ -3,33 +3,24 @@
 //! gossip, and keeps this node's entry in the member list correct.
 
 use std::{
-    collections::{BTreeMap, BTreeSet},
+    collections::BTreeSet,
     sync::Arc,
     time::{Duration, Instant},
 };
 
 use grapevine_cluster::{
-    Eviction, Gossip, GossipPeer, MAX_EVICTIONS, METERED_WITH_LAYOUT, Member, MemberList,
-    MemberListError, MemberListSnapshot,
-    driver::{Driver, MemberListRead},
+    Eviction, MAX_EVICTIONS, METERED_WITH_LAYOUT, Member, MemberListError, driver::MemberListRead,
 };
 use grapevine_crdt::raw::{ReplicaId, VersionVector};
 use grapevine_model::PartitionId;
-use grapevine_secret::Keyring;
-use grapevine_store::{Store, StoreError};
 use grapevine_sync::engine::EvictedStores;
-use grapevine_util::{clock::WallClock, warnings::Warnings};
-use tokio::{
-    sync::watch,
-    task::spawn_blocking,
-    time::{MissedTickBehavior, interval, sleep},
-};
-use tokio_util::sync::CancellationToken;
+use grapevine_util::warnings::Warnings;
+use tokio::time::{MissedTickBehavior, interval, sleep};
 
 use super::{
     absence::{AbsenceTracker, LocalProgress},
     advertiser::{AdvertisedAddresses, Advertiser},
-    leaving::LeaveState,
+    context::{KnownMembers, NodeContext, read_member_list},
 };
 
 /// The time between two rounds. A round sends nothing.
@@ -48,37 +39,15 @@ const REPLACED_AFTER: Duration = Duration::from_secs(5);
 /// Maximum number of bytes of a peer's address.
 const MAX_ADDRESS_BYTES: usize = 256;
 
-/// The known members.
-#[derive(Clone, Debug, Default)]
-pub(super) struct KnownMembers {
-    pub(super) member_list: BTreeMap<ReplicaId, Member>,
-    /// All incarnations on the list, including those whose entries cannot be read.
-    pub(super) incarnations: BTreeSet<ReplicaId>,
-    pub(super) evictions: Vec<Eviction>,
-    pub(super) gossip: Vec<GossipPeer>,
-    /// True once the member list has been read.
-    pub(super) read: bool,
-}
-
 /// The loop that maintains the membership.
 pub(super) struct Membership {
+    pub(super) node: Arc<NodeContext>,
     pub(super) ourselves: Member,
     pub(super) replica: ReplicaId,
-    pub(super) seeds: watch::Receiver<Vec<String>>,
-    pub(super) keyring: Keyring,
-    pub(super) store: Store,
-    pub(super) member_list: MemberList,
-    pub(super) gossip: Arc<Gossip>,
-    pub(super) driver: Driver,
-    pub(super) known: watch::Sender<Arc<KnownMembers>>,
-    /// How long a member may be silent before it is evicted.
-    pub(super) max_offline: Duration,
     pub(super) advertiser: Advertiser,
-    pub(super) clock: Arc<dyn WallClock>,
     pub(super) absence: AbsenceTracker,
     /// The incarnations of other nodes with this node's name that were reported last.
     pub(super) namesakes: BTreeSet<ReplicaId>,
-    pub(super) leaving: LeaveState,
     pub(super) warnings: Warnings,
 }
 
@@ -89,13 +58,14 @@ struct LastRead {
 }
 
 impl Membership {
-    /// Runs until `stopping` is cancelled.
-    pub(super) async fn run(mut self, stopping: CancellationToken) {
+    /// Runs until the node stops. It finishes the current round.
+    pub(super) async fn run(mut self) {
+        let (stopping, mut seeds) = (self.node.stopping.clone(), self.node.seeds.subscribe());
         let started = Instant::now();
         let mut ticks = interval(ROUND_PERIOD);
         ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
         let mut last_read: Option<LastRead> = None;
-        let (mut commits, mut links) = (self.store.changes(), self.driver.up_changes());
+        let (mut commits, mut links) = (self.node.store.changes(), self.node.driver.up_changes());
         loop {
             if self.is_alone()
                 && last_read
@@ -106,7 +76,7 @@ impl Membership {
                     () = stopping.cancelled() => return,
                     _ = commits.changed() => {}
                     _ = links.changed() => {}
-                    Ok(()) = self.seeds.changed() => {}
+                    Ok(()) = seeds.changed() => {}
                     () = sleep(IDLE_ROUND_PERIOD) => {}
                 }
             }
@@ -115,7 +85,7 @@ impl Membership {
                 _ = ticks.tick() => {}
             }
             if self.ourselves.metered
-                && self.driver.shards().borrow().is_some()
+                && self.node.driver.shards().borrow().is_some()
                 && let Some(repeated) = self.warnings.due(METERED_WITH_LAYOUT)
             {
                 tracing::error!(repeated, "{METERED_WITH_LAYOUT}");
@@ -131,8 +101,8 @@ impl Membership {
     }
 
     fn is_alone(&self) -> bool {
-        let known = self.known.borrow();
-        self.seeds.borrow().is_empty() && known.incarnations.iter().eq([&self.replica])
+        let known = self.node.known();
+        self.node.seeds.borrow().is_empty() && known.incarnations.iter().eq([&self.replica])
     }
 
     async fn round(
@@ -142,21 +112,21 @@ impl Membership {
     ) -> Result<(), MemberListError> {
         // A write gets a wrong time while the clock is wrong. A node that leaves must not add
         // itself again.
-        let may_write = self.driver.clock_fault().is_none() && !self.leaving.is_set();
-        if may_write && self.store.replica() != Some(self.replica) {
-            self.replica = self.member_list.enter(&self.ourselves).await?;
+        let may_write = self.node.driver.clock_fault().is_none() && !self.node.is_leaving();
+        if may_write && self.node.store.replica() != Some(self.replica) {
+            self.replica = self.node.member_list.enter(&self.ourselves).await?;
             tracing::warn!(replica = %self.replica, "this node started a new incarnation");
         }
         let version = self.watched_version();
-        self.gossip.publish(self.replica).await;
-        let peers = self.gossip.peers().await;
+        self.node.gossip.publish(self.replica).await;
+        let peers = self.node.gossip.peers().await;
         // After a failed attempt to leave, this node must add itself again.
-        let is_unlisted = may_write && !self.known.borrow().member_list.contains_key(&self.replica);
+        let is_unlisted = may_write && !self.node.known().member_list.contains_key(&self.replica);
         let read_again = last_read.as_ref().is_none_or(|last_read| {
             (last_read.version != version || self.has_earlier_entry() || is_unlisted)
                 && last_read.at.elapsed() >= MEMBER_LIST_READ_PERIOD
         });
-        let mut known = KnownMembers::clone(&self.known.borrow());
+        let mut known = KnownMembers::clone(&self.node.known());
         known.gossip = peers;
         let mut read = VersionVector::default();
         if read_again {
@@ -166,25 +136,25 @@ impl Membership {
             });
             // The version vector is read before the entries, so the entries may be newer than it,
             // but never older.
-            let state = self.store.snapshot();
+            let state = self.node.store.snapshot();
             let member_list = state.state().partition(PartitionId::member_list());
             read.clone_from(&member_list.vector);
-            known.set_member_list(read_member_list(&self.member_list).await?);
+            known.set_member_list(read_member_list(&self.node.member_list).await?);
         }
         self.follow_network(&known);
-        self.ourselves.secret_fingerprints = self.keyring.fingerprints();
+        self.ourselves.secret_fingerprints = self.node.keyring.fingerprints();
         self.set_addresses(&known).await;
         let known = Arc::new(known);
-        self.known.send_replace(Arc::clone(&known));
-        let alive = self.driver.reachable().await;
+        self.node.known.send_replace(Arc::clone(&known));
+        let alive = self.node.driver.reachable().await;
         if read_again {
             let member_list = MemberListRead {
                 members: Arc::new(known.incarnations.clone()),
                 evicted: Arc::new(evicted(&known.evictions)),
                 read,
-                alone: self.seeds.borrow().is_empty(),
+                alone: self.node.seeds.borrow().is_empty(),
             };
-            self.driver.set_member_list(member_list).await;
+            self.node.driver.set_member_list(member_list).await;
             if may_write {
                 self.correct_own_entries(&known, &alive).await?;
             }
@@ -192,7 +162,7 @@ impl Membership {
         if may_write {
             let entry = known.member_list.get(&self.replica);
             if entry.is_some_and(|entry| *entry != self.ourselves) {
-                self.member_list.enter(&self.ourselves).await?;
+                self.node.member_list.enter(&self.ourselves).await?;
             }
             self.note_absence(&known, &alive, uptime).await;
             self.evict(&known, uptime).await?;
@@ -205,7 +175,7 @@ impl Membership {
     /// and all commits. With a layout, commits do not count, so that the cost of a write does not
     /// grow with the number of members.
     fn watched_version(&self) -> (u64, Option<u64>) {
-        let snapshot = self.store.snapshot();
+        let snapshot = self.node.store.snapshot();
         let state = snapshot.state();
         let commits = state.layout().is_none().then(|| snapshot.group());
         (state.partition(PartitionId::member_list()).steps, commits)
@@ -213,7 +183,7 @@ impl Membership {
 
     /// Returns true if the member list has another incarnation of this store.
     fn has_earlier_entry(&self) -> bool {
-        let known = self.known.borrow();
+        let known = self.node.known();
         let mut members = known.member_list.iter();
         members.any(|(replica, member)| {
             member.store_id == self.ourselves.store_id && *replica != self.replica
@@ -234,7 +204,7 @@ impl Membership {
         let AdvertisedAddresses { http, peer } = found;
         if !peer.is_empty() && peer != self.ourselves.peer {
             tracing::info!(peer, "this node has a new network address");
-            self.driver.advertise(http.clone(), peer.clone());
+            self.node.driver.advertise(http.clone(), peer.clone());
             (self.ourselves.http, self.ourselves.peer) = (http, peer);
         }
     }
@@ -250,15 +220,16 @@ impl Membership {
             let is_valid = (1..=MAX_ADDRESS_BYTES).contains(&address.len());
             is_valid && !is_ours && !metered.contains(*address)
         };
-        let seeds = self.seeds.borrow().clone();
+        let seeds = self.node.seeds.borrow().clone();
         let seeds = seeds.iter().filter(|seed| ours.metered || is_dialled(seed));
         let member_list = known.member_list.values().map(|member| &member.peer);
         let gossip = known.gossip.iter().map(|peer| &peer.peer);
         let members = member_list.chain(gossip).filter(is_dialled);
-        self.driver
+        self.node
+            .driver
             .set_addresses(seeds.cloned().collect(), members.cloned().collect());
-        self.gossip.exclude(&metered).await;
-        self.gossip.advertise(&ours.http, &ours.peer).await;
+        self.node.gossip.exclude(&metered).await;
+        self.node.gossip.advertise(&ours.http, &ours.peer).await;
     }
 
     /// Removes the entries of earlier incarnations of this node. Adds this node again if it was
@@ -276,13 +247,14 @@ impl Membership {
         alive: &BTreeSet<ReplicaId>,
     ) -> Result<(), MemberListError> {
         if !known.member_list.contains_key(&self.replica) {
-            self.member_list.enter(&self.ourselves).await?;
+            self.node.member_list.enter(&self.ourselves).await?;
         }
         for (replica, member) in &known.member_list {
             let same_store = member.store_id == self.ourselves.store_id;
             if *replica != self.replica && same_store && !alive.contains(replica) {
                 tracing::info!(%replica, "removing an earlier incarnation of this node from the member list");
-                self.member_list
+                self.node
+                    .member_list
                     .remove_earlier(*replica, self.replica)
                     .await?;
             }
@@ -338,30 +310,21 @@ impl Membership {
         // The status of a member is expensive, and only matters here if the member is away.
         let mut statuses = Vec::new();
         if others.clone().any(|member| !alive.contains(member)) {
-            statuses.extend(
-                self.driver
-                    .peers()
-                    .await
-                    .into_iter()
-                    .map(|peer| peer.status),
-            );
+            let peers = self.node.driver.peers().await;
+            statuses.extend(peers.into_iter().map(|peer| peer.status));
         }
         let members = known.member_list.iter();
         let absent = members.filter(|(replica, _)| !alive.contains(replica));
         let absent = absent.map(|(replica, member)| {
             let status = statuses.iter().find(|status| status.replica == *replica);
-            (
-                *replica,
-                member.store_id,
-                status.and_then(|status| status.bundle),
-            )
+            (*replica, member.store_id, status.and_then(|it| it.bundle))
         });
-        let snapshot = self.store.snapshot();
+        let snapshot = self.node.store.snapshot();
         let partitions = snapshot.state().partitions();
         let written = partitions.map(|(_, state)| state.vector.get(self.replica).get());
         let now = LocalProgress {
             uptime,
-            unix_ms: self.clock.unix_ms(),
+            unix_ms: self.node.clock.unix_ms(),
             written: written.sum(),
         };
         self.absence.note_bundles(absent, now);
@@ -377,22 +340,22 @@ impl Membership {
     /// With a layout, silence evicts nobody: two sites would evict each other, and neither has all
     /// partitions for the other to rejoin from.
     async fn evict(&self, known: &KnownMembers, uptime: Duration) -> Result<(), MemberListError> {
-        let is_sharded = self.store.snapshot().state().layout().is_some();
+        let is_sharded = self.node.store.snapshot().state().layout().is_some();
         let max_offline = if is_sharded {
             Duration::MAX
         } else {
-            self.max_offline
+            Duration::from_secs(self.node.config.max_offline_s)
         };
         for replica in self.absence.longer_than(max_offline, uptime) {
             let name = known.member_list.get(&replica).map(|member| &member.name);
             tracing::warn!(%replica, name, "evicting a member that was silent, or acknowledged no write, for too long");
-            self.member_list.evict(replica).await?;
+            self.node.member_list.evict(replica).await?;
         }
         for replica in self.absence.longer_than(REPLACED_AFTER, uptime) {
             let member = known.member_list.get(&replica);
             if member.is_some_and(|member| self.replaces(member)) {
                 tracing::warn!(%replica, "this node replaces another store that had the same name and address");
-                self.member_list.evict(replica).await?;
+                self.node.member_list.evict(replica).await?;
             }
         }
         Ok(())
@@ -401,44 +364,20 @@ impl Membership {
     /// Deletes the eviction records of this node once it has rejoined, and the oldest records
     /// beyond [`MAX_EVICTIONS`].
     async fn clear_evictions(&self, known: &KnownMembers) -> Result<(), MemberListError> {
-        let returned = self.driver.returned();
+        let returned = self.node.driver.returned();
         let ours = |eviction: &&Eviction| {
             eviction.store == self.ourselves.store_id && returned.contains(&eviction.id())
         };
         for eviction in known.evictions.iter().filter(ours) {
             let by = eviction.by;
             tracing::info!(%by, "this node was evicted and has rejoined");
-            self.member_list.clear(*eviction).await?;
+            self.node.member_list.clear(*eviction).await?;
         }
         let too_many = known.evictions.len().saturating_sub(MAX_EVICTIONS);
         for eviction in known.evictions.iter().take(too_many) {
-            self.member_list.clear(*eviction).await?;
+            self.node.member_list.clear(*eviction).await?;
         }
         Ok(())
-    }
-}
-
-impl KnownMembers {
-    /// Returns the addresses that only metered members have. Gossip may remember an earlier one,
-    /// from the time before a member became metered.
-    fn metered_addresses(&self) -> BTreeSet<String> {
-        let mut addresses = BTreeSet::new();
-        for member in self.member_list.values().filter(|member| member.metered) {
-            let earlier = self.gossip.iter().filter(|peer| peer.name == member.name);
-            addresses.extend(earlier.map(|peer| peer.peer.clone()));
-            addresses.insert(member.peer.clone());
-        }
-        for member in self.member_list.values().filter(|member| !member.metered) {
-            addresses.remove(&member.peer);
-        }
-        addresses
-    }
-
-    pub(super) fn set_member_list(&mut self, listed: MemberListSnapshot) {
-        self.incarnations = listed.incarnations();
-        self.evictions = listed.evictions;
-        self.member_list = listed.members;
-        self.read = true;
     }
 }
 
@@ -450,15 +389,4 @@ fn evicted(evictions: &[Eviction]) -> EvictedStores {
         by.insert(eviction.id());
     }
     stores
-}
-
-/// Reads the member list on a thread for blocking work.
-pub(super) async fn read_member_list(
-    member_list: &MemberList,
-) -> Result<MemberListSnapshot, MemberListError> {
-    let member_list = member_list.clone();
-    match spawn_blocking(move || member_list.read()).await {
-        Ok(listed) => Ok(listed?),
-        Err(_it_was_not_read) => Err(StoreError::Closed.into()),
-    }
 }

@@ -3,15 +3,12 @@
 //! Invariant: the number of series is bounded. At most [`MAX_NAMED_PEERS`] peers are listed by
 //! name.
 
-use std::{collections::BTreeMap, sync::Arc, time::Duration};
+use std::{collections::BTreeMap, sync::Arc};
 
-use grapevine_cluster::{
-    ClusterView, Gossip, Health, MemberStatus, Route, driver::Driver, transport::TrafficTotals,
-};
-use grapevine_store::Store;
+use grapevine_cluster::{ClusterView, Health, MemberStatus, Route, transport::TrafficTotals};
 use grapevine_telemetry::metrics::{Exposition, Labels, to_f64};
 
-use super::{census::LastCensus, expiry::ExpiryMetrics};
+use super::{census::LastCensus, context::NodeContext, expiry::ExpiryMetrics};
 
 /// Maximum number of peers that are listed by name.
 const MAX_NAMED_PEERS: usize = 256;
@@ -19,68 +16,48 @@ const MAX_NAMED_PEERS: usize = 256;
 /// The label for all other peers.
 const OTHERS: &str = "others";
 
-/// Adds the metrics of a feature.
-pub(super) type ExportMetrics = Box<dyn Fn(&mut Exposition) + Send + Sync>;
-
-/// The parts of a node that have metrics.
-pub(super) struct NodeMetrics {
-    pub(super) store: Store,
-    pub(super) driver: Driver,
-    pub(super) gossip: Arc<Gossip>,
+/// The results of background workers.
+#[derive(Clone, Default)]
+pub(super) struct WorkerMetrics {
     pub(super) census: LastCensus,
     pub(super) expiry: Arc<ExpiryMetrics>,
-    pub(super) features: Option<ExportMetrics>,
 }
 
-pub(super) async fn export(node: &NodeMetrics, view: &dyn ClusterView, out: &mut Exposition) {
+pub(super) async fn export(
+    node: &NodeContext,
+    workers: &WorkerMetrics,
+    view: &dyn ClusterView,
+    out: &mut Exposition,
+) {
     node.store.measure(out);
-    export_census(&node.census, out);
-    node.expiry.export(out);
+    export_census(&workers.census, out);
+    workers.expiry.export(out);
     let state = node.store.snapshot().state().clone();
     let lengths = || state.partitions().map(|(_, it)| it.vector.len());
+    let (longest, entries) = (lengths().max().unwrap_or(0), lengths().sum::<usize>());
     let help = "Replica ids in the longest version vector; each start of a member adds one";
-    out.gauge(
-        "grapevine_replica_ids",
-        help,
-        to_f64(lengths().max().unwrap_or(0)),
-    );
+    out.gauge("grapevine_replica_ids", help, to_f64(longest));
     let help = "Entries in the version vectors of all partitions";
-    out.gauge(
-        "grapevine_version_vector_entries",
-        help,
-        to_f64(lengths().sum::<usize>()),
-    );
+    out.gauge("grapevine_version_vector_entries", help, to_f64(entries));
     let totals = node.driver.totals();
     totals.traffic.measure(out);
     totals.measure(out);
     let members = view.members().await;
     export_members(node, &members, out).await;
     node.gossip.totals().measure(out);
-    if let Some(export_features) = &node.features {
+    if let Some(export_features) = node.feature_metrics.get() {
         export_features(out);
     }
     export_health(&view.health().await, &members, out);
     let refused = view.refused();
-    out.gauge(
-        "grapevine_peers_refused",
-        "Peers whose handshake was refused in the last minutes",
-        to_f64(refused.len()),
-    );
-    out.flag(
-        "grapevine_clock_off",
-        "1 if the clock of this node is wrong, so that it refuses writes",
-        view.clock_fault().is_some(),
-    );
-    out.flag(
-        "grapevine_cluster_met",
-        "1 once this node has founded its cluster, or has synced with a member",
-        view.unmet().is_none(),
-    );
-    out.flag(
-        "grapevine_caught_up",
-        "1 once this node has caught up with its peers since its start",
-        view.catching_up().is_none(),
-    );
+    let help = "Peers whose handshake was refused in the last minutes";
+    out.gauge("grapevine_peers_refused", help, to_f64(refused.len()));
+    let help = "1 if the clock of this node is wrong, so that it refuses writes";
+    out.flag("grapevine_clock_off", help, view.clock_fault().is_some());
+    let help = "1 once this node has founded its cluster, or has synced with a member";
+    out.flag("grapevine_cluster_met", help, view.unmet().is_none());
+    let help = "1 once this node has caught up with its peers since its start";
+    out.flag("grapevine_caught_up", help, view.catching_up().is_none());
 }
 
 fn export_census(count: &LastCensus, out: &mut Exposition) {
@@ -100,19 +77,12 @@ fn export_census(count: &LastCensus, out: &mut Exposition) {
             state(name, "hidden", stats.hidden),
         ]
     });
-    out.gauges(
-        "grapevine_entities",
-        "Entities by collection, visible or hidden; counted in the background",
-        entities,
-    );
+    let help = "Entities by collection, visible or hidden; counted in the background";
+    out.gauges("grapevine_entities", help, entities);
     let bytes = count.stats.iter();
-    out.gauges(
-        "grapevine_entity_bytes",
-        "Bytes of the stored entities by collection; counted in the background",
-        bytes.map(|(collection, stats)| {
-            (labels("collection", collection.name()), to_f64(stats.bytes))
-        }),
-    );
+    let bytes = bytes.map(|(it, stats)| (labels("collection", it.name()), to_f64(stats.bytes)));
+    let help = "Bytes of the stored entities by collection; counted in the background";
+    out.gauges("grapevine_entity_bytes", help, bytes);
     out.gauge(
         "grapevine_conflicting_contacts",
         "Contacts with conflicts; counted in the background",
@@ -125,7 +95,7 @@ fn export_census(count: &LastCensus, out: &mut Exposition) {
     );
 }
 
-async fn export_members(node: &NodeMetrics, members: &[MemberStatus], out: &mut Exposition) {
+async fn export_members(node: &NodeContext, members: &[MemberStatus], out: &mut Exposition) {
     let traffic = node.driver.traffic_by_peer();
     let bytes = |count: fn(&TrafficTotals) -> u64| {
         let of_peer = traffic.iter().map(move |(name, totals)| {
@@ -273,16 +243,10 @@ fn export_health(health: &Health, members: &[MemberStatus], out: &mut Exposition
     let blocked = blocked.map(|blocker| {
         let mut labels = labels("peer", &MemberStatus::name_of(members, blocker.replica));
         labels.push(("why", blocker.why.name().to_owned()));
-        (
-            labels,
-            Duration::from_millis(blocker.blocked_ms).as_secs_f64(),
-        )
+        (labels, to_f64(blocker.blocked_ms) / 1_000.0)
     });
-    out.gauges(
-        "grapevine_collection_blocked_seconds",
-        "How long a peer has blocked garbage collection, by reason",
-        blocked,
-    );
+    let help = "How long a peer has blocked garbage collection, by reason";
+    out.gauges("grapevine_collection_blocked_seconds", help, blocked);
     out.gauge(
         "grapevine_diverging_partitions",
         "Partitions that differ from a peer's although both have the same writes; repair is in progress",

@@ -140,11 +140,7 @@ impl AuditedCollection {
         collection: Collection,
         partition: PartitionId,
     ) -> Result<Self, StoreError> {
-        let listing = Listing {
-            collection,
-            prefix: "",
-            after: None,
-        };
+        let listing = Listing::new(collection, "", None);
         let mut entries = BTreeMap::new();
         snapshot.list(&listing, &mut |id, entity| {
             entries.extend(entry(&id, &entity).map(|entry| (id.key().to_owned(), entry)));

@@ -1,24 +1,25 @@
 //! Starts the parts that connect a node with its peers: sync, gossip and membership.
 
-use std::{collections::BTreeSet, net::SocketAddr, sync::Arc, time::Duration};
+use std::{
+    collections::BTreeSet,
+    sync::{Arc, OnceLock},
+    time::Duration,
+};
 
 use grapevine_cluster::{
     Gossip, GossipConfig, Member, MemberList,
     driver::{Driver, DriverConfig, LocalPeer},
-    transport::{LinkConfig, NetworkSwitch, Switched, TcpConnector, TcpTransport},
+    transport::{LinkConfig, NetworkSwitch, Switched, TcpConnector},
 };
 use grapevine_config::{LinkKind, NodeConfig};
 use grapevine_crdt::raw::ReplicaId;
 use grapevine_secret::Keyring;
+use grapevine_service::Checkpoints;
 use grapevine_store::Store;
 use grapevine_sync::engine::EngineConfig;
-use grapevine_util::{clock::WallClock, warnings::Warnings};
-use tokio::{
-    net::{TcpListener, UdpSocket},
-    sync::watch,
-    task::JoinHandle,
-};
-use tokio_util::sync::CancellationToken;
+use grapevine_util::{clock::WallClock, future::boxed, warnings::Warnings};
+use tokio::sync::watch;
+use tokio_util::{sync::CancellationToken, task::TaskTracker};
 
 use super::{
     NodeError,
@@ -26,124 +27,98 @@ use super::{
     addresses::PeerAddresses,
     advertiser::{AdvertisedAddresses, Advertiser},
     catching_up::received_writes,
+    checkpoints::tombstone_retention,
+    context::{NodeContext, read_member_list},
     features::StartingFeatures,
-    leaving::LeaveState,
-    membership::{KnownMembers, Membership, read_member_list},
+    membership::Membership,
     peer_audit::PeerAudit,
     secret_file::SecretFile,
-    tcp_fallback::tcp_fallback,
 };
 
-/// The running parts that connect a node with its peers.
+/// The result of the start.
 pub(super) struct Peering {
-    /// How the node introduced itself at its start.
-    pub(super) local: LocalPeer,
-    pub(super) seeds: watch::Sender<Vec<String>>,
-    pub(super) keyring: Keyring,
-    pub(super) member_list: MemberList,
-    pub(super) driver: Driver,
-    pub(super) gossip: Arc<Gossip>,
-    pub(super) known: watch::Receiver<Arc<KnownMembers>>,
-    pub(super) leaving: LeaveState,
+    pub(super) node: Arc<NodeContext>,
+    pub(super) features: StartingFeatures,
     /// Logs the tokens and members that arrive, unless the audit log is off.
     pub(super) audit: Option<PeerAudit>,
     /// The result of [`received_writes`] before the first connection.
     pub(super) writes_before: u64,
-    /// Ends the tasks `membership` and `secrets`.
-    pub(super) stopping: CancellationToken,
-    pub(super) membership: JoinHandle<()>,
-    /// Reads the file of cluster secrets again when it changes.
-    pub(super) secrets: JoinHandle<()>,
 }
 
-impl Peering {
-    /// Adds this node to the member list, and begins to connect. The features start as soon as sync
-    /// runs, because leases use its connections.
-    pub(super) async fn start(
-        config: &NodeConfig,
-        addresses: PeerAddresses,
-        advertiser: Advertiser,
-        store: &Store,
-        clock: &Arc<dyn WallClock>,
-    ) -> Result<(Self, StartingFeatures), NodeError> {
-        let local = local_peer(config, &advertiser);
-        let (tcp, udp) = addresses.sockets.unzip();
-        let listener = peer_listener(tcp, addresses.peer_addr)?;
-        let (keyring, keys) = Keyring::new(&config.cluster_secrets, &config.cluster);
-        let mut member = Member::new(&local, store.identity().store_id);
-        member.secret_fingerprints = keyring.fingerprints();
-        let member_list = MemberList::new(store.clone());
-        let replica = enter(&member_list, &member).await?;
-        let writes_before = received_writes(store);
-        let audit = PeerAudit::open(config, store).await?;
-        let switch = addresses.switch;
-        let mut settings = driver_config(config, local.clone(), keyring.clone());
-        if switch.can_cut() {
-            // A person watches, and waits for the links to come back.
-            settings.max_redial_period = 5 * settings.min_redial_period;
-        }
-        let driver = Driver::start(
-            settings,
-            store.clone(),
-            clock.clone(),
-            Switched(listener, switch.clone()),
-            Switched(TcpConnector, switch.clone()),
-        );
-        let features = StartingFeatures::start(config, store, &driver, clock).await?;
-        let stopping = CancellationToken::new();
-        let gossip = Arc::new(start_gossip(
-            config, store, clock, udp, switch, &keyring, &driver,
-        ));
-        let secrets = SecretFile::watch(config, keys, &stopping);
-        let (known_sender, known) = watch::channel(Arc::new(KnownMembers::default()));
-        let leaving = LeaveState::default();
-        let seeds = watch::Sender::new(config.seeds.clone());
-        let membership = Membership {
-            ourselves: member,
-            replica,
-            seeds: seeds.subscribe(),
-            keyring: keyring.clone(),
-            store: store.clone(),
-            member_list: member_list.clone(),
-            gossip: Arc::clone(&gossip),
-            driver: driver.clone(),
-            known: known_sender,
-            max_offline: Duration::from_secs(config.max_offline_s),
-            advertiser,
-            clock: clock.clone(),
-            absence: AbsenceTracker::default(),
-            namesakes: BTreeSet::new(),
-            leaving: leaving.clone(),
-            warnings: Warnings::default(),
-        };
-        let peering = Self {
-            local,
-            seeds,
-            keyring,
-            member_list,
-            driver,
-            gossip,
-            known,
-            leaving,
-            audit,
-            writes_before,
-            membership: tokio::spawn(membership.run(stopping.clone())),
-            stopping,
-            secrets,
-        };
-        Ok((peering, features))
+/// Adds this node to the member list, and begins to connect. The features start as soon as sync
+/// runs, because leases use its connections.
+pub(super) async fn start(
+    config: NodeConfig,
+    addresses: PeerAddresses,
+    advertiser: Advertiser,
+    store: Store,
+    clock: Arc<dyn WallClock>,
+) -> Result<Peering, NodeError> {
+    let local = local_peer(&config, &advertiser);
+    let (listener, udp) = addresses.sockets.unzip();
+    let (keyring, keys) = Keyring::new(&config.cluster_secrets, &config.cluster);
+    let mut ourselves = Member::new(&local, store.identity().store_id);
+    ourselves.secret_fingerprints = keyring.fingerprints();
+    let member_list = MemberList::new(store.clone());
+    let replica = enter(&member_list, &ourselves).await?;
+    let writes_before = received_writes(&store);
+    let audit = PeerAudit::open(&config, &store).await?;
+
+    let switch = addresses.switch;
+    let mut settings = driver_config(&config, local, keyring.clone());
+    if switch.can_cut() {
+        // A person watches, and waits for the links to come back.
+        settings.max_redial_period = 5 * settings.min_redial_period;
     }
-}
+    let listener = Switched(listener, switch.clone());
+    let connector = Switched(TcpConnector, switch.clone());
+    let driver = Driver::start(settings, store.clone(), clock.clone(), listener, connector);
+    let features = StartingFeatures::start(&config, &store, &driver, &clock).await?;
 
-fn peer_listener(
-    tcp: Option<TcpListener>,
-    address: SocketAddr,
-) -> Result<Option<TcpTransport>, NodeError> {
-    let listener = tcp.map(TcpTransport::new).transpose();
-    listener.map_err(|source| NodeError::Listen {
-        what: "peer",
-        address,
-        source,
+    let settings = gossip_config(&config, &store, switch);
+    let gossip = match udp {
+        Some(socket) => {
+            let fallback = Some(driver.clone());
+            Gossip::start(settings, clock.clone(), socket, keyring.clone(), fallback)
+        }
+        None => Gossip::off(settings, clock.clone()),
+    };
+    let checkpoints = Checkpoints::new(store.clone(), clock.clone(), tombstone_retention(&config));
+    checkpoints.set_driver(&driver);
+
+    let node = Arc::new(NodeContext {
+        seeds: watch::Sender::new(config.seeds.clone()),
+        config,
+        clock,
+        store,
+        checkpoints: Arc::new(checkpoints),
+        keyring,
+        member_list,
+        driver,
+        gossip,
+        known: watch::Sender::default(),
+        feature_metrics: OnceLock::new(),
+        leaving: false.into(),
+        stop_announced: false.into(),
+        stopping: CancellationToken::new(),
+        tasks: TaskTracker::new(),
+    });
+    SecretFile::watch(&node, keys);
+    let membership = Membership {
+        node: Arc::clone(&node),
+        ourselves,
+        replica,
+        advertiser,
+        absence: AbsenceTracker::default(),
+        namesakes: BTreeSet::new(),
+        warnings: Warnings::default(),
+    };
+    node.tasks.spawn(boxed(membership.run()));
+    Ok(Peering {
+        node,
+        features,
+        audit,
+        writes_before,
     })
 }
 
@@ -197,27 +172,13 @@ fn local_peer(config: &NodeConfig, advertiser: &Advertiser) -> LocalPeer {
     }
 }
 
-/// Starts gossip, if there is a socket for it.
-fn start_gossip(
-    config: &NodeConfig,
-    store: &Store,
-    clock: &Arc<dyn WallClock>,
-    socket: Option<UdpSocket>,
-    switch: NetworkSwitch,
-    keyring: &Keyring,
-    driver: &Driver,
-) -> Gossip {
-    let config = GossipConfig {
+fn gossip_config(config: &NodeConfig, store: &Store, switch: NetworkSwitch) -> GossipConfig {
+    GossipConfig {
         cluster: config.cluster.clone(),
         name: config.name.clone(),
         boots: store.identity().boots,
         seeds: config.seeds.clone(),
         interval: Duration::from_millis(config.gossip_interval_ms),
         switch,
-    };
-    let (clock, keyring) = (Arc::clone(clock), keyring.clone());
-    match socket {
-        Some(socket) => Gossip::start(config, clock, socket, keyring, tcp_fallback(driver)),
-        None => Gossip::off(config, clock),
     }
 }

@@ -15,6 +15,7 @@ use std::{
     time::Duration,
 };
 
+use futures_util::future::try_join_all;
 use grapevine_cluster::ClusterView;
 use grapevine_crdt::raw::{LwwMap, Timestamp};
 use grapevine_model::{
@@ -25,7 +26,7 @@ use grapevine_store::{
     EntityRow, Range, Snapshot, State, Store, StoreError, list_groups, list_range, visit_changed,
 };
 use grapevine_util::clock::WallClock;
-use tokio::{sync::Mutex, task::JoinSet};
+use tokio::sync::Mutex;
 
 use super::{
     expiry::DueRowScan,
@@ -115,9 +116,7 @@ impl Worker for TopicRetention {
                 now,
             };
             let (ids, due_ms) = blocking(move || scan.excess(&snapshot)).await?;
-            for ids in ids.chunks(REMOVALS_AT_ONCE) {
-                remove(&self.store, ids).await?;
-            }
+            remove(&self.store, &ids).await?;
             if let Some(due_ms) = due_ms {
                 schedule.next_ms = schedule.next_ms.min(due_ms);
                 schedule.due_ms.insert(topic, due_ms);
@@ -138,9 +137,7 @@ impl TopicRetention {
             let ours: Vec<_> = ids
                 .filter(|id| share.includes(id.partition(), id.key()))
                 .collect();
-            for ids in ours.chunks(REMOVALS_AT_ONCE) {
-                remove(&self.store, ids).await?;
-            }
+            remove(&self.store, &ours).await?;
         }
         Ok(())
     }
@@ -204,11 +201,8 @@ impl TopicScan {
         let mut retained_from = oldest;
         let (mut gone, mut due_ms) = (Vec::new(), None);
         self.visible(snapshot, MESSAGES, &mut |id, row| {
-            let message = match read_topic_key(id.key()) {
-                Some((_, TopicEntity::Message(message))) => message,
-                Some((_, TopicEntity::Settings | TopicEntity::Request)) | None => {
-                    return Ok(ControlFlow::Continue(()));
-                }
+            let Some((_, TopicEntity::Message(message))) = read_topic_key(id.key()) else {
+                return Ok(ControlFlow::Continue(()));
             };
             let goes = too_many > 0 || message < oldest;
             if !goes || gone.len() == MAX_REMOVED_PER_TOPIC {
@@ -266,22 +260,18 @@ impl TopicScan {
 
 type Visit<'a> = dyn FnMut(EntityId, EntityRow<'_>) -> Result<ControlFlow<()>, StoreError> + 'a;
 
-/// Deletes these entities, all at once.
-pub(super) async fn remove(store: &Store, ids: &[EntityId]) -> Result<(), StoreError> {
-    let mut removals = JoinSet::new();
-    for id in ids {
-        let (store, id) = (store.clone(), id.clone());
-        removals.spawn(async move {
-            let removed = write(&store, id, |edit| {
+/// Deletes these entities, [`REMOVALS_AT_ONCE`] at a time.
+async fn remove(store: &Store, ids: &[EntityId]) -> Result<(), StoreError> {
+    for ids in ids.chunks(REMOVALS_AT_ONCE) {
+        let mut removals = Vec::new();
+        for id in ids {
+            removals.push(write(store, id.clone(), |edit| {
                 let is_visible = edit.entity.is_visible();
                 let cells = is_visible.then(|| LwwMap::new(edit.entity).remove(edit.dot));
                 cells.unwrap_or_default()
-            });
-            removed.await
-        });
-    }
-    while let Some(removed) = removals.join_next().await {
-        removed.unwrap_or(Err(StoreError::Closed))?;
+            }));
+        }
+        try_join_all(removals).await?;
     }
     Ok(())
 }

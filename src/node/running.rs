@@ -13,36 +13,35 @@ use grapevine_config::NodeConfig;
 use grapevine_http::InProcessApi;
 use grapevine_model::{ClusterMark, Condition};
 use grapevine_secret::Secrets;
-use grapevine_service::{Checkpoints, Hints, Service, ServiceOptions, access::Grants};
-use grapevine_store::{HistoryLimits, Store, StoreError, StoreOptions};
+use grapevine_service::{Hints, Service, ServiceOptions, access::Grants};
+use grapevine_store::{HistoryLimits, Store, StoreError, StoreOptions, run_blocking};
 use grapevine_util::{
     clock::{SystemClock, WallClock},
     future::BoxFuture,
 };
-use tokio::{
-    sync::{Mutex, watch},
-    task::{JoinHandle, spawn_blocking},
-};
+use tokio::sync::{Mutex, watch};
 
 use super::{
     NodeError,
     addresses::PeerAddresses,
     advertiser::Advertiser,
     catching_up::CatchUp,
-    census::{Census, LastCensus},
-    checkpoints::{self, CheckpointWorker},
+    census::Census,
+    checkpoints::CheckpointWorker,
+    context::NodeContext,
     expiry::Expiry,
     features::{self, RunningFeatures},
     first_token::FirstToken,
     idempotency::IdempotencyWorker,
-    metrics::NodeMetrics,
-    peering::Peering,
+    metrics::WorkerMetrics,
+    peer_audit::PeerAudit,
+    peering,
     retention::TopicRetention,
     seed_check::SeedCheck,
     takeover::Takeover,
     trimming::TrimWorker,
     view::NodeView,
-    worker::{Worker as _, WorkerHandle},
+    worker::{Worker as _, blocking},
 };
 
 /// The time that coordinators get to hear that a replica stops, before it refuses their connections.
@@ -50,21 +49,14 @@ const STOP_NOTICE: Duration = Duration::from_millis(100);
 
 /// The parts that every running node has, whether it serves clients or is embedded.
 pub struct NodeCore {
-    pub(super) config: NodeConfig,
+    pub(super) node: Arc<NodeContext>,
     /// The API behind the handles.
     pub(super) api: OnceLock<Arc<InProcessApi>>,
     peer_addr: SocketAddr,
-    store: Store,
-    peering: Peering,
     cluster: Arc<dyn ClusterView>,
     pub(super) features: RunningFeatures,
     pub(super) service: Arc<Service>,
-    /// Serves the calls of other coordinators.
-    calls: JoinHandle<()>,
-    checkpoints: Arc<Checkpoints>,
-    /// The background workers: they trim conflicts, apply the limits of topics, delete expired
-    /// key-values, count entities, write checkpoints, and do the work of the features.
-    workers: Vec<WorkerHandle>,
+    audit: Option<PeerAudit>,
 }
 
 impl NodeCore {
@@ -83,7 +75,7 @@ impl NodeCore {
     /// Returns the seeds, which can change while the node runs.
     #[must_use]
     pub fn seeds(&self) -> watch::Sender<Vec<String>> {
-        self.peering.seeds.clone()
+        self.node.seeds.clone()
     }
 
     /// Opens the store and starts everything above it. `http` is the address on which the node serves
@@ -94,13 +86,15 @@ impl NodeCore {
         http: Option<SocketAddr>,
         clock: Arc<dyn WallClock>,
     ) -> Result<Self, NodeError> {
-        let store = open_store(config, Arc::clone(&clock)).await?;
+        let (options, store_clock) = (store_options(config), Arc::clone(&clock));
+        // Replaying the write-ahead log may take seconds.
+        let store = blocking(move || Store::open(options, store_clock)).await?;
         let advertiser = Advertiser::new(config, addresses.peer_addr, http);
         let started = async {
             check_guarded(config, &store)?;
             features::check_layout(&store, config.features)?;
             let config = config_for(config, &store)?;
-            Self::run(&config, addresses, advertiser, store.clone(), clock).await
+            Self::run(config, addresses, advertiser, store.clone(), clock).await
         };
         let started = started.await;
         if started.is_err() {
@@ -112,7 +106,7 @@ impl NodeCore {
     /// The name of the node.
     #[must_use]
     pub fn name(&self) -> &str {
-        &self.config.name
+        &self.node.config.name
     }
 
     /// The address on which it listens for peers. A metered node does not listen there.
@@ -136,8 +130,8 @@ impl NodeCore {
 
     /// The data of the node.
     #[must_use]
-    pub const fn store(&self) -> &Store {
-        &self.store
+    pub fn store(&self) -> &Store {
+        &self.node.store
     }
 
     /// The state of the cluster, as this node knows it.
@@ -149,18 +143,19 @@ impl NodeCore {
     /// The statistics of sync since the start.
     #[must_use]
     pub fn sync_totals(&self) -> DriverTotals {
-        self.peering.driver.totals()
+        self.node.driver.totals()
     }
 
     /// The counters of gossip since the start.
     #[must_use]
     pub fn gossip_totals(&self) -> GossipTotals {
-        self.peering.gossip.totals()
+        self.node.gossip.totals()
     }
 
-    /// Tells the other coordinators to use other replicas.
-    pub(super) fn announce_stop(&self) {
-        self.peering.driver.set_phase(Condition::Stopping);
+    /// Tells the other coordinators to use other replicas. A shutdown begins with this.
+    pub fn announce_stop(&self) {
+        *self.node.stop_announced.lock().expect("no holder panics") = true;
+        self.node.driver.set_phase(Condition::Stopping);
     }
 
     /// Stops the node: listeners end, sync sends the committed writes, and the store
@@ -171,31 +166,28 @@ impl NodeCore {
             tokio::time::sleep(STOP_NOTICE).await;
         }
         self.service.close();
-        self.peering.stopping.cancel();
-        let _panicked = self.peering.membership.await;
-        let _panicked = self.peering.secrets.await;
-        let _panicked = self.calls.await;
-        for worker in self.workers {
-            worker.stop().await;
-        }
+        // Workers end at once, while calls may still finish. So no call may wait for a worker.
+        self.node.stopping.cancel();
+        self.node.tasks.close();
+        self.node.tasks.wait().await;
         // With this checkpoint, clients can continue on another node and get no change twice.
-        if let Err(error) = self.checkpoints.publish().await {
+        if let Err(error) = self.node.checkpoints.publish().await {
             tracing::debug!(%error, "cannot write the last checkpoint");
         }
         self.features.shutdown().await;
-        self.peering.driver.shutdown().await;
-        if let Some(audit) = self.peering.audit
+        self.node.driver.shutdown().await;
+        if let Some(audit) = self.audit
             && let Err(error) = audit.round().await
         {
             tracing::warn!(%error, "{}", audit.failure());
         }
-        self.peering.gossip.shutdown().await;
-        self.store.close().await;
+        self.node.gossip.shutdown().await;
+        self.node.store.close().await;
     }
 
     /// Starts everything above the store.
     async fn run(
-        config: &NodeConfig,
+        config: NodeConfig,
         addresses: PeerAddresses,
         advertiser: Advertiser,
         store: Store,
@@ -209,94 +201,57 @@ impl NodeCore {
             expect_cluster(&store).await?;
         }
         let expects_seeds = !is_founder && store.snapshot().state().has_met_cluster();
-        let first_token = FirstToken::open(config, &store, &clock).await?;
-        let hints = open_hints(config).await?;
+        let first_token = FirstToken::open(&config, &store, &clock).await?;
+        let hints = open_hints(&config).await?;
         let peer_addr = addresses.peer_addr;
-        let (peering, features) =
-            Peering::start(config, addresses, advertiser, &store, &clock).await?;
-        let (driver, stopping) = (&peering.driver, &peering.stopping);
-        let checkpoints = checkpoints::open(config, &clock, &store, driver);
+        let peering = peering::start(config, addresses, advertiser, store, clock).await?;
+        let node = peering.node;
+
         let catch_up = CatchUp {
+            node: Arc::clone(&node),
             writes_before: peering.writes_before,
-            checkpoints: Arc::clone(&checkpoints),
-            store: store.clone(),
-            driver: driver.clone(),
-            known: peering.known.clone(),
             expects_seeds,
             first_token,
         };
-        let metrics = NodeMetrics {
-            store: store.clone(),
-            driver: driver.clone(),
-            gossip: Arc::clone(&peering.gossip),
-            census: LastCensus::default(),
-            expiry: Arc::default(),
-            features: features.metrics(),
-        };
-        let (census, expiry_metrics) = (Arc::clone(&metrics.census), Arc::clone(&metrics.expiry));
-        let takeover = Takeover::new(config.weight, is_new && !config.new_cluster);
+        let metrics = WorkerMetrics::default();
+        let takeover = Takeover::new(node.config.weight, is_new && !node.config.new_cluster);
         let cluster: Arc<dyn ClusterView> = Arc::new(NodeView {
+            node: Arc::clone(&node),
             takeover: Arc::clone(&takeover),
-            local: peering.local.clone(),
             started: Instant::now(),
-            store: store.clone(),
-            member_list: peering.member_list.clone(),
-            driver: driver.clone(),
-            known: peering.known.clone(),
-            gossip: Arc::clone(&peering.gossip),
-            leaving: peering.leaving.clone(),
-            metrics,
-            seeds: SeedCheck::start(config, &store, driver, stopping.clone()),
-            catching_up: catch_up.start(stopping.clone()),
+            metrics: metrics.clone(),
+            seeds: SeedCheck::start(&node),
+            catching_up: catch_up.start(),
         });
-        let checkpointing = CheckpointWorker::new(config, &checkpoints, &store, &cluster, driver);
-        let expiry = Expiry::new(
-            config,
-            &clock,
-            &store,
-            &cluster,
-            driver.stable(),
-            expiry_metrics,
-        );
-        let mut workers = start_workers(config, &store, &cluster, &clock, census);
-        workers.extend([
-            WorkerHandle::start(expiry),
-            WorkerHandle::start(checkpointing),
-        ]);
+        start_workers(&node, &cluster, metrics);
+
         let mut options = ServiceOptions {
-            clock,
-            checkpoints: Some(Arc::clone(&checkpoints)),
-            peers: Some(peering.keyring.clone()),
+            clock: Arc::clone(&node.clock),
+            checkpoints: Some(Arc::clone(&node.checkpoints)),
+            peers: Some(node.keyring.clone()),
             hints,
-            ..ServiceOptions::from(config)
+            ..ServiceOptions::from(&node.config)
         };
-        features.add_hooks(config.features, &mut options);
-        let service = Arc::new(Service::new(store.clone(), Arc::clone(&cluster), options));
-        workers.push(WorkerHandle::start(IdempotencyWorker::new(
-            &service,
-            driver.stable(),
-        )));
-        tokio::spawn(
-            stopping
-                .clone()
-                .run_until_cancelled_owned(takeover.run(Arc::clone(&service))),
-        );
-        let mut features = features.finish(config, &service);
-        workers.append(&mut features.workers);
-        workers.extend(peering.audit.clone().map(WorkerHandle::start));
-        let calls = Arc::clone(&service).serve_calls(features.calls.clone(), stopping.clone());
+        peering
+            .features
+            .add_hooks(node.config.features, &mut options);
+        let service = Arc::new(Service::new(node.store.clone(), cluster.clone(), options));
+        node.spawn_worker(IdempotencyWorker::new(&service, node.driver.stable()));
+        node.spawn(takeover.run(Arc::clone(&service)));
+        let features = peering.features.finish(&node, &service);
+        if let Some(audit) = &peering.audit {
+            node.spawn_worker(audit.clone());
+        }
+        let calls = Arc::clone(&service).serve_calls(features.calls.clone(), node.stopping.clone());
+        node.tasks.spawn(calls);
         Ok(Self {
-            config: config.clone(),
+            node,
             api: OnceLock::new(),
             peer_addr,
-            store,
-            peering,
             cluster,
             features,
             service,
-            calls: tokio::spawn(calls),
-            checkpoints,
-            workers,
+            audit: peering.audit,
         })
     }
 }
@@ -304,7 +259,7 @@ impl NodeCore {
 impl std::fmt::Debug for NodeCore {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.debug_struct("Node")
-            .field("name", &self.config.name)
+            .field("name", &self.node.config.name)
             .field("peer_addr", &self.peer_addr)
             .finish_non_exhaustive()
     }
@@ -312,10 +267,8 @@ impl std::fmt::Debug for NodeCore {
 
 /// Reads the cluster secrets unless `config` has them, checks the settings, and chooses the features.
 pub(super) fn prepare(config: &mut NodeConfig) -> Result<(), NodeError> {
-    if let Some(path) = config
-        .cluster_secret_file
-        .as_ref()
-        .filter(|_| config.cluster_secrets.is_empty())
+    if let Some(path) = &config.cluster_secret_file
+        && config.cluster_secrets.is_empty()
     {
         config.cluster_secrets = Secrets::read(path)?;
     }
@@ -323,50 +276,38 @@ pub(super) fn prepare(config: &mut NodeConfig) -> Result<(), NodeError> {
     Ok(features::select(config)?)
 }
 
-/// Starts the workers that trim conflicts, apply the limits of topics, and count entities.
-fn start_workers(
-    config: &NodeConfig,
-    store: &Store,
-    cluster: &Arc<dyn ClusterView>,
-    clock: &Arc<dyn WallClock>,
-    last_census: LastCensus,
-) -> Vec<WorkerHandle> {
-    let trimming = TrimWorker {
-        store: store.clone(),
+/// Starts the workers that need no service.
+fn start_workers(node: &Arc<NodeContext>, cluster: &Arc<dyn ClusterView>, metrics: WorkerMetrics) {
+    node.spawn_worker(TrimWorker {
+        store: node.store.clone(),
         cluster: cluster.clone(),
-        clock: clock.clone(),
-    };
-    let retention = TopicRetention {
-        store: store.clone(),
+        clock: node.clock.clone(),
+        last_scans: tokio::sync::Mutex::default(),
+    });
+    node.spawn_worker(TopicRetention {
+        store: node.store.clone(),
         cluster: cluster.clone(),
-        clock: clock.clone(),
-        max_retention: config.topic_retention(),
-        channel_max_age_ms: config.channel_max_age_s * 1_000,
+        clock: node.clock.clone(),
+        max_retention: node.config.topic_retention(),
+        channel_max_age_ms: node.config.channel_max_age_s * 1_000,
         schedule: Mutex::default(),
-    };
-    let census = Census {
-        store: store.clone(),
-        clock: clock.clone(),
-        last: last_census,
+    });
+    node.spawn_worker(Census {
+        node: Arc::clone(node),
+        last: metrics.census,
         partitions: Mutex::default(),
-    };
-    vec![
-        WorkerHandle::start(trimming),
-        WorkerHandle::start(retention),
-        WorkerHandle::start(census),
-    ]
-}
-
-/// Opens the store on a blocking thread, because replaying the write-ahead log may take seconds.
-async fn open_store(config: &NodeConfig, clock: Arc<dyn WallClock>) -> Result<Store, NodeError> {
-    let options = store_options(config);
-    let opened = spawn_blocking(move || Store::open(options, clock)).await;
-    Ok(opened.unwrap_or(Err(StoreError::Closed))?)
+    });
+    node.spawn_worker(Expiry::new(node, cluster.clone(), metrics.expiry));
+    node.spawn_worker(CheckpointWorker {
+        node: Arc::clone(node),
+        cluster: cluster.clone(),
+        rounds: 0.into(),
+    });
 }
 
 async fn open_hints(config: &NodeConfig) -> Result<Hints, NodeError> {
     let (directory, max_bytes) = (config.data.clone(), config.hints_max_mib * 1024 * 1024);
-    let opened = spawn_blocking(move || Hints::open(&directory, max_bytes)).await;
+    let opened = run_blocking(move || Hints::open(&directory, max_bytes)).await;
     Ok(opened.map_err(|_panicked| StoreError::Closed)??)
 }
 

@@ -7,13 +7,11 @@
 
 use std::{fmt::Display, path::PathBuf, time::Duration};
 
-use grapevine_config::NodeConfig;
 use grapevine_secret::{KeyringWriter, Secrets, warn_if_shared};
-use tokio::{
-    task::{JoinHandle, spawn_blocking},
-    time::{MissedTickBehavior, interval},
-};
-use tokio_util::sync::CancellationToken;
+use grapevine_store::run_blocking;
+use tokio::time::{MissedTickBehavior, interval};
+
+use super::context::NodeContext;
 
 /// How often the file is read. It has only a few lines, and some file systems do not report
 /// changes.
@@ -30,22 +28,14 @@ pub(super) struct SecretFile {
 }
 
 impl SecretFile {
-    /// Logs the secrets at the start, and updates `keys` from the file until `stopping` is
-    /// cancelled.
-    pub(super) fn watch(
-        config: &NodeConfig,
-        keys: KeyringWriter,
-        stopping: &CancellationToken,
-    ) -> JoinHandle<()> {
-        let stopping = stopping.clone();
+    /// Logs the secrets at the start, and updates `keys` from the file until the node stops.
+    pub(super) fn watch(node: &NodeContext, keys: KeyringWriter) {
+        let config = &node.config;
         log_fingerprints(&config.cluster_secrets, &config.cluster);
-        config.cluster_secret_file.as_deref().map(warn_if_shared);
         let Some(path) = config.cluster_secret_file.clone() else {
-            return tokio::spawn(async move {
-                stopping.cancelled().await;
-                drop(keys);
-            });
+            return;
         };
+        warn_if_shared(&path);
         let file = Self {
             path,
             secrets: config.cluster_secrets.clone(),
@@ -53,19 +43,16 @@ impl SecretFile {
             keys,
             last_error: None,
         };
-        tokio::spawn(file.run(stopping))
+        node.spawn(file.run());
     }
 
-    async fn run(mut self, stopping: CancellationToken) {
+    async fn run(mut self) {
         let mut ticks = interval(READ_PERIOD);
         ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
         loop {
-            tokio::select! {
-                () = stopping.cancelled() => return,
-                _ = ticks.tick() => {}
-            }
+            ticks.tick().await;
             let path = self.path.clone();
-            let Ok(read) = spawn_blocking(move || Secrets::read(&path)).await else {
+            let Ok(read) = run_blocking(move || Secrets::read(&path)).await else {
                 continue;
             };
             match self.check(read) {

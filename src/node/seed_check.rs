@@ -2,19 +2,19 @@
 //!
 //! Invariant: no timeout founds a cluster. A seed that does not respond may have one.
 
-use std::{collections::BTreeSet, net::SocketAddr, time::Duration};
+use std::{collections::BTreeSet, net::SocketAddr, sync::Arc, time::Duration};
 
 use futures_util::future::join_all;
-use grapevine_cluster::{MemberList, driver::Driver, found_with_seeds};
-use grapevine_config::NodeConfig;
+use grapevine_cluster::found_with_seeds;
 use grapevine_crdt::raw::ReplicaId;
-use grapevine_store::{Store, StoreError};
+use grapevine_store::StoreError;
 use tokio::{
     net::lookup_host,
     sync::watch,
     time::{sleep, timeout},
 };
-use tokio_util::sync::CancellationToken;
+
+use super::context::NodeContext;
 
 /// The pause before the first check. Most nodes have met their cluster by then.
 const MIN_PAUSE: Duration = Duration::from_millis(250);
@@ -25,17 +25,29 @@ const RESOLVE_TIMEOUT: Duration = Duration::from_secs(5);
 /// The cause until a check has found a more exact one.
 const NOT_SYNCED: &str = "it has not synced with a member";
 
-/// The last known cause why this node has not met its cluster.
-#[derive(Clone)]
-pub(super) struct SeedStatus {
-    store: Store,
-    cause: watch::Receiver<String>,
+/// Checks the seeds.
+pub(super) struct SeedCheck {
+    node: Arc<NodeContext>,
+    /// The last known cause why this node has not met its cluster.
+    cause: watch::Sender<String>,
 }
 
-impl SeedStatus {
+impl SeedCheck {
+    /// Starts the task. A metered node has none: it is no seed of others, so they found the cluster.
+    pub(super) fn start(node: &Arc<NodeContext>) -> Arc<Self> {
+        let check = Arc::new(Self {
+            node: Arc::clone(node),
+            cause: watch::Sender::new(NOT_SYNCED.to_owned()),
+        });
+        if !node.driver.local().metered && !node.has_met_cluster() {
+            node.spawn(Arc::clone(&check).run());
+        }
+        check
+    }
+
     /// See [`ClusterView::unmet`](grapevine_cluster::ClusterView::unmet).
     pub(super) fn unmet(&self) -> Option<String> {
-        (!self.store.snapshot().state().has_met_cluster()).then(|| {
+        (!self.node.has_met_cluster()).then(|| {
             format!(
                 "this node has not met its cluster: {}; connect it to a member, or import a bundle \
                  of one. If no cluster exists yet, start it with --new-cluster",
@@ -43,64 +55,32 @@ impl SeedStatus {
             )
         })
     }
-}
 
-/// The task that checks the seeds.
-pub(super) struct SeedCheck {
-    seeds: Vec<String>,
-    store: Store,
-    driver: Driver,
-}
-
-impl SeedCheck {
-    /// Starts the task. A metered node has none: it is no seed of others, so they found the cluster.
-    pub(super) fn start(
-        config: &NodeConfig,
-        store: &Store,
-        driver: &Driver,
-        stopping: CancellationToken,
-    ) -> SeedStatus {
-        let (sender, cause) = watch::channel(NOT_SYNCED.to_owned());
-        let check = Self {
-            seeds: config.seeds.clone(),
-            store: store.clone(),
-            driver: driver.clone(),
-        };
-        if !driver.local().metered && check.is_needed() {
-            tokio::spawn(async move { stopping.run_until_cancelled(check.run(sender)).await });
-        }
-        let store = store.clone();
-        SeedStatus { store, cause }
-    }
-
-    fn is_needed(&self) -> bool {
-        !self.store.snapshot().state().has_met_cluster()
-    }
-
-    async fn run(self, status: watch::Sender<String>) {
+    async fn run(self: Arc<Self>) {
         let mut pause = MIN_PAUSE;
         loop {
             sleep(pause).await;
-            if !self.is_needed() {
+            if self.node.has_met_cluster() {
                 return;
             }
             if let Err(cause) = self.check().await {
-                if status.send_replace(cause.clone()) != cause {
+                if self.cause.send_replace(cause.clone()) != cause {
                     tracing::warn!(cause, "this node waits for its seeds");
                 }
             } else {
-                status.send_replace(NOT_SYNCED.to_owned());
+                self.cause.send_replace(NOT_SYNCED.to_owned());
             }
             pause = (pause + MIN_PAUSE).min(MAX_PAUSE);
         }
     }
 
     async fn check(&self) -> Result<(), String> {
+        let seeds = &self.node.config.seeds;
         let mut others = BTreeSet::new();
-        for nodes in join_all(self.seeds.iter().map(|seed| self.nodes_at(seed))).await {
+        for nodes in join_all(seeds.iter().map(|seed| self.nodes_at(seed))).await {
             others.extend(nodes?);
         }
-        let shared = self.seeds.iter().find(|seed| self.may_name_others(seed));
+        let shared = seeds.iter().find(|seed| self.may_name_others(seed));
         if let Some(seed) = shared.filter(|_| others.is_empty()) {
             // Some resolvers return only one address of a name. The other nodes then come here.
             others = self.joined_nodes().map_err(|error| error.to_string())?;
@@ -108,14 +88,14 @@ impl SeedCheck {
                 return Err(format!("its seed {seed} leads only to this node so far"));
             }
         }
-        let founded = found_with_seeds(&self.store, &others).await;
+        let founded = found_with_seeds(&self.node.store, &others).await;
         founded.map_err(|error| error.to_string())
     }
 
     /// Returns the other members that check their seeds, which metered ones do not.
     fn joined_nodes(&self) -> Result<BTreeSet<ReplicaId>, StoreError> {
-        let this_store = self.store.identity().store_id;
-        let mut members = MemberList::new(self.store.clone()).read()?.members;
+        let this_store = self.node.store.identity().store_id;
+        let mut members = self.node.member_list.read()?.members;
         members.retain(|_, member| member.store_id != this_store && !member.metered);
         Ok(members.into_keys().collect())
     }
@@ -129,7 +109,7 @@ impl SeedCheck {
         let mut first_error = None;
         for addresses in [ipv4, ipv6].into_iter().filter(|it| !it.is_empty()) {
             let addresses: Vec<_> = addresses.iter().map(ToString::to_string).collect();
-            let nodes = join_all(addresses.iter().map(|it| self.driver.identify(it))).await;
+            let nodes = join_all(addresses.iter().map(|it| self.node.driver.identify(it))).await;
             match nodes.into_iter().filter_map(Result::transpose).collect() {
                 Ok(others) => return Ok(others),
                 Err(error) => first_error = first_error.or(Some(error)),
@@ -142,7 +122,7 @@ impl SeedCheck {
     /// Returns true for a DNS name that is not the node's own. It may be the name of a service,
     /// which lacks the addresses of the other nodes while they restart.
     fn may_name_others(&self, seed: &str) -> bool {
-        let local = self.driver.local();
+        let local = self.node.driver.local();
         let host = seed.rsplit_once(':').map_or(seed, |(host, _port)| host);
         let first_label = host.split('.').next().unwrap_or(host);
         let is_own = seed == local.peer || [host, first_label].contains(&local.name.as_str());

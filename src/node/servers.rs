@@ -10,7 +10,7 @@ use grapevine_util::{
     clock::{SystemClock, WallClock},
     future::BoxFuture,
 };
-use tokio::{net::TcpListener, task::JoinHandle};
+use tokio::task::JoinHandle;
 use tokio_util::sync::CancellationToken;
 
 use super::{NodeCore, NodeError, addresses::Addresses, running::prepare};
@@ -19,7 +19,9 @@ use super::{NodeCore, NodeError, addresses::Addresses, running::prepare};
 #[derive(Debug)]
 pub struct Node {
     core: NodeCore,
-    servers: Servers,
+    servers: Vec<JoinHandle<()>>,
+    /// Stops the servers. They finish the requests that they have accepted.
+    stopping: CancellationToken,
     http_addr: SocketAddr,
     redis_addr: Option<SocketAddr>,
 }
@@ -60,16 +62,26 @@ impl Node {
         // A listener is never idle, so listeners must not get all connections.
         config.max_listeners = config.max_listeners.min(max_connections() * 15 / 16);
         let tls = tls(&config)?;
-        let Addresses {
-            mut peers,
-            http,
-            redis,
-            http_addr,
-            redis_addr,
-        } = Addresses::bind(&config).await?;
-        peers.switch = switch;
-        let core = NodeCore::start(&config, peers, Some(http_addr), clock).await?;
-        let servers = Servers::start(config, (http, redis), &core, tls);
+        let mut bound = Addresses::bind(&config).await?;
+        bound.peers.switch = switch;
+        let (http_addr, redis_addr) = (bound.http_addr, bound.redis_addr);
+        let core = NodeCore::start(&config, bound.peers, Some(http_addr), clock).await?;
+
+        let stopping = CancellationToken::new();
+        let mut servers = Vec::new();
+        if let Some(listener) = bound.redis {
+            let (tls, stopping) = (tls.clone(), stopping.clone());
+            servers.extend(core.features.serve_redis(listener, tls, stopping));
+        }
+        let (state, routes) = core.http_parts();
+        let mut state = state
+            .allowing(config.cors_origins)
+            .trusting(config.trusted_proxies);
+        if let Some(tls) = tls {
+            state = state.with_tls(tls);
+        }
+        let serving = http::serve(bound.http, state, routes, stopping.clone());
+        servers.push(tokio::spawn(serving));
         tracing::info!(
             name = core.name(),
             http = %http_addr,
@@ -81,6 +93,7 @@ impl Node {
         Ok(Self {
             core,
             servers,
+            stopping,
             http_addr,
             redis_addr,
         })
@@ -102,9 +115,12 @@ impl Node {
     /// and the store closes its files.
     #[must_use]
     pub fn shutdown(self) -> BoxFuture<'static, ()> {
-        Box::pin(async {
+        Box::pin(async move {
             self.core.announce_stop();
-            self.servers.stop().await;
+            self.stopping.cancel();
+            for server in self.servers {
+                let _panicked = server.await;
+            }
             self.core.shutdown().await;
         })
     }
@@ -124,51 +140,4 @@ fn tls(config: &NodeConfig) -> Result<Option<Arc<Tls>>, TlsError> {
         return Ok(None);
     };
     Tls::open(cert, key).map(|tls| Some(Arc::new(tls)))
-}
-
-/// The running servers.
-#[derive(Debug)]
-struct Servers {
-    stopping: CancellationToken,
-    running: Vec<JoinHandle<()>>,
-}
-
-impl Servers {
-    /// Starts the servers on their listeners.
-    fn start(
-        config: NodeConfig,
-        (http, redis): (TcpListener, Option<TcpListener>),
-        core: &NodeCore,
-        tls: Option<Arc<Tls>>,
-    ) -> Self {
-        let stopping = CancellationToken::new();
-        let mut running = Vec::new();
-        if let Some(listener) = redis {
-            let (tls, stopping) = (tls.clone(), stopping.clone());
-            running.extend(core.features.serve_redis(listener, &config, tls, stopping));
-        }
-        let (state, routes) = core.http_parts();
-        let state = state
-            .allowing(config.cors_origins)
-            .trusting(config.trusted_proxies);
-        let state = match tls {
-            Some(tls) => state.with_tls(tls),
-            None => state,
-        };
-        running.push(tokio::spawn(http::serve(
-            http,
-            state,
-            routes,
-            stopping.clone(),
-        )));
-        Self { stopping, running }
-    }
-
-    /// Stops the servers. They finish the requests that they have accepted.
-    async fn stop(self) {
-        self.stopping.cancel();
-        for running in self.running {
-            let _panicked = running.await;
-        }
-    }
 }

@@ -101,12 +101,10 @@ impl Takeover {
         let progress = self.progress();
         if self.can_own && map.predecessor().is_some() {
             let reason = "this node replaces a member, and has not taken over its partitions yet";
-            return Some(
-                progress
-                    .refusal
-                    .as_ref()
-                    .map_or_else(|| reason.to_owned(), |it| format!("{reason}: {it}")),
-            );
+            return Some(match &progress.refusal {
+                Some(refusal) => format!("{reason}: {refusal}"),
+                None => reason.to_owned(),
+            });
         }
         let missing = Some(missing(map)).filter(|it| !it.is_empty() && !progress.was_complete)?;
         let sourceless = missing

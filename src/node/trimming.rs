@@ -4,14 +4,17 @@
 //! One live replica is chosen for each entity, so that not every node writes the same. If the
 //! nodes disagree about which members are alive, an entity may be trimmed by more than one node, or
 //! by none until the next round. For the entities of a feature, only nodes with the feature are chosen.
+//!
+//! A node without writes of users reads the conflicts again only when one becomes too old.
 
-use std::{ops::ControlFlow, sync::Arc, time::Duration};
+use std::{collections::BTreeMap, ops::ControlFlow, sync::Arc, time::Duration};
 
 use grapevine_cluster::ClusterView;
 use grapevine_crdt::raw::{Dot, Entity, FieldCell, OrMap, Seq, Timestamp};
-use grapevine_model::{Collection, EntityId, generations};
+use grapevine_model::{Collection, EntityId, MAX_CONFLICT_AGE_MS, generations};
 use grapevine_store::{Store, StoreError};
 use grapevine_util::clock::WallClock;
+use tokio::sync::Mutex;
 
 use super::worker::{WorkShare, Worker, blocking, write};
 
@@ -27,12 +30,24 @@ pub(super) struct TrimWorker {
     pub(super) store: Store,
     pub(super) cluster: Arc<dyn ClusterView>,
     pub(super) clock: Arc<dyn WallClock>,
+    pub(super) last_scans: Mutex<BTreeMap<Collection, Scan>>,
+}
+
+/// A complete check of one collection.
+pub(super) struct Scan {
+    /// The last commit before it that changed data of users.
+    commit: u64,
+    share: WorkShare,
+    /// The time at which the next conflict becomes too old.
+    due_ms: u64,
 }
 
 /// The result of one step.
 #[derive(Debug, Default)]
 struct TrimCandidates {
     to_trim: Vec<EntityId>,
+    /// The time at which the next conflict becomes too old.
+    due_ms: Option<u64>,
     /// The key of the last entity that was checked, if there may be more.
     next: Option<String>,
 }
@@ -48,6 +63,7 @@ impl Worker for TrimWorker {
 
     /// Checks every entity that may have conflicts, and trims those for which this node is chosen.
     async fn round(&self) -> Result<(), StoreError> {
+        let mut last_scans = self.last_scans.lock().await;
         let collections = Collection::ALL.into_iter();
         for collection in collections.filter(|it| it.rules().keeps_conflicts) {
             let share = match collection.feature() {
@@ -59,21 +75,19 @@ impl Worker for TrimWorker {
             let Some(share) = share else {
                 continue;
             };
-            let mut after = None;
-            loop {
-                let found = self.step(collection, after, share.clone()).await?;
-                for id in found.to_trim {
-                    tracing::debug!(%id, "trimming conflicts");
-                    let trimmed = write(&self.store, id, move |edit| {
-                        trim(collection, edit.entity, edit.dot, edit.time)
-                    });
-                    trimmed.await?;
-                }
-                after = found.next;
-                if after.is_none() {
-                    break;
-                }
-                tokio::time::sleep(STEP_PERIOD).await;
+            let (commit, now_ms) = (self.store.snapshot().changed(), self.clock.unix_ms());
+            let is_current =
+                |it: &Scan| it.commit == commit && it.share.is_same(&share) && now_ms < it.due_ms;
+            if !last_scans.get(&collection).is_some_and(is_current) {
+                let due_ms = self.scan(collection, &share).await?;
+                last_scans.insert(
+                    collection,
+                    Scan {
+                        commit,
+                        share,
+                        due_ms,
+                    },
+                );
             }
         }
         Ok(())
@@ -93,7 +107,35 @@ fn trim(collection: Collection, entity: &Entity, dot: Dot, now: Timestamp) -> Ve
     markers
 }
 
+/// Returns the times from `now` on at which the conflicts of `entity` become too old.
+fn due_times_ms(entity: &Entity, now: Timestamp) -> impl Iterator<Item = u64> {
+    let conflicts = entity.fields().flat_map(|(_, field)| field.conflicts());
+    let times = conflicts.map(|cell| cell.rank.time().unix_ms() + MAX_CONFLICT_AGE_MS);
+    times.filter(move |due_ms| *due_ms >= now.unix_ms())
+}
+
 impl TrimWorker {
+    /// Trims a collection. Returns the time at which its next conflict becomes too old.
+    async fn scan(&self, collection: Collection, share: &WorkShare) -> Result<u64, StoreError> {
+        let (mut after, mut due_ms) = (None, u64::MAX);
+        loop {
+            let found = self.step(collection, after, share.clone()).await?;
+            for id in found.to_trim {
+                tracing::debug!(%id, "trimming conflicts");
+                let trimmed = write(&self.store, id, move |edit| {
+                    trim(collection, edit.entity, edit.dot, edit.time)
+                });
+                trimmed.await?;
+            }
+            due_ms = due_ms.min(found.due_ms.unwrap_or(u64::MAX));
+            after = found.next;
+            if after.is_none() {
+                return Ok(due_ms);
+            }
+            tokio::time::sleep(STEP_PERIOD).await;
+        }
+    }
+
     async fn step(
         &self,
         collection: Collection,
@@ -113,6 +155,7 @@ impl TrimWorker {
                 {
                     found.to_trim.push(id);
                 }
+                found.due_ms = due_times_ms(&entity, now).chain(found.due_ms).min();
                 left -= 1;
                 if left == 0 {
                     found.next = Some(key);
@@ -179,7 +222,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn only_the_chosen_member_trims_the_conflicts() {
+    async fn only_the_chosen_member_trims_the_conflicts_and_an_idle_one_does_not_read_them() {
         let directory = tempfile::tempdir().expect("a temporary directory");
         let options = StoreOptions::new(directory.path(), Schema::CORE);
         let store = Store::open(options, Arc::new(SystemClock)).expect("a new store opens");
@@ -200,10 +243,11 @@ mod tests {
         own.await.expect("the contact is written");
         let ours = store.replica().expect("the store has written");
         let cluster = Arc::new(Alive::default());
-        let trimming = TrimWorker {
+        let mut trimming = TrimWorker {
             store: store.clone(),
             cluster: cluster.clone(),
             clock: Arc::new(SystemClock),
+            last_scans: Mutex::default(),
         };
         let chosen_before_us = (1..=255)
             .map(replica)
@@ -227,6 +271,19 @@ mod tests {
             root,
             "a second round writes nothing"
         );
+
+        // A round that reads the conflicts replaces a mark by the real time.
+        let real_ms = trimming.last_scans.get_mut()[&Collection::Contacts].due_ms;
+        assert!(real_ms.abs_diff(SystemClock.unix_ms() + MAX_CONFLICT_AGE_MS) < 600_000);
+        for (mark_ms, expected_ms) in [(real_ms - 1, real_ms - 1), (0, real_ms)] {
+            let scan = trimming.last_scans.get_mut().get_mut(&Collection::Contacts);
+            scan.expect("a scan").due_ms = mark_ms;
+            trimming.round().await.expect("the round succeeds");
+            assert_eq!(
+                trimming.last_scans.get_mut()[&Collection::Contacts].due_ms,
+                expected_ms
+            );
+        }
         store.close().await;
     }
 }

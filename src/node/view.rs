@@ -7,25 +7,20 @@ use std::{
 };
 
 use grapevine_cluster::{
-    ClusterView, ForgetError, Gossip, Health, LeaveError, MemberList, MemberListError,
-    MemberStatus, NodeStatus, RefusedStatus, Route, TransferStatus,
-    driver::{Driver, LocalPeer, PeerReport},
+    ClusterView, ForgetError, Health, LeaveError, MemberListError, MemberStatus, NodeStatus,
+    RefusedStatus, Route, TransferStatus,
+    driver::{Driver, PeerReport},
 };
 use grapevine_crdt::raw::ReplicaId;
-use grapevine_model::{FeatureSet, Root};
-use grapevine_store::Store;
+use grapevine_model::FeatureSet;
 use grapevine_telemetry::metrics::Exposition;
-use tokio::{
-    sync::watch,
-    time::{sleep, sleep_until},
-};
+use tokio::time::{sleep, sleep_until};
 
 use super::{
     catching_up::CatchUpStatus,
-    leaving::{Departure, LeaveState},
-    membership::{KnownMembers, read_member_list},
-    metrics::{self, NodeMetrics},
-    seed_check::SeedStatus,
+    context::{KnownMembers, NodeContext, read_member_list},
+    metrics::{self, WorkerMetrics},
+    seed_check::SeedCheck,
     takeover::Takeover,
 };
 
@@ -38,16 +33,10 @@ const RECONNECT_WITHIN: Duration = Duration::from_secs(1);
 
 /// The view of the cluster from this node.
 pub(super) struct NodeView {
-    pub(super) local: LocalPeer,
+    pub(super) node: Arc<NodeContext>,
     pub(super) started: Instant,
-    pub(super) store: Store,
-    pub(super) member_list: MemberList,
-    pub(super) driver: Driver,
-    pub(super) known: watch::Receiver<Arc<KnownMembers>>,
-    pub(super) gossip: Arc<Gossip>,
-    pub(super) leaving: LeaveState,
-    pub(super) metrics: NodeMetrics,
-    pub(super) seeds: SeedStatus,
+    pub(super) metrics: WorkerMetrics,
+    pub(super) seeds: Arc<SeedCheck>,
     pub(super) catching_up: CatchUpStatus,
     pub(super) takeover: Arc<Takeover>,
 }
@@ -56,39 +45,36 @@ pub(super) struct NodeView {
 impl ClusterView for NodeView {
     fn node(&self) -> NodeStatus {
         NodeStatus {
-            name: self.local.name.clone(),
-            cluster: self.local.cluster.clone(),
-            replica: self.store.replica(),
-            http: self.driver.local().http.clone(),
-            peer: self.driver.local().peer.clone(),
-            root: self.root(),
+            name: self.node.config.name.clone(),
+            cluster: self.node.config.cluster.clone(),
+            replica: self.node.store.replica(),
+            http: self.node.driver.local().http.clone(),
+            peer: self.node.driver.local().peer.clone(),
+            root: self.node.store.snapshot().state().root(),
             uptime: self.started.elapsed(),
         }
     }
 
     async fn members(&self) -> Vec<MemberStatus> {
-        let cached = Arc::clone(&self.known.borrow());
-        let known = match read_member_list(&self.member_list).await {
-            Ok(listed) => {
-                let mut known = KnownMembers::clone(&cached);
-                known.set_member_list(listed);
-                known
-            }
+        let mut known = self.node.known();
+        match read_member_list(&self.node.member_list).await {
+            Ok(listed) => Arc::make_mut(&mut known).set_member_list(listed),
             Err(error) => {
                 tracing::warn!(%error, "cannot read the member list; using the last known one");
-                return self.member_statuses(&cached, &self.driver.peers().await);
             }
-        };
-        self.member_statuses(&known, &self.driver.peers().await)
+        }
+        self.member_statuses(&known, &self.node.driver.peers().await)
     }
 
     async fn health(&self) -> Health {
-        self.driver.health().await
+        self.node.driver.health().await
     }
 
     async fn forget(&self, replica: ReplicaId) -> Result<(), ForgetError> {
         let failed = |error: MemberListError| ForgetError::MemberList(error.to_string());
-        let member_list = read_member_list(&self.member_list).await.map_err(failed)?;
+        let member_list = read_member_list(&self.node.member_list)
+            .await
+            .map_err(failed)?;
         if !member_list.incarnations().contains(&replica) {
             return Err(ForgetError::Unknown);
         }
@@ -97,30 +83,23 @@ impl ClusterView for NodeView {
         if members.iter().any(is_alive) {
             return Err(ForgetError::Alive);
         }
-        self.member_list.evict(replica).await.map_err(failed)
+        self.node.member_list.evict(replica).await.map_err(failed)
     }
 
     async fn leave(&self, wait: Duration) -> Result<(), LeaveError> {
-        let departure = Departure {
-            view: self,
-            leaving: &self.leaving,
-            member_list: &self.member_list,
-            driver: &self.driver,
-            gossip: &self.gossip,
-        };
-        departure.run(wait).await
+        self.node.leave(self, wait).await
     }
 
     fn driver(&self) -> Option<&Driver> {
-        Some(&self.driver)
+        Some(&self.node.driver)
     }
 
     fn is_leaving(&self) -> bool {
-        self.leaving.is_set()
+        self.node.is_leaving()
     }
 
     async fn namesakes(&self) -> BTreeMap<String, BTreeSet<ReplicaId>> {
-        match read_member_list(&self.member_list).await {
+        match read_member_list(&self.node.member_list).await {
             Ok(listed) => listed.namesakes(),
             Err(error) => {
                 tracing::warn!(%error, "cannot read the member list");
@@ -130,15 +109,15 @@ impl ClusterView for NodeView {
     }
 
     fn refused(&self) -> Vec<RefusedStatus> {
-        self.driver.refused()
+        self.node.driver.refused()
     }
 
     fn clock_fault(&self) -> Option<String> {
-        self.driver.clock_fault()
+        self.node.driver.clock_fault()
     }
 
     fn future_timestamps_error(&self) -> Option<String> {
-        self.driver.future_timestamps_error()
+        self.node.driver.future_timestamps_error()
     }
 
     fn unmet(&self) -> Option<String> {
@@ -150,8 +129,8 @@ impl ClusterView for NodeView {
     }
 
     fn missing_partitions(&self) -> Option<String> {
-        let is_alone = self.known.borrow().incarnations.len() <= 1;
-        match self.driver.shards().borrow().as_deref() {
+        let is_alone = self.node.known().incarnations.len() <= 1;
+        match self.node.driver.shards().borrow().as_deref() {
             Some(map) => self.takeover.missing_partitions(map),
             None => self.takeover.awaited_members().filter(|_| is_alone),
         }
@@ -164,21 +143,22 @@ impl ClusterView for NodeView {
     }
 
     async fn measure(&self, out: &mut Exposition) {
-        metrics::export(&self.metrics, self, out).await;
+        metrics::export(&self.node, &self.metrics, self, out).await;
     }
 
     async fn converged(&self, wait: Duration) -> Result<(), Vec<MemberStatus>> {
         let began = Instant::now();
         let deadline = tokio::time::Instant::from_std(began + wait);
-        let (mut changes, mut commits) = (self.driver.changes(), self.store.changes());
-        let (poll, _polling) = self.driver.poll();
+        let mut changes = self.node.driver.changes();
+        let mut commits = self.node.store.changes();
+        let (poll, _polling) = self.node.driver.poll();
         loop {
             changes.borrow_and_update();
             commits.borrow_and_update();
             let (has_met, is_late) = (self.unmet().is_none(), began.elapsed() >= wait);
             // Directly after a start, running members are not alive here yet.
             let is_connecting =
-                self.catching_up().is_some() && self.driver.reachable().await.is_empty();
+                self.catching_up().is_some() && self.node.driver.reachable().await.is_empty();
             let disagreeing = self.disagreeing(poll).await;
             if has_met && disagreeing.is_empty() && (is_late || !is_connecting) {
                 return Ok(());
@@ -196,21 +176,17 @@ impl ClusterView for NodeView {
     }
 
     fn probe_peers(&self) {
-        self.driver.probe_all();
+        self.node.driver.probe_all();
     }
 }
 
 impl NodeView {
-    fn root(&self) -> Root {
-        self.store.snapshot().state().root()
-    }
-
     /// Returns the live members that do not hold this node's present data. A member counts as
     /// agreeing only if it reported the present root digest after it had seen `poll`.
     async fn disagreeing(&self, poll: u64) -> Vec<MemberStatus> {
         // The cached member list may lack a member that has just joined, and has lost its link.
         let members = self.members().await;
-        let reports = self.driver.peers().await;
+        let reports = self.node.driver.peers().await;
         let agreed = |replica| {
             let mut statuses = reports.iter().map(|report| &report.status);
             statuses.any(|it| {
@@ -220,7 +196,7 @@ impl NodeView {
                     && it.poll_seen >= Some(poll)
             })
         };
-        let ourselves = self.store.replica();
+        let ourselves = self.node.store.replica();
         members
             .into_iter()
             .filter(|member| member.alive && Some(member.replica) != ourselves)
@@ -245,7 +221,8 @@ impl NodeView {
             let entry = || unheard_member(info.replica, &info.name, &info.http, &info.peer);
             members.entry(info.replica).or_insert_with(entry);
         }
-        let (traffic, conditions) = (self.driver.traffic_by_peer(), self.driver.conditions());
+        let traffic = self.node.driver.traffic_by_peer();
+        let conditions = self.node.driver.conditions();
         for report in reports {
             let status = &report.status;
             let name = |relay| {
@@ -283,23 +260,23 @@ impl NodeView {
                 stalled: status.is_stalled,
             };
         }
-        if let Some(replica) = self.store.replica() {
-            let LocalPeer {
-                name, http, peer, ..
-            } = &*self.driver.local();
+        if let Some(replica) = self.node.store.replica() {
+            let local = self.node.driver.local();
             let listed = members.remove(&replica);
             let ourselves = MemberStatus {
                 version: env!("CARGO_PKG_VERSION").to_owned(),
-                features: self.local.features,
+                features: self.node.config.features,
                 secret_fingerprints: listed.map(|it| it.secret_fingerprints).unwrap_or_default(),
                 alive: true,
-                condition: conditions.get(&self.store.identity().store_id).copied(),
+                condition: conditions
+                    .get(&self.node.store.identity().store_id)
+                    .copied(),
                 agrees: true,
                 lag: Some(0),
                 last_heard: Some(Duration::ZERO),
                 clock_offset_ms: Some(0),
                 route: Route::Local,
-                ..unheard_member(replica, name, http, peer)
+                ..unheard_member(replica, &local.name, &local.http, &local.peer)
             };
             members.insert(replica, ourselves);
         }

@@ -1,16 +1,14 @@
-//! What the background loops of a node share: rounds with pauses between them, and access to the
-//! store.
+//! What the background loops of a node share: access to the store, and the division of the work.
 
 use std::{convert::Infallible, sync::Arc};
 
 use grapevine_cluster::{ClusterView, ShardMap};
 use grapevine_crdt::raw::{FieldCell, ReplicaId};
 use grapevine_model::{EntityId, FeatureName, PartitionId, short_hash};
-pub(super) use grapevine_service::worker::{Worker, blocking};
 use grapevine_store::{Edit, Store, StoreError, WriteError};
-use tokio::task::JoinHandle;
-use tokio_util::sync::CancellationToken;
 use uuid::Uuid;
+
+pub(super) use grapevine_service::worker::{Worker, blocking};
 
 /// Returns the live members.
 pub(super) async fn alive(cluster: &dyn ClusterView) -> Vec<ReplicaId> {
@@ -31,38 +29,6 @@ pub(super) async fn write(
         Ok(()) | Err(WriteError::Store(StoreError::NotReplica(_))) => Ok(()),
         Err(WriteError::Rejected(never)) => match never {},
         Err(WriteError::Store(error)) => Err(error),
-    }
-}
-
-/// A background loop.
-pub(super) struct WorkerHandle {
-    stopping: CancellationToken,
-    running: JoinHandle<()>,
-}
-
-impl WorkerHandle {
-    /// Starts to run `worker`.
-    pub(super) fn start(worker: impl Worker) -> Self {
-        let stopping = CancellationToken::new();
-        let token = stopping.clone();
-        let running = tokio::spawn(async move {
-            let work = async {
-                loop {
-                    worker.wait_for_work().await;
-                    if let Err(error) = worker.round().await {
-                        tracing::warn!(%error, "{}", worker.failure());
-                    }
-                }
-            };
-            token.run_until_cancelled(work).await;
-        });
-        Self { stopping, running }
-    }
-
-    /// Stops the loop, even in the middle of a round.
-    pub(super) async fn stop(self) {
-        self.stopping.cancel();
-        let _panicked = self.running.await;
     }
 }
 

@@ -19,7 +19,7 @@ use tokio::task::JoinSet;
 use crate::support::{
     responses::{NO_CONTENT, expect_problem, send},
     server::TestServer,
-    wait::DEADLINE,
+    wait::{DEADLINE, POLL_INTERVAL},
 };
 
 const WRITERS: usize = 2_000;
@@ -72,7 +72,7 @@ async fn a_burst_on_a_slow_disk_is_refused_in_time_and_loses_no_acknowledged_wri
     // A request that finds the queue full is refused while the disk is still blocked.
     let waited = tokio::time::timeout(DEADLINE, async {
         while refused.load(Ordering::Relaxed) < WRITERS - QUEUE {
-            tokio::task::yield_now().await;
+            tokio::time::sleep(POLL_INTERVAL).await;
         }
     });
     waited.await.expect("the writes are refused in time");

@@ -72,7 +72,7 @@ impl Pair {
                 store.clone(),
                 Arc::new(SystemClock),
                 network.listen(name).expect("the address is free"),
-                network.connector(),
+                network.clone(),
             )
         };
         [start("ann", &self.one), start("bob", &self.other)]

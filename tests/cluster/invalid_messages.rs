@@ -13,8 +13,8 @@ use grapevine_model::{
 };
 use grapevine_node::Node;
 use grapevine_sync::{
-    CompactDelta, CompactFrontier, EncodingHints, MAX_FRAME_BYTES, Message, PROTOCOL_VERSION,
-    engine::MAX_CLOCK_AHEAD_MS,
+    CompactDelta, CompactFrontier, DeltaRequest, EncodingHints, MAX_FRAME_BYTES, Message,
+    PROTOCOL_VERSION, PageId, engine::MAX_CLOCK_AHEAD_MS,
 };
 use tokio::{
     io::{AsyncReadExt, AsyncWriteExt},
@@ -82,17 +82,15 @@ fn empty_frontier() -> CompactFrontier {
 }
 
 fn pull(vector: &VersionVector) -> Message {
-    Message::Pull {
-        pull: 1,
-        page: 0,
-        partition: id().partition(),
+    Message::Pull(DeltaRequest {
+        id: PageId::new(1, 0, id().partition()),
         fresh: false,
         base: CompactVector::whole(vector),
         vector: CompactVector::whole(vector),
         hints: EncodingHints::default(),
         open: false,
         cursor: None,
-    }
+    })
 }
 
 /// Frames with impossible contents, from a peer that writes as `eve` to a node that writes as
@@ -307,15 +305,16 @@ async fn frames_that_come_twice_late_or_out_of_order_change_nothing() {
     eve.say(&second);
     let (request, page) = loop {
         match eve.next().await {
-            Some(Message::Pull { pull, page, .. }) => break (pull, page),
+            Some(Message::Pull(DeltaRequest {
+                id: PageId { pull, page, .. },
+                ..
+            })) => break (pull, page),
             Some(_) => {}
             None => panic!("a gap does not end the link"),
         }
     };
     let delta = Message::Delta {
-        pull: request,
-        page,
-        partition: id().partition(),
+        id: PageId::new(request, page, id().partition()),
         clock: at(2),
         delta: CompactDelta {
             entities: vec![cells(writer, 2, at(2), b"second")],

@@ -2,7 +2,7 @@
 
 use std::{io, sync::Arc};
 
-use grapevine_cluster::transport::{Connection, Connector, MemoryConnector, MemoryNetwork};
+use grapevine_cluster::transport::{Connection, Connector, MemoryNetwork};
 use tokio_util::sync::CancellationToken;
 
 use crate::support::{
@@ -14,14 +14,14 @@ use crate::support::{
 /// Connects within a network. The test can cut all its links; later connections work again.
 #[derive(Clone)]
 struct CuttableConnector {
-    inner: MemoryConnector,
+    inner: MemoryNetwork,
     cut: Arc<std::sync::Mutex<CancellationToken>>,
 }
 
 impl CuttableConnector {
     fn new(network: &MemoryNetwork) -> Self {
         Self {
-            inner: network.connector(),
+            inner: network.clone(),
             cut: Arc::default(),
         }
     }

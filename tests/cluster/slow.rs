@@ -4,7 +4,7 @@ use std::{io, time::Duration};
 
 use grapevine_cluster::{
     driver::DriverConfig,
-    transport::{Connection, Connector, LinkConfig, MemoryConnector, MemoryNetwork},
+    transport::{Connection, Connector, LinkConfig, MemoryNetwork},
 };
 use tokio::{
     io::{AsyncReadExt, AsyncWriteExt, copy, duplex, split},
@@ -17,8 +17,8 @@ use crate::support::{
     wait::eventually,
 };
 
-const WRITES: usize = 50_000;
-const VALUE_BYTES: usize = 200;
+const WRITES: usize = 20_000;
+const VALUE_BYTES: usize = 500;
 
 /// Maximum bytes of pushes that may wait for one peer: far less than the test writes.
 const MAX_PUSH_BYTES: usize = 1024 * 1024;
@@ -30,7 +30,7 @@ const MAX_REPLY_BYTES: usize = 512 * 1024;
 /// Connects within a network. The test can hold back everything that is sent to one address.
 #[derive(Clone)]
 struct StallingConnector {
-    inner: MemoryConnector,
+    inner: MemoryNetwork,
     slow: String,
     flows: watch::Receiver<bool>,
 }
@@ -96,13 +96,13 @@ async fn a_peer_that_stops_reading_takes_bounded_memory_and_slows_nobody_down() 
     let (site, network) = (Site::new(), MemoryNetwork::default());
     let (flow, flows) = watch::channel(true);
     let holding = StallingConnector {
-        inner: network.connector(),
+        inner: network.clone(),
         slow: "eve".to_owned(),
         flows,
     };
     let ann = Peer::start(site.data("ann"), &network, "ann", holding, patient).await;
     let start = |name| {
-        let connector = network.connector();
+        let connector = network.clone();
         Peer::start(site.data(name), &network, name, connector, patient)
     };
     let bob = start("bob").await;

@@ -4,7 +4,7 @@ use std::{sync::Arc, time::Duration};
 
 use grapevine_cluster::transport::{
     Connection, Connector, Frame, FrameError, Link, LinkConfig, Listener, MAX_CHUNK_BYTES,
-    MemoryNetwork, Role, TcpConnector, TcpTransport, Traffic, admit,
+    MemoryNetwork, Role, TcpConnector, Traffic, admit,
 };
 use grapevine_model::{PARTITIONS, PartitionSummary, Root};
 use grapevine_secret::{Keyring, Secret, Secrets};
@@ -19,14 +19,14 @@ use crate::support::wait::DEADLINE;
 
 async fn tcp() -> (Connection, Connection) {
     let listener = TcpListener::bind("127.0.0.1:0").await.expect("a free port");
-    let listener = TcpTransport::new(listener).expect("the socket is bound");
-    pair(listener, TcpConnector).await
+    let address = listener.local_addr().expect("the socket is bound");
+    pair(listener, TcpConnector, &address.to_string()).await
 }
 
 async fn memory() -> (Connection, Connection) {
     let network = MemoryNetwork::default();
     let listener = network.listen("there").expect("the address is free");
-    pair(listener, network.connector()).await
+    pair(listener, network, "there").await
 }
 
 /// The same connection with a cluster secret. The code above it must not notice a difference.
@@ -58,9 +58,12 @@ async fn sealed((left, right): (Connection, Connection)) -> (Connection, Connect
     (left.connection, right.connection)
 }
 
-async fn pair(mut listener: impl Listener, connector: impl Connector) -> (Connection, Connection) {
-    let address = listener.address();
-    let (dialled, accepted) = tokio::join!(connector.connect(&address), listener.accept());
+async fn pair(
+    mut listener: impl Listener,
+    connector: impl Connector,
+    address: &str,
+) -> (Connection, Connection) {
+    let (dialled, accepted) = tokio::join!(connector.connect(address), listener.accept());
     (
         dialled.expect("the address has a listener"),
         accepted.expect("the connection arrives"),
@@ -405,7 +408,7 @@ async fn an_address_in_memory_has_only_one_listener() {
     let listener = network.listen("there").expect("the address is free");
     assert!(network.listen("there").is_err());
     drop(listener);
-    assert!(network.connector().connect("there").await.is_err());
+    assert!(network.connect("there").await.is_err());
     assert!(network.listen("there").is_ok());
 }
 

@@ -21,7 +21,7 @@ fn sealed() -> Keyring {
 async fn pair(site: &Site, keyring: &Keyring, ranges: [(u8, u8); 2]) -> [Peer; 2] {
     let network = MemoryNetwork::default();
     let start = async |name: &str, (min, max)| {
-        let connector = network.connector();
+        let connector = network.clone();
         let peer = Peer::start(site.data(name), &network, name, connector, |config| {
             config.versions = VersionRange { min, max };
             config.keyring = keyring.clone();

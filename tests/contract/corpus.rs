@@ -24,7 +24,8 @@ use grapevine_node::Node;
 use grapevine_secret::{Keyring, Secret, Secrets};
 use grapevine_store::CommitGroup;
 use grapevine_sync::{
-    CompactDelta, CompactFrontier, EncodingHints, Message, PROTOCOL_VERSION, PeerInfo, VersionRange,
+    CompactDelta, CompactFrontier, DeltaRequest, EncodingHints, Message, PROTOCOL_VERSION, PageId,
+    PeerInfo, VersionRange,
 };
 use grapevine_util::codec;
 use tokio::{
@@ -198,9 +199,7 @@ async fn write_the_seeds() {
         }],
     };
     let delta = |page| Message::Delta {
-        pull: 1,
-        page,
-        partition,
+        id: PageId::new(1, page, partition),
         clock: TIME,
         delta: CompactDelta {
             entities: entities.clone(),
@@ -224,22 +223,18 @@ async fn write_the_seeds() {
         "push-after-a-gap",
         stream(&[push(5, 6, 6), delta(0), delta(1)]),
     );
-    let pull = Message::Pull {
-        pull: 1,
-        page: 0,
-        partition,
+    let pull = Message::Pull(DeltaRequest {
+        id: PageId::new(1, 0, partition),
         vector: CompactVector::naming(&HashedVector::new(vector.clone()), [PEER]),
         open: false,
         fresh: false,
         base: CompactVector::default(),
         cursor: None,
         hints: EncodingHints::default(),
-    };
+    });
     put("message", "pull-and-delta", stream(&[pull, delta(0)]));
     let unknown = Message::Unknown {
-        pull: 1,
-        page: 0,
-        partition,
+        id: PageId::new(1, 0, partition),
         unclaimed: false,
         table: Table::new(&vector, [PEER]),
     };

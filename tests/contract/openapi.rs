@@ -6,7 +6,7 @@ use std::{
     sync::{Arc, Mutex, PoisonError},
 };
 
-use grapevine_config::{LogConfig, logging::Logging};
+use grapevine_config::{LogConfig, logging};
 use grapevine_node::Node;
 use jsonschema::Validator;
 use reqwest::{Client, Method, Response, header::CONTENT_TYPE};
@@ -373,7 +373,7 @@ async fn joined(client: &Client, at: &Node, parent: &std::path::Path) -> Node {
 #[tokio::test(flavor = "multi_thread")]
 async fn every_example_in_the_api_description_works() {
     // One of the examples changes the log level.
-    Logging::new(&LogConfig::default(), "error").start();
+    logging::start(&LogConfig::default(), "error");
     let directory = tempfile::tempdir().expect("a directory");
     let here = node(directory.path(), "here", &[]).await;
     let (client, http) = (http_client(), url(&here));
@@ -401,6 +401,7 @@ async fn every_example_in_the_api_description_works() {
     check(&description, schema, &created, first.name());
     let client = bearing(created["token"].as_str().expect("a token"));
     let mut tried = 0;
+    let mut seeded = seed(&client, &http).await;
     let mut others = operations(&description).split_off(1);
     // The cluster converges only without its lost member.
     others.sort_by_key(|operation| operation.name() != "forgetMember");
@@ -411,7 +412,7 @@ async fn every_example_in_the_api_description_works() {
                 if !with_optional && ["forgetMember", "leaveCluster"].contains(&operation.name()) {
                     continue;
                 }
-                let mut known = seed(&client, &http).await;
+                let mut known = seeded.clone();
                 let message = known.remove("message").expect("the message was posted");
                 let token = known.remove("token").expect("the token was created");
                 match operation.name() {
@@ -460,6 +461,9 @@ async fn every_example_in_the_api_description_works() {
                 check_response(&description, &operation, response).await;
                 if let Some(leaver) = leaver {
                     leaver.shutdown().await;
+                }
+                if operation.method != "get" {
+                    seeded = seed(&client, &http).await;
                 }
                 tried += 1;
             }
@@ -555,6 +559,8 @@ async fn the_documentation_page_works_without_a_network() {
         files += &file.text().await.expect("the response is complete");
     }
     assert!(files.contains(r#""url": "./openapi.json""#));
+    let index = get(&client, &http, "/docs/index.html").await;
+    assert_eq!(index.url().path(), "/docs");
     here.shutdown().await;
 }
 

@@ -32,10 +32,10 @@ const MAX_WRITES: usize = 4_096;
 
 /// The value of a key, different for each key.
 fn value(key: &str) -> Vec<u8> {
-    let seed: u64 = key.bytes().map(u64::from).sum();
-    (0..VALUE_BYTES as u64)
-        .map(|index| (index.wrapping_mul(seed) >> 7).to_le_bytes()[0])
-        .collect()
+    let mut value = vec![0; VALUE_BYTES];
+    let mut stream = blake3::Hasher::new().update(key.as_bytes()).finalize_xof();
+    stream.fill(&mut value);
+    value
 }
 
 async fn put(node: &NodeClient, key: &str) -> (StatusCode, Option<Value>) {

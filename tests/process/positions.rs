@@ -122,6 +122,7 @@ async fn watch(urls: Arc<Mutex<Vec<String>>>, copies: Arc<Mutex<Copies>>) {
         };
         assert_ne!(response.status().as_u16(), 410, "{position:?} at {url}");
         if !response.status().is_success() {
+            tokio::time::sleep(Duration::from_millis(10)).await;
             continue;
         }
         let mut events = Events::from_response(response);

@@ -1,11 +1,7 @@
 //! A connection that breaks during a large transfer: the node does not claim the incomplete data,
 //! does not start again from the beginning, and completes the transfer.
 
-use rand::{
-    SeedableRng,
-    distr::{Alphanumeric, SampleString},
-    rngs::StdRng,
-};
+use base64::{Engine as _, prelude::BASE64_STANDARD};
 use tokio::task::JoinSet;
 
 use crate::support::{
@@ -84,6 +80,10 @@ fn key(index: usize) -> String {
 
 /// Returns a text that compression cannot make much shorter.
 fn value(index: usize) -> String {
-    let mut rng = StdRng::seed_from_u64(index as u64);
-    Alphanumeric.sample_string(&mut rng, VALUE_BYTES)
+    let mut bytes = vec![0; VALUE_BYTES / 4 * 3];
+    let mut stream = blake3::Hasher::new()
+        .update(&index.to_le_bytes())
+        .finalize_xof();
+    stream.fill(&mut bytes);
+    BASE64_STANDARD.encode(bytes)
 }

@@ -228,7 +228,7 @@ fn a_rejoin_that_is_interrupted_claims_nothing_that_is_missing() {
     world.connect(0, 2);
     let is_second = |what: &SimEvent| {
         matches!(what, SimEvent::Arrives(packet)
-            if matches!(&packet.message, Message::State { page: 1.., partition: of, .. } if *of == partition))
+            if matches!(&packet.message, Message::State { id, .. } if id.page > 0 && id.partition == partition))
     };
     // Writes that only the state shows, and more than fit into a page.
     let mut new = ids_in_one_partition(Collection::Contacts, 6);
@@ -240,7 +240,7 @@ fn a_rejoin_that_is_interrupted_claims_nothing_that_is_missing() {
     );
     world.settle_but(is_second);
     let under_way = world.take_packets(|packet| {
-        matches!(&packet.message, Message::State { page: 1.., partition: of, .. } if *of == partition)
+        matches!(&packet.message, Message::State { id, .. } if id.page > 0 && id.partition == partition)
     });
     assert_eq!(under_way.len(), 1, "the rejoin is between two pages");
     world.crash(2);

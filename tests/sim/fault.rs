@@ -116,7 +116,7 @@ impl Fault {
             Self::TakesPositionsForNew => 2,
             Self::CountsRetries => 7,
             Self::CollectsWithoutTheAbsent => 4,
-            Self::ForgetsTooEarly => 22,
+            Self::ForgetsTooEarly => 27,
             Self::RejoinsWithoutIssuing => 60,
             _ => 0,
         }

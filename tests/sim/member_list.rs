@@ -6,7 +6,7 @@ use std::{collections::BTreeSet, ops::ControlFlow, sync::Arc};
 use grapevine_crdt::raw::{Dot, Entity, FieldKey, ReplicaId, Value};
 use grapevine_model::{Collection, EntityId, PartitionId};
 use grapevine_store::{Listing, list_entities};
-use grapevine_sync::engine::{Event, EvictedStores, EvictionId};
+use grapevine_sync::engine::{Event, EvictedStores, EvictionId, MemberListRead};
 use rand::RngExt;
 use uuid::Uuid;
 
@@ -197,12 +197,12 @@ impl World {
         }
         self.feed(
             number,
-            Event::MemberList {
+            Event::MemberList(MemberListRead {
                 members: Arc::new(incarnations),
                 evicted: Arc::new(evicted),
                 read,
                 alone,
-            },
+            }),
         );
         if !entered && !self.nodes[number].entering() {
             self.write(number, entry_id(incarnation), Change::Put(store));

@@ -532,12 +532,7 @@ fn applied(ticket: Ticket, outcome: Result<Outcome, StoreError>) -> Completion {
 }
 
 /// Applies an operation of a bundle, unless garbage was collected since the bundle was checked.
-fn import(
-    write_batch: &mut WriteBatch<'_, MemoryRows>,
-    op: Op,
-    announced: Timestamp,
-    us: ReplicaId,
-) {
+fn import(write_batch: &mut WriteBatch<'_>, op: Op, announced: Timestamp, us: ReplicaId) {
     match write_batch.apply_as(op, announced, || us) {
         Err(StoreError::BelowFrontier { .. }) => {}
         outcome => {
@@ -548,7 +543,7 @@ fn import(
 
 /// Collects what is causally stable in a partition.
 fn collect(
-    write_batch: &mut WriteBatch<'_, MemoryRows>,
+    write_batch: &mut WriteBatch<'_>,
     rows: &MemoryRows,
     table: Table,
     partition: PartitionId,

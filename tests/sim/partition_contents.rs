@@ -97,7 +97,7 @@ fn for_each_row(
 ) {
     let from = [partition.get()];
     let to: Vec<u8> = partition.get().checked_add(1).into_iter().collect();
-    rows.scan(table, &from, false, &to, &mut |key, value| {
+    rows.scan(table.range(&from, &to), &mut |key, value| {
         visit(key, value);
         ControlFlow::Continue(())
     })

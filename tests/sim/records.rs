@@ -22,11 +22,7 @@ fn request(counter: &EntityId, count: Option<&Count>) -> Option<(EntityId, i128)
     ))
 }
 
-pub(crate) fn is_retry(
-    batch: &WriteBatch<'_, impl Rows>,
-    counter: &EntityId,
-    count: Option<&Count>,
-) -> bool {
+pub(crate) fn is_retry(batch: &WriteBatch<'_>, counter: &EntityId, count: Option<&Count>) -> bool {
     let vector = &batch.state().partition(counter.partition()).vector;
     let entity = request(counter, count).and_then(|(id, _)| batch.entity(&id).ok());
     let records = IdempotencyRecord::read(&entity.unwrap_or_default());
@@ -35,7 +31,7 @@ pub(crate) fn is_retry(
 
 /// Writes the record of the count `dot`, if it has a key. Returns that write.
 pub(crate) fn write(
-    batch: &mut WriteBatch<'_, impl Rows>,
+    batch: &mut WriteBatch<'_>,
     counter: &EntityId,
     count: Option<&Count>,
     dot: Dot,

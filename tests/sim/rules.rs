@@ -106,8 +106,8 @@ fn one_is_not_read(fault: Option<Fault>) -> (World, EntityId) {
     world.network.join();
     world.connect(0, 1);
     let edit_to_us = |what: &SimEvent| {
-        matches!(what, SimEvent::Arrives(Packet { to: 0, message: Message::Delta { partition, .. }, .. })
-            if *partition == id.partition())
+        matches!(what, SimEvent::Arrives(Packet { to: 0, message: Message::Delta { id: page, .. }, .. })
+            if page.partition == id.partition())
     };
     for _ in 0..2 {
         world.agree_but(edit_to_us);
@@ -397,7 +397,7 @@ fn removed_in_part(fault: Option<Fault>) -> (World, EntityId) {
     world.network.join();
     world.connect(0, 2);
     let is_rest = |packet: &Packet| match &packet.message {
-        Message::Delta { page, .. } => packet.to == 2 || *page > 0,
+        Message::Delta { id, .. } => packet.to == 2 || id.page > 0,
         _ => false,
     };
     world.settle_but(|what| matches!(what, SimEvent::Arrives(packet) if is_rest(packet)));

@@ -7,7 +7,7 @@ use std::{
     time::Duration,
 };
 
-use grapevine_cluster::transport::{Connection, Connector, MemoryConnector, MemoryNetwork};
+use grapevine_cluster::transport::{Connection, Connector, MemoryNetwork};
 use grapevine_http::{HttpLimits, HttpState};
 use grapevine_model::Root;
 use grapevine_service::{Service, ServiceOptions};
@@ -38,7 +38,7 @@ struct LinkTable {
 #[derive(Clone)]
 struct CuttableConnector {
     name: String,
-    inner: MemoryConnector,
+    inner: MemoryNetwork,
     link_table: Arc<Mutex<LinkTable>>,
 }
 
@@ -77,7 +77,7 @@ impl Island {
     ) -> Self {
         let connector = CuttableConnector {
             name: name.to_owned(),
-            inner: network.connector(),
+            inner: network.clone(),
             link_table: link_table.clone(),
         };
         let data = directory.path().join(name);

@@ -14,6 +14,9 @@ pub(crate) const DEADLINE: Duration = Duration::from_secs(60);
 /// The pause between two checks of a condition.
 pub(crate) const POLL_INTERVAL: Duration = Duration::from_millis(10);
 
+/// A long wait checks less often, because each check can be a request to a node.
+const MAX_POLL_INTERVAL: Duration = Duration::from_millis(50);
+
 /// Calls `poll` until it returns a value, and returns that. The failure at the deadline shows the
 /// last error of `poll`.
 pub(crate) async fn until<T, E: Debug, F: Future<Output = Result<T, E>>>(
@@ -29,7 +32,8 @@ pub(crate) async fn until<T, E: Debug, F: Future<Output = Result<T, E>>>(
                 "timed out after {DEADLINE:?} while waiting for {what}; last seen: {seen:?}"
             ),
         }
-        tokio::time::sleep(POLL_INTERVAL).await;
+        let pause = (start.elapsed() / 10).clamp(POLL_INTERVAL, MAX_POLL_INTERVAL);
+        tokio::time::sleep(pause).await;
     }
 }
 

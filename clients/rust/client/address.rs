@@ -7,7 +7,7 @@ use hyper::{
     http::uri::{Authority, Scheme},
 };
 
-use super::error::ClientError;
+use super::error::{ClientError, Result};
 
 const DEFAULT_PORT: u16 = 7801;
 
@@ -51,7 +51,7 @@ impl NodeAddress {
     }
 
     /// Returns the URI of `path` on this node. `path` starts with a slash and is already escaped.
-    pub(super) fn uri(&self, path: &str) -> Result<Uri, ClientError> {
+    pub(super) fn uri(&self, path: &str) -> Result<Uri> {
         Uri::builder()
             .scheme(self.scheme.clone())
             .authority(self.authority.clone())
@@ -64,7 +64,7 @@ impl NodeAddress {
 impl FromStr for NodeAddress {
     type Err = ClientError;
 
-    fn from_str(text: &str) -> Result<Self, ClientError> {
+    fn from_str(text: &str) -> Result<Self> {
         let wrong = |why| ClientError::Address {
             address: text.to_owned(),
             why,

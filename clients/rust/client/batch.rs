@@ -1,11 +1,11 @@
 //! Many writes in one request.
 
 use grapevine_api::BatchResults;
-use hyper::Method;
 use serde_json::{Value, json};
 use uuid::Uuid;
 
-use super::{call::Call, client::Client, error::ClientError};
+use super::{call::Call, client::Client, error::Result};
+
 pub use grapevine_api::WriteResult;
 
 /// Maximum number of writes in one batch.
@@ -16,8 +16,8 @@ impl Client {
     /// `docs/api.md` describes the format of a write. Returns the results in the same order.
     ///
     /// If cancelled, the change may still happen.
-    pub async fn batch(&self, writes: &[Value]) -> Result<Vec<WriteResult>, ClientError> {
-        let mut call = Call::new(Method::POST, "/v1/batch".to_owned())
+    pub async fn batch(&self, writes: &[Value]) -> Result<Vec<WriteResult>> {
+        let mut call = Call::post("/v1/batch")
             .with_idempotency_key(&Uuid::now_v7().to_string())?
             .json(&json!({ "writes": writes }))?;
         // The key does not cover the writes that replace a value.

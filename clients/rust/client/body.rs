@@ -9,7 +9,7 @@ use hyper::body::Frame;
 use tokio::fs::File;
 use tokio_util::io::ReaderStream;
 
-use super::error::ClientError;
+use super::error::{ClientError, Result};
 
 /// The size of the chunks of a file.
 const CHUNK_BYTES: usize = 64 * 1_024;
@@ -25,7 +25,7 @@ pub(super) enum Payload {
 
 impl Payload {
     /// Returns the body for one attempt, and its size in bytes if that is known, or else 0.
-    pub(super) async fn open(&self) -> Result<(Body, u64), ClientError> {
+    pub(super) async fn open(&self) -> Result<(Body, u64)> {
         match self {
             Self::Bytes(bytes) => {
                 let body = Full::new(bytes.clone()).map_err(|never| match never {});

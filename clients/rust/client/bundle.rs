@@ -6,10 +6,10 @@ use bytes::Bytes;
 use grapevine_api::{
     BundleImported, BundleToken, ExportBody, FILE_KEY_HEADER, RecoveryOptions, RecoveryReport,
 };
-use hyper::{Method, header::HeaderName};
+use hyper::header::HeaderName;
 use tokio::io::AsyncWrite;
 
-use super::{body::Payload, call::Call, client::Client, error::ClientError};
+use super::{body::Payload, call::Call, client::Client, error::Result};
 
 const MEDIA_TYPE: &str = "application/vnd.grapevine.bundle";
 /// The timeout for a node to check and apply a file.
@@ -31,7 +31,7 @@ impl Bundles<'_> {
     /// Returns a token that names all data of the node.
     ///
     /// Cancel safe.
-    pub async fn token(&self) -> Result<String, ClientError> {
+    pub async fn token(&self) -> Result<String> {
         let response = self.0.send(Call::get("/v1/bundle/token")).await?;
         let BundleToken { token } = response.json()?;
         Ok(token)
@@ -46,9 +46,9 @@ impl Bundles<'_> {
         since: Option<&str>,
         file: &mut (impl AsyncWrite + Unpin + Send),
         mut progress: impl FnMut(u64) + Send,
-    ) -> Result<(), ClientError> {
+    ) -> Result<()> {
         let since = since.map(str::to_owned);
-        let call = Call::new(Method::POST, "/v1/bundle/export".to_owned())
+        let call = Call::post("/v1/bundle/export")
             .repeatable()
             .json(&ExportBody { since })?;
         self.0.download(&call, file, &mut progress).await
@@ -62,7 +62,7 @@ impl Bundles<'_> {
         &self,
         file: &mut (impl AsyncWrite + Unpin + Send),
         mut progress: impl FnMut(u64) + Send,
-    ) -> Result<(), ClientError> {
+    ) -> Result<()> {
         self.0
             .download(&Call::get("/v1/backup"), file, &mut progress)
             .await
@@ -76,7 +76,7 @@ impl Bundles<'_> {
         &self,
         backup: impl Into<Bytes>,
         options: &RecoveryOptions,
-    ) -> Result<RecoveryReport, ClientError> {
+    ) -> Result<RecoveryReport> {
         self.send_backup(Payload::Bytes(backup.into()), options)
             .await
     }
@@ -88,7 +88,7 @@ impl Bundles<'_> {
         &self,
         file: &Path,
         options: &RecoveryOptions,
-    ) -> Result<RecoveryReport, ClientError> {
+    ) -> Result<RecoveryReport> {
         self.send_backup(Payload::File(file.to_owned()), options)
             .await
     }
@@ -97,24 +97,23 @@ impl Bundles<'_> {
         &self,
         backup: Payload,
         options: &RecoveryOptions,
-    ) -> Result<RecoveryReport, ClientError> {
+    ) -> Result<RecoveryReport> {
         let collections = Some(options.collections.join(",")).filter(|names| !names.is_empty());
-        let mut call = Call::new(Method::POST, "/v1/recover".to_owned())
+        let call = Call::post("/v1/recover")
             .body(MEDIA_TYPE, backup)?
             .optional("collection", collections.as_deref())
             .parameter("prefix", &options.prefix)
-            .parameter("overwrite", &options.overwrite.to_string())
-            .parameter("dry_run", &options.dry_run.to_string())
-            .parameter("foreign", &options.foreign.to_string());
-        call.timeout = Some(IMPORT_TIMEOUT);
-        self.0.send(call).await?.json()
+            .parameter("overwrite", options.overwrite)
+            .parameter("dry_run", options.dry_run)
+            .parameter("foreign", options.foreign);
+        self.0.send(call.timeout(IMPORT_TIMEOUT)).await?.json()
     }
 
     /// Imports a file into the node and returns its response. Importing the same file again changes
     /// nothing.
     ///
     /// If cancelled, a part of the data may have been written.
-    pub async fn import(&self, file: &Path) -> Result<BundleImported, ClientError> {
+    pub async fn import(&self, file: &Path) -> Result<BundleImported> {
         self.import_with_key(file, None).await
     }
 
@@ -122,12 +121,8 @@ impl Bundles<'_> {
     /// imports the data, but no access tokens and members.
     ///
     /// If cancelled, a part of the data may have been written.
-    pub async fn import_with_key(
-        &self,
-        file: &Path,
-        key: Option<&str>,
-    ) -> Result<BundleImported, ClientError> {
-        let mut call = Call::new(Method::POST, "/v1/bundle".to_owned())
+    pub async fn import_with_key(&self, file: &Path, key: Option<&str>) -> Result<BundleImported> {
+        let mut call = Call::post("/v1/bundle")
             .repeatable()
             .body(MEDIA_TYPE, Payload::File(file.to_owned()))?;
         if let Some(key) = key {

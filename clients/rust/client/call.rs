@@ -1,6 +1,6 @@
 //! Requests and responses, without the choice of a node.
 
-use std::time::Duration;
+use std::{fmt::Display, time::Duration};
 
 use bytes::Bytes;
 use hyper::{
@@ -10,7 +10,12 @@ use hyper::{
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use serde::{Serialize, de::DeserializeOwned};
 
-use super::{address::NodeAddress, body::Payload, error::ClientError, problem::Problem};
+use super::{
+    address::NodeAddress,
+    body::Payload,
+    error::{ClientError, Result},
+    problem::Problem,
+};
 
 /// The characters that are not escaped in a path segment or a parameter.
 const PLAIN: &AsciiSet = &NON_ALPHANUMERIC
@@ -60,7 +65,7 @@ pub(super) struct Call {
 
 impl Call {
     /// Creates a request. It is idempotent unless it is a POST.
-    pub(super) fn new(method: Method, path: String) -> Self {
+    fn new(method: Method, path: String) -> Self {
         let idempotent = method != Method::POST;
         Self {
             is_harmless_when_late: method.is_safe(),
@@ -78,6 +83,27 @@ impl Call {
         Self::new(Method::GET, path.into())
     }
 
+    pub(super) fn post(path: impl Into<String>) -> Self {
+        Self::new(Method::POST, path.into())
+    }
+
+    pub(super) fn put(path: impl Into<String>) -> Self {
+        Self::new(Method::PUT, path.into())
+    }
+
+    pub(super) fn patch(path: impl Into<String>) -> Self {
+        Self::new(Method::PATCH, path.into())
+    }
+
+    pub(super) fn delete(path: impl Into<String>) -> Self {
+        Self::new(Method::DELETE, path.into())
+    }
+
+    pub(super) fn timeout(mut self, timeout: Duration) -> Self {
+        self.timeout = Some(timeout);
+        self
+    }
+
     /// Marks a POST as idempotent.
     pub(super) fn repeatable(mut self) -> Self {
         self.idempotent = true;
@@ -88,39 +114,33 @@ impl Call {
         self.method != Method::GET && self.method != Method::HEAD
     }
 
-    pub(super) fn parameter(mut self, name: &str, value: &str) -> Self {
+    pub(super) fn parameter(mut self, name: &str, value: impl Display) -> Self {
         let separator = if self.path.contains('?') { '&' } else { '?' };
         self.path.push(separator);
-        self.path.push_str(name);
-        self.path.push('=');
-        self.path.push_str(&escaped(value));
+        self.path.extend([name, "=", &escaped(&value.to_string())]);
         self
     }
 
     /// Adds a parameter, if it has a value.
-    pub(super) fn optional(self, name: &str, value: Option<&str>) -> Self {
+    pub(super) fn optional(self, name: &str, value: Option<impl Display>) -> Self {
         match value {
             Some(value) => self.parameter(name, value),
             None => self,
         }
     }
 
-    pub(super) fn body(
-        mut self,
-        content_type: &str,
-        payload: Payload,
-    ) -> Result<Self, ClientError> {
+    pub(super) fn body(mut self, content_type: &str, payload: Payload) -> Result<Self> {
         self.payload = payload;
         self.header(header::CONTENT_TYPE, content_type)
     }
 
-    pub(super) fn json(self, body: &impl Serialize) -> Result<Self, ClientError> {
+    pub(super) fn json(self, body: &impl Serialize) -> Result<Self> {
         let bytes =
             serde_json::to_vec(body).map_err(|error| ClientError::Request(error.to_string()))?;
         self.body("application/json", Payload::Bytes(bytes.into()))
     }
 
-    pub(super) fn header(mut self, name: HeaderName, value: &str) -> Result<Self, ClientError> {
+    pub(super) fn header(mut self, name: HeaderName, value: &str) -> Result<Self> {
         let value = HeaderValue::try_from(value)
             .map_err(|_| ClientError::Request(format!("{name} cannot be {value:?}")))?;
         self.headers.insert(name, value);
@@ -128,14 +148,14 @@ impl Call {
     }
 
     /// Adds an idempotency key, so that a repeated request takes effect only once.
-    pub(super) fn with_idempotency_key(mut self, key: &str) -> Result<Self, ClientError> {
+    pub(super) fn with_idempotency_key(mut self, key: &str) -> Result<Self> {
         self.is_harmless_when_late = true;
         Ok(self.header(IDEMPOTENCY_KEY, key)?.repeatable())
     }
 
     /// Adds a condition. The write is then not idempotent: if it happened and its response was
     /// lost, its condition no longer holds.
-    pub(super) fn with_condition(self, condition: &Condition) -> Result<Self, ClientError> {
+    pub(super) fn with_condition(self, condition: &Condition) -> Result<Self> {
         let mut call = match condition {
             Condition::None => return Ok(self),
             Condition::Unchanged(tag) => self.header(header::IF_MATCH, tag)?,
@@ -166,16 +186,14 @@ impl BufferedResponse {
         }
     }
 
-    pub(super) fn json<T: DeserializeOwned>(&self) -> Result<T, ClientError> {
+    pub(super) fn json<T: DeserializeOwned>(&self) -> Result<T> {
         if self.status == StatusCode::ACCEPTED
             && let Ok(hinted) = serde_json::from_slice(&self.body)
         {
             return Err(ClientError::Hinted(hinted));
         }
-        serde_json::from_slice(&self.body).map_err(|error| ClientError::Unexpected {
-            node: self.node.clone(),
-            why: error.to_string(),
-        })
+        serde_json::from_slice(&self.body)
+            .map_err(|error| ClientError::unexpected(&self.node, error))
     }
 
     pub(super) fn text_header(&self, name: &HeaderName) -> Option<String> {
@@ -184,11 +202,21 @@ impl BufferedResponse {
     }
 
     /// Returns the value with the `ETag` of the response.
-    pub(super) fn tagged<T: DeserializeOwned>(&self) -> Result<Tagged<T>, ClientError> {
+    pub(super) fn tagged<T: DeserializeOwned>(&self) -> Result<Tagged<T>> {
         Ok(Tagged {
             value: self.json()?,
             tag: self.text_header(&header::ETAG),
         })
+    }
+
+    /// Returns the value that `make` builds from the media type and the body, with its `ETag`.
+    pub(super) fn tagged_bytes<T>(self, make: fn(String, Bytes) -> T) -> Tagged<T> {
+        let media_type = self.text_header(&header::CONTENT_TYPE);
+        let media_type = media_type.unwrap_or_else(|| "application/octet-stream".to_owned());
+        Tagged {
+            tag: self.text_header(&header::ETAG),
+            value: make(media_type, self.body),
+        }
     }
 
     pub(super) fn problem(&self) -> Problem {

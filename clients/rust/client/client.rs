@@ -18,7 +18,7 @@ use super::{
     body::Body,
     call::{BufferedResponse, Call, escaped},
     deadline::{Uploads, next_chunk},
-    error::ClientError,
+    error::{ClientError, Result},
     failover::Failover,
     options::ClientOptions,
     retry::{Failure, RetryState},
@@ -64,20 +64,16 @@ struct Inner {
 
 impl ClientOptions {
     /// Creates the client. It connects with the first request.
-    pub fn connect(self) -> Result<Client, ClientError> {
-        Client::new(self)
+    pub fn connect(self) -> Result<Client> {
+        if self.nodes.is_empty() {
+            return Err(ClientError::NoNode);
+        }
+        let transport = Transport::http(&self)?;
+        Ok(Client::with_transport(self, transport))
     }
 }
 
 impl Client {
-    fn new(options: ClientOptions) -> Result<Self, ClientError> {
-        if options.nodes.is_empty() {
-            return Err(ClientError::NoNode);
-        }
-        let transport = Transport::http(&options)?;
-        Ok(Self::with_transport(options, transport))
-    }
-
     /// Returns a client of a node in this process. Only the crate `grapevine` uses it.
     #[doc(hidden)]
     #[must_use]
@@ -160,37 +156,32 @@ impl Client {
     }
 
     /// Returns one client for each node, each with its own session.
-    pub fn each_node(&self) -> Result<Vec<Self>, ClientError> {
-        let nodes = self.0.options.nodes.iter();
-        nodes
-            .map(|node| {
-                let mut options = self.0.options.clone();
-                options.nodes = vec![node.clone()];
-                options.write_concern = self.1.concern;
-                Ok(Self::with_transport(
-                    options,
-                    self.0.failover.transport.clone(),
-                ))
-            })
-            .collect()
+    pub fn each_node(&self) -> Result<Vec<Self>> {
+        let client_of = |node: &NodeAddress| {
+            let mut options = self.0.options.clone();
+            options.nodes = vec![node.clone()];
+            options.write_concern = self.1.concern;
+            Self::with_transport(options, self.0.failover.transport.clone())
+        };
+        Ok(self.nodes().map(client_of).collect())
     }
 
     /// Checks that a node answers, and returns its address.
     ///
     /// Cancel safe.
-    pub async fn ping(&self) -> Result<String, ClientError> {
+    pub async fn ping(&self) -> Result<String> {
         Ok(self.send(Call::get("/ping")).await?.node)
     }
 
     /// Checks that a node responds and that its store works.
     ///
     /// Cancel safe.
-    pub async fn check_health(&self) -> Result<(), ClientError> {
+    pub async fn check_health(&self) -> Result<()> {
         self.send(Call::get("/healthz")).await.map(drop)
     }
 
     /// Sends `call` until a node answers with success, and returns the response.
-    pub(super) async fn send(&self, call: Call) -> Result<BufferedResponse, ClientError> {
+    pub(super) async fn send(&self, call: Call) -> Result<BufferedResponse> {
         self.in_runtime(Box::pin(self.send_with_retries(call)))
             .await
     }
@@ -214,7 +205,7 @@ impl Client {
             .await
     }
 
-    async fn send_with_retries(&self, call: Call) -> Result<BufferedResponse, ClientError> {
+    async fn send_with_retries(&self, call: Call) -> Result<BufferedResponse> {
         let mut retry = self.retry(&call);
         while let Some(node) = retry.next().await {
             let result = match self.open(node, &call, &retry).await {
@@ -237,16 +228,11 @@ impl Client {
 
     /// Like [`Self::send`], but returns as soon as the response begins, with the address of the
     /// node. The length of the response is not limited.
-    pub(super) async fn stream(
-        &self,
-        call: &Call,
-    ) -> Result<(String, Response<Body>), ClientError> {
+    pub(super) async fn stream(&self, call: &Call) -> Result<(String, Response<Body>)> {
         let mut retry = self.retry(call);
         while let Some(node) = retry.next().await {
-            match self
-                .in_runtime(Box::pin(self.open(node, call, &retry)))
-                .await
-            {
+            let opening = Box::pin(self.open(node, call, &retry));
+            match self.in_runtime(opening).await {
                 Ok(response) => {
                     self.0.failover.prefer(retry.node());
                     return Ok((node.to_string(), response));
@@ -264,17 +250,13 @@ impl Client {
         call: &Call,
         target: &mut (impl AsyncWrite + Unpin + Send),
         progress: &mut (dyn FnMut(u64) + Send),
-    ) -> Result<(), ClientError> {
+    ) -> Result<()> {
         let target_error = |source| ClientError::Target { source };
         let (node, response) = self.stream(call).await?;
         let mut body = response.into_body();
         let mut bytes = 0;
         let silence = self.limit(call) * DOWNLOAD_PATIENCE;
-        let no_response = |why| ClientError::NoResponse {
-            node: node.clone(),
-            why,
-            write: false,
-        };
+        let no_response = |why| ClientError::no_response(&node, why, false);
         while let Some(data) = self
             .in_runtime(next_chunk(&mut body, silence))
             .await
@@ -308,22 +290,20 @@ impl Client {
         let mut request = Request::new(body);
         *request.method_mut() = call.method.clone();
         *request.uri_mut() = node.uri(&call.path)?;
-        *request.headers_mut() = call.headers.clone();
+        let headers = request.headers_mut();
+        headers.clone_from(&call.headers);
         if self.0.options.session {
-            self.0.session.put(request.headers_mut());
+            self.0.session.put(headers);
         }
         if let Some(concern) = self.1.concern.filter(|_| call.is_write()) {
             let value = HeaderValue::try_from(concern.to_string()).expect("a concern is ASCII");
-            let headers = request.headers_mut();
             headers.insert("grapevine-write-concern", value);
         }
         if let Some(lease) = self.1.lease.as_ref().filter(|_| call.is_write()) {
-            let headers = request.headers_mut();
             headers.insert("grapevine-lease", lease.name.clone());
             headers.insert("grapevine-fencing-token", lease.token.clone());
         }
         if let Some(authorization) = &self.0.options.authorization {
-            let headers = request.headers_mut();
             headers.insert(header::AUTHORIZATION, authorization.clone());
         }
         let token = Session::sent(request.headers()).cloned();

@@ -5,14 +5,13 @@ use std::time::Duration;
 use grapevine_api::{
     ClusterLayout, ClusterStatus, Hint, KeyLocation, RebalanceBody, RebalancePlan,
 };
-use hyper::Method;
 use serde::Serialize;
 use serde_json::Value;
 
 use super::{
     call::{Call, escaped},
     client::Client,
-    error::ClientError,
+    error::{ClientError, Result},
     list::List,
     problem::ProblemKind,
 };
@@ -52,21 +51,21 @@ impl Cluster<'_> {
     /// Returns the status of the cluster, as the node that answers sees it.
     ///
     /// Cancel safe.
-    pub async fn status(&self) -> Result<ClusterStatus, ClientError> {
+    pub async fn status(&self) -> Result<ClusterStatus> {
         self.0.send(Call::get("/v1/cluster")).await?.json()
     }
 
     /// Returns the partitions of each member, and the progress of a rebalance.
     ///
     /// Cancel safe.
-    pub async fn layout(&self) -> Result<ClusterLayout, ClientError> {
+    pub async fn layout(&self) -> Result<ClusterLayout> {
         self.0.send(Call::get("/v1/cluster/layout")).await?.json()
     }
 
     /// Returns the partition of a key, and the nodes that store it.
     ///
     /// Cancel safe.
-    pub async fn locate(&self, key: &str) -> Result<KeyLocation, ClientError> {
+    pub async fn locate(&self, key: &str) -> Result<KeyLocation> {
         let call = Call::get("/v1/cluster/locate").parameter("key", key);
         self.0.send(call).await?.json()
     }
@@ -75,10 +74,9 @@ impl Cluster<'_> {
     /// [`Self::layout`] is `settled`.
     ///
     /// If cancelled, the change may still happen.
-    pub async fn rebalance(&self, body: &RebalanceBody) -> Result<RebalancePlan, ClientError> {
-        let mut call = Call::new(Method::POST, "/v1/cluster/rebalance".to_owned()).json(body)?;
-        call.timeout = Some(REBALANCE_TIMEOUT);
-        self.0.send(call).await?.json()
+    pub async fn rebalance(&self, body: &RebalanceBody) -> Result<RebalancePlan> {
+        let call = Call::post("/v1/cluster/rebalance").json(body)?;
+        self.0.send(call.timeout(REBALANCE_TIMEOUT)).await?.json()
     }
 
     /// Lists the hints of the node that responds, the oldest first. Each node has its own, so use a
@@ -91,16 +89,16 @@ impl Cluster<'_> {
     /// Drops a hint of the node that responds. Its write is lost.
     ///
     /// If cancelled, the change may still happen.
-    pub async fn drop_hint(&self, id: &str) -> Result<(), ClientError> {
+    pub async fn drop_hint(&self, id: &str) -> Result<()> {
         let path = format!("/v1/cluster/hints/{}", escaped(id));
-        self.0.send(Call::new(Method::DELETE, path)).await.map(drop)
+        self.0.send(Call::delete(path)).await.map(drop)
     }
 
     /// Waits until all members have the same data as the node that answers, for at most `wait` (up
     /// to 60 s). It also waits for members that are not alive.
     ///
     /// Cancel safe.
-    pub async fn converged(&self, wait: Duration) -> Result<Convergence, ClientError> {
+    pub async fn converged(&self, wait: Duration) -> Result<Convergence> {
         self.compare(wait, None).await
     }
 
@@ -108,17 +106,13 @@ impl Cluster<'_> {
     /// that the node lacks.
     ///
     /// Cancel safe.
-    pub async fn live_converged(&self, wait: Duration) -> Result<Convergence, ClientError> {
+    pub async fn live_converged(&self, wait: Duration) -> Result<Convergence> {
         self.compare(wait, Some("true")).await
     }
 
-    async fn compare(
-        &self,
-        wait: Duration,
-        live: Option<&str>,
-    ) -> Result<Convergence, ClientError> {
+    async fn compare(&self, wait: Duration, live: Option<&str>) -> Result<Convergence> {
         let mut call = Call::get("/v1/cluster/convergence")
-            .parameter("wait", &format!("{}ms", wait.as_millis()))
+            .parameter("wait", format!("{}ms", wait.as_millis()))
             .optional("live", live);
         call.timeout = Some(wait + WAIT_MARGIN);
         let body: Value = match self.0.send(call).await {
@@ -149,20 +143,21 @@ impl Cluster<'_> {
     /// error `NotConverged`, so repeat the call.
     ///
     /// If cancelled, the change may still happen.
-    pub async fn leave(&self, wait: Duration) -> Result<(), ClientError> {
-        let path = "/v1/cluster/leave".to_owned();
-        let mut call =
-            Call::new(Method::POST, path).parameter("wait", &format!("{}ms", wait.as_millis()));
-        call.timeout = Some(wait + WAIT_MARGIN);
-        self.0.send(call).await.map(drop)
+    pub async fn leave(&self, wait: Duration) -> Result<()> {
+        let call =
+            Call::post("/v1/cluster/leave").parameter("wait", format!("{}ms", wait.as_millis()));
+        self.0
+            .send(call.timeout(wait + WAIT_MARGIN))
+            .await
+            .map(drop)
     }
 
     /// Removes the member with the replica id `replica` from the member list, because it will not
     /// come back.
     ///
     /// If cancelled, the change may still happen.
-    pub async fn forget(&self, replica: &str) -> Result<(), ClientError> {
+    pub async fn forget(&self, replica: &str) -> Result<()> {
         let path = format!("/v1/cluster/members/{}", escaped(replica));
-        self.0.send(Call::new(Method::DELETE, path)).await.map(drop)
+        self.0.send(Call::delete(path)).await.map(drop)
     }
 }

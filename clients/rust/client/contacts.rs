@@ -5,7 +5,7 @@ use grapevine_api::{
     CardReport, Conflict, Contact, ContactBody, ContactChange, Duplicates, ExportFormat,
     ImportCounts, ImportReport, Photo,
 };
-use hyper::{Method, header};
+use hyper::header;
 use serde::Serialize;
 use tokio::io::AsyncWrite;
 use uuid::Uuid;
@@ -14,8 +14,7 @@ use super::{
     body::Payload,
     call::{Call, Condition, Tagged, escaped},
     client::Client,
-    contact::PhotoBytes,
-    error::ClientError,
+    error::Result,
     import::ContactsFile,
     list::List,
 };
@@ -23,6 +22,16 @@ use super::{
 const MERGE_PATCH: &str = "application/merge-patch+json";
 /// The timeout for a node to import the cards of one request.
 const IMPORT_TIMEOUT: std::time::Duration = std::time::Duration::from_secs(600);
+
+/// The content of a photo.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct PhotoBytes {
+    /// The media type.
+    pub media_type: String,
+    /// The bytes of the image.
+    pub bytes: Bytes,
+}
 
 /// The address book of a cluster.
 #[derive(Clone, Copy, Debug)]
@@ -40,8 +49,8 @@ impl Contacts<'_> {
     /// Creates a contact. Retries do not create it twice.
     ///
     /// If cancelled, the change may still happen.
-    pub async fn create(&self, contact: &ContactBody) -> Result<Contact, ClientError> {
-        let call = Call::new(Method::POST, "/v1/contacts".to_owned())
+    pub async fn create(&self, contact: &ContactBody) -> Result<Contact> {
+        let call = Call::post("/v1/contacts")
             .with_idempotency_key(&Uuid::now_v7().to_string())?
             .json(contact)?;
         self.0.send(call).await?.json()
@@ -50,7 +59,7 @@ impl Contacts<'_> {
     /// Returns the contact `id`.
     ///
     /// Cancel safe.
-    pub async fn get(&self, id: &str) -> Result<Tagged<Contact>, ClientError> {
+    pub async fn get(&self, id: &str) -> Result<Tagged<Contact>> {
         self.0.send(Call::get(path(id))).await?.tagged()
     }
 
@@ -62,8 +71,8 @@ impl Contacts<'_> {
         id: &str,
         contact: &ContactBody,
         condition: &Condition,
-    ) -> Result<Tagged<Contact>, ClientError> {
-        let call = Call::new(Method::PUT, path(id))
+    ) -> Result<Tagged<Contact>> {
+        let call = Call::put(path(id))
             .json(contact)?
             .with_condition(condition)?;
         self.0.send(call).await?.tagged()
@@ -77,8 +86,8 @@ impl Contacts<'_> {
         id: &str,
         patch: &impl Serialize,
         condition: &Condition,
-    ) -> Result<Tagged<Contact>, ClientError> {
-        let call = Call::new(Method::PATCH, path(id))
+    ) -> Result<Tagged<Contact>> {
+        let call = Call::patch(path(id))
             .json(patch)?
             .header(header::CONTENT_TYPE, MERGE_PATCH)?
             .with_condition(condition)?;
@@ -88,26 +97,16 @@ impl Contacts<'_> {
     /// Removes the contact `id`.
     ///
     /// If cancelled, the change may still happen.
-    pub async fn delete(&self, id: &str) -> Result<(), ClientError> {
-        self.0
-            .send(Call::new(Method::DELETE, path(id)))
-            .await
-            .map(drop)
+    pub async fn delete(&self, id: &str) -> Result<()> {
+        self.0.send(Call::delete(path(id))).await.map(drop)
     }
 
     /// Returns the photo of the contact `id`. If the nodes do not store one, the problem says why.
     ///
     /// Cancel safe.
-    pub async fn photo(&self, id: &str) -> Result<Tagged<PhotoBytes>, ClientError> {
+    pub async fn photo(&self, id: &str) -> Result<Tagged<PhotoBytes>> {
         let response = self.0.send(Call::get(photo_path(id))).await?;
-        let media_type = response.text_header(&header::CONTENT_TYPE);
-        Ok(Tagged {
-            tag: response.text_header(&header::ETAG),
-            value: PhotoBytes {
-                media_type: media_type.unwrap_or_else(|| "application/octet-stream".to_owned()),
-                bytes: response.body,
-            },
-        })
+        Ok(response.tagged_bytes(|media_type, bytes| PhotoBytes { media_type, bytes }))
     }
 
     /// Sets or replaces the photo of the contact `id`.
@@ -119,8 +118,8 @@ impl Contacts<'_> {
         media_type: &str,
         bytes: impl Into<Bytes>,
         condition: &Condition,
-    ) -> Result<Tagged<Photo>, ClientError> {
-        let call = Call::new(Method::PUT, photo_path(id))
+    ) -> Result<Tagged<Photo>> {
+        let call = Call::put(photo_path(id))
             .body(media_type, Payload::Bytes(bytes.into()))?
             .with_condition(condition)?;
         self.0.send(call).await?.tagged()
@@ -129,9 +128,8 @@ impl Contacts<'_> {
     /// Removes the photo of the contact `id`.
     ///
     /// If cancelled, the change may still happen.
-    pub async fn delete_photo(&self, id: &str) -> Result<(), ClientError> {
-        let call = Call::new(Method::DELETE, photo_path(id));
-        self.0.send(call).await.map(drop)
+    pub async fn delete_photo(&self, id: &str) -> Result<()> {
+        self.0.send(Call::delete(photo_path(id))).await.map(drop)
     }
 
     /// Lists all contacts, sorted by name.
@@ -176,7 +174,7 @@ impl Contacts<'_> {
         group: Option<&str>,
         target: &mut (impl AsyncWrite + Unpin + Send),
         mut progress: impl FnMut(u64) + Send,
-    ) -> Result<(), ClientError> {
+    ) -> Result<()> {
         let call = Call::get("/v1/contacts/export")
             .parameter("format", format.name())
             .optional("group", group);
@@ -192,9 +190,9 @@ impl Contacts<'_> {
     /// Merges the contact `other` into the contact `id`.
     ///
     /// If cancelled, the change may still happen.
-    pub async fn merge(&self, id: &str, other: &str) -> Result<Contact, ClientError> {
+    pub async fn merge(&self, id: &str, other: &str) -> Result<Contact> {
         let path = format!("{}/merge/{}", path(id), escaped(other));
-        let call = Call::new(Method::POST, path).repeatable();
+        let call = Call::post(path).repeatable();
         self.0.send(call).await?.json()
     }
 
@@ -206,7 +204,7 @@ impl Contacts<'_> {
         &self,
         file: ContactsFile,
         report: impl FnMut(CardReport) + Send,
-    ) -> Result<ImportCounts, ClientError> {
+    ) -> Result<ImportCounts> {
         file.import(self.0, report).await
     }
 
@@ -218,12 +216,11 @@ impl Contacts<'_> {
         &self,
         content_type: &str,
         cards: impl Into<Bytes>,
-    ) -> Result<ImportReport, ClientError> {
-        let mut call = Call::new(Method::POST, "/v1/contacts/import".to_owned())
+    ) -> Result<ImportReport> {
+        let call = Call::post("/v1/contacts/import")
             .repeatable()
             .body(content_type, Payload::Bytes(cards.into()))?;
-        call.timeout = Some(IMPORT_TIMEOUT);
-        self.0.send(call).await?.json()
+        self.0.send(call.timeout(IMPORT_TIMEOUT)).await?.json()
     }
 
     /// Lists the changes of a contact that the node that answers remembers, newest first.
@@ -237,13 +234,8 @@ impl Contacts<'_> {
     /// first.
     ///
     /// If cancelled, the change may still happen.
-    pub async fn undo(
-        &self,
-        id: &str,
-        condition: &Condition,
-    ) -> Result<Option<Tagged<Contact>>, ClientError> {
-        let call =
-            Call::new(Method::POST, format!("{}/undo", path(id))).with_condition(condition)?;
+    pub async fn undo(&self, id: &str, condition: &Condition) -> Result<Option<Tagged<Contact>>> {
+        let call = Call::post(format!("{}/undo", path(id))).with_condition(condition)?;
         let response = self.0.send(call).await?;
         if response.body.is_empty() {
             return Ok(None);
@@ -254,8 +246,8 @@ impl Contacts<'_> {
     /// Restores a removed contact.
     ///
     /// If cancelled, the change may still happen.
-    pub async fn restore(&self, id: &str) -> Result<Tagged<Contact>, ClientError> {
-        let call = Call::new(Method::POST, format!("{}/restore", path(id))).repeatable();
+    pub async fn restore(&self, id: &str) -> Result<Tagged<Contact>> {
+        let call = Call::post(format!("{}/restore", path(id))).repeatable();
         self.0.send(call).await?.tagged()
     }
 
@@ -275,21 +267,21 @@ impl Contacts<'_> {
     /// Settles all conflicts of a field with the value of this conflict.
     ///
     /// If cancelled, the change may still happen.
-    pub async fn choose(&self, id: &str, conflict: &str) -> Result<Contact, ClientError> {
+    pub async fn choose(&self, id: &str, conflict: &str) -> Result<Contact> {
         self.settle(id, conflict, "choose").await
     }
 
     /// Settles all conflicts of a field with the current value.
     ///
     /// If cancelled, the change may still happen.
-    pub async fn dismiss(&self, id: &str, conflict: &str) -> Result<Contact, ClientError> {
+    pub async fn dismiss(&self, id: &str, conflict: &str) -> Result<Contact> {
         self.settle(id, conflict, "dismiss").await
     }
 
-    async fn settle(&self, id: &str, conflict: &str, how: &str) -> Result<Contact, ClientError> {
+    async fn settle(&self, id: &str, conflict: &str, how: &str) -> Result<Contact> {
         let conflict = escaped(conflict);
         let path = format!("{}/conflicts/{conflict}/{how}", path(id));
-        let call = Call::new(Method::POST, path).repeatable();
+        let call = Call::post(path).repeatable();
         self.0.send(call).await?.json()
     }
 }

@@ -1,15 +1,15 @@
 //! Counters, and external counts (in the API: tallies).
 
-use hyper::Method;
 use serde_json::json;
 use uuid::Uuid;
 
 use super::{
     call::{Call, Condition, Tagged, escaped},
     client::Client,
-    error::ClientError,
+    error::Result,
     list::List,
 };
+
 pub use grapevine_api::{Counter, Tally};
 
 /// The operations on counters.
@@ -28,7 +28,7 @@ impl Counters<'_> {
     /// Returns a counter. The value of a new counter is 0.
     ///
     /// Cancel safe.
-    pub async fn get(&self, name: &str) -> Result<Tagged<Counter>, ClientError> {
+    pub async fn get(&self, name: &str) -> Result<Tagged<Counter>> {
         self.0.send(Call::get(path(name, ""))).await?.tagged()
     }
 
@@ -36,14 +36,14 @@ impl Counters<'_> {
     /// the client repeats it on another node.
     ///
     /// If cancelled, the change may still happen.
-    pub async fn increment(&self, name: &str, by: u64) -> Result<Counter, ClientError> {
+    pub async fn increment(&self, name: &str, by: u64) -> Result<Counter> {
         self.count(name, "increment", by, None).await
     }
 
     /// Decrements a counter by `by`: see [`Self::increment`].
     ///
     /// If cancelled, the change may still happen.
-    pub async fn decrement(&self, name: &str, by: u64) -> Result<Counter, ClientError> {
+    pub async fn decrement(&self, name: &str, by: u64) -> Result<Counter> {
         self.count(name, "decrement", by, None).await
     }
 
@@ -51,50 +51,39 @@ impl Counters<'_> {
     /// remember it for an hour by default.
     ///
     /// If cancelled, the change may still happen.
-    pub async fn increment_once(
-        &self,
-        name: &str,
-        by: u64,
-        key: &str,
-    ) -> Result<Counter, ClientError> {
+    pub async fn increment_once(&self, name: &str, by: u64, key: &str) -> Result<Counter> {
         self.count(name, "increment", by, Some(key)).await
     }
 
     /// Decrements a counter by `by`, exactly once for each `key`. See [`Self::increment_once`].
     ///
     /// If cancelled, the change may still happen.
-    pub async fn decrement_once(
-        &self,
-        name: &str,
-        by: u64,
-        key: &str,
-    ) -> Result<Counter, ClientError> {
+    pub async fn decrement_once(&self, name: &str, by: u64, key: &str) -> Result<Counter> {
         self.count(name, "decrement", by, Some(key)).await
     }
 
     /// Lets a counter expire in `ttl_s` seconds, or never.
     ///
     /// If cancelled, the change may still happen.
-    pub async fn expire(&self, name: &str, ttl_s: Option<u64>) -> Result<Counter, ClientError> {
-        let ttl = ttl_s.map(|ttl_s| ttl_s.to_string());
-        let call = Call::new(Method::PATCH, path(name, "")).optional("ttl", ttl.as_deref());
+    pub async fn expire(&self, name: &str, ttl_s: Option<u64>) -> Result<Counter> {
+        let call = Call::patch(path(name, "")).optional("ttl", ttl_s);
         self.0.send(call).await?.json()
     }
 
     /// Resets a counter to 0. Counts that the node that answers has not received yet are kept.
     ///
     /// If cancelled, the change may still happen.
-    pub async fn reset(&self, name: &str, condition: &Condition) -> Result<Counter, ClientError> {
-        let call = Call::new(Method::POST, path(name, "/reset")).with_condition(condition)?;
+    pub async fn reset(&self, name: &str, condition: &Condition) -> Result<Counter> {
+        let call = Call::post(path(name, "/reset")).with_condition(condition)?;
         self.0.send(call).await?.json()
     }
 
     /// Resets a counter, and hides it until the next count.
     ///
     /// If cancelled, the change may still happen.
-    pub async fn delete(&self, name: &str) -> Result<(), ClientError> {
+    pub async fn delete(&self, name: &str) -> Result<()> {
         // A retry through another node could delete newer counts.
-        let mut call = Call::new(Method::DELETE, path(name, ""));
+        let mut call = Call::delete(path(name, ""));
         call.idempotent = false;
         self.0.send(call).await.map(drop)
     }
@@ -103,8 +92,8 @@ impl Counters<'_> {
     /// their way. It needs the role `admin`.
     ///
     /// If cancelled, the change may still happen.
-    pub async fn purge(&self, name: &str) -> Result<(), ClientError> {
-        let call = Call::new(Method::POST, path(name, "/purge"));
+    pub async fn purge(&self, name: &str) -> Result<()> {
+        let call = Call::post(path(name, "/purge"));
         self.0.send(call).await.map(drop)
     }
 
@@ -119,9 +108,9 @@ impl Counters<'_> {
     /// to report it again.
     ///
     /// If cancelled, the change may still happen.
-    pub async fn tally(&self, name: &str, writer: &str, value: u64) -> Result<Tally, ClientError> {
+    pub async fn tally(&self, name: &str, writer: &str, value: u64) -> Result<Tally> {
         let path = path(name, &format!("/tallies/{}", escaped(writer)));
-        let call = Call::new(Method::PUT, path).json(&json!({ "value": value }))?;
+        let call = Call::put(path).json(&json!({ "value": value }))?;
         self.0.send(call).await?.json()
     }
 
@@ -137,9 +126,9 @@ impl Counters<'_> {
         operation: &str,
         by: u64,
         key: Option<&str>,
-    ) -> Result<Counter, ClientError> {
+    ) -> Result<Counter> {
         let path = path(name, &format!("/{operation}"));
-        let call = Call::new(Method::POST, path).json(&json!({ "by": by }))?;
+        let call = Call::post(path).json(&json!({ "by": by }))?;
         let key = key.map_or_else(|| Uuid::now_v7().to_string(), str::to_owned);
         self.0.send(call.with_idempotency_key(&key)?).await?.json()
     }

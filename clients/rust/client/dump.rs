@@ -1,16 +1,14 @@
 //! Reads and writes the data of all collections as JSON values, for dumps.
 
 use bytes::Bytes;
-use hyper::Method;
 use serde_json::{Value, json};
 
 use super::{
     body::Payload,
     call::{Call, escaped},
     client::Client,
-    error::ClientError,
+    error::{Result, found},
     list::List,
-    problem::ProblemKind,
 };
 
 /// The operations on the data of all collections.
@@ -60,10 +58,10 @@ impl RawData<'_> {
     /// Merges one offline edit, as if it was made now. Returns its result.
     ///
     /// If cancelled, the change may still happen.
-    pub async fn merge_edit(&self, mut edit: Value) -> Result<Value, ClientError> {
+    pub async fn merge_edit(&self, mut edit: Value) -> Result<Value> {
         edit["at"] = 0.into();
         let body = serde_json::json!({ "now": 0, "edits": [edit] });
-        let call = Call::new(Method::POST, "/v1/merge".to_owned()).repeatable();
+        let call = Call::post("/v1/merge").repeatable();
         let response: Value = self.0.send(call.json(&body)?).await?.json()?;
         Ok(response["results"][0].clone())
     }
@@ -72,30 +70,26 @@ impl RawData<'_> {
     /// [`Self::contacts`].
     ///
     /// If cancelled, the change may still happen.
-    pub async fn put_contact(&self, id: &str, contact: &Value) -> Result<(), ClientError> {
+    pub async fn put_contact(&self, id: &str, contact: &Value) -> Result<()> {
         let path = format!("/v1/contacts/{}", escaped(id));
-        self.write(Call::new(Method::PUT, path).json(contact)?)
-            .await
+        self.write(Call::put(path).json(contact)?).await
     }
 
     /// Returns the photos and the other properties of a contact's card that no field holds; `None`
     /// if there is no such contact.
     ///
     /// Cancel safe.
-    pub async fn card_data(&self, id: &str) -> Result<Option<Value>, ClientError> {
+    pub async fn card_data(&self, id: &str) -> Result<Option<Value>> {
         let call = Call::get(format!("/v1/contacts/{}/card", escaped(id)));
-        match self.0.send(call).await {
-            Err(error) if error.is(ProblemKind::NotFound) => Ok(None),
-            response => response?.json().map(Some),
-        }
+        found(self.0.send(call).await.and_then(|it| it.json()))
     }
 
     /// Replaces the data that [`Self::card_data`] returns.
     ///
     /// If cancelled, the change may still happen.
-    pub async fn put_card_data(&self, id: &str, data: &Value) -> Result<(), ClientError> {
+    pub async fn put_card_data(&self, id: &str, data: &Value) -> Result<()> {
         let path = format!("/v1/contacts/{}/card", escaped(id));
-        self.write(Call::new(Method::PUT, path).json(data)?).await
+        self.write(Call::put(path).json(data)?).await
     }
 
     /// Stores `bytes` under `key`, for `ttl_s` seconds or without a TTL.
@@ -107,10 +101,8 @@ impl RawData<'_> {
         content_type: &str,
         bytes: Bytes,
         ttl_s: Option<u64>,
-    ) -> Result<(), ClientError> {
-        let ttl = ttl_s.map(|ttl_s| ttl_s.to_string());
-        let call = Call::new(Method::PUT, format!("/v1/kv/{}", escaped(key)))
-            .optional("ttl", ttl.as_deref());
+    ) -> Result<()> {
+        let call = Call::put(format!("/v1/kv/{}", escaped(key))).optional("ttl", ttl_s);
         self.write(call.body(content_type, Payload::Bytes(bytes))?)
             .await
     }
@@ -124,18 +116,17 @@ impl RawData<'_> {
         topic: &str,
         retain_count: &Value,
         retain_seconds: &Value,
-    ) -> Result<(), ClientError> {
+    ) -> Result<()> {
         let settings = json!({ "retain_count": retain_count, "retain_seconds": retain_seconds });
         let path = format!("/v1/topics/{}", escaped(topic));
-        self.write(Call::new(Method::PUT, path).json(&settings)?)
-            .await
+        self.write(Call::put(path).json(&settings)?).await
     }
 
     fn list(self, path: &str) -> List<Value> {
         List::new(self.0, Call::get(path))
     }
 
-    async fn write(self, call: Call) -> Result<(), ClientError> {
+    async fn write(self, call: Call) -> Result<()> {
         self.0.send(call).await.map(drop)
     }
 }

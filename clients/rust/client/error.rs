@@ -1,8 +1,11 @@
 //! The errors of the client.
 
-use std::{error::Error, fmt::Write as _};
+use std::{error::Error, fmt::Display};
 
 use super::problem::{Problem, ProblemKind};
+
+/// The result of an operation of the client.
+pub(crate) type Result<T, E = ClientError> = std::result::Result<T, E>;
 
 /// An error of the client. [`ClientError::may_have_happened`] says whether a write may have
 /// happened.
@@ -88,6 +91,16 @@ pub enum ClientError {
 }
 
 impl ClientError {
+    pub(crate) fn unexpected(node: &str, why: impl Display) -> Self {
+        let (node, why) = (node.to_owned(), why.to_string());
+        Self::Unexpected { node, why }
+    }
+
+    pub(crate) fn no_response(node: &str, why: impl Display, write: bool) -> Self {
+        let (node, why) = (node.to_owned(), why.to_string());
+        Self::NoResponse { node, why, write }
+    }
+
     /// Returns the problem, if a node answered with one.
     #[must_use]
     pub fn problem(&self) -> Option<&Problem> {
@@ -151,12 +164,8 @@ impl ClientError {
 }
 
 fn listed(tried: &[(String, String)]) -> String {
-    let mut text = String::new();
-    for (node, why) in tried {
-        let comma = if text.is_empty() { "" } else { ", " };
-        let _never_fails = write!(text, "{comma}{node} ({why})");
-    }
-    text
+    let tried = tried.iter().map(|(node, why)| format!("{node} ({why})"));
+    tried.collect::<Vec<_>>().join(", ")
 }
 
 /// Returns the text of the innermost cause. The outer errors say only that there was an error.
@@ -166,4 +175,12 @@ pub(crate) fn root_cause(error: &(dyn Error + 'static)) -> String {
         error = source;
     }
     error.to_string()
+}
+
+/// Turns the problem "not found" into `None`.
+pub(crate) fn found<T>(result: Result<T>) -> Result<Option<T>> {
+    match result {
+        Err(error) if error.is_not_found() => Ok(None),
+        result => result.map(Some),
+    }
 }

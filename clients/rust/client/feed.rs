@@ -18,7 +18,11 @@ use serde::de::DeserializeOwned;
 use tokio::time::sleep;
 
 use super::{
-    body::Body, call::Call, client::Client, deadline::next_chunk, error::ClientError,
+    body::Body,
+    call::Call,
+    client::Client,
+    deadline::next_chunk,
+    error::{ClientError, Result},
     problem::ProblemKind,
 };
 
@@ -51,7 +55,7 @@ struct Event {
 /// inside your program ends, when that node stops.
 pub struct Feed<T> {
     /// The stream owns all work in progress, so a cancelled call loses none.
-    events: BoxStream<'static, (Result<T, ClientError>, Option<String>)>,
+    events: BoxStream<'static, (Result<T>, Option<String>)>,
     position: Option<String>,
 }
 
@@ -61,7 +65,7 @@ impl<T: DeserializeOwned + 'static> Feed<T> {
         client: &Client,
         [first, again]: [Call; 2],
         position: Option<&str>,
-    ) -> Result<Self, ClientError> {
+    ) -> Result<Self> {
         let mut reader = EventReader {
             client: client.clone(),
             first,
@@ -88,7 +92,7 @@ impl<T> Feed<T> {
     /// Waits for the next event.
     ///
     /// Cancel safe.
-    pub async fn next(&mut self) -> Option<Result<T, ClientError>> {
+    pub async fn next(&mut self) -> Option<Result<T>> {
         StreamExt::next(self).await
     }
 
@@ -103,7 +107,7 @@ impl<T> Feed<T> {
     pub(super) fn convert<U, F>(self, convert: impl Fn(T) -> F + Send + 'static) -> Feed<U>
     where
         T: Clone + Send + 'static,
-        F: Future<Output = Result<U, ClientError>> + Send + 'static,
+        F: Future<Output = Result<U>> + Send + 'static,
     {
         let position = self.position.clone();
         let events = stream::unfold((self, convert, None), |(mut feed, convert, failed)| async {
@@ -133,7 +137,7 @@ impl<T> Feed<T> {
 }
 
 impl<T> Stream for Feed<T> {
-    type Item = Result<T, ClientError>;
+    type Item = Result<T>;
 
     fn poll_next(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Option<Self::Item>> {
         Poll::Ready(
@@ -163,7 +167,7 @@ struct EventReader {
 }
 
 impl EventReader {
-    async fn next<T: DeserializeOwned>(&mut self) -> Result<T, ClientError> {
+    async fn next<T: DeserializeOwned>(&mut self) -> Result<T> {
         loop {
             while let Some(event) = self.parser.events.pop_front() {
                 self.last_id = event.id.or(self.last_id.take());
@@ -191,7 +195,7 @@ impl EventReader {
         }
     }
 
-    async fn connect(&mut self) -> Result<(), ClientError> {
+    async fn connect(&mut self) -> Result<()> {
         self.parser = Parser::default();
         let call = match &self.last_id {
             Some(id) => self.again.clone().header(LAST_EVENT_ID, id)?,
@@ -204,12 +208,8 @@ impl EventReader {
         // A new stream begins with its position. Without it, another node could not continue.
         while self.last_id.is_none() && self.parser.events.is_empty() {
             if self.body.is_none() {
-                let why = "the stream has ended".to_owned();
-                return Err(ClientError::NoResponse {
-                    node,
-                    why,
-                    write: false,
-                });
+                let why = "the stream has ended";
+                return Err(ClientError::no_response(&node, why, false));
             }
             self.receive().await?;
             let first = self.parser.events.front().filter(|it| it.data.is_empty());
@@ -219,7 +219,7 @@ impl EventReader {
     }
 
     /// Parses the next bytes, or drops a connection that has failed.
-    async fn receive(&mut self) -> Result<(), ClientError> {
+    async fn receive(&mut self) -> Result<()> {
         if let Some((node, body)) = &mut self.body {
             match self
                 .client
@@ -237,11 +237,7 @@ impl EventReader {
     }
 
     fn unexpected(&self, why: &str) -> ClientError {
-        let node = self.body.as_ref().map(|(node, _)| node.clone());
-        ClientError::Unexpected {
-            node: node.unwrap_or_default(),
-            why: why.to_owned(),
-        }
+        ClientError::unexpected(self.body.as_ref().map_or("", |(node, _)| node), why)
     }
 }
 

@@ -4,14 +4,14 @@ use std::path::PathBuf;
 
 use bytes::{Buf as _, Bytes, BytesMut};
 use grapevine_api::{CardReport, ImportCounts, ImportLine};
-use hyper::{Method, Response, StatusCode, header::ACCEPT};
+use hyper::{Response, StatusCode, header::ACCEPT};
 
 use super::{
     body::{Body, Payload},
     call::Call,
     client::Client,
     deadline::next_chunk,
-    error::ClientError,
+    error::{ClientError, Result},
     problem::Problem,
 };
 
@@ -61,8 +61,8 @@ impl ContactsFile {
         self,
         client: &Client,
         mut report: impl FnMut(CardReport) + Send,
-    ) -> Result<ImportCounts, ClientError> {
-        let mut call = Call::new(Method::POST, "/v1/contacts/import".to_owned())
+    ) -> Result<ImportCounts> {
+        let mut call = Call::post("/v1/contacts/import")
             .repeatable()
             .body(&self.content_type, self.payload)?
             .header(ACCEPT, "application/x-ndjson")?
@@ -75,7 +75,8 @@ impl ContactsFile {
             buffer: BytesMut::new(),
         };
         while let Some(line) = client.in_runtime(lines.next()).await? {
-            match lines.read(&line)? {
+            let line = serde_json::from_slice(&line);
+            match line.map_err(|error| ClientError::unexpected(&lines.node, error))? {
                 ImportLine::Card(card) => report(card),
                 ImportLine::End {
                     problem: Some(problem),
@@ -95,11 +96,8 @@ impl ContactsFile {
                 }
             }
         }
-        Err(ClientError::NoResponse {
-            node: lines.node,
-            why: "the report on the import is incomplete".to_owned(),
-            write: true,
-        })
+        let why = "the report on the import is incomplete";
+        Err(ClientError::no_response(&lines.node, why, true))
     }
 }
 
@@ -111,7 +109,7 @@ struct Lines {
 }
 
 impl Lines {
-    async fn next(&mut self) -> Result<Option<Bytes>, ClientError> {
+    async fn next(&mut self) -> Result<Option<Bytes>> {
         loop {
             if let Some(end) = self.buffer.iter().position(|byte| *byte == b'\n') {
                 let line = self.buffer.split_to(end).freeze();
@@ -119,29 +117,14 @@ impl Lines {
                 return Ok(Some(line));
             }
             if self.buffer.len() > MAX_LINE_BYTES {
-                return Err(self.unexpected("a line is too long"));
+                return Err(ClientError::unexpected(&self.node, "a line is too long"));
             }
             let data = next_chunk(self.response.body_mut(), REPORT_TIMEOUT).await;
-            let data = data.map_err(|why| ClientError::NoResponse {
-                node: self.node.clone(),
-                why,
-                write: true,
-            })?;
+            let data = data.map_err(|why| ClientError::no_response(&self.node, why, true))?;
             let Some(data) = data else {
                 return Ok(None);
             };
             self.buffer.extend_from_slice(&data);
-        }
-    }
-
-    fn read<T: serde::de::DeserializeOwned>(&self, line: &[u8]) -> Result<T, ClientError> {
-        serde_json::from_slice(line).map_err(|error| self.unexpected(&error.to_string()))
-    }
-
-    fn unexpected(&self, why: &str) -> ClientError {
-        ClientError::Unexpected {
-            node: self.node.clone(),
-            why: why.to_owned(),
         }
     }
 }

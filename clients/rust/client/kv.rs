@@ -2,18 +2,17 @@
 
 use bytes::Bytes;
 use grapevine_api::AddBody;
-use hyper::{Method, header};
+use hyper::header;
 
 use super::{
     body::Payload,
     call::{Call, Condition, Tagged, escaped},
     client::Client,
-    error::ClientError,
+    error::{Result, found},
     list::List,
 };
-pub use grapevine_api::{KeyEntry, Number};
 
-const DEFAULT_CONTENT_TYPE: &str = "application/octet-stream";
+pub use grapevine_api::{KeyEntry, Number};
 
 /// The value of a key.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -40,20 +39,13 @@ impl KeyValues<'_> {
     /// Returns the value of `key`, or `None` if the key does not exist.
     ///
     /// Cancel safe.
-    pub async fn get(&self, key: &str) -> Result<Option<Tagged<Value>>, ClientError> {
-        let response = match self.0.send(Call::get(path(key))).await {
-            Ok(response) => response,
-            Err(error) if error.is_not_found() => return Ok(None),
-            Err(error) => return Err(error),
+    pub async fn get(&self, key: &str) -> Result<Option<Tagged<Value>>> {
+        let response = found(self.0.send(Call::get(path(key))).await)?;
+        let value = |content_type, bytes| Value {
+            content_type,
+            bytes,
         };
-        let content_type = response.text_header(&header::CONTENT_TYPE);
-        Ok(Some(Tagged {
-            tag: response.text_header(&header::ETAG),
-            value: Value {
-                content_type: content_type.unwrap_or_else(|| DEFAULT_CONTENT_TYPE.to_owned()),
-                bytes: response.body,
-            },
-        }))
+        Ok(response.map(|response| response.tagged_bytes(value)))
     }
 
     /// Stores `bytes` under `key` and returns the new tag.
@@ -64,7 +56,7 @@ impl KeyValues<'_> {
         key: &str,
         content_type: &str,
         bytes: impl Into<Bytes>,
-    ) -> Result<Option<String>, ClientError> {
+    ) -> Result<Option<String>> {
         self.put_if(key, content_type, bytes, &Condition::None)
             .await
     }
@@ -79,8 +71,8 @@ impl KeyValues<'_> {
         content_type: &str,
         bytes: impl Into<Bytes>,
         condition: &Condition,
-    ) -> Result<Option<String>, ClientError> {
-        let call = Call::new(Method::PUT, path(key))
+    ) -> Result<Option<String>> {
+        let call = Call::put(path(key))
             .body(content_type, Payload::Bytes(bytes.into()))?
             .with_condition(condition)?;
         Ok(self.0.send(call).await?.text_header(&header::ETAG))
@@ -97,9 +89,9 @@ impl KeyValues<'_> {
         bytes: impl Into<Bytes>,
         ttl_s: u64,
         condition: &Condition,
-    ) -> Result<Option<String>, ClientError> {
-        let call = Call::new(Method::PUT, path(key))
-            .parameter("ttl", &ttl_s.to_string())
+    ) -> Result<Option<String>> {
+        let call = Call::put(path(key))
+            .parameter("ttl", ttl_s)
             .body(content_type, Payload::Bytes(bytes.into()))?
             .with_condition(condition)?;
         Ok(self.0.send(call).await?.text_header(&header::ETAG))
@@ -109,17 +101,16 @@ impl KeyValues<'_> {
     /// client does not retry this request: if there is no response, the result is unknown.
     ///
     /// If cancelled, the change may still happen.
-    pub async fn add(&self, key: &str, by: i64) -> Result<Number, ClientError> {
-        let call = Call::new(Method::POST, path(key)).json(&AddBody { by })?;
+    pub async fn add(&self, key: &str, by: i64) -> Result<Number> {
+        let call = Call::post(path(key)).json(&AddBody { by })?;
         self.0.send(call).await?.json()
     }
 
     /// Deletes `key`. A missing key is not an error.
     ///
     /// If cancelled, the change may still happen.
-    pub async fn delete(&self, key: &str) -> Result<(), ClientError> {
-        let call = Call::new(Method::DELETE, path(key));
-        self.0.send(call).await.map(drop)
+    pub async fn delete(&self, key: &str) -> Result<()> {
+        self.0.send(Call::delete(path(key))).await.map(drop)
     }
 
     /// Lists the keys that start with `prefix`, sorted.

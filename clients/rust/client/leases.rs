@@ -3,7 +3,6 @@
 use std::time::Duration;
 
 use grapevine_api::{AcquireBody, TokenBody, UnbindBody, UnbindReport};
-use hyper::Method;
 use tokio::{
     sync::watch,
     task::{JoinHandle, JoinSet},
@@ -14,11 +13,12 @@ use uuid::Uuid;
 use super::{
     call::{Call, escaped},
     client::Client,
-    error::ClientError,
+    error::{ClientError, Result, found},
     feed::Feed,
     list::List,
     problem::ProblemKind,
 };
+
 pub use grapevine_api::{Lease, LeaseState, Voters, VotersBody};
 
 /// The longest time that a node waits for a lease.
@@ -62,35 +62,29 @@ impl Leases<'_> {
         holder: &str,
         ttl: Duration,
         wait: Duration,
-    ) -> Result<Lease, ClientError> {
+    ) -> Result<Lease> {
         let body = AcquireBody {
             holder: holder.to_owned(),
             ttl: ttl.as_secs(),
             wait: wait.as_secs(),
         };
-        let mut call = Call::new(Method::POST, path(name, "/acquire"))
+        let call = Call::post(path(name, "/acquire"))
             .with_idempotency_key(&Uuid::now_v7().to_string())?
             .json(&body)?;
-        call.timeout = Some(wait + WAIT_MARGIN);
-        self.0.send(call).await?.json()
+        self.0.send(call.timeout(wait + WAIT_MARGIN)).await?.json()
     }
 
     /// Renews a lease. It lasts its full time again, from the moment at which this function was
     /// called.
     ///
     /// If cancelled, the change may still happen.
-    pub async fn renew(&self, name: &str, token: u64) -> Result<Lease, ClientError> {
+    pub async fn renew(&self, name: &str, token: u64) -> Result<Lease> {
         self.renew_through(name, token, 0).await
     }
 
     /// Renews a lease, and begins `skip` nodes after the one that responded last.
-    async fn renew_through(
-        &self,
-        name: &str,
-        token: u64,
-        skip: usize,
-    ) -> Result<Lease, ClientError> {
-        let call = Call::new(Method::POST, path(name, "/renew")).json(&TokenBody { token })?;
+    async fn renew_through(&self, name: &str, token: u64, skip: usize) -> Result<Lease> {
+        let call = Call::post(path(name, "/renew")).json(&TokenBody { token })?;
         let mut call = call.repeatable();
         call.skip = skip;
         self.0.send(call).await?.json()
@@ -100,8 +94,8 @@ impl Leases<'_> {
     /// this session.
     ///
     /// If cancelled, the lease may stay taken until its time ends.
-    pub async fn release(&self, name: &str, token: u64) -> Result<(), ClientError> {
-        let call = Call::new(Method::POST, path(name, "/release")).json(&TokenBody { token })?;
+    pub async fn release(&self, name: &str, token: u64) -> Result<()> {
+        let call = Call::post(path(name, "/release")).json(&TokenBody { token })?;
         self.0.send(call.repeatable()).await.map(drop)
     }
 
@@ -109,21 +103,17 @@ impl Leases<'_> {
     /// values. It needs the role `admin`.
     ///
     /// If cancelled, the change may still happen.
-    pub async fn unbind(&self, body: &UnbindBody) -> Result<UnbindReport, ClientError> {
-        let mut call = Call::new(Method::POST, "/v1/unbind".to_owned()).json(body)?;
-        call.timeout = Some(UNBIND_TIMEOUT);
-        self.0.send(call).await?.json()
+    pub async fn unbind(&self, body: &UnbindBody) -> Result<UnbindReport> {
+        let call = Call::post("/v1/unbind").json(body)?;
+        self.0.send(call.timeout(UNBIND_TIMEOUT)).await?.json()
     }
 
     /// Returns a lease, or `None` if nobody holds it.
     ///
     /// Cancel safe.
-    pub async fn get(&self, name: &str) -> Result<Option<Lease>, ClientError> {
-        match self.0.send(Call::get(path(name, ""))).await {
-            Ok(response) => Ok(Some(response.json()?)),
-            Err(error) if error.is_not_found() => Ok(None),
-            Err(error) => Err(error),
-        }
+    pub async fn get(&self, name: &str) -> Result<Option<Lease>> {
+        let response = self.0.send(Call::get(path(name, ""))).await;
+        found(response.and_then(|response| response.json()))
     }
 
     /// Lists the leases that are held, sorted by name.
@@ -136,7 +126,7 @@ impl Leases<'_> {
     /// change.
     ///
     /// Cancel safe.
-    pub async fn follow(&self, name: &str) -> Result<Feed<LeaseState>, ClientError> {
+    pub async fn follow(&self, name: &str) -> Result<Feed<LeaseState>> {
         let call = Call::get(path(name, "/stream"));
         Feed::open(self.0, [call.clone(), call], None).await
     }
@@ -160,21 +150,11 @@ impl Leases<'_> {
     /// ```
     ///
     /// If cancelled, the lease may stay taken until its time ends.
-    pub async fn elect(
-        &self,
-        name: &str,
-        holder: &str,
-        ttl: Duration,
-    ) -> Result<Leadership, ClientError> {
+    pub async fn elect(&self, name: &str, holder: &str, ttl: Duration) -> Result<Leadership> {
         self.0.in_runtime(self.campaign(name, holder, ttl)).await
     }
 
-    async fn campaign(
-        &self,
-        name: &str,
-        holder: &str,
-        ttl: Duration,
-    ) -> Result<Leadership, ClientError> {
+    async fn campaign(&self, name: &str, holder: &str, ttl: Duration) -> Result<Leadership> {
         loop {
             let lease = match self.acquire(name, holder, ttl, MAX_WAIT).await {
                 Ok(lease) => lease,
@@ -196,7 +176,7 @@ impl Leases<'_> {
     /// Returns the voters, which keep the leases.
     ///
     /// Cancel safe.
-    pub async fn voters(&self) -> Result<Voters, ClientError> {
+    pub async fn voters(&self) -> Result<Voters> {
         self.0.send(Call::get("/v1/cluster/voters")).await?.json()
     }
 
@@ -204,7 +184,7 @@ impl Leases<'_> {
     /// for good, and all leases end.
     ///
     /// If cancelled, the change may still happen.
-    pub async fn set_voters(&self, names: &[String], anew: bool) -> Result<Voters, ClientError> {
+    pub async fn set_voters(&self, names: &[String], anew: bool) -> Result<Voters> {
         let body = VotersBody {
             voters: names.to_vec(),
             anew,
@@ -216,10 +196,9 @@ impl Leases<'_> {
     /// Like [`Self::set_voters`], with all options.
     ///
     /// If cancelled, the change may still happen.
-    pub async fn set_voters_with(&self, body: &VotersBody) -> Result<Voters, ClientError> {
-        let mut call = Call::new(Method::PUT, "/v1/cluster/voters".to_owned()).json(body)?;
-        call.timeout = Some(VOTERS_TIMEOUT);
-        self.0.send(call).await?.json()
+    pub async fn set_voters_with(&self, body: &VotersBody) -> Result<Voters> {
+        let call = Call::put("/v1/cluster/voters").json(body)?;
+        self.0.send(call.timeout(VOTERS_TIMEOUT)).await?.json()
     }
 }
 
@@ -294,7 +273,7 @@ impl Leadership {
     /// Releases the lease, so that another holder gets it at once.
     ///
     /// If cancelled, the lease may stay taken until its time ends.
-    pub async fn resign(self) -> Result<(), ClientError> {
+    pub async fn resign(self) -> Result<()> {
         self.renewing.abort();
         let leases = self.client.leases();
         leases.release(&self.lease.name, self.lease.token).await
@@ -314,7 +293,7 @@ fn seconds(lease: &Lease) -> Duration {
 /// Renews a lease, and returns when the successful request was sent. While there is no response,
 /// it asks further nodes too. A slow node may hang, but it may also wait for a new leader, so no
 /// request is given up. The caller sets the deadline.
-async fn renew_once(client: &Client, lease: &Lease) -> Result<(Lease, Instant), ClientError> {
+async fn renew_once(client: &Client, lease: &Lease) -> Result<(Lease, Instant)> {
     let (mut attempts, mut skip) = (JoinSet::new(), 0);
     let mut next = interval((seconds(lease) / 15).max(RETRY_PAUSE));
     next.set_missed_tick_behavior(MissedTickBehavior::Delay);

@@ -33,7 +33,6 @@ mod call;
 )]
 mod client;
 mod cluster;
-mod contact;
 mod contacts;
 mod counters;
 mod deadline;
@@ -64,8 +63,7 @@ pub use bundle::Bundles;
 pub use call::{Condition, Tagged};
 pub use client::Client;
 pub use cluster::{Cluster, Convergence};
-pub use contact::PhotoBytes;
-pub use contacts::Contacts;
+pub use contacts::{Contacts, PhotoBytes};
 pub use counters::{Counter, Counters, Tally};
 pub use dump::RawData;
 pub use error::ClientError;

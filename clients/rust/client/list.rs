@@ -6,7 +6,7 @@ use futures_util::{Stream, stream};
 use grapevine_api::Page;
 use serde::de::DeserializeOwned;
 
-use super::{call::Call, client::Client, error::ClientError};
+use super::{call::Call, client::Client, error::Result};
 
 /// The number of items per page.
 const PAGE_ITEMS: u32 = 500;
@@ -46,18 +46,18 @@ impl<T: DeserializeOwned> List<T> {
     /// Returns the next item, or `None` at the end.
     ///
     /// Cancel safe.
-    pub async fn next(&mut self) -> Result<Option<T>, ClientError> {
+    pub async fn next(&mut self) -> Result<Option<T>> {
         Ok(self.take(1).await?.pop())
     }
 
     /// Returns the next items, at most `max`.
     ///
     /// Cancel safe.
-    pub async fn take(&mut self, max: usize) -> Result<Vec<T>, ClientError> {
+    pub async fn take(&mut self, max: usize) -> Result<Vec<T>> {
         while self.items.len() < max && !self.ended {
             let mut call = self.call.clone();
             if self.paged {
-                call = call.parameter("limit", &PAGE_ITEMS.to_string());
+                call = call.parameter("limit", PAGE_ITEMS);
             }
             call = call.optional("cursor", self.cursor.as_deref());
             let page: Page<T> = self.client.send(call).await?.json()?;
@@ -69,7 +69,7 @@ impl<T: DeserializeOwned> List<T> {
     }
 
     /// Returns the items as a stream, which ends after an error.
-    pub fn into_stream(self) -> impl Stream<Item = Result<T, ClientError>> + Unpin {
+    pub fn into_stream(self) -> impl Stream<Item = Result<T>> + Unpin {
         Box::pin(stream::try_unfold(self, |mut list| async {
             Ok(list.next().await?.map(|item| (item, list)))
         }))

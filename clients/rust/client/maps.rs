@@ -1,15 +1,15 @@
 //! The operations on maps.
 
 use grapevine_api::AddBody;
-use hyper::Method;
 use serde_json::{Map, Value};
 
 use super::{
     call::{Call, Condition, Tagged, escaped},
     client::Client,
-    error::ClientError,
+    error::{Result, found},
     list::List,
 };
+
 pub use grapevine_api::{FieldNumber, LostField, MapEntry};
 
 /// The fields of a map.
@@ -31,12 +31,9 @@ impl Maps<'_> {
     /// Returns the fields of a map, or `None` if it does not exist.
     ///
     /// Cancel safe.
-    pub async fn get(&self, key: &str) -> Result<Option<Tagged<Fields>>, ClientError> {
-        match self.0.send(Call::get(path(key, ""))).await {
-            Ok(response) => response.tagged().map(Some),
-            Err(error) if error.is_not_found() => Ok(None),
-            Err(error) => Err(error),
-        }
+    pub async fn get(&self, key: &str) -> Result<Option<Tagged<Fields>>> {
+        let response = self.0.send(Call::get(path(key, ""))).await;
+        found(response.and_then(|response| response.tagged()))
     }
 
     /// Replaces all fields of a map, or creates it. It expires after `ttl_s` seconds, if that is
@@ -49,9 +46,8 @@ impl Maps<'_> {
         fields: &Fields,
         ttl_s: Option<u64>,
         condition: &Condition,
-    ) -> Result<Tagged<Fields>, ClientError> {
-        let ttl = ttl_s.map(|ttl_s| ttl_s.to_string());
-        let call = Call::new(Method::PUT, path(key, "")).optional("ttl", ttl.as_deref());
+    ) -> Result<Tagged<Fields>> {
+        let call = Call::put(path(key, "")).optional("ttl", ttl_s);
         let call = call.json(fields)?.with_condition(condition)?;
         self.0.send(call).await?.tagged()
     }
@@ -64,8 +60,8 @@ impl Maps<'_> {
         key: &str,
         patch: &Fields,
         condition: &Condition,
-    ) -> Result<Tagged<Fields>, ClientError> {
-        let call = Call::new(Method::PATCH, path(key, "")).json(patch)?;
+    ) -> Result<Tagged<Fields>> {
+        let call = Call::patch(path(key, "")).json(patch)?;
         self.0.send(call.with_condition(condition)?).await?.tagged()
     }
 
@@ -77,17 +73,17 @@ impl Maps<'_> {
         key: &str,
         fields: &Fields,
         condition: &Condition,
-    ) -> Result<Tagged<Fields>, ClientError> {
-        let call = Call::new(Method::PATCH, path(key, "/fields")).json(fields)?;
+    ) -> Result<Tagged<Fields>> {
+        let call = Call::patch(path(key, "/fields")).json(fields)?;
         self.0.send(call.with_condition(condition)?).await?.tagged()
     }
 
     /// Replaces the value of one field, and settles its conflicts.
     ///
     /// If cancelled, the change may still happen.
-    pub async fn set(&self, key: &str, field: &str, value: &Value) -> Result<(), ClientError> {
+    pub async fn set(&self, key: &str, field: &str, value: &Value) -> Result<()> {
         let path = path(key, &format!("/fields/{}", escaped(field)));
-        let call = Call::new(Method::PUT, path).json(value)?;
+        let call = Call::put(path).json(value)?;
         self.0.send(call).await.map(drop)
     }
 
@@ -95,18 +91,17 @@ impl Maps<'_> {
     /// client does not retry this request: if there is no response, the result is unknown.
     ///
     /// If cancelled, the change may still happen.
-    pub async fn add(&self, key: &str, field: &str, by: i64) -> Result<FieldNumber, ClientError> {
+    pub async fn add(&self, key: &str, field: &str, by: i64) -> Result<FieldNumber> {
         let path = path(key, &format!("/fields/{}/increment", escaped(field)));
-        let call = Call::new(Method::POST, path).json(&AddBody { by })?;
+        let call = Call::post(path).json(&AddBody { by })?;
         self.0.send(call).await?.json()
     }
 
     /// Deletes a map.
     ///
     /// If cancelled, the change may still happen.
-    pub async fn delete(&self, key: &str) -> Result<(), ClientError> {
-        let call = Call::new(Method::DELETE, path(key, ""));
-        self.0.send(call).await.map(drop)
+    pub async fn delete(&self, key: &str) -> Result<()> {
+        self.0.send(Call::delete(path(key, ""))).await.map(drop)
     }
 
     /// Lists the maps whose keys begin with `prefix`, sorted by key.

@@ -5,7 +5,10 @@ use std::time::Duration;
 use grapevine_api::WriteConcern;
 use hyper::header::HeaderValue;
 
-use super::{address::NodeAddress, error::ClientError};
+use super::{
+    address::NodeAddress,
+    error::{ClientError, Result},
+};
 
 /// Maximum number of nodes of one client.
 pub const MAX_NODES: usize = 64;
@@ -29,7 +32,6 @@ pub struct ClientOptions {
     pub(super) nodes: Vec<NodeAddress>,
     pub(super) response_timeout: Duration,
     pub(super) rounds: u32,
-    pub(super) round_pause: Duration,
     pub(super) session: bool,
     pub(super) write_concern: Option<WriteConcern>,
     /// The `Authorization` header. It is marked as sensitive, so that debug output does not show
@@ -44,7 +46,6 @@ impl Default for ClientOptions {
             nodes: Vec::new(),
             response_timeout: Duration::from_secs(35),
             rounds: 3,
-            round_pause: Duration::from_millis(100),
             session: true,
             write_concern: None,
             authorization: None,
@@ -55,7 +56,7 @@ impl Default for ClientOptions {
 
 impl ClientOptions {
     /// Adds a node. If a node does not answer, the client uses the next one. At most [`MAX_NODES`].
-    pub fn node(mut self, address: &str) -> Result<Self, ClientError> {
+    pub fn node(mut self, address: &str) -> Result<Self> {
         if self.nodes.len() == MAX_NODES {
             return Err(ClientError::Address {
                 address: address.to_owned(),
@@ -99,7 +100,7 @@ impl ClientOptions {
 
     /// Sends this access token with every request. With plain `http`, anyone on the network path
     /// can read it.
-    pub fn access_token(mut self, token: &str) -> Result<Self, ClientError> {
+    pub fn access_token(mut self, token: &str) -> Result<Self> {
         let value = HeaderValue::try_from(format!("Bearer {}", token.trim()));
         let mut value = value.map_err(|_| {
             ClientError::Options(

@@ -13,11 +13,13 @@ use tokio::time::sleep;
 use super::{
     address::NodeAddress,
     call::Call,
-    error::ClientError,
+    error::{ClientError, Result},
     options::ClientOptions,
     problem::{Problem, ProblemKind},
 };
 
+/// The pause after the first round. Each later one is twice as long.
+const FIRST_ROUND_PAUSE: Duration = Duration::from_millis(100);
 /// The longest pause between two rounds.
 const MAX_ROUND_PAUSE: Duration = Duration::from_secs(2);
 
@@ -69,7 +71,7 @@ impl<'a> RetryState<'a> {
             call,
             first,
             attempt: 0,
-            pause: options.round_pause,
+            pause: FIRST_ROUND_PAUSE,
             unreached: Vec::new(),
             may_be_done: false,
             last: None,
@@ -110,7 +112,7 @@ impl<'a> RetryState<'a> {
     }
 
     /// Records a failure. Returns an error if the request must not be repeated.
-    pub(super) fn failed(&mut self, failure: Failure) -> Result<(), ClientError> {
+    pub(super) fn failed(&mut self, failure: Failure) -> Result<()> {
         let node = self.options.nodes[self.node()].to_string();
         let write = self.call.is_write();
         let (error, may_be_done, is_retryable) = match failure {

@@ -1,14 +1,14 @@
 //! The operations on sets.
 
-use hyper::Method;
 use serde_json::{Value, json};
 
 use super::{
     call::{Call, escaped},
     client::Client,
-    error::ClientError,
+    error::{Result, found},
     list::List,
 };
+
 pub use grapevine_api::{SetChange, SetEntry};
 
 /// The operations on sets. A member is a string, or an object such as `{"$base64": "AP8="}` for
@@ -28,14 +28,14 @@ impl Sets<'_> {
     /// Returns the size of a set.
     ///
     /// Cancel safe.
-    pub async fn get(&self, key: &str) -> Result<SetEntry, ClientError> {
+    pub async fn get(&self, key: &str) -> Result<SetEntry> {
         self.0.send(Call::get(path(key, ""))).await?.json()
     }
 
     /// Adds members, at most 1,000. It is safe to add them again.
     ///
     /// If cancelled, the change may still happen.
-    pub async fn add(&self, key: &str, members: &[Value]) -> Result<SetChange, ClientError> {
+    pub async fn add(&self, key: &str, members: &[Value]) -> Result<SetChange> {
         self.add_with_ttl(key, members, None).await
     }
 
@@ -47,10 +47,9 @@ impl Sets<'_> {
         key: &str,
         members: &[Value],
         ttl_s: Option<u64>,
-    ) -> Result<SetChange, ClientError> {
-        let ttl = ttl_s.map(|ttl_s| ttl_s.to_string());
-        let call = Call::new(Method::POST, path(key, "/add")).repeatable();
-        let call = call.optional("ttl", ttl.as_deref());
+    ) -> Result<SetChange> {
+        let call = Call::post(path(key, "/add")).repeatable();
+        let call = call.optional("ttl", ttl_s);
         let call = call.json(&json!({ "members": members }))?;
         self.0.send(call).await?.json()
     }
@@ -58,8 +57,8 @@ impl Sets<'_> {
     /// Removes members, at most 1,000.
     ///
     /// If cancelled, the change may still happen.
-    pub async fn remove(&self, key: &str, members: &[Value]) -> Result<SetChange, ClientError> {
-        let call = Call::new(Method::POST, path(key, "/remove"));
+    pub async fn remove(&self, key: &str, members: &[Value]) -> Result<SetChange> {
+        let call = Call::post(path(key, "/remove"));
         let call = call.json(&json!({ "members": members }))?;
         self.0.send(call).await?.json()
     }
@@ -67,21 +66,17 @@ impl Sets<'_> {
     /// Returns true if `member` is in the set.
     ///
     /// Cancel safe.
-    pub async fn has(&self, key: &str, member: &str) -> Result<bool, ClientError> {
+    pub async fn has(&self, key: &str, member: &str) -> Result<bool> {
         let call = Call::get(path(key, &format!("/members/{}", escaped(member))));
-        match self.0.send(call).await {
-            Ok(_member) => Ok(true),
-            Err(error) if error.is_not_found() => Ok(false),
-            Err(error) => Err(error),
-        }
+        Ok(found(self.0.send(call).await)?.is_some())
     }
 
     /// Removes all members.
     ///
     /// If cancelled, the change may still happen.
-    pub async fn delete(&self, key: &str) -> Result<(), ClientError> {
+    pub async fn delete(&self, key: &str) -> Result<()> {
         // A retry through another node could remove newer members.
-        let mut call = Call::new(Method::DELETE, path(key, ""));
+        let mut call = Call::delete(path(key, ""));
         call.idempotent = false;
         self.0.send(call).await.map(drop)
     }

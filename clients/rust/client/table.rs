@@ -7,6 +7,7 @@ use grapevine_api::{Change, LostField, MapEntry};
 use serde::{Serialize, de::DeserializeOwned};
 use serde_json::Value;
 
+use super::error::{Result, found};
 use crate::{Client, ClientError, Condition, Feed, Fields, ProblemKind};
 
 /// An update gives up when other writes have changed its record this many times.
@@ -60,7 +61,7 @@ impl<T: Serialize + DeserializeOwned + 'static> Table<T> {
     /// Returns a record, if it exists.
     ///
     /// Cancel safe.
-    pub async fn get(&self, key: &str) -> Result<Option<Record<T>>, ClientError> {
+    pub async fn get(&self, key: &str) -> Result<Option<Record<T>>> {
         let stored = self.client.maps().get(&self.map_key(key)).await?;
         Ok(stored.map(|stored| stored.value.into()))
     }
@@ -68,7 +69,7 @@ impl<T: Serialize + DeserializeOwned + 'static> Table<T> {
     /// Creates a record, or replaces all its fields.
     ///
     /// If cancelled, the change may still happen.
-    pub async fn put(&self, key: &str, record: &T) -> Result<(), ClientError> {
+    pub async fn put(&self, key: &str, record: &T) -> Result<()> {
         let (maps, fields) = (self.client.maps(), fields_of(record)?);
         maps.put(&self.map_key(key), &fields, None, &Condition::None)
             .await
@@ -81,11 +82,7 @@ impl<T: Serialize + DeserializeOwned + 'static> Table<T> {
     /// For a number that several nodes change, take [`Self::add`].
     ///
     /// If cancelled, the change may still happen.
-    pub async fn update(
-        &self,
-        key: &str,
-        mut change: impl FnMut(&mut T),
-    ) -> Result<Option<T>, ClientError> {
+    pub async fn update(&self, key: &str, mut change: impl FnMut(&mut T)) -> Result<Option<T>> {
         let (maps, key, mut attempts) = (self.client.maps(), self.map_key(key), 0);
         while let Some(stored) = maps.get(&key).await? {
             let unchanged = stored.unchanged();
@@ -111,29 +108,20 @@ impl<T: Serialize + DeserializeOwned + 'static> Table<T> {
     /// give the field a signed type. A missing field stands at 0.
     ///
     /// If cancelled, the change may still happen.
-    pub async fn add(&self, key: &str, field: &str, by: i64) -> Result<i64, ClientError> {
-        Ok(self
-            .client
-            .maps()
-            .add(&self.map_key(key), field, by)
-            .await?
-            .value)
+    pub async fn add(&self, key: &str, field: &str, by: i64) -> Result<i64> {
+        let key = self.map_key(key);
+        Ok(self.client.maps().add(&key, field, by).await?.value)
     }
 
     /// Deletes a record. Returns true if it existed.
     ///
     /// If cancelled, the change may still happen.
-    pub async fn delete(&self, key: &str) -> Result<bool, ClientError> {
-        match self.client.maps().delete(&self.map_key(key)).await {
-            Err(error) if error.is_not_found() => Ok(false),
-            result => result.map(|()| true),
-        }
+    pub async fn delete(&self, key: &str) -> Result<bool> {
+        Ok(found(self.client.maps().delete(&self.map_key(key)).await)?.is_some())
     }
 
     /// Lists all records with their keys, sorted by key.
-    pub fn list(
-        &self,
-    ) -> impl Stream<Item = Result<(String, Record<T>), ClientError>> + Unpin + use<T> {
+    pub fn list(&self) -> impl Stream<Item = Result<(String, Record<T>)>> + Unpin + use<T> {
         let (table, maps) = (self.clone(), self.client.maps().list(&self.prefix));
         maps.into_stream()
             .map_ok(move |map| (table.record_key(&map.key), map.fields.into()))
@@ -142,18 +130,15 @@ impl<T: Serialize + DeserializeOwned + 'static> Table<T> {
     /// Returns the values of a record that lost a merge. A new value of a field settles its conflicts.
     ///
     /// Cancel safe.
-    pub async fn conflicts(&self, key: &str) -> Result<Vec<LostField>, ClientError> {
-        self.client
-            .maps()
-            .conflicts(&self.map_key(key))
-            .take(usize::MAX)
-            .await
+    pub async fn conflicts(&self, key: &str) -> Result<Vec<LostField>> {
+        let mut conflicts = self.client.maps().conflicts(&self.map_key(key));
+        conflicts.take(usize::MAX).await
     }
 
     /// Follows the changes of all records, as [`Client::watch`] does.
     ///
     /// Cancel safe.
-    pub async fn watch(&self, since: Option<&str>) -> Result<Feed<RecordChange<T>>, ClientError> {
+    pub async fn watch(&self, since: Option<&str>) -> Result<Feed<RecordChange<T>>> {
         let feed = self
             .client
             .watch(Some("maps"), Some(&self.prefix), since)
@@ -162,7 +147,7 @@ impl<T: Serialize + DeserializeOwned + 'static> Table<T> {
         Ok(feed.convert(move |change| table.clone().read_change(change)))
     }
 
-    async fn read_change(self, change: Change) -> Result<RecordChange<T>, ClientError> {
+    async fn read_change(self, change: Change) -> Result<RecordChange<T>> {
         let (key, local) = (self.record_key(&change.key), change.local);
         let record = match change
             .value
@@ -189,7 +174,7 @@ impl<T: Serialize + DeserializeOwned + 'static> Table<T> {
 }
 
 /// Returns the fields that are not null. Refuses a record that a read would return differently.
-fn fields_of<T: Serialize + DeserializeOwned>(record: &T) -> Result<Fields, ClientError> {
+fn fields_of<T: Serialize + DeserializeOwned>(record: &T) -> Result<Fields> {
     let encode = |record: &T| {
         let mut fields: Fields = serde_json::from_value(serde_json::to_value(record)?)?;
         fields.retain(|_, value| !value.is_null());
@@ -208,10 +193,7 @@ fn fields_of<T: Serialize + DeserializeOwned>(record: &T) -> Result<Fields, Clie
 }
 
 /// Refuses `changes` if the stored fields are no record afterwards.
-fn check_changes<T: DeserializeOwned>(
-    mut stored: Fields,
-    changes: &Fields,
-) -> Result<(), ClientError> {
+fn check_changes<T: DeserializeOwned>(mut stored: Fields, changes: &Fields) -> Result<()> {
     stored.extend(changes.clone());
     stored.retain(|_, value| !value.is_null());
     if stored.is_empty() {

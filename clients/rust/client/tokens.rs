@@ -1,12 +1,11 @@
 //! The operations on access tokens, for admins.
 
 use grapevine_api::{NewToken, RevokeAllBody, TokenDraft, TokenInfo, TokenRights};
-use hyper::Method;
 
 use super::{
     call::{Call, escaped},
     client::Client,
-    error::ClientError,
+    error::Result,
     list::List,
 };
 
@@ -27,16 +26,16 @@ impl Tokens<'_> {
     /// revoke the new token in the list.
     ///
     /// If cancelled, the change may still happen.
-    pub async fn create(&self, draft: &TokenDraft) -> Result<NewToken, ClientError> {
-        let call = Call::new(Method::POST, "/v1/tokens".to_owned()).json(draft)?;
+    pub async fn create(&self, draft: &TokenDraft) -> Result<NewToken> {
+        let call = Call::post("/v1/tokens").json(draft)?;
         self.0.send(call).await?.json()
     }
 
     /// Creates the first token of a cluster. This works only while the cluster has no token.
     ///
     /// If cancelled, the change may still happen.
-    pub async fn create_first(&self) -> Result<NewToken, ClientError> {
-        let call = Call::new(Method::POST, "/v1/tokens/first".to_owned());
+    pub async fn create_first(&self) -> Result<NewToken> {
+        let call = Call::post("/v1/tokens/first");
         self.0.send(call).await?.json()
     }
 
@@ -44,8 +43,8 @@ impl Tokens<'_> {
     /// also covers tokens that the node does not know yet.
     ///
     /// If cancelled, the change may still happen.
-    pub async fn revoke_all(&self, keep: Vec<String>) -> Result<NewToken, ClientError> {
-        let call = Call::new(Method::POST, "/v1/tokens/revoke-all".to_owned());
+    pub async fn revoke_all(&self, keep: Vec<String>) -> Result<NewToken> {
+        let call = Call::post("/v1/tokens/revoke-all");
         let call = call.json(&RevokeAllBody { keep })?;
         self.0.send(call).await?.json()
     }
@@ -53,7 +52,7 @@ impl Tokens<'_> {
     /// Returns a token without its secret, also a suspended one.
     ///
     /// Cancel safe.
-    pub async fn get(&self, id: &str) -> Result<TokenInfo, ClientError> {
+    pub async fn get(&self, id: &str) -> Result<TokenInfo> {
         let path = format!("/v1/tokens/{}", escaped(id));
         self.0.send(Call::get(path)).await?.json()
     }
@@ -61,9 +60,9 @@ impl Tokens<'_> {
     /// Makes a token valid again after [`Self::revoke_all`], if it has exactly these rights.
     ///
     /// If cancelled, the change may still happen.
-    pub async fn confirm(&self, id: &str, rights: &TokenRights) -> Result<TokenInfo, ClientError> {
+    pub async fn confirm(&self, id: &str, rights: &TokenRights) -> Result<TokenInfo> {
         let path = format!("/v1/tokens/{}/confirm", escaped(id));
-        let call = Call::new(Method::POST, path).json(rights)?.repeatable();
+        let call = Call::post(path).json(rights)?.repeatable();
         self.0.send(call).await?.json()
     }
 
@@ -76,8 +75,8 @@ impl Tokens<'_> {
     /// Revokes a token. Each node refuses it as soon as it receives the revocation.
     ///
     /// If cancelled, the change may still happen.
-    pub async fn revoke(&self, id: &str) -> Result<(), ClientError> {
+    pub async fn revoke(&self, id: &str) -> Result<()> {
         let path = format!("/v1/tokens/{}", escaped(id));
-        self.0.send(Call::new(Method::DELETE, path)).await.map(drop)
+        self.0.send(Call::delete(path)).await.map(drop)
     }
 }

@@ -1,15 +1,15 @@
 //! The operations on topics, and the feed of changes.
 
-use hyper::Method;
 use uuid::Uuid;
 
 use super::{
     call::{Call, escaped},
     client::Client,
-    error::ClientError,
+    error::{Result, found},
     feed::Feed,
     list::List,
 };
+
 pub use grapevine_api::{Change, Message, MessageBody};
 
 /// The operations on topics.
@@ -27,7 +27,7 @@ impl Client {
         collection: Option<&str>,
         prefix: Option<&str>,
         since: Option<&str>,
-    ) -> Result<Feed<Change>, ClientError> {
+    ) -> Result<Feed<Change>> {
         let call = Call::get("/v1/watch")
             .optional("collection", collection)
             .optional("prefix", prefix);
@@ -45,12 +45,7 @@ impl Topics<'_> {
     /// Posts a message. Retries do not post it twice.
     ///
     /// If cancelled, the change may still happen.
-    pub async fn post(
-        &self,
-        topic: &str,
-        author: &str,
-        body: &str,
-    ) -> Result<Message, ClientError> {
+    pub async fn post(&self, topic: &str, author: &str, body: &str) -> Result<Message> {
         let key = Uuid::now_v7().to_string();
         self.post_once(topic, author, body, &key).await
     }
@@ -64,7 +59,7 @@ impl Topics<'_> {
         author: &str,
         body: &str,
         key: &str,
-    ) -> Result<Message, ClientError> {
+    ) -> Result<Message> {
         let message = MessageBody::new(author, body);
         self.post_message(topic, &message, key).await
     }
@@ -77,8 +72,8 @@ impl Topics<'_> {
         topic: &str,
         message: &MessageBody,
         key: &str,
-    ) -> Result<Message, ClientError> {
-        let call = Call::new(Method::POST, path(topic, "messages"))
+    ) -> Result<Message> {
+        let call = Call::post(path(topic, "messages"))
             .with_idempotency_key(key)?
             .json(message)?;
         self.0.send(call).await?.json()
@@ -87,13 +82,9 @@ impl Topics<'_> {
     /// Removes a message. A missing message is not an error.
     ///
     /// If cancelled, the change may still happen.
-    pub async fn remove(&self, topic: &str, id: &str) -> Result<(), ClientError> {
+    pub async fn remove(&self, topic: &str, id: &str) -> Result<()> {
         let path = format!("{}/{}", path(topic, "messages"), escaped(id));
-        match self.0.send(Call::new(Method::DELETE, path)).await {
-            Ok(_) => Ok(()),
-            Err(error) if error.is_not_found() => Ok(()),
-            Err(error) => Err(error),
-        }
+        found(self.0.send(Call::delete(path)).await).map(drop)
     }
 
     /// Lists the messages of a topic, oldest first: all, or those since a time (RFC 3339).
@@ -114,18 +105,10 @@ impl Topics<'_> {
     /// if it is given, and then each new message.
     ///
     /// Cancel safe.
-    pub async fn follow(
-        &self,
-        topic: &str,
-        since: Option<&str>,
-    ) -> Result<Feed<Message>, ClientError> {
+    pub async fn follow(&self, topic: &str, since: Option<&str>) -> Result<Feed<Message>> {
         let again = Call::get(path(topic, "stream"));
-        Feed::open(
-            self.0,
-            [again.clone().optional("since", since), again],
-            None,
-        )
-        .await
+        let first = again.clone().optional("since", since);
+        Feed::open(self.0, [first, again], None).await
     }
 }
 

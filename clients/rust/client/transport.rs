@@ -13,6 +13,7 @@ use hyper_util::{
 use tokio::runtime::Handle;
 use tokio_util::task::AbortOnDropHandle;
 
+use super::error::Result;
 use crate::{
     address::NodeAddress,
     body::Body,
@@ -43,7 +44,7 @@ pub(super) enum Transport {
 }
 
 impl Transport {
-    pub(super) fn http(options: &ClientOptions) -> Result<Self, ClientError> {
+    pub(super) fn http(options: &ClientOptions) -> Result<Self> {
         let encrypted = options.nodes.iter().any(NodeAddress::is_encrypted);
         let tls = trust::tls(options.authorities.as_deref(), encrypted)?;
         let http = CONNECT_TIMEOUTS.map(|connect_timeout| {

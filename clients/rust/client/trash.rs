@@ -3,9 +3,8 @@
 use std::time::{Duration, SystemTime};
 
 use grapevine_api::{RestoreBody, RestoreResult, TrashEntry, TrashPage};
-use hyper::Method;
 
-use super::{call::Call, client::Client, error::ClientError, list::List};
+use super::{call::Call, client::Client, error::Result, list::List};
 
 /// The deleted contacts and groups of a cluster.
 #[derive(Clone, Copy, Debug)]
@@ -32,7 +31,7 @@ impl Trash<'_> {
     /// Returns how long deletions are remembered.
     ///
     /// Cancel safe.
-    pub async fn retention(&self) -> Result<Duration, ClientError> {
+    pub async fn retention(&self) -> Result<Duration> {
         let call = Call::get("/v1/trash").parameter("limit", "1");
         let page: TrashPage = self.0.send(call).await?.json()?;
         Ok(Duration::from_secs(page.retention_s))
@@ -41,7 +40,7 @@ impl Trash<'_> {
     /// Restores the contacts and groups with these ids, at most 1,000.
     ///
     /// If cancelled, the change may still happen.
-    pub async fn restore(&self, ids: Vec<String>) -> Result<RestoreResult, ClientError> {
+    pub async fn restore(&self, ids: Vec<String>) -> Result<RestoreResult> {
         let body = RestoreBody {
             ids: Some(ids),
             ..RestoreBody::default()
@@ -57,7 +56,7 @@ impl Trash<'_> {
         &self,
         since: SystemTime,
         mut progress: impl FnMut(&RestoreResult) + Send,
-    ) -> Result<RestoreResult, ClientError> {
+    ) -> Result<RestoreResult> {
         let mut total = RestoreResult::default();
         let mut body = RestoreBody {
             since: Some(rfc3339(since)),
@@ -75,8 +74,8 @@ impl Trash<'_> {
         }
     }
 
-    async fn send(&self, body: &RestoreBody) -> Result<RestoreResult, ClientError> {
-        let call = Call::new(Method::POST, "/v1/trash/restore".to_owned()).repeatable();
+    async fn send(&self, body: &RestoreBody) -> Result<RestoreResult> {
+        let call = Call::post("/v1/trash/restore").repeatable();
         self.0.send(call.json(body)?).await?.json()
     }
 }

@@ -1,11 +1,11 @@
-//! Totals over all cells of an entity. A large entity updates them with each merged cell, so a
-//! change of one field visits no other.
+//! Totals over all cells of an entity. It updates them with each merged cell, so a change of one
+//! field visits no other.
 
 use std::collections::BTreeMap;
 
 use crate::raw::{
-    CausalContext, Dot, Field, FieldKey, Seq, Value,
-    or_map::{Generation, value_generation},
+    CausalContext, Dot, Field, FieldKey, ReplicaId, Seq, Value,
+    or_map::{Content, Generation, content, value_generation},
 };
 
 /// The totals that every write needs, also for a small entity.
@@ -16,12 +16,15 @@ pub(crate) struct CellTotals {
     pub(crate) deletions: usize,
     /// The number of values that lost in an attribute.
     pub(crate) conflicts: usize,
+    /// The number of cells that a user wrote, without tombstones.
+    pub(crate) contents: usize,
+    /// The number of cells that a clean-up of a map may remove.
+    pub(crate) temporary: usize,
 }
 
-/// The totals of a large entity, and its cells by dot and by generation.
+/// The cells of a large entity, by dot and by generation.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct CellIndex {
-    pub(crate) totals: CellTotals,
     /// The number of cells of each write.
     dots: BTreeMap<Dot, usize>,
     /// The number and the bytes of the ordinary values of a map, for each generation.
@@ -53,14 +56,20 @@ impl CellTotals {
         totals
     }
 
-    fn count(&mut self, key: &FieldKey, field: &Field, sign: Sign) {
+    pub(crate) fn count(&mut self, key: &FieldKey, field: &Field, sign: Sign) {
         let is_removal = matches!(key, FieldKey::Removal(_) | FieldKey::Clearing(_));
         for (index, cell) in field.cells().enumerate() {
             let is_tombstone = matches!(cell.value, Value::Tombstone);
             let is_conflict = index > 0 && !is_tombstone && key.attribute().is_some();
+            let is_temporary = content(cell).is_some_and(Content::is_temporary);
             sign.apply(&mut self.value_bytes, cell.value.size());
             sign.apply(&mut self.deletions, (is_removal || is_tombstone).into());
             sign.apply(&mut self.conflicts, is_conflict.into());
+            sign.apply(
+                &mut self.contents,
+                (key.is_content() && !is_tombstone).into(),
+            );
+            sign.apply(&mut self.temporary, is_temporary.into());
         }
     }
 }
@@ -76,7 +85,6 @@ impl CellIndex {
 
     /// Adds the cells of a field, or subtracts those that were added before.
     pub(crate) fn count(&mut self, key: &FieldKey, field: &Field, sign: Sign) {
-        self.totals.count(key, field, sign);
         for cell in field.cells() {
             let cells = self.dots.entry(cell.dot).or_default();
             sign.apply(cells, 1);
@@ -96,6 +104,11 @@ impl CellIndex {
 
     pub(crate) fn has_dot(&self, dot: Dot) -> bool {
         self.dots.contains_key(&dot)
+    }
+
+    pub(crate) fn last_dot(&self, replica: ReplicaId) -> Option<Dot> {
+        let all = Dot::new(replica, Seq::ZERO)..=Dot::new(replica, Seq::new(u64::MAX));
+        self.dots.range(all).next_back().map(|(dot, _)| *dot)
     }
 
     pub(crate) fn last_dots(&self) -> CausalContext {

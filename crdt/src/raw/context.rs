@@ -5,11 +5,14 @@
 //! earlier writes to that field, or what replaced them. Do not read it as a
 //! [`VersionVector`](crate::raw::VersionVector): it says nothing about other entities of the partition.
 
-use std::collections::BTreeMap;
+use std::{cmp::Reverse, collections::BTreeMap};
 
-use serde::{Deserialize, Serialize};
+use serde::{Deserialize, Serialize, Serializer};
 
 use crate::raw::{Dot, Malformed, ReplicaId, Seq};
+
+/// Maximum number of dots that a merge inserts one by one. Each insertion may move all other dots.
+const MAX_INSERTED_DOTS: usize = 16;
 
 /// The dots that a writer had seen of one field, or held of one entity: the highest `seq` for each
 /// replica. No entry is [`Seq::ZERO`].
@@ -23,57 +26,80 @@ use crate::raw::{Dot, Malformed, ReplicaId, Seq};
 /// assert!(seen.covers(Dot::new(replica, Seq::new(2))));
 /// assert!(!seen.covers(Dot::new(replica, Seq::new(4))));
 /// ```
-#[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Deserialize)]
 #[serde(try_from = "BTreeMap<ReplicaId, Seq>")]
-pub struct CausalContext(BTreeMap<ReplicaId, Seq>);
+pub struct CausalContext(
+    /// Sorted by replica. Every cell has a context, and nearly all have at most one dot.
+    Vec<Dot>,
+);
 
 impl CausalContext {
     /// Returns true if the writer had seen the write `dot`.
     #[must_use]
     pub fn covers(&self, dot: Dot) -> bool {
-        self.0.get(&dot.replica).is_some_and(|seq| *seq >= dot.seq)
+        self.find(dot.replica)
+            .is_ok_and(|index| self.0[index].seq >= dot.seq)
     }
 
     /// Adds one dot. A `seq` of 0 names no write and changes nothing.
     pub fn insert(&mut self, dot: Dot) {
-        if dot.seq > Seq::ZERO {
-            let seq = self.0.entry(dot.replica).or_default();
-            *seq = (*seq).max(dot.seq);
+        match self.find(dot.replica) {
+            Ok(index) => self.0[index] = self.0[index].max(dot),
+            Err(index) if dot.seq > Seq::ZERO => self.0.insert(index, dot),
+            Err(_) => {}
         }
     }
 
     /// Adds all dots of `other`.
     pub fn merge(&mut self, other: &Self) {
-        for (replica, seq) in &other.0 {
-            self.insert(Dot::new(*replica, *seq));
+        // Callers merge many small contexts into one, which must not be rebuilt for each.
+        if other.len() <= MAX_INSERTED_DOTS {
+            other.iter().for_each(|dot| self.insert(dot));
+        } else {
+            *self = self.iter().chain(other.iter()).collect();
         }
     }
 
     /// Returns true if the context covers no dot.
     #[must_use]
-    pub fn is_empty(&self) -> bool {
+    pub const fn is_empty(&self) -> bool {
         self.0.is_empty()
     }
 
     /// Returns the number of replicas in the context.
     #[must_use]
-    pub fn len(&self) -> usize {
+    pub const fn len(&self) -> usize {
         self.0.len()
     }
 
     /// Returns the highest dot of each replica, sorted by replica.
     pub fn iter(&self) -> impl Iterator<Item = Dot> + '_ {
-        self.0.iter().map(|(replica, seq)| Dot::new(*replica, *seq))
+        self.0.iter().copied()
+    }
+
+    fn find(&self, replica: ReplicaId) -> Result<usize, usize> {
+        self.0.binary_search_by_key(&replica, |dot| dot.replica)
+    }
+
+    fn from_unsorted(mut dots: Vec<Dot>) -> Self {
+        dots.retain(|dot| dot.seq > Seq::ZERO);
+        dots.sort_by_key(|dot| (dot.replica, Reverse(dot.seq)));
+        dots.dedup_by_key(|dot| dot.replica);
+        dots.shrink_to_fit();
+        Self(dots)
     }
 }
 
 impl FromIterator<Dot> for CausalContext {
     fn from_iter<I: IntoIterator<Item = Dot>>(dots: I) -> Self {
-        let mut context = Self::default();
-        for dot in dots {
-            context.insert(dot);
-        }
-        context
+        Self::from_unsorted(dots.into_iter().collect())
+    }
+}
+
+impl Serialize for CausalContext {
+    /// Writes a map from replicas to sequence numbers.
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        serializer.collect_map(self.0.iter().map(|dot| (dot.replica, dot.seq)))
     }
 }
 
@@ -81,9 +107,13 @@ impl TryFrom<BTreeMap<ReplicaId, Seq>> for CausalContext {
     type Error = Malformed;
 
     fn try_from(entries: BTreeMap<ReplicaId, Seq>) -> Result<Self, Malformed> {
-        if entries.values().any(|seq| *seq == Seq::ZERO) {
-            return Err(Malformed::ZeroSeq);
+        let mut dots = Vec::with_capacity(entries.len());
+        for (replica, seq) in entries {
+            if seq == Seq::ZERO {
+                return Err(Malformed::ZeroSeq);
+            }
+            dots.push(Dot::new(replica, seq));
         }
-        Ok(Self(entries))
+        Ok(Self(dots))
     }
 }

@@ -12,7 +12,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::raw::{
     CausalContext, Cell, Dot, Fence, Field, FieldCell, FieldKey, Rank, ReplicaId, Timestamp, Value,
-    VersionVector, cell_index::CellTotals, shared_fields::SharedFields,
+    VersionVector, shared_fields::SharedFields,
 };
 
 /// The fields of one entity. A clone shares them until one of the two changes.
@@ -172,6 +172,16 @@ impl Entity {
         }
     }
 
+    /// Returns the last dot of `replica`.
+    #[must_use]
+    pub fn last_dot(&self, replica: ReplicaId) -> Option<Dot> {
+        if let Some(index) = self.fields.index() {
+            return index.last_dot(replica);
+        }
+        let dots = self.cells().map(|(_, cell)| cell.dot);
+        dots.filter(|dot| dot.replica == replica).max()
+    }
+
     /// Returns the last dot of each replica.
     #[must_use]
     pub fn last_dots(&self) -> CausalContext {
@@ -184,12 +194,14 @@ impl Entity {
     /// Returns the approximate size of all values in bytes: see [`Value::size`].
     #[must_use]
     pub fn value_bytes(&self) -> usize {
-        self.totals().value_bytes
+        self.fields.totals().value_bytes
     }
 
-    fn totals(&self) -> CellTotals {
-        let indexed = self.fields.index().map(|index| index.totals);
-        indexed.unwrap_or_else(|| CellTotals::new(&self.fields))
+    /// Returns false if this map or counter has nothing to clean up, at any time. The result does
+    /// not include the cells of a counter of version 0.2.0: see [`Self::is_legacy_counter`].
+    #[must_use]
+    pub fn may_need_clean_up(&self) -> bool {
+        self.fields.totals().temporary > 0
     }
 
     /// Merges one cell, which was written under the fence of this entity. For any other cell, use
@@ -217,14 +229,11 @@ impl Entity {
 
     /// Keeps only the cells for which `keep` returns true.
     pub fn retain(&mut self, mut keep: impl FnMut(&FieldKey, &Cell) -> bool) {
-        let fields = self.fields.make_mut();
-        *fields = core::mem::take(fields)
-            .into_iter()
-            .filter_map(|(key, field)| {
-                let field = field.filter(|cell| keep(&key, cell))?;
-                Some((key, field))
-            })
-            .collect();
+        let fields = self.fields.take().into_iter().filter_map(|(key, field)| {
+            let field = field.filter(|cell| keep(&key, cell))?;
+            Some((key, field))
+        });
+        self.fields = SharedFields::new(fields.collect());
     }
 
     /// Returns true if a clearing covers the write `dot`. The cells of this write must not come
@@ -280,11 +289,7 @@ impl Entity {
     /// Returns all dots that a removal covers.
     #[must_use]
     pub fn removed(&self) -> CausalContext {
-        let mut removed = CausalContext::default();
-        for (_, dots) in self.removals() {
-            removed.merge(dots);
-        }
-        removed
+        self.removals().flat_map(|(_, dots)| dots.iter()).collect()
     }
 
     /// Returns the causal context for a new edit of the attribute `key`: what this replica has seen
@@ -312,13 +317,9 @@ impl Entity {
     /// and those that earlier removals cover. The dots in `seen` are not among them.
     #[must_use]
     pub fn removal(&self) -> CausalContext {
-        let mut dots = self.removed();
-        for (key, cell) in self.cells() {
-            if is_content(key) {
-                dots.insert(cell.dot);
-            }
-        }
-        dots
+        let contents = self.cells().filter(|(key, _)| key.is_content());
+        let dots = contents.map(|(_, cell)| cell.dot);
+        dots.chain(self.removed().iter()).collect()
     }
 
     /// Returns true if the entity is visible: it has content that no removal covers. A tombstone is
@@ -327,9 +328,13 @@ impl Entity {
     /// removed.
     #[must_use]
     pub fn is_visible(&self) -> bool {
+        let totals = self.fields.totals();
+        if totals.deletions == 0 {
+            return totals.contents > 0;
+        }
         let removed = self.removed();
         self.cells().any(|(key, cell)| {
-            is_content(key)
+            key.is_content()
                 && cell.value != Value::Tombstone
                 && !self.is_hidden(key, cell, &removed)
         })
@@ -367,7 +372,7 @@ impl Entity {
     fn shows_removed(&self, removed: &CausalContext) -> bool {
         self.fields.iter().any(|(key, field)| {
             let winner = field.winner();
-            is_content(key) && winner.value != Value::Tombstone && removed.covers(winner.dot)
+            key.is_content() && winner.value != Value::Tombstone && removed.covers(winner.dot)
         })
     }
 
@@ -425,31 +430,13 @@ impl Entity {
         if self.fence.is_some() && self.cells().nth(1).is_none() {
             return false;
         }
-        self.totals().deletions > 0 || (!self.is_empty() && !self.is_visible())
+        self.fields.totals().deletions > 0 || (!self.is_empty() && !self.is_visible())
     }
 
     /// Returns true if an attribute has a value among its conflicts. Tombstones among the conflicts
     /// do not count, because each replica garbage-collects them at a different time.
     #[must_use]
     pub fn has_conflicts(&self) -> bool {
-        self.totals().conflicts > 0
-    }
-}
-
-/// Returns true if the cells of this field are content that a user wrote, and not bookkeeping.
-pub(crate) const fn is_content(key: &FieldKey) -> bool {
-    match key {
-        FieldKey::Register(_)
-        | FieldKey::Attribute(_)
-        | FieldKey::Increments(_)
-        | FieldKey::Decrements(_)
-        | FieldKey::Tally(_) => true,
-        FieldKey::Removal(_)
-        | FieldKey::IncrementsBaseline(_)
-        | FieldKey::DecrementsBaseline(_)
-        | FieldKey::Request(..)
-        | FieldKey::TallyBaseline(_)
-        | FieldKey::ForgottenRequests
-        | FieldKey::Clearing(_) => false,
+        self.fields.totals().conflicts > 0
     }
 }

@@ -2,9 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use crate::raw::{
-    CausalContext, Cell, Dot, Entity, FieldCell, FieldKey, Value, VersionVector, entity::is_content,
-};
+use crate::raw::{CausalContext, Cell, Dot, Entity, FieldCell, FieldKey, Value, VersionVector};
 
 impl Entity {
     /// Garbage-collects the cells that every member has received and nobody needs, and returns
@@ -45,7 +43,7 @@ impl Entity {
         }
         let values: Vec<Dot> = self
             .cells()
-            .filter(|(key, cell)| is_content(key) && cell.value != Value::Tombstone)
+            .filter(|(key, cell)| key.is_content() && cell.value != Value::Tombstone)
             .map(|(_, cell)| cell.dot)
             .collect();
         retain(self, &|key, cell| match (key, &cell.value) {
@@ -75,7 +73,7 @@ impl Entity {
     fn last_deletion(&self) -> Option<(FieldKey, Dot)> {
         let hiding = self
             .cells()
-            .filter(|(key, cell)| !is_content(key) || cell.value == Value::Tombstone);
+            .filter(|(key, cell)| !key.is_content() || cell.value == Value::Tombstone);
         let last =
             hiding.max_by_key(|(key, cell)| (!matches!(key, FieldKey::Clearing(_)), cell.dot));
         last.map(|(key, cell)| (key.clone(), cell.dot))

@@ -96,6 +96,24 @@ impl FieldKey {
         matches!(self.rule(), MergeRule::Latest | MergeRule::LatestWithMemory)
     }
 
+    /// Returns true if the cells of this field are content that a user wrote, and not bookkeeping.
+    pub(crate) const fn is_content(&self) -> bool {
+        match self {
+            Self::Register(_)
+            | Self::Attribute(_)
+            | Self::Increments(_)
+            | Self::Decrements(_)
+            | Self::Tally(_) => true,
+            Self::Removal(_)
+            | Self::IncrementsBaseline(_)
+            | Self::DecrementsBaseline(_)
+            | Self::Request(..)
+            | Self::TallyBaseline(_)
+            | Self::ForgottenRequests
+            | Self::Clearing(_) => false,
+        }
+    }
+
     /// The one replica that may write this field, if it is a single-writer slot.
     #[must_use]
     pub const fn only_writer(&self) -> Option<ReplicaId> {

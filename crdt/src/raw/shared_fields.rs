@@ -13,7 +13,7 @@ use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
 use crate::raw::{
     Cell, Field, FieldKey,
-    cell_index::{CellIndex, Sign},
+    cell_index::{CellIndex, CellTotals, Sign},
     or_map::MapSummary,
 };
 
@@ -29,6 +29,7 @@ pub(crate) struct SharedFields(Option<Arc<Shared>>);
 #[derive(Clone, Default)]
 struct Shared {
     fields: Fields,
+    totals: CellTotals,
     memo: OnceLock<Box<Memo>>,
 }
 
@@ -40,17 +41,35 @@ struct Memo {
 }
 
 impl SharedFields {
-    /// Returns the fields for any change. It copies them if a clone exists.
-    pub(crate) fn make_mut(&mut self) -> &mut Fields {
-        let shared = Arc::make_mut(self.0.get_or_insert_default());
-        shared.memo.take();
-        &mut shared.fields
+    /// Visits each cell once, for the totals.
+    pub(crate) fn new(fields: Fields) -> Self {
+        Self(Some(Arc::new(Shared {
+            totals: CellTotals::new(&fields),
+            fields,
+            memo: OnceLock::new(),
+        })))
+    }
+
+    /// Removes all fields and returns them. It copies them if a clone exists.
+    pub(crate) fn take(&mut self) -> Fields {
+        let shared = self.0.take().map(Arc::unwrap_or_clone);
+        shared.unwrap_or_default().fields
+    }
+
+    #[inline]
+    pub(crate) fn totals(&self) -> CellTotals {
+        self.0.as_ref().map(|it| it.totals).unwrap_or_default()
     }
 
     /// Merges a cell into its field. Returns true if the field changed.
     pub(crate) fn merge(&mut self, key: FieldKey, cell: Cell) -> bool {
-        let Shared { fields, memo } = Arc::make_mut(self.0.get_or_insert_default());
+        let Shared {
+            fields,
+            totals,
+            memo,
+        } = Arc::make_mut(self.0.get_or_insert_default());
         let mut count = |key: &FieldKey, field: &Field, sign| {
+            totals.count(key, field, sign);
             if let Some(memo) = memo.get_mut() {
                 memo.index.count(key, field, sign);
                 memo.map.take();
@@ -90,7 +109,7 @@ impl SharedFields {
 
     #[inline]
     fn memo(&self) -> Option<&Memo> {
-        let Shared { fields, memo } = self.0.as_deref()?;
+        let Shared { fields, memo, .. } = self.0.as_deref()?;
         let new = || {
             let (index, map) = (CellIndex::new(fields), OnceLock::new());
             Box::new(Memo { index, map })
@@ -131,7 +150,6 @@ impl Serialize for SharedFields {
 
 impl<'de> Deserialize<'de> for SharedFields {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-        let (fields, memo) = (Fields::deserialize(deserializer)?, OnceLock::new());
-        Ok(Self(Some(Arc::new(Shared { fields, memo }))))
+        Fields::deserialize(deserializer).map(Self::new)
     }
 }

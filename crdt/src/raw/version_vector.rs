@@ -405,13 +405,18 @@ impl Extend<(ReplicaId, Seq)> for VersionVector {
             return;
         }
         recent.extend_from_slice(&self.recent);
-        recent.sort_by_key(|(replica, seq)| (*replica, Reverse(*seq)));
-        recent.dedup_by_key(|(replica, _)| *replica);
+        keep_highest(&mut recent);
         self.set_recent(recent.into());
         if self.recent.len() > MAX_RECENT {
             self.settle();
         }
     }
+}
+
+/// Sorts the entries, and keeps the highest of each replica. Not generic, so it is compiled once.
+fn keep_highest(entries: &mut Vec<Entry>) {
+    entries.sort_by_key(|(replica, seq)| (*replica, Reverse(*seq)));
+    entries.dedup_by_key(|(replica, _)| *replica);
 }
 
 impl FromIterator<(ReplicaId, Seq)> for VersionVector {

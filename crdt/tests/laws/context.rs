@@ -52,7 +52,12 @@ proptest! {
     }
 
     #[test]
-    fn inserting_dots_one_by_one_equals_merging_contexts(first in dots(), second in dots()) {
+    fn inserting_dots_one_by_one_equals_merging_contexts(
+        first in dots(),
+        mut second in dots(),
+        more_replicas in 0..32_u8,
+    ) {
+        second.extend((0..more_replicas).map(|id| dot(id, 4)));
         let together = context(&[first.clone(), second.clone()].concat());
         prop_assert_eq!(merged(&context(&first), &context(&second)), together);
     }

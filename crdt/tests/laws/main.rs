@@ -3,6 +3,7 @@
 //! `world` generates the histories. `truth` computes, from explicit sets of dots, what each replica
 //! must show. Each other file has the laws of one thing.
 
+mod clean_up;
 mod clock;
 mod context;
 mod counter;

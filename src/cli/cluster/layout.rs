@@ -6,8 +6,8 @@ use std::time::Duration;
 use anyhow::bail;
 use clap::Args;
 use grapevine_api::{
-    ClusterLayout, KeyLocation, LayoutBlock, MemberPartitions, RebalanceBody, RebalancePlan,
-    Replacement, ShardingStatus,
+    ClusterLayout, KeyLocation, KeyReplica, LayoutBlock, MemberMoves, MemberPartitions,
+    RebalanceBody, RebalancePlan, Replacement, ShardingStatus,
 };
 use grapevine_client::{Client, ClientError, ProblemKind};
 use grapevine_model::MAX_REPLICATION_FACTOR;
@@ -15,9 +15,7 @@ use indicatif::DecimalBytes;
 use tokio::time::{Instant, sleep};
 
 use crate::terminal::{
-    output::{Output, counted, or_dash, printable, rendered, table, yes_no},
-    progress,
-    prompt::{Confirmation, prompt},
+    Column, Confirmation, Output, counted, or_dash, printable, progress, prompt, table, yes_no,
 };
 
 /// The time between two requests for the progress.
@@ -28,7 +26,7 @@ const NAME_BLOCKERS_AFTER: Duration = Duration::from_secs(5);
 const BLOCKED_AFTER: Duration = Duration::from_secs(60);
 
 #[derive(Debug, Args)]
-pub(super) struct Rebalance {
+pub(crate) struct Rebalance {
     /// Number of copies of each partition; needed the first time
     #[arg(long, value_name = "COPIES",
         value_parser = clap::value_parser!(u8).range(1..=i64::from(MAX_REPLICATION_FACTOR)))]
@@ -41,7 +39,7 @@ pub(super) struct Rebalance {
 }
 
 #[derive(Debug, Args)]
-pub(super) struct Replace {
+pub(crate) struct Replace {
     /// Name of the lost member
     old: String,
     /// Name of a running member that owns no partitions
@@ -267,36 +265,22 @@ fn loss_text(lost: &[u8]) -> String {
 }
 
 fn plan_text(plan: &RebalancePlan) -> String {
-    let mut table = table([
-        "NAME",
-        "ZONE",
-        "WEIGHT",
-        "OWNS",
-        "BOOTSTRAPS",
-        "RELEASES",
-        "NEEDS",
-        "AVAILABLE",
-    ]);
-    for member in &plan.members {
-        table.add_row([
-            printable(&member.name),
-            zone_text(&member.zone),
-            member.weight.to_string(),
-            member.owns.to_string(),
-            member.bootstraps.to_string(),
-            member.releases.to_string(),
-            DecimalBytes(member.needed_bytes).to_string(),
-            or_dash(
-                member
-                    .available_bytes
-                    .map(|it| DecimalBytes(it).to_string()),
-            ),
-        ]);
-    }
+    let columns: &[Column<MemberMoves>] = &[
+        ("NAME", |it| it.name.clone()),
+        ("ZONE", |it| zone_text(&it.zone)),
+        ("WEIGHT", |it| it.weight.to_string()),
+        ("OWNS", |it| it.owns.to_string()),
+        ("BOOTSTRAPS", |it| it.bootstraps.to_string()),
+        ("RELEASES", |it| it.releases.to_string()),
+        ("NEEDS", |it| DecimalBytes(it.needed_bytes).to_string()),
+        ("AVAILABLE", |it| {
+            or_dash(it.available_bytes.map(DecimalBytes))
+        }),
+    ];
     let moved: usize = plan.members.iter().map(|member| member.bootstraps).sum();
     let moved = counted(moved, "copy moves", "copies move");
     let summary = format!("replication factor {}; {moved}", plan.replication_factor);
-    let mut lines = vec![rendered(&table), String::new(), summary];
+    let mut lines = vec![table(&plan.members, columns), String::new(), summary];
     lines.extend((!plan.lost.is_empty()).then(|| loss_text(&plan.lost)));
     for member in plan
         .members
@@ -309,46 +293,32 @@ fn plan_text(plan: &RebalancePlan) -> String {
              lost, run `grapevine cluster replace {name} NEW`, or forget it and rebalance"
         ));
     }
-    lines.extend(
-        plan.warnings
-            .iter()
-            .map(|it| format!("warning: {}", printable(it))),
-    );
+    lines.extend(plan.warnings.iter().map(|it| warning_text(it)));
     lines.join("\n")
 }
 
 pub(super) fn layout_text(layout: &ClusterLayout) -> String {
-    let mut table = table([
-        "NAME",
-        "ZONE",
-        "WEIGHT",
-        "ALIVE",
-        "OWNS",
-        "PRIMARY",
-        "HAS",
-        "BOOTSTRAPS",
-        "SIZE",
-        "CONDITION",
-    ]);
-    for member in &layout.members {
-        table.add_row([
-            printable(&member.name),
-            zone_text(&member.zone),
-            member.weight.to_string(),
-            yes_no(member.alive),
-            member.owns.len().to_string(),
-            or_dash(layout.sharding.map(|_| member.primaries.to_string())),
-            member.has.len().to_string(),
-            member.bootstrapping.len().to_string(),
-            or_dash(member.bytes.map(|it| DecimalBytes(it).to_string())),
-            or_dash(member.condition.as_deref().map(printable)),
-        ]);
-    }
+    let primaries: fn(&MemberPartitions) -> String = match layout.sharding {
+        Some(_) => |it| it.primaries.to_string(),
+        None => |_| "-".to_owned(),
+    };
+    let columns: &[Column<MemberPartitions>] = &[
+        ("NAME", |it| it.name.clone()),
+        ("ZONE", |it| zone_text(&it.zone)),
+        ("WEIGHT", |it| it.weight.to_string()),
+        ("ALIVE", |it| yes_no(it.alive)),
+        ("OWNS", |it| it.owns.len().to_string()),
+        ("PRIMARY", primaries),
+        ("HAS", |it| it.has.len().to_string()),
+        ("BOOTSTRAPS", |it| it.bootstrapping.len().to_string()),
+        ("SIZE", |it| or_dash(it.bytes.map(DecimalBytes))),
+        ("CONDITION", |it| or_dash(it.condition.as_ref())),
+    ];
     let summary = layout.sharding.as_ref().map_or_else(
         || "the cluster has no layout: every member has all data".to_owned(),
         sharding_text,
     );
-    let mut lines = vec![rendered(&table), String::new(), summary];
+    let mut lines = vec![table(&layout.members, columns), String::new(), summary];
     if !layout.largest.is_empty() {
         let sizes = layout
             .largest
@@ -364,12 +334,7 @@ pub(super) fn layout_text(layout: &ClusterLayout) -> String {
         lines.push(format!("{count} two copies in one zone; --json lists them"));
     }
     lines.extend(blockers(layout));
-    lines.extend(
-        layout
-            .warnings
-            .iter()
-            .map(|it| format!("warning: {}", printable(it))),
-    );
+    lines.extend(layout.warnings.iter().map(|it| warning_text(it)));
     if layout.outdated {
         lines.push("the members have changed; run `grapevine cluster rebalance`".to_owned());
     }
@@ -388,16 +353,14 @@ pub(super) fn sharding_text(status: &ShardingStatus) -> String {
 }
 
 pub(super) fn location_text(location: &KeyLocation) -> String {
-    let mut table = table(["NAME", "ZONE", "OWNER", "STATE"]);
-    for replica in &location.replicas {
-        table.add_row([
-            printable(&replica.name),
-            zone_text(&replica.zone),
-            yes_no(replica.owner),
-            printable(&replica.state),
-        ]);
-    }
-    format!("partition {}\n\n{}", location.partition, rendered(&table))
+    let columns: &[Column<KeyReplica>] = &[
+        ("NAME", |it| it.name.clone()),
+        ("ZONE", |it| zone_text(&it.zone)),
+        ("OWNER", |it| yes_no(it.owner)),
+        ("STATE", |it| it.state.clone()),
+    ];
+    let replicas = table(&location.replicas, columns);
+    format!("partition {}\n\n{replicas}", location.partition)
 }
 
 /// Returns the reasons why the layout cannot settle.
@@ -431,5 +394,9 @@ fn block_text(member: &MemberPartitions) -> Option<String> {
 }
 
 fn zone_text(zone: &str) -> String {
-    or_dash((!zone.is_empty()).then(|| printable(zone)))
+    or_dash((!zone.is_empty()).then_some(zone))
+}
+
+fn warning_text(warning: &str) -> String {
+    format!("warning: {}", printable(warning))
 }

@@ -5,15 +5,16 @@ use std::{
     io::{self, Stdout, Write as _},
     path::{Path, PathBuf},
     pin::Pin,
-    task::{Context as TaskContext, Poll},
+    task::{Context, Poll},
 };
 
-use anyhow::{Context as _, bail};
+use anyhow::bail;
 use clap::{Args, ValueEnum};
 use grapevine_client::{Client, ClientError, ExportFormat};
+use indicatif::ProgressBar;
 use tokio::{fs::File, io::AsyncWrite};
 
-use crate::terminal::{output::output_error, partial::beside, progress};
+use crate::terminal::{output_error, partial};
 
 #[derive(Debug, Args)]
 pub(crate) struct Export {
@@ -57,19 +58,12 @@ impl Export {
                 error => error.into(),
             });
         }
-        let cannot_write = || format!("cannot write {}", self.file.display());
-        let partial = beside(&self.file).with_context(cannot_write)?;
-        let mut file = File::from_std(partial.reopen().with_context(cannot_write)?);
-        let bar = progress::growing("exporting");
-        let exported = contacts
-            .export(format, group, &mut file, |bytes| bar.set_position(bytes))
-            .await;
-        bar.finish_and_clear();
-        exported?;
-        let synced = file.sync_all().await;
-        synced.with_context(cannot_write)?;
-        partial.persist(&self.file).with_context(cannot_write)?;
-        Ok(())
+        let write = async |file: &mut File, bar: &ProgressBar| {
+            let progress = |bytes| bar.set_position(bytes);
+            contacts.export(format, group, file, progress).await
+        };
+        let file = partial::download(&self.file, "exporting", write).await?;
+        partial::persist(file, &self.file)
     }
 }
 
@@ -79,20 +73,17 @@ struct ToReader(Stdout);
 impl AsyncWrite for ToReader {
     fn poll_write(
         mut self: Pin<&mut Self>,
-        _context: &mut TaskContext<'_>,
+        _context: &mut Context<'_>,
         bytes: &[u8],
     ) -> Poll<io::Result<usize>> {
         Poll::Ready(self.0.write(bytes))
     }
 
-    fn poll_flush(
-        mut self: Pin<&mut Self>,
-        _context: &mut TaskContext<'_>,
-    ) -> Poll<io::Result<()>> {
+    fn poll_flush(mut self: Pin<&mut Self>, _context: &mut Context<'_>) -> Poll<io::Result<()>> {
         Poll::Ready(self.0.flush())
     }
 
-    fn poll_shutdown(self: Pin<&mut Self>, context: &mut TaskContext<'_>) -> Poll<io::Result<()>> {
+    fn poll_shutdown(self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
         self.poll_flush(context)
     }
 }

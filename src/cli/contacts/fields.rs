@@ -11,7 +11,7 @@ use grapevine_client::{
 use serde_json::{Map, Value, json};
 
 use super::lookup::id_of;
-use crate::kv;
+use crate::terminal::input;
 
 /// How often an edit is tried again after somebody else has changed the contact.
 const MAX_EDIT_ATTEMPTS: usize = 5;
@@ -129,7 +129,7 @@ impl Add {
     pub(crate) async fn run(self, client: &Client) -> anyhow::Result<Contact> {
         let mut draft = match &self.from {
             Some(file) => {
-                let bytes = kv::read(file).await?;
+                let bytes = input::read(file).await?;
                 serde_json::from_slice(&bytes)
                     .with_context(|| format!("{} does not hold a valid contact", file.display()))?
             }
@@ -172,35 +172,23 @@ impl Edit {
             updated.name.clone_from(&self.name);
         }
         for gone in &self.remove_phone {
-            let before = updated.phones.len();
-            updated
-                .phones
-                .retain(|phone| phone.number != *gone && phone.id.as_ref() != Some(gone));
-            missing(before == updated.phones.len(), "phone", gone)?;
+            let is_gone = |it: &PhoneBody| it.number == *gone || it.id.as_ref() == Some(gone);
+            remove(&mut updated.phones, is_gone, "phone", gone)?;
         }
         for gone in &self.remove_email {
-            let before = updated.emails.len();
-            updated
-                .emails
-                .retain(|email| email.address != *gone && email.id.as_ref() != Some(gone));
-            missing(before == updated.emails.len(), "e-mail address", gone)?;
+            let is_gone = |it: &EmailBody| it.address == *gone || it.id.as_ref() == Some(gone);
+            remove(&mut updated.emails, is_gone, "e-mail address", gone)?;
         }
         for gone in &self.remove_url {
-            let before = updated.urls.len();
-            updated
-                .urls
-                .retain(|it| it.url != *gone && it.id.as_ref() != Some(gone));
-            missing(before == updated.urls.len(), "web address", gone)?;
+            let is_gone = |it: &UrlBody| it.url == *gone || it.id.as_ref() == Some(gone);
+            remove(&mut updated.urls, is_gone, "web address", gone)?;
         }
         for gone in &self.remove_postal_address {
-            let before = updated.addresses.len();
-            updated.addresses.retain(|it| it.id.as_ref() != Some(gone));
-            missing(before == updated.addresses.len(), "postal address", gone)?;
+            let is_gone = |it: &AddressBody| it.id.as_ref() == Some(gone);
+            remove(&mut updated.addresses, is_gone, "postal address", gone)?;
         }
         for gone in &self.remove_group {
-            let before = updated.groups.len();
-            updated.groups.retain(|group| group != gone);
-            missing(before == updated.groups.len(), "group", gone)?;
+            remove(&mut updated.groups, |it| it == gone, "group", gone)?;
         }
         self.parts.put_into(&mut updated);
         self.texts.put_into(&mut updated);
@@ -308,8 +296,14 @@ fn labelled(text: &str) -> (Option<String>, String) {
     }
 }
 
-fn missing(missing: bool, what: &str, gone: &str) -> anyhow::Result<()> {
-    if missing {
+/// Removes the matching entries. Returns an error if there is none.
+fn remove<T>(
+    entries: &mut Vec<T>,
+    is_gone: impl Fn(&T) -> bool,
+    what: &str,
+    gone: &str,
+) -> anyhow::Result<()> {
+    if entries.extract_if(.., |entry| is_gone(entry)).count() == 0 {
         bail!("the contact has no {what} {gone:?}");
     }
     Ok(())
@@ -318,15 +312,9 @@ fn missing(missing: bool, what: &str, gone: &str) -> anyhow::Result<()> {
 /// Returns a JSON merge patch (RFC 7396) with the fields that differ.
 fn changes(current: &ContactBody, updated: &ContactBody) -> anyhow::Result<Value> {
     let current = serde_json::to_value(current)?;
-    let mut patch = Map::new();
-    if let Value::Object(updated) = serde_json::to_value(updated)? {
-        patch.extend(
-            updated
-                .into_iter()
-                .filter(|(field, value)| current[field] != *value),
-        );
-    }
-    Ok(json!(patch))
+    let mut patch: Map<String, Value> = serde_json::from_value(json!(updated))?;
+    patch.retain(|field, value| current[field] != *value);
+    Ok(patch.into())
 }
 
 #[cfg(test)]

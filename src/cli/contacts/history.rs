@@ -1,42 +1,35 @@
 //! `grapevine contacts history` and `undo`: lists the changes of a contact, and undoes the last
 //! one.
 
-use grapevine_client::{ChangeKind, Client, Condition};
+use grapevine_client::{ChangeKind, Client, Condition, ContactChange, FieldChange};
 use serde_json::{Value, json};
 
-use super::text::{described, photo_summary, writer};
-use crate::terminal::{
-    list_limit::{self, ListLimit},
-    output::{Output, printable},
+use super::{
+    lookup::any_id_of,
+    text::{described, field_name, photo_summary, writer},
 };
+use crate::terminal::{Column, Output, printable};
 
-/// Prints one line for each change, with the old and new values of its fields.
-pub(crate) async fn list(
-    client: &Client,
-    output: &mut Output,
-    id: &str,
-    limit: &ListLimit,
-) -> anyhow::Result<()> {
-    let header = ["AT", "BY", "CHANGE", "FIELDS"];
-    let changes = client.contacts().history(id);
-    list_limit::print(output, changes, limit, header, |change| {
-        let fields = change.fields.iter().map(|field| {
-            let name = match &field.element {
-                Some(element) => format!("{}/{element}", field.field),
-                None => field.field.clone(),
-            };
-            let (before, after) = (text(&field.before), text(&field.after));
-            format!("{}: {before} -> {after}", printable(&name))
-        });
-        let by = change.node.as_deref().unwrap_or(&change.replica);
-        [
-            change.at.clone(),
-            writer(by, change.author.as_deref()),
-            text(&json!(change.change)),
-            fields.collect::<Vec<_>>().join("; "),
-        ]
-    })
-    .await
+/// One line for each change, with the old and new values of its fields.
+pub(super) const COLUMNS: &[Column<ContactChange>] = &[
+    ("AT", |it| it.at.clone()),
+    ("BY", |it| {
+        writer(
+            it.node.as_deref().or(Some(&it.replica)),
+            it.author.as_deref(),
+        )
+    }),
+    ("CHANGE", |it| text(&json!(it.change))),
+    ("FIELDS", |it| {
+        let fields: Vec<String> = it.fields.iter().map(change_text).collect();
+        fields.join("; ")
+    }),
+];
+
+fn change_text(change: &FieldChange) -> String {
+    let name = field_name(&change.field, change.element.as_deref());
+    let (before, after) = (text(&change.before), text(&change.after));
+    format!("{name}: {before} -> {after}")
 }
 
 /// Returns the value of a field as one line.
@@ -50,6 +43,7 @@ pub(crate) fn text(value: &Value) -> String {
 
 /// Undoes the last change and prints the contact.
 pub(crate) async fn undo(client: &Client, output: &mut Output, id: &str) -> anyhow::Result<()> {
+    let id = &any_id_of(client, id).await?;
     if let Some(contact) = client.contacts().undo(id, &Condition::None).await? {
         return output.emit(&contact.value, described);
     }

@@ -7,13 +7,7 @@ use anyhow::bail;
 use clap::{Args, ValueEnum};
 use grapevine_client::{CardReport, CardStatus, Client, ContactsFile, ImportReport};
 
-use crate::{
-    kv,
-    terminal::{
-        output::{Output, counted, printable},
-        progress,
-    },
-};
+use crate::terminal::{Output, counted, input, printable, progress};
 
 /// Maximum number of rejected cards that are printed.
 const MAX_NAMED: usize = 1_000;
@@ -52,7 +46,7 @@ impl Import {
             content_type = format!("{content_type}; charset={charset}");
         }
         let mut file = if self.file == Path::new("-") {
-            ContactsFile::from_bytes(kv::read(&self.file).await?, content_type)
+            ContactsFile::from_bytes(input::read(&self.file).await?, content_type)
         } else {
             ContactsFile::at(&self.file, content_type)
         };

@@ -5,7 +5,7 @@ use grapevine_client::Client;
 use grapevine_contacts::{contact_key, is_same_text};
 
 use super::text::note;
-use crate::terminal::output::printable;
+use crate::terminal::printable;
 
 /// Maximum number of search results that are compared with a name. Contacts with all of its words
 /// in their names come first.
@@ -17,12 +17,12 @@ pub(super) const MAX_LISTED: usize = 20;
 /// matter. If no contact matches, returns `named` as id, because it may be the id of a removed
 /// contact.
 pub(crate) async fn id_of(client: &Client, named: &str) -> anyhow::Result<String> {
-    as_id(find(client, named, &is_same_text).await?, named)
+    as_id(find(client, named, is_same_text).await?, named)
 }
 
 /// Like [`id_of`], and also looks for the name in the trash.
 pub(crate) async fn any_id_of(client: &Client, named: &str) -> anyhow::Result<String> {
-    let found = match find(client, named, &is_same_text).await? {
+    let found = match find(client, named, is_same_text).await? {
         Some(id) => Some(id),
         None => find_deleted(client, named).await?,
     };
@@ -31,10 +31,7 @@ pub(crate) async fn any_id_of(client: &Client, named: &str) -> anyhow::Result<St
 
 /// Like [`id_of`], but the name must match exactly: removing `ada` twice must not remove Ada.
 pub(crate) async fn exact_id_of(client: &Client, named: &str) -> anyhow::Result<String> {
-    as_id(
-        find(client, named, &|one, other| one == other).await?,
-        named,
-    )
+    as_id(find(client, named, str::eq).await?, named)
 }
 
 /// Returns the id that was found, or else `named` if it can be an id.
@@ -46,7 +43,7 @@ fn as_id(found: Option<String>, named: &str) -> anyhow::Result<String> {
 async fn find(
     client: &Client,
     named: &str,
-    is_same: &(dyn Fn(&str, &str) -> bool + Sync),
+    is_same: fn(&str, &str) -> bool,
 ) -> anyhow::Result<Option<String>> {
     let id = contact_key(named);
     if uuid::Uuid::try_parse(named).is_ok() {
@@ -63,13 +60,8 @@ async fn find(
     let mut found = found.take(MAX_COMPARED).await?;
     found.retain(|contact| is_same(&contact.name, named));
     // If several names differ only in case or accents, an exact match wins.
-    if found.len() > 1
-        && let [one] = found
-            .iter()
-            .filter(|it| it.name == named)
-            .collect::<Vec<_>>()[..]
-    {
-        return Ok(Some(one.id.clone()));
+    if found.iter().filter(|it| it.name == named).count() == 1 {
+        found.retain(|it| it.name == named);
     }
     match &found[..] {
         [] => Ok(None),

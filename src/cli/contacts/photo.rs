@@ -8,24 +8,18 @@ use std::{
 use anyhow::{Context as _, bail};
 use base64::{Engine as _, prelude::BASE64_STANDARD};
 use clap::{Args, Subcommand};
-use grapevine_client::{Client, Condition, Tagged};
+use grapevine_client::{Client, Tagged};
 use grapevine_contacts::sniffed_image;
 use serde_json::json;
 
 use super::{lookup::id_of, text::photo_text};
 use crate::{
-    kv::read,
-    terminal::{output::Output, partial::beside},
+    kv::condition,
+    terminal::{Output, input, partial},
 };
 
-#[derive(Debug, Args)]
-pub(crate) struct PhotoOf {
-    #[command(subcommand)]
-    action: Action,
-}
-
 #[derive(Debug, Subcommand)]
-enum Action {
+pub(crate) enum PhotoOf {
     /// Save the photo to a file or to standard output
     #[command(
         after_help = "Examples:\n  grapevine contacts photo get ada ada.png\n  grapevine contacts photo get ada | display -"
@@ -52,7 +46,7 @@ enum Action {
 }
 
 #[derive(Debug, Args)]
-struct Put {
+pub(crate) struct Put {
     /// Id of the contact, or its name if the name is unique
     id: String,
     /// Image file of at most 393,024 bytes; `-` is standard input
@@ -71,14 +65,13 @@ struct Put {
 
 impl PhotoOf {
     pub(crate) async fn run(self, client: &Client, output: &mut Output) -> anyhow::Result<()> {
-        match self.action {
-            Action::Get { id, file } => get(client, output, &id, &file).await,
-            Action::Put(put) => put.run(client, output).await,
-            Action::Delete { id } => {
+        match self {
+            Self::Get { id, file } => get(client, output, &id, &file).await,
+            Self::Put(put) => put.run(client, output).await,
+            Self::Delete { id } => {
                 let id = id_of(client, &id).await?;
                 client.contacts().delete_photo(&id).await?;
-                output.deleted("id", &id)?;
-                Ok(())
+                output.deleted("id", &id)
             }
         }
     }
@@ -110,7 +103,7 @@ async fn get(client: &Client, output: &mut Output, id: &str, file: &Path) -> any
 }
 
 fn write_file(file: &Path, bytes: &[u8]) -> anyhow::Result<()> {
-    let written = beside(file).and_then(|mut partial| {
+    let written = partial::beside(file).and_then(|mut partial| {
         partial.write_all(bytes)?;
         partial.persist(file).map_err(io::Error::from)
     });
@@ -121,12 +114,8 @@ fn write_file(file: &Path, bytes: &[u8]) -> anyhow::Result<()> {
 
 impl Put {
     async fn run(self, client: &Client, output: &mut Output) -> anyhow::Result<()> {
-        let condition = match self.if_match {
-            Some(tag) => Condition::Unchanged(tag),
-            None if self.if_absent => Condition::Absent,
-            None => Condition::None,
-        };
-        let bytes = read(&self.file).await?;
+        let condition = condition(self.if_match, self.if_absent);
+        let bytes = input::read(&self.file).await?;
         let media_type = match self.content_type {
             Some(given) => given,
             None => media_type_of(&self.file, &bytes)?.to_owned(),

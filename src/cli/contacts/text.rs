@@ -1,9 +1,10 @@
 //! The texts in which the commands show contacts.
 
+use comfy_table::Table;
 use grapevine_client::{Contact, Photo, TrashEntry};
 use serde_json::Value;
 
-use crate::terminal::output::{counted, printable, rendered, table};
+use crate::terminal::{counted, or_dash, printable, render_table};
 
 /// Returns a contact as text, one line for each field that it has.
 pub(super) fn described(contact: &Contact) -> String {
@@ -83,11 +84,8 @@ pub(super) fn described(contact: &Contact) -> String {
         rows.push(("conflicts", how));
     }
     rows.push(("updated", contact.updated_at.clone()));
-    let mut table = table(["id", contact.id.as_str()]);
-    for (name, value) in rows {
-        table.add_row([name.to_owned(), value]);
-    }
-    rendered(&table)
+    let rows = rows.iter().map(|(name, value)| [*name, value]);
+    render_table(Table::new().set_header(["id", &contact.id]).add_rows(rows))
 }
 
 /// Describes a photo for people: its type and size, or its address.
@@ -117,8 +115,14 @@ fn sized(media_type: &str, bytes: u64) -> String {
 }
 
 /// Returns the node of a write, with its access token if it had one.
-pub(super) fn writer(node: &str, author: Option<&str>) -> String {
-    printable(&author.map_or_else(|| node.to_owned(), |author| format!("{author} on {node}")))
+pub(super) fn writer(node: Option<&str>, author: Option<&str>) -> String {
+    let node = or_dash(node);
+    author.map_or_else(|| node.clone(), |author| format!("{author} on {node}"))
+}
+
+/// Returns the name of a field, or of one element of it.
+pub(super) fn field_name(field: &str, element: Option<&str>) -> String {
+    element.map_or_else(|| field.to_owned(), |element| format!("{field}/{element}"))
 }
 
 /// Returns a text that tells entries with the same name apart.

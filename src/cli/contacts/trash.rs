@@ -3,20 +3,16 @@
 use std::time::{Duration, SystemTime};
 
 use clap::Args;
-use grapevine_client::{Client, RestoreResult};
+use grapevine_client::{Client, RestoreResult, TrashEntry};
 use grapevine_contacts::contact_key;
 use grapevine_util::clock::{SystemClock, WallClock as _};
 use time::{OffsetDateTime, format_description::well_known::Rfc3339};
 
 use super::{
     lookup::find_deleted,
-    text::{described, note},
+    text::{described, note, writer},
 };
-use crate::terminal::{
-    list_limit::{self, ListLimit},
-    output::{Output, counted, printable},
-    progress,
-};
+use crate::terminal::{Column, ListLimit, Output, counted, progress};
 
 /// List or search deleted contacts and groups, the latest deletion first
 #[derive(Debug, Args)]
@@ -56,26 +52,20 @@ impl Trash {
     /// Runs the command.
     pub(crate) async fn run(self, client: &Client, output: &mut Output) -> anyhow::Result<()> {
         let entries = client.trash().list(Some(&self.words.join(" ")), self.since);
-        let header = ["ID", "NAME", "DELETED", "BY", "NOTE"];
-        list_limit::print(output, entries, &self.limit, header, |entry| {
-            let node = entry.node.as_deref().unwrap_or("-");
-            let writer = super::writer(node, entry.author.as_deref());
-            [
-                &entry.id,
-                &entry.name,
-                &entry.deleted_at,
-                writer.as_str(),
-                &note(entry),
-            ]
-            .map(printable)
-        })
-        .await?;
+        let columns: &[Column<TrashEntry>] = &[
+            ("ID", |it| it.id.clone()),
+            ("NAME", |it| it.name.clone()),
+            ("DELETED", |it| it.deleted_at.clone()),
+            ("BY", |it| writer(it.node.as_deref(), it.author.as_deref())),
+            ("NOTE", note),
+        ];
+        self.limit.print(output, entries, columns).await?;
         if !output.is_json() {
             output.flush()?;
             let retention = client.trash().retention().await?;
             let retention = match retention.as_secs() {
-                seconds @ ..86_400 => counted(usize::try_from(seconds)?, "second", "seconds"),
-                seconds => counted(usize::try_from(seconds / 86_400)?, "day", "days"),
+                seconds @ ..86_400 => counted(seconds, "second", "seconds"),
+                seconds => counted(seconds / 86_400, "day", "days"),
             };
             eprintln!("grapevine: deletions can be restored for {retention}");
         }
@@ -111,9 +101,8 @@ impl Restore {
 }
 
 fn summary(result: &RestoreResult) -> String {
-    let count = |count: u64| usize::try_from(count).unwrap_or(usize::MAX);
-    let contacts = counted(count(result.contacts), "contact", "contacts");
-    let groups = counted(count(result.groups), "group", "groups");
+    let contacts = counted(result.contacts, "contact", "contacts");
+    let groups = counted(result.groups, "group", "groups");
     format!("restored {contacts} and {groups}")
 }
 

@@ -1,15 +1,10 @@
 //! Starts and stops the cluster of `grapevine dev`.
 
-use std::{
-    fs,
-    io::{self, Write as _},
-    net::Ipv4Addr,
-    sync::Arc,
-};
+use std::{fs, net::Ipv4Addr, sync::Arc};
 
 use anyhow::{Context as _, bail};
 use clap::Args;
-use grapevine_config::logging::Logging;
+use grapevine_config::logging;
 use serde_json::Value;
 use tokio::{net::TcpListener, sync::Mutex};
 
@@ -19,7 +14,10 @@ use super::{
     options::{DEFAULT_DATA, DevOptions},
     welcome::welcome,
 };
-use crate::{serve::use_small_pages, terminal::stop::Stop};
+use crate::{
+    serve::use_small_pages,
+    terminal::{Stop, announce},
+};
 
 /// The file in the data directory that has the address of the playground while it runs.
 const URL_FILE: &str = "playground.url";
@@ -55,12 +53,12 @@ impl Dev {
                 }
                 Err(_) => bail!("`grapevine dev` does not run in {}", options.data.display()),
             };
-            print(&control.send(&url).await?);
+            announce(&control.send(&url).await?);
             return Ok(());
         }
         check(options)?;
         let (_, log) = options.config(0)?;
-        Logging::new(&log, "warn").start();
+        logging::start(&log, "warn");
         let mut stop = Stop::catch()?;
         use_small_pages();
         let listener = match TcpListener::bind(options.playground_address()).await {
@@ -73,12 +71,12 @@ impl Dev {
         let serving = async {
             let text = start(&mut *cluster.lock().await, &url).await?;
             fs::write(&url_file, &url)?;
-            print(&text);
+            announce(&text);
             tokio::select! {
                 ended = axum::serve(listener, control::router(Arc::clone(&cluster))) => ended?,
                 signal = stop.requested() => signal?,
             }
-            print("\nStopping the nodes. The next run uses the same data.");
+            announce("\nStopping the nodes. The next run uses the same data.");
             let _deleted_already = fs::remove_file(&url_file);
             anyhow::Ok(())
         };
@@ -121,10 +119,4 @@ async fn start(cluster: &mut DevCluster, playground: &str) -> anyhow::Result<Str
         cluster.rebalance(copies).await?;
     }
     welcome(cluster, first, playground).await
-}
-
-/// Prints `text`. Ignores a closed pipe, because the nodes must keep running.
-fn print(text: &str) {
-    let mut out = io::stdout().lock();
-    let _reader_gone = writeln!(out, "{text}").and_then(|()| out.flush());
 }

@@ -12,7 +12,7 @@ use grapevine_config::{ConfigError, LogConfig, NodeConfig, Origin, Setting};
 use grapevine_model::MAX_REPLICATION_FACTOR;
 use grapevine_secret::{Secret, Secrets};
 
-use crate::{flags::SettingFlags, listen::ListenAddress, terminal::new_file::NewFile};
+use crate::{flags::SettingFlags, listen, terminal::NewFile};
 
 pub(super) const MAX_NODES: u16 = 16;
 pub(super) const DEFAULT_DATA: &str = "./grapevine-data";
@@ -71,11 +71,9 @@ impl DevOptions {
         let ports = [("http_port", self.http_port), ("peer_port", self.peer_port)];
         let redis = cfg!(feature = "redis").then_some(("redis_port", self.redis_port));
         let mut addresses = Vec::new();
-        for (key, first) in ports.into_iter().chain(redis) {
-            let (address, key) = (
-                self.address(key, first, index)?,
-                key.trim_end_matches("_port"),
-            );
+        for (flag, first) in ports.into_iter().chain(redis) {
+            let address = self.address(flag, first, index)?;
+            let key = flag.trim_end_matches("_port");
             layers.flag(setting(key), vec![address.to_string()]);
             addresses.push((key, address));
         }
@@ -84,13 +82,8 @@ impl DevOptions {
         }
         let mut config = layers.node()?;
         for (key, address) in addresses {
-            ListenAddress {
-                address,
-                udp: key == "peer",
-                what: &config.name,
-                flag: &format!("--{key}-port"),
-            }
-            .check()?;
+            let flag = format!("--{key}-port");
+            listen::check(address, key == "peer", &config.name, &flag)?;
         }
         // The path may not be text.
         config.data = self.data.join(name(index));

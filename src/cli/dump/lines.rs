@@ -5,7 +5,7 @@ use std::io::{BufRead, Read as _};
 
 use anyhow::{Context as _, bail, ensure};
 use grapevine_model::check_exact_json;
-use serde_json::{Value, json};
+use serde_json::Value;
 
 /// The version of the format. Dumps of other versions are refused.
 pub(crate) const DUMP_VERSION: u64 = 1;
@@ -76,24 +76,16 @@ impl Counts {
     }
 
     pub(crate) fn to_json(&self) -> Value {
-        let counts = Kind::ALL.iter().zip(self.0);
-        let counts = counts.map(|(kind, count)| (kind.field().to_owned(), json!(count)));
-        Value::Object(counts.collect())
+        Kind::ALL.map(Kind::field).into_iter().zip(self.0).collect()
     }
 }
 
-/// The first line of a dump.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Head {
-    /// The id of the dump. It makes a second load of the same dump add nothing to the counters.
-    pub(crate) id: String,
-}
-
-/// Reads a whole dump and calls `take` for each item.
+/// Reads a whole dump and calls `take` for each item. Returns the id of the dump, which makes a
+/// second load add nothing to the counters, and the counts.
 pub(crate) fn read(
     mut input: impl BufRead,
     take: &mut dyn FnMut(Kind, Value) -> anyhow::Result<()>,
-) -> anyhow::Result<(Head, Counts)> {
+) -> anyhow::Result<(String, Counts)> {
     let first = line(&mut input)?.context("the file is empty")?;
     let head: Value = serde_json::from_slice(&first).context("this is not a Grapevine dump")?;
     let version = head["grapevine_dump"]
@@ -123,7 +115,7 @@ pub(crate) fn read(
                 line(&mut input)?.is_none(),
                 "there is more text after the last line of the dump"
             );
-            return Ok((Head { id }, counts));
+            return Ok((id, counts));
         }
         let mut found = Kind::ALL.into_iter().filter_map(|kind| {
             let item = value.get(kind.field())?;

@@ -1,11 +1,6 @@
 //! `grapevine load`: imports a dump into a cluster.
 
-use std::{
-    fs::File,
-    io::BufReader,
-    path::{Path, PathBuf},
-    sync::Arc,
-};
+use std::path::{Path, PathBuf};
 
 use anyhow::{Context as _, bail};
 use base64::{Engine as _, engine::general_purpose::STANDARD};
@@ -17,18 +12,15 @@ use grapevine_model::{read_instant, short_hash};
 use grapevine_util::clock::{SystemClock, WallClock as _};
 use serde_json::{Map, Number, Value, json};
 use tokio::{
-    sync::{Semaphore, mpsc},
+    sync::mpsc,
     task::{JoinSet, spawn_blocking},
 };
 use uuid::Uuid;
 
-use super::lines::{Counts, Head, Kind, read};
+use super::lines::{Counts, Kind, read};
 use crate::{
     nodes::OneNode,
-    terminal::{
-        output::{Summary, counted, printable},
-        progress,
-    },
+    terminal::{Summary, counted, input, printable, progress},
 };
 
 /// Maximum number of concurrent writes.
@@ -60,21 +52,27 @@ impl Load {
     /// Runs the command. Prints refused items and returns an error if there are any.
     pub(crate) async fn run(self) -> anyhow::Result<()> {
         let client = self.node.client()?;
-        let (head, counts) = checked(&self.file).await?;
+        let (id, counts) = checked(&self.file).await?;
         let bar = progress::items("loading", counts.all());
         let (lines, mut items) = mpsc::channel(LINES_AHEAD);
         let file = self.file.clone();
         let reading = spawn_blocking(move || {
             let mut take = |kind, item| Ok(lines.blocking_send((kind, item))?);
-            read(open(&file)?, &mut take)
+            read(input::open(&file)?, &mut take)
         });
-        let mut loader = Loader::new(client, &head);
+        let mut loader = Loader {
+            client,
+            key: format!("load/{id}"),
+            writes: JoinSet::new(),
+            refused: Vec::new(),
+        };
         while let Some((kind, item)) = items.recv().await {
             loader.take(kind, item).await?;
             bar.inc(1);
         }
         reading.await??;
-        let refused = loader.finish().await?;
+        loader.wait_for_writes(0).await?;
+        let refused = loader.refused;
         bar.finish_and_clear();
         self.summary.print(&counts.to_json())?;
         for refused in refused.iter().take(MAX_NAMED) {
@@ -90,15 +88,10 @@ impl Load {
     }
 }
 
-fn open(file: &Path) -> anyhow::Result<BufReader<File>> {
-    let opened = File::open(file).map(BufReader::new);
-    opened.with_context(|| format!("cannot read {}", file.display()))
-}
-
-async fn checked(file: &Path) -> anyhow::Result<(Head, Counts)> {
+async fn checked(file: &Path) -> anyhow::Result<(String, Counts)> {
     let file = file.to_owned();
     let check = move || {
-        read(open(&file)?, &mut |_, _| Ok(()))
+        read(input::open(&file)?, &mut |_, _| Ok(()))
             .with_context(|| format!("{} is not a valid dump", file.display()))
     };
     spawn_blocking(check).await?
@@ -109,32 +102,20 @@ struct Loader {
     client: Client,
     /// The idempotency key for counts.
     key: String,
-    permits: Arc<Semaphore>,
     writes: JoinSet<(String, anyhow::Result<()>)>,
     refused: Vec<String>,
 }
 
 impl Loader {
-    fn new(client: Client, head: &Head) -> Self {
-        Self {
-            client,
-            key: format!("load/{}", head.id),
-            permits: Arc::new(Semaphore::new(MAX_CONCURRENT_WRITES)),
-            writes: JoinSet::new(),
-            refused: Vec::new(),
-        }
-    }
-
     /// Starts to write an item when fewer than the limit are running. Messages are posted one after
     /// another.
     async fn take(&mut self, kind: Kind, item: Value) -> anyhow::Result<()> {
         if kind == Kind::Message {
-            self.wait_for_writes().await?;
+            self.wait_for_writes(0).await?;
         }
-        let permit = Arc::clone(&self.permits).acquire_owned().await?;
+        self.wait_for_writes(MAX_CONCURRENT_WRITES - 1).await?;
         let (client, key) = (self.client.clone(), self.key.clone());
         self.writes.spawn(async move {
-            let _permit = permit;
             let written = write(&client, kind, &item, &key).await;
             (format!("{} {}", kind.field(), name(kind, &item)), written)
         });
@@ -144,16 +125,14 @@ impl Loader {
         Ok(())
     }
 
-    async fn wait_for_writes(&mut self) -> anyhow::Result<()> {
-        while let Some(done) = self.writes.join_next().await {
+    /// Waits until at most `max_running` writes are left.
+    async fn wait_for_writes(&mut self, max_running: usize) -> anyhow::Result<()> {
+        while self.writes.len() > max_running
+            && let Some(done) = self.writes.join_next().await
+        {
             self.record(done?)?;
         }
         Ok(())
-    }
-
-    async fn finish(mut self) -> anyhow::Result<Vec<String>> {
-        self.wait_for_writes().await?;
-        Ok(self.refused)
     }
 
     /// Records an item that a node refused. Returns an error if no node answered.

@@ -11,7 +11,7 @@ use grapevine_client::Leadership;
 
 use crate::{
     nodes::{NodeArgs, SESSION_VARIABLE},
-    terminal::output::printable,
+    terminal::printable,
 };
 
 /// Run a command while holding a lease, so that only one machine runs it at a time

@@ -8,7 +8,8 @@ use std::{
 
 use tokio::time::{Instant, sleep};
 
-use super::{descendants, signals::Signals};
+use super::descendants;
+use crate::terminal::Stop;
 
 /// How often the lease and the processes are checked.
 const POLL_PERIOD: Duration = Duration::from_millis(25);
@@ -43,7 +44,7 @@ pub(super) async fn watch(
     mut child: Child,
     role: Role,
     ttl: Duration,
-    signals: &mut Signals,
+    signals: &mut Stop,
     mut ends_at: impl FnMut() -> Instant,
 ) -> io::Result<Ending> {
     let (mut status, mut exited_at) = (None, None);
@@ -82,7 +83,7 @@ pub(super) async fn watch(
         }
         tokio::select! {
             () = sleep(POLL_PERIOD) => {}
-            () = signals.stop_requested() => is_stopping = true,
+            Ok(()) = signals.requested() => is_stopping = true,
         }
     }
 }

@@ -24,14 +24,14 @@ use super::{
     args::Lock,
     descendants,
     job::{self, Ending, Role},
-    signals::Signals,
 };
+use crate::terminal::Stop;
 
 /// Runs the command of `lock` under a supervisor.
 pub(super) async fn run(
     lock: &Lock,
     leadership: &Leadership,
-    signals: &mut Signals,
+    signals: &mut Stop,
 ) -> anyhow::Result<Ending> {
     descendants::adopt_orphans()?;
     let (reader, mut writer): (PipeReader, PipeWriter) = io::pipe()?;
@@ -65,7 +65,7 @@ pub(super) async fn run(
 /// Is the supervisor. `pipe` is the path of the pipe from `lock`.
 pub(super) async fn supervise(lock: &Lock, pipe: &str) -> anyhow::Result<Ending> {
     descendants::adopt_orphans()?;
-    let mut signals = Signals::catch()?;
+    let mut signals = Stop::catch_all()?;
     let flags = OFlags::RDONLY | OFlags::NONBLOCK | OFlags::CLOEXEC;
     let pipe = rustix::fs::open(pipe, flags, Mode::empty());
     let mut pipe = File::from(pipe.context("cannot reach `grapevine lock`")?);

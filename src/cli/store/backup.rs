@@ -22,7 +22,7 @@ use crate::{
     bundle::{contents, save_verified},
     nodes::OneNode,
     secret_file::{FileAccess, SecretFile},
-    terminal::output::{Summary, printable},
+    terminal::{Summary, printable},
 };
 
 /// The environment variable with the cluster secret.
@@ -128,13 +128,7 @@ impl Restore {
         let access = SecretFile::default().access(&self.file);
         let is_unsealed = matches!(access, Ok(FileAccess::Unsealed));
         let refuses_tokens = is_unsealed && !self.insecure;
-        let Self {
-            file,
-            data,
-            copy,
-            summary,
-            ..
-        } = self;
+        let (file, data, copy) = (self.file, self.data, self.copy);
         let restoring = move || {
             let mut new_cluster = None;
             let finish = |store: &Store| {
@@ -145,15 +139,9 @@ impl Restore {
                 new_cluster = cluster.transpose().map_err(io::Error::other)?;
                 Ok(())
             };
-            let restored = restore(
-                &file,
-                &keys,
-                &data,
-                Arc::new(SystemClock),
-                schema(BUILT_FEATURES),
-                finish,
-            )
-            .with_context(|| format!("cannot restore {}", file.display()))?;
+            let (clock, schema) = (Arc::new(SystemClock), schema(BUILT_FEATURES));
+            let restored = restore(&file, &keys, &data, clock, schema, finish)
+                .with_context(|| format!("cannot restore {}", file.display()))?;
             anyhow::Ok((restored, new_cluster))
         };
         let (RestoreSummary { header, contents }, new_cluster) =
@@ -168,7 +156,7 @@ impl Restore {
             "partitions": contents.partitions,
             "entities": contents.entities,
         });
-        summary.print(&result)?;
+        self.summary.print(&result)?;
         if is_unsealed {
             eprintln!(
                 "grapevine: the backup has no seal; do not use it if its cluster had a secret"

@@ -1,10 +1,12 @@
 //! Shared by the commands for a closed store: the flag for its directory, and the error if it
 //! cannot be opened.
 
-use std::{path::PathBuf, process::ExitCode};
+use std::path::PathBuf;
 
 use clap::Args;
 use grapevine_store::StoreError;
+
+use crate::terminal::Exit;
 
 /// The exit code if the store cannot be opened: it does not exist, or a node is using it.
 const CANNOT_OPEN: u8 = 2;
@@ -18,7 +20,7 @@ pub(crate) struct ClosedStore {
 }
 
 /// Prints why the store could not be opened. Returns all other errors unchanged.
-pub(crate) fn cannot_open(error: StoreError) -> anyhow::Result<ExitCode> {
+pub(crate) fn cannot_open(error: StoreError) -> anyhow::Error {
     match error {
         StoreError::InUse { .. }
         | StoreError::Directory { .. }
@@ -27,8 +29,8 @@ pub(crate) fn cannot_open(error: StoreError) -> anyhow::Result<ExitCode> {
         | StoreError::OtherVersion { .. }
         | StoreError::UnknownTable { .. } => {
             eprintln!("grapevine: {error}");
-            Ok(ExitCode::from(CANNOT_OPEN))
+            Exit(CANNOT_OPEN).into()
         }
-        other => Err(other.into()),
+        other => other.into(),
     }
 }

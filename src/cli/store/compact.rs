@@ -1,7 +1,5 @@
 //! `grapevine compact`: shrinks the files of a closed store.
 
-use std::process::ExitCode;
-
 use clap::Args;
 use grapevine_node::{BUILT_FEATURES, schema};
 use grapevine_store as store;
@@ -23,16 +21,9 @@ pub(crate) struct Compact {
 
 impl Compact {
     /// Compacts both files and prints their total size before and after.
-    pub(crate) fn run(&self) -> anyhow::Result<ExitCode> {
-        match store::compact(&self.store.data, schema(BUILT_FEATURES)) {
-            Ok(compacted) => {
-                println!(
-                    "{} bytes before, {} bytes after",
-                    compacted.before, compacted.after
-                );
-                Ok(ExitCode::SUCCESS)
-            }
-            Err(error) => cannot_open(error),
-        }
+    pub(crate) fn run(&self) -> anyhow::Result<()> {
+        let size = store::compact(&self.store.data, schema(BUILT_FEATURES)).map_err(cannot_open)?;
+        println!("{} bytes before, {} bytes after", size.before, size.after);
+        Ok(())
     }
 }

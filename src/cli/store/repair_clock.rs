@@ -1,7 +1,5 @@
 //! `grapevine repair-clock`: repairs a closed store that was written with a wrong clock.
 
-use std::process::ExitCode;
-
 use clap::Args;
 use grapevine_crdt::raw::Timestamp;
 use grapevine_node::{BUILT_FEATURES, schema};
@@ -9,7 +7,7 @@ use grapevine_store as store;
 use grapevine_util::clock::{SystemClock, WallClock};
 
 use super::closed::{ClosedStore, cannot_open};
-use crate::terminal::output::counted;
+use crate::terminal::counted;
 
 /// 2020-01-01T00:00:00Z.
 const EARLIEST_UNIX_MS: u64 = 1_577_836_800_000;
@@ -41,35 +39,24 @@ pub(crate) struct RepairClock {
 
 impl RepairClock {
     /// Repairs the store and prints the number of changed entities.
-    pub(crate) fn run(&self) -> anyhow::Result<ExitCode> {
+    pub(crate) fn run(&self) -> anyhow::Result<()> {
         let now = SystemClock.unix_ms();
         let latest = self.latest_unix_ms.unwrap_or(now + LATEST_AHEAD_MS);
-        let (earliest, latest) = (
-            Timestamp::from_unix_ms(self.earliest_unix_ms),
-            Timestamp::from_unix_ms(latest),
-        );
+        let [earliest, latest] = [self.earliest_unix_ms, latest].map(Timestamp::from_unix_ms);
         let now_is_sane = (earliest..=latest).contains(&Timestamp::from_unix_ms(now));
         anyhow::ensure!(
             now_is_sane,
             "the clock of this machine is outside the valid range; set the clock first"
         );
-        match store::repair_clock(
-            &self.store.data,
-            earliest,
-            latest,
-            now,
-            schema(BUILT_FEATURES),
-        ) {
-            Ok(repair) => {
-                println!(
-                    "{} repaired; the stored clock was {} ms and is now {} ms",
-                    counted(repair.entities, "entity", "entities"),
-                    repair.clock_before.unix_ms(),
-                    repair.clock_after.unix_ms()
-                );
-                Ok(ExitCode::SUCCESS)
-            }
-            Err(error) => cannot_open(error),
-        }
+        let (data, schema) = (&self.store.data, schema(BUILT_FEATURES));
+        let repair =
+            store::repair_clock(data, earliest, latest, now, schema).map_err(cannot_open)?;
+        println!(
+            "{} repaired; the stored clock was {} ms and is now {} ms",
+            counted(repair.entities, "entity", "entities"),
+            repair.clock_before.unix_ms(),
+            repair.clock_after.unix_ms()
+        );
+        Ok(())
     }
 }

@@ -1,9 +1,6 @@
 //! `grapevine verify`: checks a closed store for damage.
 
-use std::{
-    io::{self, IsTerminal as _, Write as _},
-    process::ExitCode,
-};
+use std::io::{self, IsTerminal as _, Write as _};
 
 use clap::Args;
 use grapevine_model::PARTITIONS;
@@ -11,7 +8,7 @@ use grapevine_node::{BUILT_FEATURES, schema};
 use grapevine_store as store;
 
 use super::closed::{ClosedStore, cannot_open};
-use crate::terminal::output::counted;
+use crate::terminal::{Exit, counted, failure};
 
 /// Check the data of a stopped node for damage, without changing it
 ///
@@ -29,7 +26,7 @@ pub(crate) struct Verify {
 
 impl Verify {
     /// Checks the store and prints the errors.
-    pub(crate) fn run(&self) -> anyhow::Result<ExitCode> {
+    pub(crate) fn run(&self) -> anyhow::Result<()> {
         let on_terminal = io::stderr().is_terminal();
         let mut wrong: u64 = 0;
         let checked = store::verify(
@@ -52,16 +49,9 @@ impl Verify {
         if on_terminal {
             eprintln!();
         }
-        match checked {
-            Ok(entities) => {
-                println!(
-                    "{} checked: {}",
-                    counted(entities, "entity", "entities"),
-                    counted(wrong, "error", "errors")
-                );
-                Ok(ExitCode::from(u8::from(wrong > 0)))
-            }
-            Err(error) => cannot_open(error),
-        }
+        let entities = counted(checked.map_err(cannot_open)?, "entity", "entities");
+        println!("{entities} checked: {}", counted(wrong, "error", "errors"));
+        anyhow::ensure!(wrong == 0, Exit(failure::FAILED));
+        Ok(())
     }
 }

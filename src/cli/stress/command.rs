@@ -1,10 +1,10 @@
 //! The flags of `grapevine stress`, and its steps.
 
-use std::{sync::Arc, time::Duration};
+use std::time::Duration;
 
 use anyhow::bail;
 use clap::Args;
-use grapevine_client::Client;
+use grapevine_client::{Client, ClientError};
 use tokio::{sync::watch, task::JoinSet, time::Instant};
 use uuid::Uuid;
 
@@ -13,11 +13,11 @@ use super::{
     ledger::Ledger,
     load::{Connection, Names},
     report::Report,
-    verify::{self, Verdict},
+    verify,
 };
 use crate::{
     nodes::NodeArgs,
-    terminal::{progress, stop::Stop},
+    terminal::{Stop, progress},
 };
 
 /// How often the progress bar is updated.
@@ -71,33 +71,33 @@ impl Stress {
         for node in &nodes {
             node.ping().await?;
         }
-        let names = Arc::new(Names::new(&Uuid::now_v7().simple().to_string()));
+        let names = Names {
+            run: Uuid::now_v7().simple(),
+        };
         let begun = Instant::now();
-        let ledger = self.load(&nodes, &names).await?;
+        let ledger = self.load(&nodes, names).await?;
         let lasted = begun.elapsed();
         // From here on, failed reads are tried again.
         let client = self.nodes.options()?.session(false).connect()?;
         let nodes = client.each_node()?;
-        let verdict = verify::run(&nodes, &names, &ledger, self.connections, self.settle).await?;
+        let verdict = verify::run(&nodes, names, &ledger, self.connections, self.settle).await?;
         if !self.keep {
-            remove(&client, &names, &ledger).await?;
+            remove(&client, names, &ledger).await?;
         }
-        let report = Report::new(
-            &self.mix,
-            self.connections,
-            nodes.len(),
-            lasted,
-            &ledger,
-            &verdict,
-        );
+        let (wrong, verified) = (verdict.wrong, verdict.verified);
+        let (mix, connections) = (&self.mix, self.connections);
+        let report = Report::new(mix, connections, nodes.len(), lasted, &ledger, verdict);
         let mut output = self.nodes.output();
         output.emit(&report, Report::text)?;
         output.flush()?;
-        judge(&verdict)
+        if wrong > 0 {
+            bail!("{wrong} of {verified} checked values differ from the acknowledged writes");
+        }
+        Ok(())
     }
 
     /// Writes until the time is over, or until the user stops the command.
-    async fn load(&self, nodes: &[Client], names: &Arc<Names>) -> anyhow::Result<Ledger> {
+    async fn load(&self, nodes: &[Client], names: Names) -> anyhow::Result<Ledger> {
         let mut stop = Stop::catch()?;
         let (ending, ended) = watch::channel(false);
         let mut writing = JoinSet::new();
@@ -106,7 +106,7 @@ impl Stress {
             let connection = Connection {
                 number,
                 node,
-                names: names.clone(),
+                names,
                 mix: self.mix.clone(),
                 size: self.size as usize,
             };
@@ -135,24 +135,13 @@ impl Stress {
     }
 }
 
-fn judge(verdict: &Verdict) -> anyhow::Result<()> {
-    if verdict.wrong > 0 {
-        bail!(
-            "{} of {} checked values differ from the acknowledged writes",
-            verdict.wrong,
-            verdict.verified
-        );
-    }
-    Ok(())
-}
-
-async fn remove(client: &Client, names: &Names, ledger: &Ledger) -> anyhow::Result<()> {
+async fn remove(client: &Client, names: Names, ledger: &Ledger) -> anyhow::Result<()> {
+    let ignore_missing = |result: Result<(), ClientError>| match result {
+        Err(error) if error.is_not_found() => Ok(()),
+        result => result,
+    };
     for counter in ledger.counters.keys() {
-        match client.counters().delete(&names.counter(*counter)).await {
-            Ok(()) => {}
-            Err(error) if error.is_not_found() => {}
-            Err(error) => return Err(error.into()),
-        }
+        ignore_missing(client.counters().delete(&names.counter(*counter)).await)?;
     }
     for target in ledger.values.keys() {
         let name = names.value(target);
@@ -161,11 +150,7 @@ async fn remove(client: &Client, names: &Names, ledger: &Ledger) -> anyhow::Resu
             Kind::Contacts => client.contacts().delete(&name).await,
             Kind::Counter | Kind::Topic => Ok(()),
         };
-        match removed {
-            Ok(()) => {}
-            Err(error) if error.is_not_found() => {}
-            Err(error) => return Err(error.into()),
-        }
+        ignore_missing(removed)?;
     }
     for connection in ledger.posted.keys() {
         let topic = names.topic(*connection);

@@ -1,6 +1,6 @@
 //! A connection that writes until the command tells it to stop.
 
-use std::{sync::Arc, time::Duration};
+use std::time::Duration;
 
 use grapevine_client::{Client, ClientError, Condition, ContactBody};
 use tokio::{
@@ -22,18 +22,12 @@ const SLOTS: u32 = 100;
 const ERROR_PAUSE: Duration = Duration::from_millis(100);
 
 /// The names that one run uses for its data.
-#[derive(Debug)]
+#[derive(Clone, Copy, Debug)]
 pub(super) struct Names {
-    run: String,
+    pub(super) run: uuid::fmt::Simple,
 }
 
 impl Names {
-    pub(super) fn new(run: &str) -> Self {
-        Self {
-            run: run.to_owned(),
-        }
-    }
-
     pub(super) fn counter(&self, counter: u32) -> String {
         format!("stress/{}/{counter}", self.run)
     }
@@ -57,7 +51,7 @@ impl Names {
 pub(super) struct Connection {
     pub(super) number: u32,
     pub(super) node: Client,
-    pub(super) names: Arc<Names>,
+    pub(super) names: Names,
     pub(super) mix: Vec<Kind>,
     pub(super) size: usize,
 }

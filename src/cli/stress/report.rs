@@ -1,15 +1,11 @@
 //! The report of `grapevine stress`.
 
-use std::{
-    collections::BTreeMap,
-    fmt::{self, Write as _},
-    time::Duration,
-};
+use std::{collections::BTreeMap, time::Duration};
 
 use serde::Serialize;
 
 use super::{kind::Kind, ledger::Ledger, verify::Verdict};
-use crate::terminal::output::{counted, printable};
+use crate::terminal::{counted, printable};
 
 #[derive(Debug, Serialize)]
 pub(super) struct Report {
@@ -22,10 +18,8 @@ pub(super) struct Report {
     unanswered: u64,
     errors: BTreeMap<String, u64>,
     latency_ms: Latency,
-    agreed_after_s: Option<f64>,
-    verified: u64,
-    wrong: u64,
-    examples: Vec<String>,
+    #[serde(flatten)]
+    verdict: Verdict,
 }
 
 /// The latencies of acknowledged writes, in milliseconds.
@@ -50,7 +44,7 @@ impl Report {
         nodes: usize,
         lasted: Duration,
         ledger: &Ledger,
-        verdict: &Verdict,
+        verdict: Verdict,
     ) -> Self {
         let seconds = lasted.as_secs_f64();
         let ms = |us: u64| Duration::from_micros(us).as_secs_f64() * 1_000.0;
@@ -74,61 +68,39 @@ impl Report {
                 p999: at(0.999),
                 max: ms(ledger.latency_us.max()),
             },
-            agreed_after_s: verdict.agreed_after.map(|after| after.as_secs_f64()),
-            verified: verdict.verified,
-            wrong: verdict.wrong,
-            examples: verdict.examples.clone(),
+            verdict,
         }
     }
 
     pub(super) fn text(&self) -> String {
-        let mut text = String::new();
-        let _never_fails = self.write(&mut text);
-        text
-    }
-
-    fn write(&self, text: &mut String) -> fmt::Result {
-        writeln!(
-            text,
-            "{} for {:.1} s over {} to {}",
-            self.mix.join(", "),
-            self.seconds,
-            counted(self.connections, "connection", "connections"),
-            counted(self.nodes, "node", "nodes")
-        )?;
-        writeln!(
-            text,
-            "writes    {} acknowledged, {:.0} per second; {} not answered",
-            self.acknowledged, self.per_second, self.unanswered
-        )?;
-        let Latency {
-            p50,
-            p90,
-            p99,
-            p999,
-            max,
-        } = self.latency_ms;
-        writeln!(
-            text,
-            "latency   50 % {p50:.1} ms, 90 % {p90:.1} ms, 99 % {p99:.1} ms, 99.9 % {p999:.1} ms, all {max:.1} ms"
-        )?;
+        let (mix, seconds) = (self.mix.join(", "), self.seconds);
+        let (latency, verdict) = (&self.latency_ms, &self.verdict);
+        let connections = counted(self.connections, "connection", "connections");
+        let nodes = counted(self.nodes, "node", "nodes");
+        let mut lines = vec![
+            format!("{mix} for {seconds:.1} s over {connections} to {nodes}"),
+            format!(
+                "writes    {} acknowledged, {:.0} per second; {} not answered",
+                self.acknowledged, self.per_second, self.unanswered
+            ),
+            format!(
+                "latency   50 % {:.1} ms, 90 % {:.1} ms, 99 % {:.1} ms, 99.9 % {:.1} ms, all {:.1} ms",
+                latency.p50, latency.p90, latency.p99, latency.p999, latency.max
+            ),
+        ];
         for (error, count) in &self.errors {
             let times = counted(*count, "time", "times");
-            writeln!(text, "error     {times}: {}", printable(error))?;
+            lines.push(format!("error     {times}: {}", printable(error)));
         }
-        match self.agreed_after_s {
-            Some(after) => writeln!(text, "converged after {after:.2} s")?,
-            None => writeln!(text, "converged not in time")?,
+        lines.push(match verdict.agreed_after_s {
+            Some(after) => format!("converged after {after:.2} s"),
+            None => "converged not in time".to_owned(),
+        });
+        let values = counted(verdict.verified, "value", "values");
+        lines.push(format!("checked   {values}, {} wrong", verdict.wrong));
+        for example in &verdict.examples {
+            lines.push(format!("wrong     {}", printable(example)));
         }
-        write!(
-            text,
-            "checked   {}, {} wrong",
-            counted(self.verified, "value", "values"),
-            self.wrong
-        )?;
-        for example in &self.examples {
-            write!(text, "\nwrong     {}", printable(example))?;
-        }
-        Ok(())
+        lines.join("\n")
     }
 }

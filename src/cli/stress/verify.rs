@@ -1,12 +1,10 @@
 //! Checks that every node shows the acknowledged writes.
 
-use std::{
-    sync::Arc,
-    time::{Duration, Instant},
-};
+use std::time::{Duration, Instant};
 
 use grapevine_client::{Client, ClientError};
-use tokio::{sync::Semaphore, task::JoinSet};
+use serde::Serialize;
+use tokio::task::JoinSet;
 
 use super::{
     kind::Kind,
@@ -21,15 +19,15 @@ const MAX_EXAMPLES: usize = 10;
 const MAX_WAIT: Duration = Duration::from_secs(60);
 
 /// The result of the check.
-#[derive(Debug, Default)]
+#[derive(Debug, Default, Serialize)]
 pub(super) struct Verdict {
+    /// How long the nodes took to converge, or `None` if they did not.
+    pub(super) agreed_after_s: Option<f64>,
     /// The number of checked values, on all nodes together.
     pub(super) verified: u64,
     pub(super) wrong: u64,
     /// The first errors.
     pub(super) examples: Vec<String>,
-    /// How long the nodes took to converge, or `None` if they did not.
-    pub(super) agreed_after: Option<Duration>,
 }
 
 /// One value to check.
@@ -42,18 +40,17 @@ enum Check {
 /// Waits at most `settle` until the nodes converge, and then checks all values on each node.
 pub(super) async fn run(
     nodes: &[Client],
-    names: &Arc<Names>,
+    names: Names,
     ledger: &Ledger,
     at_once: u32,
     settle: Duration,
 ) -> anyhow::Result<Verdict> {
     let mut verdict = Verdict {
-        agreed_after: agreed(nodes, settle).await?,
+        agreed_after_s: agreed(nodes, settle).await?,
         ..Verdict::default()
     };
     let total = (ledger.counters.len() + ledger.values.len() + ledger.posted.len()) * nodes.len();
     let bar = progress::items("verifying", total as u64);
-    let permits = Arc::new(Semaphore::new(at_once as usize));
     let mut checks: JoinSet<Result<Option<String>, ClientError>> = JoinSet::new();
     for node in nodes {
         let counters = ledger.counters.iter();
@@ -63,17 +60,13 @@ pub(super) async fn run(
         let topics = ledger.posted.iter();
         let topics = topics.map(|(connection, posted)| Check::Topic(*connection, posted.clone()));
         for check in counters.chain(values).chain(topics) {
-            let permit = permits.clone().acquire_owned().await?;
-            let (node, names) = (node.clone(), names.clone());
-            checks.spawn(async move {
-                let found = check.run(&node, &names).await;
-                drop(permit);
-                found
-            });
-            while let Some(found) = checks.try_join_next() {
+            if checks.len() >= at_once as usize
+                && let Some(found) = checks.join_next().await
+            {
                 verdict.take(found??);
                 bar.inc(1);
             }
+            checks.spawn(check.run(node.clone(), names));
         }
     }
     while let Some(found) = checks.join_next().await {
@@ -96,17 +89,13 @@ impl Verdict {
     }
 }
 
-async fn agreed(nodes: &[Client], settle: Duration) -> Result<Option<Duration>, ClientError> {
+async fn agreed(nodes: &[Client], settle: Duration) -> Result<Option<f64>, ClientError> {
     let begun = Instant::now();
     for node in nodes {
         loop {
             let left = settle.saturating_sub(begun.elapsed());
-            if node
-                .cluster()
-                .live_converged(left.min(MAX_WAIT))
-                .await?
-                .converged
-            {
+            let wait = left.min(MAX_WAIT);
+            if node.cluster().live_converged(wait).await?.converged {
                 break;
             }
             if begun.elapsed() >= settle {
@@ -114,12 +103,12 @@ async fn agreed(nodes: &[Client], settle: Duration) -> Result<Option<Duration>, 
             }
         }
     }
-    Ok(Some(begun.elapsed()))
+    Ok(Some(begun.elapsed().as_secs_f64()))
 }
 
 impl Check {
     /// Reads the value from a node. Returns an error text if the value is wrong.
-    async fn run(self, node: &Client, names: &Names) -> Result<Option<String>, ClientError> {
+    async fn run(self, node: Client, names: Names) -> Result<Option<String>, ClientError> {
         let address = node.nodes().map(ToString::to_string).collect::<String>();
         match self {
             Self::Counter(number, counted) => {
@@ -147,7 +136,7 @@ impl Check {
             }
             Self::Value(target, expected) => {
                 let name = names.value(&target);
-                let value = read(node, target.kind, &name).await?;
+                let value = read(&node, target.kind, &name).await?;
                 Ok((!expected.allows(value)).then(|| {
                     let describe = |value: Option<u64>| {
                         value.map_or_else(|| "nothing".to_owned(), |value| value.to_string())

@@ -14,7 +14,7 @@ pub(crate) const EXIT_CODES: &str = "Exit codes: 0 success, or stopped by the us
     a write, so it may or may not have happened, or too few replicas confirmed it; 75 `lock` has lost its lease.";
 
 /// The command failed to start, failed while it ran, or got an error as answer.
-const FAILED: u8 = 1;
+pub(crate) const FAILED: u8 = 1;
 
 /// The command line or a setting is wrong.
 const WRONG_SETTINGS: u8 = 2;
@@ -28,8 +28,16 @@ const UNKNOWN: u8 = 4;
 /// `lock` has lost its lease. Commands rarely use this code, `EX_TEMPFAIL` of `sysexits.h`.
 pub(crate) const LEASE_LOST: u8 = 75;
 
+/// Ends a command with this exit code. The command has already printed the reason.
+#[derive(Debug, thiserror::Error)]
+#[error("exit code {0}")]
+pub(crate) struct Exit(pub(crate) u8);
+
 /// Prints the error and returns the exit code.
 pub(crate) fn report(error: &anyhow::Error) -> ExitCode {
+    if let Some(Exit(code)) = error.downcast_ref() {
+        return ExitCode::from(*code);
+    }
     if error.is::<ReaderGone>() {
         return ExitCode::SUCCESS;
     }

@@ -4,7 +4,7 @@ use clap::Args;
 use grapevine_client::List;
 use serde::{Serialize, de::DeserializeOwned};
 
-use super::output::{Output, counted, rendered, table};
+use super::output::{Column, Output, counted, row, table_of_rows};
 
 /// Maximum number of rows of a table without `--limit`.
 const TABLE_ROWS: usize = 1_000;
@@ -17,43 +17,41 @@ pub(crate) struct ListLimit {
     limit: Option<usize>,
 }
 
-/// Prints a list: as JSON, one item at a time, or as a table of `row`s. Says so if it leaves out
-/// items.
-pub(crate) async fn print<T, const COLUMNS: usize>(
-    output: &mut Output,
-    mut list: List<T>,
-    limit: &ListLimit,
-    header: [&str; COLUMNS],
-    row: impl Fn(&T) -> [String; COLUMNS],
-) -> anyhow::Result<()>
-where
-    T: Serialize + DeserializeOwned,
-{
-    if output.is_json() {
-        let mut left = limit.limit.unwrap_or(usize::MAX);
-        while left > 0
+impl ListLimit {
+    /// Prints a list: as JSON, one item at a time, or as a table. Says so if it leaves out items.
+    pub(crate) async fn print<T: Serialize + DeserializeOwned>(
+        self,
+        output: &mut Output,
+        mut list: List<T>,
+        columns: &[Column<T>],
+    ) -> anyhow::Result<()> {
+        if output.is_json() {
+            let mut left = self.limit.unwrap_or(usize::MAX);
+            while left > 0
+                && let Some(item) = list.next().await?
+            {
+                output.json_line(&item)?;
+                left -= 1;
+            }
+            return Ok(());
+        }
+        let limit = self.limit.unwrap_or(TABLE_ROWS);
+        // Only the cells stay in memory, because an item can have a large value.
+        let mut rows = Vec::new();
+        while rows.len() < limit
             && let Some(item) = list.next().await?
         {
-            output.json_line(&item)?;
-            left -= 1;
+            rows.push(row(&item, columns));
         }
-        return Ok(());
+        if rows.is_empty() {
+            return Ok(());
+        }
+        output.line(&table_of_rows(rows, columns))?;
+        if list.next().await?.is_some() {
+            output.flush()?;
+            let subject = counted(limit, "item is", "items are");
+            eprintln!("grapevine: only the first {subject} shown; use --limit to see more");
+        }
+        Ok(())
     }
-    let limit = limit.limit.unwrap_or(TABLE_ROWS);
-    let mut table = table(header);
-    while table.row_count() < limit
-        && let Some(item) = list.next().await?
-    {
-        table.add_row(row(&item));
-    }
-    if table.is_empty() {
-        return Ok(());
-    }
-    output.line(&rendered(&table))?;
-    if list.next().await?.is_some() {
-        output.flush()?;
-        let subject = counted(limit, "item is", "items are");
-        eprintln!("grapevine: only the first {subject} shown; use --limit to see more");
-    }
-    Ok(())
 }

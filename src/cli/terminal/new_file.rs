@@ -13,7 +13,8 @@ use anyhow::Context as _;
 #[derive(Debug)]
 pub(crate) struct NewFile {
     path: PathBuf,
-    file: File,
+    /// `None` once the text is written.
+    file: Option<File>,
 }
 
 impl NewFile {
@@ -29,20 +30,25 @@ impl NewFile {
         })?;
         Ok(Self {
             path: path.to_owned(),
-            file,
+            file: Some(file),
         })
     }
 
     /// Writes the text and a line break.
     pub(crate) fn write(mut self, text: &str) -> anyhow::Result<()> {
-        let written = writeln!(self.file, "{}", text.trim_end());
+        let mut file = self.file.take().expect("only this method takes the file");
+        let written = writeln!(file, "{}", text.trim_end());
         written
-            .and_then(|()| self.file.sync_all())
+            .and_then(|()| file.sync_all())
             .with_context(|| format!("cannot write {}", self.path.display()))
     }
+}
 
-    /// Removes the file, because there is nothing to write.
-    pub(crate) fn discard(self) {
-        let _stays_empty = fs::remove_file(&self.path);
+/// Removes the file if there was nothing to write.
+impl Drop for NewFile {
+    fn drop(&mut self) {
+        if self.file.is_some() {
+            let _stays_empty = fs::remove_file(&self.path);
+        }
     }
 }

@@ -38,11 +38,8 @@ impl Summary {
         let mut output = Output::new(self.json);
         output.emit(result, |result| {
             let members = result.as_object().into_iter().flatten();
-            let line = |(name, value): (&String, &Value)| match value {
-                Value::String(text) => format!("{name}: {text}"),
-                other => format!("{name}: {other}"),
-            };
-            members.map(line).collect::<Vec<_>>().join("\n")
+            let lines = members.map(|(name, value)| format!("{name}: {}", unquoted(value)));
+            lines.collect::<Vec<_>>().join("\n")
         })?;
         output.flush()
     }
@@ -82,6 +79,11 @@ impl Output {
         } else {
             self.line(&text(value))
         }
+    }
+
+    /// Like [`Self::emit`], for a text that does not come from `value`.
+    pub(crate) fn emit_text(&mut self, value: &Value, text: &str) -> anyhow::Result<()> {
+        self.emit(value, |_| text.to_owned())
     }
 
     pub(crate) fn json_line(&mut self, value: &impl Serialize) -> anyhow::Result<()> {
@@ -131,20 +133,42 @@ pub(crate) fn output_error(error: io::Error) -> anyhow::Error {
     }
 }
 
-/// Returns a table without borders, so that tools such as `grep` and `cut` can read it.
-pub(crate) fn table<const COLUMNS: usize>(header: [&str; COLUMNS]) -> Table {
-    let mut table = Table::new();
-    table.load_style(presets::NOTHING).set_header(header);
-    table
+/// The heading of a column, and the text of its cell for one item.
+pub(crate) type Column<T> = (&'static str, fn(&T) -> String);
+
+/// Returns a table with one row for each item. All cells are made [`printable`].
+pub(crate) fn table<'a, T: 'a>(
+    items: impl IntoIterator<Item = &'a T>,
+    columns: &[Column<T>],
+) -> String {
+    let rows = items.into_iter().map(|item| row(item, columns));
+    table_of_rows(rows.collect(), columns)
 }
 
-/// Returns a table as text, without trailing spaces.
-pub(crate) fn rendered(table: &Table) -> String {
-    let lines: Vec<String> = table
-        .lines()
-        .map(|line| line.trim_end().to_owned())
-        .collect();
+/// Returns the [`printable`] cells of one item.
+pub(super) fn row<T>(item: &T, columns: &[Column<T>]) -> Vec<String> {
+    let cells = columns.iter().map(|(_, cell)| printable(&cell(item)));
+    cells.collect()
+}
+
+/// Like [`table`], for the results of [`row`].
+pub(super) fn table_of_rows<T>(rows: Vec<Vec<String>>, columns: &[Column<T>]) -> String {
+    let header = columns.iter().map(|(heading, _)| *heading);
+    render_table(Table::new().set_header(header).add_rows(rows))
+}
+
+/// Returns a table without borders and trailing spaces, so that tools such as `grep` and `cut` can
+/// read it.
+pub(crate) fn render_table(table: &mut Table) -> String {
+    let lines = table.load_style(presets::NOTHING).lines();
+    let lines: Vec<String> = lines.map(|line| line.trim_end().to_owned()).collect();
     lines.join("\n")
+}
+
+/// Prints a line at once. Ignores a closed pipe, because a node must keep running.
+pub(crate) fn announce(line: &str) {
+    let mut out = io::stdout().lock();
+    let _reader_gone = writeln!(out, "{line}").and_then(|()| out.flush());
 }
 
 /// Returns a number with its noun: `1 group`, `2 groups`.
@@ -183,8 +207,16 @@ pub(crate) fn yes_no(yes: bool) -> String {
     if yes { "yes" } else { "no" }.to_owned()
 }
 
-pub(crate) fn or_dash(text: Option<String>) -> String {
-    text.unwrap_or_else(|| "-".to_owned())
+pub(crate) fn or_dash(value: Option<impl Display>) -> String {
+    value.map_or_else(|| "-".to_owned(), |value| value.to_string())
+}
+
+/// Returns a string without its quotes, and any other value as JSON.
+pub(crate) fn unquoted(value: &Value) -> String {
+    match value {
+        Value::String(text) => text.clone(),
+        other => other.to_string(),
+    }
 }
 
 #[cfg(test)]

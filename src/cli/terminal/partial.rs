@@ -5,7 +5,13 @@
 
 use std::{io, path::Path};
 
+use anyhow::Context as _;
+use grapevine_client::ClientError;
+use indicatif::ProgressBar;
 use tempfile::{Builder, NamedTempFile};
+use tokio::fs::File;
+
+use super::progress;
 
 /// Creates a temporary file beside `destination`. [`NamedTempFile::persist`] moves it to
 /// `destination`; dropping it removes it.
@@ -19,6 +25,26 @@ pub(crate) fn beside(destination: &Path) -> io::Result<NamedTempFile> {
         .prefix(&prefix)
         .suffix(".partial")
         .tempfile_in(directory.unwrap_or(Path::new(".")))
+}
+
+/// Lets `write` fill a temporary file beside `destination`, with a progress bar, and syncs it.
+pub(crate) async fn download(
+    destination: &Path,
+    doing: &'static str,
+    write: impl AsyncFnOnce(&mut File, &ProgressBar) -> Result<(), ClientError>,
+) -> anyhow::Result<NamedTempFile> {
+    let cannot_write = || format!("cannot write {}", destination.display());
+    let partial = beside(destination).with_context(cannot_write)?;
+    let mut file = File::from_std(partial.reopen().with_context(cannot_write)?);
+    write(&mut file, &progress::growing(doing)).await?;
+    file.sync_all().await.with_context(cannot_write)?;
+    Ok(partial)
+}
+
+/// Gives a complete file its name.
+pub(crate) fn persist(partial: NamedTempFile, destination: &Path) -> anyhow::Result<()> {
+    let moved = partial.persist(destination).map(drop);
+    moved.with_context(|| format!("cannot write {}", destination.display()))
 }
 
 #[cfg(test)]

@@ -1,4 +1,6 @@
 //! Progress bars for long commands, on standard error and only on a terminal.
+//!
+//! A bar disappears when it is dropped.
 
 use std::time::Duration;
 

@@ -215,11 +215,7 @@ impl Grants {
 
     /// Returns the grants that are not suspended, in the order of their ids. Blocks while it reads.
     pub(crate) fn list(&self) -> Result<Vec<Grant>, StoreError> {
-        let listing = Listing {
-            collection: Collection::Tokens,
-            prefix: "",
-            after: None,
-        };
+        let listing = Listing::new(Collection::Tokens, "", None);
         let (mut grants, snapshot) = (Vec::new(), self.store.snapshot());
         let epoch = epoch(&snapshot)?;
         snapshot.list(&listing, &mut |id, entity| {
@@ -260,12 +256,6 @@ impl Grants {
             })?)
         })
         .await
-    }
-}
-
-impl std::fmt::Debug for Grants {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("Grants").finish_non_exhaustive()
     }
 }
 

@@ -4,15 +4,15 @@
 //! and bundles of other clusters are refused in both directions. The name is replicated data, so it
 //! also binds the nodes that join the copy, and the nodes that are restored from its backups.
 
-use std::convert::Infallible;
-
 use grapevine_crdt::raw::{FieldKey, Value};
-use grapevine_model::{Collection, EntityId, register_cell};
-use grapevine_store::{Edit, Store, StoreError, WriteError};
+use grapevine_store::{Edit, Store, StoreError};
 use uuid::Uuid;
 
 use super::member_list::{MemberList, MemberListError};
-use crate::member_list::COPY_KEY;
+use crate::{
+    entries::{cell, entry_id, write_entry},
+    member_list::COPY_KEY,
+};
 
 /// Makes `store` a copy, and returns the name of its new cluster. It forgets all members, so that
 /// it neither dials them nor waits for them.
@@ -28,25 +28,19 @@ pub async fn make_copy(store: &Store) -> Result<String, MemberListError> {
     let (_, random) = Uuid::now_v7().as_u64_pair();
     let cluster = format!("copy-{random:016x}");
     let name = Value::Bytes(cluster.clone().into_bytes());
-    let put = |edit: Edit<'_>| {
-        Ok::<_, Infallible>((vec![register_cell(field(), name, edit.dot, edit.time)], ()))
-    };
-    match store.write(id(), put).await {
-        Ok(()) => Ok(cluster),
-        Err(WriteError::Rejected(never)) => match never {},
-        Err(WriteError::Store(error)) => Err(error.into()),
-    }
+    let put = |edit: &Edit<'_>| vec![cell(edit, field(), name)];
+    write_entry(store, entry_id(COPY_KEY), put).await?;
+    Ok(cluster)
 }
 
 /// Returns the name of the cluster if `store` belongs to a copy.
 pub fn cluster_of_copy(store: &Store) -> Result<Option<String>, StoreError> {
-    let entity = store.snapshot().entity(&id())?.unwrap_or_default();
+    let entity = store
+        .snapshot()
+        .entity(&entry_id(COPY_KEY))?
+        .unwrap_or_default();
     let name = entity.field(&field()).and_then(|it| it.winner().bytes());
     Ok(name.map(|name| String::from_utf8_lossy(name).into_owned()))
-}
-
-fn id() -> EntityId {
-    EntityId::new(Collection::Members, COPY_KEY).expect("a short word is a valid key")
 }
 
 fn field() -> FieldKey {

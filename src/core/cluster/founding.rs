@@ -5,17 +5,17 @@
 //! nodes its seeds lead to. A node founds the cluster once all nodes that it reaches by these
 //! records have a record too.
 
-use std::{
-    collections::{BTreeMap, BTreeSet},
-    convert::Infallible,
-};
+use std::collections::{BTreeMap, BTreeSet};
 
 use grapevine_crdt::raw::{FieldKey, ReplicaId, Value};
-use grapevine_model::{ClusterMark, Collection, EntityId, PartitionId, register_cell};
-use grapevine_store::{Edit, Store, StoreError, WriteError};
+use grapevine_model::{ClusterMark, PartitionId};
+use grapevine_store::{Edit, Store, StoreError};
 use grapevine_util::codec;
 
-use crate::member_list::{MemberList, SEEDS_KEY};
+use crate::{
+    entries::{cell, entry_id, write_entry},
+    member_list::{MemberList, SEEDS_KEY},
+};
 
 /// The format of a record: the incarnations that the seeds of its writer lead to.
 const FORMAT: u8 = 1;
@@ -70,7 +70,7 @@ pub async fn found_with_seeds(
     if snapshot.state().cluster_mark() != ClusterMark::New || !seeds.is_subset(&members) {
         return Ok(());
     }
-    let entity = snapshot.entity(&records_id())?.unwrap_or_default();
+    let entity = snapshot.entity(&entry_id(SEEDS_KEY))?.unwrap_or_default();
     // The records of an existing cluster can arrive a moment before its vector, which has the mark.
     let vector = &snapshot
         .state()
@@ -113,13 +113,6 @@ fn all_have_records(seeds: &BTreeSet<ReplicaId>, records: &SeedRecords) -> bool 
 async fn record_seeds(store: &Store, seeds: &BTreeSet<ReplicaId>) -> Result<(), StoreError> {
     let key = FieldKey::Register(store.identity().store_id.to_string());
     let value = Value::Bytes(codec::encode_versioned(FORMAT, seeds)?);
-    let put = |edit: Edit<'_>| {
-        Ok::<_, Infallible>((vec![register_cell(key, value, edit.dot, edit.time)], ()))
-    };
-    let written = store.write(records_id(), put).await;
-    written.map_err(|WriteError::Store(error)| error)
-}
-
-fn records_id() -> EntityId {
-    EntityId::new(Collection::Members, SEEDS_KEY).expect("the key is short")
+    let put = |edit: &Edit<'_>| vec![cell(edit, key, value)];
+    write_entry(store, entry_id(SEEDS_KEY), put).await.map(drop)
 }

@@ -3,7 +3,7 @@
 use std::{
     collections::{BTreeMap, BTreeSet},
     net::SocketAddr,
-    sync::{Arc, Mutex, MutexGuard},
+    sync::{Arc, Mutex},
     time::Duration,
 };
 
@@ -13,19 +13,19 @@ use chitchat::{
 };
 use grapevine_crdt::raw::ReplicaId;
 use grapevine_secret::Keyring;
-use grapevine_util::clock::WallClock;
+use grapevine_util::{clock::WallClock, warnings::Warnings};
 use tokio::{net::UdpSocket, sync::watch, time::sleep};
 use tokio_util::{sync::CancellationToken, task::TaskTracker};
 use uuid::Uuid;
 
 use super::{
-    TcpFallback,
+    driver::Driver,
     sealer::{RandomValues, Sealer},
     seeds::{Seeds, keep_resolving},
-    socket::BoundSocket,
+    socket::{BoundSocket, GossipTotals, SocketState},
     transport::NetworkSwitch,
 };
-use crate::socket::GossipTotals;
+use crate::mutex::lock;
 
 /// How long the state of a dead node is kept.
 const DEAD_NODE_GRACE: Duration = Duration::from_secs(10 * 60);
@@ -137,39 +137,31 @@ impl Gossip {
         clock: Arc<dyn WallClock>,
         socket: UdpSocket,
         keyring: Keyring,
-        tcp_fallback: Option<TcpFallback>,
+        tcp_fallback: Option<Driver>,
     ) -> Self {
         let gossip = Self::off(config, clock);
-        let Self {
-            shared,
-            counters,
-            stopping,
-            tasks,
-        } = &gossip;
+        let (shared, stopping, tasks) = (&gossip.shared, &gossip.stopping, &gossip.tasks);
         let random = RandomValues {
             process: rand::random(),
             token_key: rand::random(),
         };
-        let transport = BoundSocket::new(
+        let is_ipv4 = socket.local_addr().is_ok_and(|bound| bound.is_ipv4());
+        let transport = BoundSocket(Arc::new(SocketState {
             socket,
-            Arc::clone(counters),
-            Sealer::new(keyring, random),
+            counters: Arc::clone(&gossip.counters),
+            sealer: Mutex::new(Sealer::new(keyring, random)),
             tcp_fallback,
-            shared.excluded.subscribe(),
-            shared.config.switch.clone(),
-        );
+            excluded: shared.excluded.subscribe(),
+            switch: shared.config.switch.clone(),
+            warnings: Warnings::default(),
+        }));
         let (_numbered, named) = split_seeds(&shared.config.seeds);
         let seeds = Seeds::resolve(named, stopping, tasks);
         let (resolved, address) = watch::channel(None);
-        let resolving = resolve_own(shared.advertised.subscribe(), transport.is_ipv4(), resolved);
+        let resolving = resolve_own(shared.advertised.subscribe(), is_ipv4, resolved);
         tasks.spawn(stopping.clone().run_until_cancelled_owned(resolving));
-        tasks.spawn(supervise(
-            Arc::clone(shared),
-            transport,
-            Arc::clone(counters),
-            (address, seeds),
-            stopping.clone(),
-        ));
+        let (shared, stopping) = (Arc::clone(shared), stopping.clone());
+        tasks.spawn(supervise(shared, transport, address, seeds, stopping));
         gossip
     }
 
@@ -282,12 +274,8 @@ impl Shared {
             .into_iter()
             .map(|(key, value)| (key.to_owned(), value))
             .collect();
-        let handle = spawn_chitchat(
-            self.chitchat_config(address, self.clock.unix_ms()),
-            published,
-            transport,
-        )
-        .await?;
+        let config = self.chitchat_config(address, self.clock.unix_ms());
+        let handle = spawn_chitchat(config, published, transport).await?;
         *lock(&self.current) = Some(handle.chitchat());
         // Something may have been published while chitchat started.
         self.update().await;
@@ -336,8 +324,8 @@ async fn resolve_own(
 async fn supervise(
     shared: Arc<Shared>,
     transport: BoundSocket,
-    counters: Arc<Mutex<GossipTotals>>,
-    (mut addresses, seeds): (watch::Receiver<Option<SocketAddr>>, Seeds),
+    mut addresses: watch::Receiver<Option<SocketAddr>>,
+    seeds: Seeds,
     stopping: CancellationToken,
 ) {
     while !stopping.is_cancelled() {
@@ -364,7 +352,7 @@ async fn supervise(
             }
             Err(error) => tracing::error!(%error, "cannot start gossip; will try again"),
         }
-        lock(&counters).restarts += 1;
+        lock(&transport.0.counters).restarts += 1;
         stopping.run_until_cancelled(sleep(RESTARTED_AFTER)).await;
     }
 }
@@ -415,12 +403,7 @@ fn generation(boots: u64, unix_ms: u64) -> u64 {
 /// Returns eight bytes of the BLAKE3 hash of the name, in hexadecimal. Every datagram carries the
 /// ids of all nodes, so ids must be short, and their length must not depend on the names.
 fn node_id(name: &str) -> String {
-    let hash = blake3::hash(name.as_bytes());
-    let (short, _) = hash
-        .as_bytes()
-        .split_first_chunk::<8>()
-        .expect("a BLAKE3 hash has 32 bytes");
-    format!("{:016x}", u64::from_be_bytes(*short))
+    blake3::hash(name.as_bytes()).to_hex()[..16].to_owned()
 }
 
 /// Splits the seeds into those given by IP address and those given by host name.
@@ -429,10 +412,6 @@ fn split_seeds(seeds: &[String]) -> (Vec<String>, Vec<String>) {
         .iter()
         .cloned()
         .partition(|seed| seed.parse::<SocketAddr>().is_ok())
-}
-
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().expect("no holder of the lock panics")
 }
 
 impl std::fmt::Debug for Shared {

@@ -10,7 +10,7 @@
 //! `datagram` encodes a gossip message, `sealed_datagram` encodes an encrypted one. `sealer`
 //! encrypts, decrypts and refuses replays. `socket` sends and receives. `seeds` resolves the host
 //! names of seeds periodically. A message that is too large for a datagram is sent by the
-//! [`TcpFallback`]. The layers above use all of it through [`ClusterView`].
+//! [`driver`], over TCP. The layers above use all of it through [`ClusterView`].
 //!
 //! Invariants: gossip starts without waiting for a name server or a seed. No datagram and no send
 //! error ends gossip. If chitchat itself fails, it is restarted under a higher generation.
@@ -27,16 +27,17 @@ pub mod calls;
 mod copy;
 mod datagram;
 pub mod driver;
+mod entries;
 mod founding;
 mod gossip;
 mod losses;
 mod member_list;
+mod mutex;
 mod sealed_datagram;
 mod sealer;
 mod seeds;
 mod shard_map;
 mod socket;
-mod tcp_fallback;
 pub mod transport;
 mod view;
 mod window;
@@ -55,7 +56,6 @@ pub use member_list::{
 pub use sealed_datagram::is_sealed_datagram;
 pub use shard_map::{METERED_WITH_LAYOUT, ShardMap, ShardNode};
 pub use socket::GossipTotals;
-pub use tcp_fallback::{FallbackSender, TcpFallback};
 pub use view::{
     ClusterView, ForgetError, LeaveError, MemberStatus, NodeStatus, Route, TransferStatus,
 };

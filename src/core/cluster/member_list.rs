@@ -24,14 +24,15 @@ use std::{
 use grapevine_crdt::raw::{
     Dot, Entity, Field, FieldCell, FieldKey, ReplicaId, Value, VersionVector,
 };
-use grapevine_model::{Collection, EntityId, FeatureSet, Layout, PartitionId, register_cell};
-use grapevine_store::{Edit, Listing, Snapshot, Store, StoreError, WriteError};
+use grapevine_model::{Collection, FeatureSet, Layout, PartitionId};
+use grapevine_store::{Edit, Listing, Snapshot, Store, StoreError};
 use grapevine_sync::engine::{EvictionId, KnownEvictions};
 use grapevine_util::codec::{self, CodecError};
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
 use super::{build_version, driver::LocalPeer, losses};
+use crate::entries::{cell, entry_id, write_entry};
 
 /// Maximum number of members that are read. If there are more, those with the lowest replica ids
 /// are read.
@@ -215,14 +216,10 @@ pub enum MemberListError {
 }
 
 /// The member list of the cluster that a store belongs to.
-#[derive(Clone)]
+#[derive(Clone, Debug)]
 pub struct MemberList {
     store: Store,
 }
-
-/// The current incarnation is not the one that the entry is for.
-#[derive(Debug)]
-struct OtherIncarnation;
 
 impl MemberList {
     /// Returns the member list in `store`.
@@ -237,28 +234,16 @@ impl MemberList {
         let bytes = codec::encode_versioned(FORMAT, member)?;
         for _ in 0..MAX_ATTEMPTS {
             // An empty write returns the current incarnation, which is the key of the entry.
-            let replica = self.write(entry_id(ReplicaId::from_bytes([0; 16])), |edit| {
-                Ok((Vec::new(), edit.dot.replica))
-            });
-            let replica = match replica.await {
-                Ok(replica) => replica,
-                Err(WriteError::Rejected(OtherIncarnation)) => continue,
-                Err(WriteError::Store(error)) => return Err(error.into()),
-            };
+            let replica = write_entry(&self.store, entry_id(Uuid::nil()), |_| Vec::new()).await?;
             let bytes = bytes.clone();
-            let entered = self.write(entry_id(replica), move |edit| {
-                if edit.dot.replica != replica {
-                    return Err(OtherIncarnation);
+            let writer = write_entry(&self.store, entry_id(replica), move |edit| {
+                if edit.dot.replica != replica || bytes_of(edit.entity) == Some(&bytes) {
+                    return Vec::new();
                 }
-                if bytes_of(edit.entity) == Some(&bytes) {
-                    return Ok((Vec::new(), ()));
-                }
-                Ok((vec![cell(&edit, field(), Value::Bytes(bytes))], ()))
+                vec![cell(edit, field(), Value::Bytes(bytes))]
             });
-            match entered.await {
-                Ok(()) => return Ok(replica),
-                Err(WriteError::Rejected(OtherIncarnation)) => {}
-                Err(WriteError::Store(error)) => return Err(error.into()),
+            if writer.await? == replica {
+                return Ok(replica);
             }
         }
         Err(MemberListError::IncarnationChanged)
@@ -296,13 +281,9 @@ impl MemberList {
     /// Deletes the entry of another node, if there is one, and records the eviction. With a layout,
     /// that is a loss: the node may have writes that no other replica has.
     pub async fn evict(&self, replica: ReplicaId) -> Result<(), MemberListError> {
-        let is_sharded = self
-            .store
-            .snapshot()
-            .entity(&Layout::entity_id())?
-            .is_some();
+        let layout = self.store.snapshot().entity(&Layout::entity_id())?;
         // The loss comes first, so that a crash between the two writes does not hide it.
-        if is_sharded && self.read()?.incarnations().contains(&replica) {
+        if layout.is_some() && self.read()?.incarnations().contains(&replica) {
             self.record_loss().await?;
         }
         let by = self.store.identity().store_id;
@@ -345,11 +326,8 @@ impl MemberList {
         replica: ReplicaId,
         cells: impl FnOnce(&Edit<'_>) -> Vec<FieldCell> + Send + 'static,
     ) -> Result<(), MemberListError> {
-        let changed = self.write(entry_id(replica), |edit| Ok((cells(&edit), ())));
-        match changed.await {
-            Ok(()) | Err(WriteError::Rejected(OtherIncarnation)) => Ok(()),
-            Err(WriteError::Store(error)) => Err(error.into()),
-        }
+        write_entry(&self.store, entry_id(replica), cells).await?;
+        Ok(())
     }
 
     /// Returns all members, ordered by replica id. Blocks while it reads.
@@ -361,28 +339,10 @@ impl MemberList {
     pub fn read(&self) -> Result<MemberListSnapshot, StoreError> {
         listed(&self.store.snapshot())
     }
-
-    async fn write<T: Send + 'static>(
-        &self,
-        id: EntityId,
-        edit: impl FnOnce(Edit<'_>) -> Result<(Vec<FieldCell>, T), OtherIncarnation> + Send + 'static,
-    ) -> Result<T, WriteError<OtherIncarnation>> {
-        self.store.write(id, edit).await
-    }
-}
-
-impl std::fmt::Debug for MemberList {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("MemberList").finish_non_exhaustive()
-    }
 }
 
 fn listed(snapshot: &Snapshot) -> Result<MemberListSnapshot, StoreError> {
-    let listing = Listing {
-        collection: Collection::Members,
-        prefix: "",
-        after: None,
-    };
+    let listing = Listing::new(Collection::Members, "", None);
     let mut listed = MemberListSnapshot::default();
     let member_list = snapshot.state().partition(PartitionId::member_list());
     listed.vector.clone_from(&member_list.vector);
@@ -468,14 +428,6 @@ fn bytes_of(entity: &Entity) -> Option<&Vec<u8>> {
             None
         }
     }
-}
-
-fn cell(edit: &Edit<'_>, field: FieldKey, value: Value) -> FieldCell {
-    register_cell(field, value, edit.dot, edit.time)
-}
-
-fn entry_id(replica: ReplicaId) -> EntityId {
-    EntityId::new(Collection::Members, replica.to_string()).expect("a UUID is a valid key")
 }
 
 /// The key under which a restored copy (`copy`) stores the name of its cluster, and the name of

@@ -50,11 +50,11 @@ pub(super) struct DatagramId {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Kind {
     /// A gossip message.
-    Message,
+    Message = 0,
     /// A request for a token.
-    Greeting,
+    Greeting = 1,
     /// A reply with a token, for a datagram without a valid proof.
-    Reply,
+    Reply = 2,
 }
 
 /// The decrypted content of a datagram.
@@ -164,31 +164,17 @@ impl DatagramId {
 
     fn from_nonce(nonce: &[u8; NONCE_BYTES]) -> Self {
         let (process, number) = nonce.split_at(PROCESS_ID_BYTES);
-        let mut id = Self {
-            process: [0; PROCESS_ID_BYTES],
-            number: 0,
-        };
-        id.process.copy_from_slice(process);
-        let mut bytes = [0; 8];
-        bytes.copy_from_slice(number);
-        id.number = u64::from_be_bytes(bytes);
-        id
+        Self {
+            process: process.try_into().expect("it was split at this length"),
+            number: u64::from_be_bytes(number.try_into().expect("8 bytes are left")),
+        }
     }
 }
 
 impl SealedDatagram {
     fn encode(&self) -> Vec<u8> {
-        let mut plain = Vec::with_capacity(HEADER_BYTES + self.body.len());
-        plain.push(match self.kind {
-            Kind::Message => 0,
-            Kind::Greeting => 1,
-            Kind::Reply => 2,
-        });
-        plain.extend_from_slice(&self.proof);
-        plain.extend_from_slice(&self.offer);
-        plain.extend_from_slice(&address_bytes(self.sent_to));
-        plain.extend_from_slice(&self.body);
-        plain
+        let (kind, sent_to) = ([self.kind as u8], address_bytes(self.sent_to));
+        [&kind[..], &self.proof, &self.offer, &sent_to, &self.body].concat()
     }
 
     fn decode(plain: &[u8]) -> Option<Self> {

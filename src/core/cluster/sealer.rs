@@ -127,19 +127,12 @@ impl Sealer {
         }
         let to = canonical(to);
         if let Some(proof) = self.tokens.get(&to).copied() {
-            return Outgoing::Now(self.message(to, proof, message));
+            return Outgoing::Now(self.seal(Kind::Message, to, proof, message));
         }
         if self.waiting.len() < MAX_WAITING || self.waiting.contains_key(&to) {
             self.waiting.insert(to, message);
         }
-        let greeting = SealedDatagram {
-            kind: Kind::Greeting,
-            proof: Token::default(),
-            offer: self.token(to),
-            sent_to: to,
-            body: Vec::new(),
-        };
-        Outgoing::AfterToken(self.close(&greeting))
+        Outgoing::AfterToken(self.seal(Kind::Greeting, to, Token::default(), Vec::new()))
     }
 
     /// Checks and decrypts a received datagram.
@@ -191,8 +184,12 @@ impl Sealer {
                 let at = canonical(sealed_datagram.sent_to);
                 self.learn(at, sealed_datagram.offer);
                 let message = self.waiting.remove(&at);
-                let datagram =
-                    message.map(|message| (at, self.message(at, sealed_datagram.offer, message)));
+                let datagram = message.map(|message| {
+                    (
+                        at,
+                        self.seal(Kind::Message, at, sealed_datagram.offer, message),
+                    )
+                });
                 Ok(Incoming::Token(datagram))
             }
         }
@@ -243,9 +240,10 @@ impl Sealer {
         *token
     }
 
-    fn message(&mut self, to: SocketAddr, proof: Token, body: Vec<u8>) -> Vec<u8> {
+    /// Seals a datagram that offers a token to `to`.
+    fn seal(&mut self, kind: Kind, to: SocketAddr, proof: Token, body: Vec<u8>) -> Vec<u8> {
         let sealed_datagram = SealedDatagram {
-            kind: Kind::Message,
+            kind,
             proof,
             offer: self.token(to),
             sent_to: to,
@@ -268,12 +266,6 @@ impl Sealer {
         }
         let seal = self.seals.iter().flatten().next();
         seal.map_or_else(Vec::new, |seal| seal.close(id, sealed_datagram))
-    }
-}
-
-impl std::fmt::Debug for Sealer {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("Sealer").finish_non_exhaustive()
     }
 }
 

@@ -6,7 +6,7 @@
 use std::{
     collections::BTreeSet,
     net::SocketAddr,
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
+    sync::{Arc, Mutex},
     time::Duration,
 };
 
@@ -17,18 +17,16 @@ use chitchat::{
 };
 use grapevine_telemetry::counters;
 use grapevine_util::warnings::Warnings;
-use tokio::{
-    net::UdpSocket,
-    sync::{mpsc, watch},
-    time::sleep,
-};
+use tokio::{net::UdpSocket, sync::watch, time::sleep};
 
 use super::{
-    FallbackSender, TcpFallback, datagram,
+    datagram,
+    driver::Driver,
     sealed_datagram::SealError,
     sealer::{Incoming, Outgoing, Sealer},
     transport::NetworkSwitch,
 };
+use crate::mutex::lock;
 
 /// The pause after a failed receive, so that a lasting error does not use all of a CPU.
 const PAUSED_AFTER_ERROR: Duration = Duration::from_millis(10);
@@ -38,57 +36,23 @@ const BUFFER_BYTES: usize = datagram::MAX_DATAGRAM_BYTES + 1;
 
 /// Gives the already bound socket to each chitchat instance.
 #[derive(Clone)]
-pub(super) struct BoundSocket(Arc<SocketState>);
+pub(super) struct BoundSocket(pub(super) Arc<SocketState>);
 
-struct SocketState {
-    socket: UdpSocket,
-    counters: Arc<Mutex<GossipTotals>>,
-    sealer: Mutex<Sealer>,
-    outgoing: Option<Arc<dyn FallbackSender>>,
-    incoming: tokio::sync::Mutex<Option<mpsc::Receiver<(SocketAddr, Bytes)>>>,
+pub(super) struct SocketState {
+    pub(super) socket: UdpSocket,
+    pub(super) counters: Arc<Mutex<GossipTotals>>,
+    pub(super) sealer: Mutex<Sealer>,
+    /// Carries the messages that are too large for a datagram.
+    pub(super) tcp_fallback: Option<Driver>,
     /// No message is sent to these addresses.
-    excluded: watch::Receiver<BTreeSet<SocketAddr>>,
-    switch: NetworkSwitch,
-    warnings: Warnings,
+    pub(super) excluded: watch::Receiver<BTreeSet<SocketAddr>>,
+    pub(super) switch: NetworkSwitch,
+    pub(super) warnings: Warnings,
 }
 
 struct DatagramSocket {
     bound: Arc<SocketState>,
     buffer: Box<[u8]>,
-}
-
-impl BoundSocket {
-    pub(super) fn new(
-        socket: UdpSocket,
-        counters: Arc<Mutex<GossipTotals>>,
-        sealer: Sealer,
-        tcp_fallback: Option<TcpFallback>,
-        excluded: watch::Receiver<BTreeSet<SocketAddr>>,
-        switch: NetworkSwitch,
-    ) -> Self {
-        let (outgoing, incoming) = match tcp_fallback {
-            Some(TcpFallback { outgoing, incoming }) => (Some(outgoing), Some(incoming)),
-            None => (None, None),
-        };
-        Self(Arc::new(SocketState {
-            socket,
-            counters,
-            sealer: Mutex::new(sealer),
-            outgoing,
-            incoming: tokio::sync::Mutex::new(incoming),
-            excluded,
-            switch,
-            warnings: Warnings::default(),
-        }))
-    }
-
-    /// Returns true if the socket is bound to an IPv4 address.
-    pub(super) fn is_ipv4(&self) -> bool {
-        self.0
-            .socket
-            .local_addr()
-            .is_ok_and(|bound| bound.is_ipv4())
-    }
 }
 
 #[async_trait::async_trait]
@@ -108,7 +72,7 @@ impl Socket for DatagramSocket {
         if bound.excluded.borrow().contains(&to) || bound.switch.is_cut() {
             return Ok(());
         }
-        let outgoing = bound.sealer().prepare(to, datagram::encode(&message));
+        let outgoing = lock(&bound.sealer).prepare(to, datagram::encode(&message));
         let bytes = match outgoing {
             Outgoing::Now(bytes) | Outgoing::AfterToken(bytes) => bytes,
             Outgoing::TooLarge(message) => {
@@ -117,9 +81,9 @@ impl Socket for DatagramSocket {
             }
         };
         match bound.socket.send_to(&bytes, to).await {
-            Ok(_) => bound.counters().sent += 1,
+            Ok(_) => lock(&bound.counters).sent += 1,
             Err(error) => {
-                bound.counters().unsent += 1;
+                lock(&bound.counters).unsent += 1;
                 tracing::debug!(%to, %error, "cannot send a gossip message");
             }
         }
@@ -157,38 +121,23 @@ impl Socket for DatagramSocket {
 }
 
 impl SocketState {
-    fn sealer(&self) -> MutexGuard<'_, Sealer> {
-        self.sealer.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
-    fn counters(&self) -> MutexGuard<'_, GossipTotals> {
-        self.counters.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     /// Returns the next message from the TCP fallback. Without a fallback, it waits for ever.
     async fn receive_over_tcp(&self) -> (SocketAddr, Bytes) {
-        let mut incoming = self.incoming.lock().await;
-        let next = match &mut *incoming {
-            Some(incoming) => incoming.recv().await,
-            None => None,
-        };
-        match next {
-            Some(received) => received,
+        match &self.tcp_fallback {
+            Some(driver) => driver.receive_gossip().await,
             None => std::future::pending().await,
         }
     }
 
     fn send_gossip(&self, to: SocketAddr, message: Vec<u8>) {
         let bytes = message.len();
-        let taken = self
-            .outgoing
-            .as_ref()
-            .is_some_and(|outgoing| outgoing.send_gossip(to, message.into()));
-        if taken {
-            self.counters().sent_over_tcp += 1;
+        if let Some(driver) = &self.tcp_fallback
+            && driver.send_gossip(to, message.into())
+        {
+            lock(&self.counters).sent_over_tcp += 1;
             return;
         }
-        self.counters().too_large += 1;
+        lock(&self.counters).too_large += 1;
         if self.warnings.is_due("too large") {
             tracing::warn!(%to, bytes, "dropped a gossip message: it is too large to be sent");
         }
@@ -197,35 +146,28 @@ impl SocketState {
     /// Decrypts and decodes a received datagram. Returns `None` if it holds no message for
     /// chitchat.
     fn take(&self, from: SocketAddr, datagram: &[u8]) -> Option<ChitchatMessage> {
-        let incoming = self.sealer().take(from, datagram);
+        let incoming = lock(&self.sealer).take(from, datagram);
         match incoming {
-            Ok(Incoming::Message(message)) => self.read(from, &message),
+            Ok(Incoming::Message(message)) => return self.read(from, &message),
             Ok(Incoming::Unproven(reply)) => {
-                self.counters().unproven += 1;
+                lock(&self.counters).unproven += 1;
                 self.reply(from, &reply);
-                None
             }
-            Ok(Incoming::Token(waited)) => {
-                if let Some((to, datagram)) = waited {
-                    self.reply(to, &datagram);
-                }
-                None
-            }
-            Err(error) => {
-                self.refuse(from, error);
-                None
-            }
+            Ok(Incoming::Token(Some((to, datagram)))) => self.reply(to, &datagram),
+            Ok(Incoming::Token(None)) => {}
+            Err(error) => self.refuse(from, error),
         }
+        None
     }
 
     fn read(&self, from: SocketAddr, message: &[u8]) -> Option<ChitchatMessage> {
         match datagram::decode(message) {
             Ok(message) => {
-                self.counters().received += 1;
+                lock(&self.counters).received += 1;
                 Some(message)
             }
             Err(error) => {
-                self.counters().unreadable += 1;
+                lock(&self.counters).unreadable += 1;
                 tracing::debug!(%from, %error, "dropped a datagram: it is not a gossip message");
                 None
             }
@@ -235,9 +177,9 @@ impl SocketState {
     /// Never waits, because chitchat may cancel a receive at any moment.
     fn reply(&self, to: SocketAddr, datagram: &[u8]) {
         match self.socket.try_send_to(datagram, to) {
-            Ok(_) => self.counters().sent += 1,
+            Ok(_) => lock(&self.counters).sent += 1,
             Err(error) => {
-                self.counters().unsent += 1;
+                lock(&self.counters).unsent += 1;
                 tracing::debug!(%to, %error, "cannot answer a gossip message");
             }
         }
@@ -247,12 +189,12 @@ impl SocketState {
     /// the layers above.
     fn refuse(&self, from: SocketAddr, error: SealError) {
         match error {
-            SealError::Repeated => self.counters().repeated += 1,
+            SealError::Repeated => lock(&self.counters).repeated += 1,
             SealError::Unsealed
             | SealError::Sealed
             | SealError::Short
             | SealError::Stranger
-            | SealError::Garbage => self.counters().strangers += 1,
+            | SealError::Garbage => lock(&self.counters).strangers += 1,
         }
         let from = from.ip();
         if self.warnings.is_due(&format!("{from}: {error}")) {

@@ -16,50 +16,35 @@ use tracing_subscriber::{EnvFilter, Registry, fmt, layer::SubscriberExt as _, re
 
 use crate::{LogConfig, LogFormat, allowed::is_log_level};
 
-/// The format and the log level.
-#[derive(Debug)]
-pub struct Logging {
-    format: LogFormat,
-    level: String,
-}
-
-impl Logging {
-    /// Follows the settings `log_format` and `log_level`. Without `log_format`, the format depends
-    /// on whether standard error is a terminal. Without `log_level`, the level comes from
-    /// `RUST_LOG`, or else is `level`.
-    #[must_use]
-    pub fn new(config: &LogConfig, level: &str) -> Self {
-        let format = match config.log_format {
-            Some(format) => format,
-            None if io::stderr().is_terminal() => LogFormat::Human,
-            None => LogFormat::Json,
-        };
-        let from_environment = || env::var(EnvFilter::DEFAULT_ENV).ok();
-        let level = (config.log_level.clone())
-            .or_else(|| from_environment().filter(|text| EnvFilter::try_new(text).is_ok()))
-            .unwrap_or_else(|| level.to_owned());
-        Self { format, level }
-    }
-
-    /// Sends log lines to standard error from now on. Does nothing if the process has a logger
-    /// already.
-    pub fn start(self) {
-        let first = self.level;
-        let (filter, handle) = reload::Layer::new(filter(&first));
-        let filtered = tracing_subscriber::registry().with(filter);
-        let lines = fmt::layer().with_writer(|| Lines);
-        // Records of the `log` crate stay out: the WebSocket library writes whole messages there.
-        let started = match self.format {
-            LogFormat::Human => {
-                let lines = lines.with_ansi(io::stderr().is_terminal());
-                set_global_default(filtered.with(lines))
-            }
-            LogFormat::Json => set_global_default(filtered.with(lines.json().flatten_event(true))),
-        };
-        if started.is_ok() {
-            let now = Mutex::new(first.clone());
-            let _only_once = LOG_STATE.set(LogState { handle, first, now });
+/// Sends log lines to standard error from now on. Does nothing if the process has a logger already.
+///
+/// Follows the settings `log_format` and `log_level`. Without `log_format`, the format depends
+/// on whether standard error is a terminal. Without `log_level`, the level comes from
+/// `RUST_LOG`, or else is `level`.
+pub fn start(config: &LogConfig, level: &str) {
+    let format = match config.log_format {
+        Some(format) => format,
+        None if io::stderr().is_terminal() => LogFormat::Human,
+        None => LogFormat::Json,
+    };
+    let from_environment = || env::var(EnvFilter::DEFAULT_ENV).ok();
+    let first = (config.log_level.clone())
+        .or_else(|| from_environment().filter(|text| EnvFilter::try_new(text).is_ok()))
+        .unwrap_or_else(|| level.to_owned());
+    let (filter, handle) = reload::Layer::new(filter(&first));
+    let filtered = tracing_subscriber::registry().with(filter);
+    let lines = fmt::layer().with_writer(|| Lines);
+    // Records of the `log` crate stay out: the WebSocket library writes whole messages there.
+    let started = match format {
+        LogFormat::Human => {
+            let lines = lines.with_ansi(io::stderr().is_terminal());
+            set_global_default(filtered.with(lines))
         }
+        LogFormat::Json => set_global_default(filtered.with(lines.json().flatten_event(true))),
+    };
+    if started.is_ok() {
+        let now = Mutex::new(first.clone());
+        let _only_once = LOG_STATE.set(LogState { handle, first, now });
     }
 }
 

@@ -6,7 +6,6 @@
 
 use std::collections::BTreeMap;
 
-use axum::http::StatusCode;
 use base64::{Engine as _, engine::general_purpose::STANDARD};
 use grapevine_api::{BatchBody, BatchResults, InvalidField, WriteBody, WriteResult};
 use grapevine_model::{
@@ -19,17 +18,13 @@ use grapevine_service::{
 use serde::{Serialize, de::DeserializeOwned};
 use serde_json::{Value, value::RawValue};
 
-use super::{
+use crate::{
     counters::counter_id,
     kv::kv_id,
     maps::map_id,
     openapi::describe::{FencingHeaders, IdempotencyKeyHeader, SessionTokenHeader},
     problem::Problem,
-    request::{
-        api_request::{ApiRequest, ApiResult},
-        body::{json, with_token},
-        conditions, idempotency,
-    },
+    request::{ApiRequest, ApiResult, conditions, idempotency, ok_json, with_token},
     sets::read_members,
     state::{HttpState, MissingFeature},
 };
@@ -100,7 +95,7 @@ pub(super) async fn post(mut request: ApiRequest) -> ApiResult {
     let (replies, token) = writes.await?;
     let results = replies.into_iter().map(|it| result(&request.state, it));
     let results = results.collect::<Result<Vec<_>, _>>()?;
-    let response = json(StatusCode::OK, &BTreeMap::from([("results", results)]))?;
+    let response = ok_json(&BTreeMap::from([("results", results)]))?;
     Ok(with_token(response, &token))
 }
 

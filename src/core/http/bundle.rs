@@ -6,23 +6,15 @@
 
 use std::time::Duration;
 
-use axum::{
-    http::{HeaderValue, StatusCode, header},
-    response::Response,
-};
+use axum::http::{HeaderValue, StatusCode};
 use grapevine_api::{BundleImported, BundleToken, ExportBody, FILE_KEY_HEADER};
 use grapevine_model::MAX_CUT_BYTES;
-use grapevine_service::ServiceError;
+use grapevine_service::{Caller, Service, ServiceError};
 use serde::Deserialize;
 use utoipa::IntoParams;
 
-use super::{
-    problem::Problem,
-    request::{
-        api_request::{ApiRequest, ApiResult},
-        body::{json, parse},
-        streamed::streamed,
-    },
+use crate::{
+    request::{ApiRequest, ApiResult, body::parse, content, ok_json, streamed::streamed},
     server::body_file::spool,
 };
 
@@ -30,7 +22,7 @@ use super::{
 pub(super) const MAX_IMPORT_TIME: Duration = Duration::from_secs(60 * 60);
 /// The maximum size of an imported bundle: 64 GiB.
 pub(super) const MAX_BUNDLE_BYTES: u64 = 64 * 1_024 * 1_024 * 1_024;
-const MEDIA_TYPE: &str = "application/vnd.grapevine.bundle";
+const MEDIA_TYPE: HeaderValue = HeaderValue::from_static("application/vnd.grapevine.bundle");
 
 #[derive(Deserialize, IntoParams)]
 #[serde(deny_unknown_fields)]
@@ -62,14 +54,7 @@ struct FileKeyHeader {
     )
 )]
 pub(super) async fn get(request: ApiRequest<BundleQuery>) -> ApiResult {
-    let query = &request.query;
-    respond(
-        request
-            .state
-            .export_bundle(&request.caller, query.since.as_deref())
-            .await?,
-    )
-    .await
+    export(&request.state, &request.caller, request.query.since).await
 }
 
 /// Export a bundle since a token that is too long for a URL
@@ -86,13 +71,11 @@ pub(super) async fn post_export(mut request: ApiRequest) -> ApiResult {
     request.caller.check_sees_cluster()?;
     let bytes = request.bytes(MAX_CUT_BYTES * 3 / 2).await?;
     let ExportBody { since } = parse(request.headers(), &bytes)?.unwrap_or_default();
-    respond(
-        request
-            .state
-            .export_bundle(&request.caller, since.as_deref())
-            .await?,
-    )
-    .await
+    export(&request.state, &request.caller, since).await
+}
+
+async fn export(service: &Service, caller: &Caller, since: Option<String>) -> ApiResult {
+    respond(service.export_bundle(caller, since.as_deref()).await?).await
 }
 
 /// Get a token for everything that this node holds
@@ -103,10 +86,7 @@ pub(super) async fn post_export(mut request: ApiRequest) -> ApiResult {
     responses((status = 200, description = "The bundle token", body = BundleToken))
 )]
 pub(super) async fn token(request: ApiRequest) -> ApiResult {
-    json(
-        StatusCode::OK,
-        &request.state.bundle_token(&request.caller)?,
-    )
+    ok_json(&request.state.bundle_token(&request.caller)?)
 }
 
 /// Import a bundle
@@ -141,7 +121,7 @@ pub(super) async fn post(mut request: ApiRequest) -> ApiResult {
     let key = key.map(|key| key.to_str().unwrap_or_default());
     let import = request.state.begin_bundle_import(&request.caller, key)?;
     let file = spool(&request.state.spool, body, "bundle", MAX_BUNDLE_BYTES).await?;
-    json(StatusCode::OK, &import.run(file).await?)
+    ok_json(&import.run(file).await?)
 }
 
 /// Download a backup of this node
@@ -162,9 +142,6 @@ pub(super) async fn backup(request: ApiRequest) -> ApiResult {
 
 async fn respond(
     pieces: impl Iterator<Item = Result<Vec<u8>, ServiceError>> + Send + 'static,
-) -> Result<Response, Problem> {
-    let mut response = Response::new(streamed(pieces).await?);
-    let headers = response.headers_mut();
-    headers.insert(header::CONTENT_TYPE, HeaderValue::from_static(MEDIA_TYPE));
-    Ok(response)
+) -> ApiResult {
+    Ok(content(StatusCode::OK, MEDIA_TYPE, streamed(pieces).await?))
 }

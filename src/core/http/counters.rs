@@ -8,19 +8,14 @@ use grapevine_service::{CounterCommand, Preconditions, ServiceError};
 use serde::Deserialize;
 use utoipa::IntoParams;
 
-use super::{
+use crate::{
     kv::TtlQuery,
     openapi::describe::{
         ConditionalHeaders, CounterPath, IdempotencyKeyHeader, SessionTokenHeader,
     },
     problem::Problem,
     request::{
-        api_request::{ApiRequest, ApiResult, PathOf},
-        body::{page, to_json},
-        conditions::read_response,
-        cursor::ListKind,
-        idempotency,
-        query::{PrefixQuery, Wait},
+        ApiRequest, ApiResult, ListKind, PrefixQuery, idempotency, page, query::Wait, read_response,
     },
 };
 
@@ -40,7 +35,7 @@ pub(super) async fn list(request: ApiRequest<PrefixQuery>) -> ApiResult {
     let kind = ListKind::Entities(Collection::Counters);
     let page_request = request.query.page(kind)?;
     let reader = request.read().await?;
-    let counters = reader.counters(page_request, to_json).await?;
+    let counters = reader.counters(page_request).await?;
     page(kind, counters)
 }
 
@@ -76,10 +71,7 @@ pub(super) struct CounterQuery {
         )
     )
 )]
-pub(super) async fn get(
-    PathOf(name): PathOf<String>,
-    request: ApiRequest<CounterQuery>,
-) -> ApiResult {
+pub(super) async fn get(name: String, request: ApiRequest<CounterQuery>) -> ApiResult {
     let id = counter_id(name)?;
     let query = &request.query;
     let least = query.at_least.as_deref().map(str::parse).transpose();
@@ -124,8 +116,11 @@ pub(super) async fn get(
         )
     )
 )]
-pub(super) async fn increment(name: PathOf<String>, request: ApiRequest<TtlQuery>) -> ApiResult {
-    count(name, request, Direction::Increment).await
+pub(super) fn increment(
+    name: String,
+    request: ApiRequest<TtlQuery>,
+) -> impl Future<Output = ApiResult> {
+    count(name, request, Direction::Increment)
 }
 
 /// Decrement a counter
@@ -147,15 +142,14 @@ pub(super) async fn increment(name: PathOf<String>, request: ApiRequest<TtlQuery
         )
     )
 )]
-pub(super) async fn decrement(name: PathOf<String>, request: ApiRequest<TtlQuery>) -> ApiResult {
-    count(name, request, Direction::Decrement).await
+pub(super) fn decrement(
+    name: String,
+    request: ApiRequest<TtlQuery>,
+) -> impl Future<Output = ApiResult> {
+    count(name, request, Direction::Decrement)
 }
 
-async fn count(
-    PathOf(name): PathOf<String>,
-    mut request: ApiRequest<TtlQuery>,
-    direction: Direction,
-) -> ApiResult {
+async fn count(name: String, mut request: ApiRequest<TtlQuery>, direction: Direction) -> ApiResult {
     let id = counter_id(name)?;
     let key = request.idempotency_key()?.map(idempotency::count_key);
     let CountBody { by } = request.json_or_default().await?;
@@ -180,10 +174,7 @@ async fn count(
         (status = 404, description = "")
     )
 )]
-pub(super) async fn expire(
-    PathOf(name): PathOf<String>,
-    mut request: ApiRequest<TtlQuery>,
-) -> ApiResult {
+pub(super) async fn expire(name: String, mut request: ApiRequest<TtlQuery>) -> ApiResult {
     let (id, preconditions) = (counter_id(name)?, request.preconditions()?);
     let command = CounterCommand::Expire(request.state.expires_ms(request.query.seconds()?)?);
     let Nothing {} = request.json_or_default().await?;
@@ -199,7 +190,7 @@ pub(super) async fn expire(
     request_body(content = Option<Nothing>),
     responses((status = 200, description = "The counter after the reset", body = Counter))
 )]
-pub(super) async fn reset(PathOf(name): PathOf<String>, mut request: ApiRequest) -> ApiResult {
+pub(super) async fn reset(name: String, mut request: ApiRequest) -> ApiResult {
     let id = counter_id(name)?;
     idempotency::refuse(
         request.headers(),
@@ -223,7 +214,7 @@ pub(super) async fn reset(PathOf(name): PathOf<String>, mut request: ApiRequest)
         (status = 404, description = "")
     )
 )]
-pub(super) async fn delete(PathOf(name): PathOf<String>, request: ApiRequest) -> ApiResult {
+pub(super) async fn delete(name: String, request: ApiRequest) -> ApiResult {
     let id = counter_id(name)?;
     let preconditions = request.preconditions()?;
     request
@@ -240,7 +231,7 @@ pub(super) async fn delete(PathOf(name): PathOf<String>, request: ApiRequest) ->
     params(CounterPath, SessionTokenHeader),
     responses((status = 204, description = "The counter is like one that was never used"))
 )]
-pub(super) async fn purge(PathOf(name): PathOf<String>, request: ApiRequest) -> ApiResult {
+pub(super) async fn purge(name: String, request: ApiRequest) -> ApiResult {
     let (id, preconditions) = (counter_id(name)?, request.preconditions()?);
     request
         .write(id, CounterCommand::Purge, preconditions)

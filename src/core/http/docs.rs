@@ -5,18 +5,16 @@ use std::sync::Arc;
 
 use axum::{
     body::Body,
-    extract::{Path, State},
-    http::{
-        HeaderMap,
-        header::{CONTENT_SECURITY_POLICY, CONTENT_TYPE},
-    },
-    response::{IntoResponse as _, Response},
+    http::header::{CONTENT_SECURITY_POLICY, CONTENT_TYPE},
+    response::IntoResponse as _,
 };
 use utoipa_swagger_ui::Config;
 
 use crate::{
-    openapi::description, path_prefix, problem::Problem, request::api_request::ApiResult,
-    state::HttpState,
+    openapi::description,
+    path_prefix,
+    problem::Problem,
+    request::{ApiResult, RoutedRequest},
 };
 
 /// The path prefix of the scripts and styles.
@@ -35,23 +33,20 @@ const POLICY: &str = "default-src 'none'; script-src 'self'; style-src 'self' 'u
     get, path = "/openapi.json", tag = "description", operation_id = "getDescription",
     responses((status = 200, description = "The API description", body = Object))
 )]
-#[allow(clippy::unused_async, reason = "handlers are async")]
-pub(crate) async fn get_description(
-    State(state): State<Arc<HttpState>>,
-    headers: HeaderMap,
-) -> Response {
+#[allow(clippy::unnecessary_wraps, reason = "all handlers return this type")]
+pub(crate) fn get_description(RoutedRequest { state, parts, .. }: RoutedRequest) -> ApiResult {
     let json = state.description_json.get_or_init(|| {
         let description = description(&state.descriptions, &state.path_rules);
         description.to_string().into()
     });
-    let json = match path_prefix(&headers) {
+    let json = match path_prefix(&parts.headers) {
         "" => json.clone(),
         // This is the URL in `servers`.
         prefix => String::from_utf8_lossy(json)
             .replace(r#""url":"/""#, &format!(r#""url":"{prefix}""#))
             .into(),
     };
-    ([(CONTENT_TYPE, "application/json")], json).into_response()
+    Ok(([(CONTENT_TYPE, "application/json")], json).into_response())
 }
 
 /// Read this API description as a web page
@@ -61,13 +56,16 @@ pub(crate) async fn get_description(
     get, path = "/docs", tag = "description", operation_id = "getDocs",
     responses((status = 200, description = "The page", body = String, content_type = "text/html"))
 )]
-#[allow(clippy::unused_async, reason = "handlers are async")]
-pub(crate) async fn get() -> ApiResult {
+pub(crate) fn get(_: RoutedRequest) -> ApiResult {
     file(INDEX)
 }
 
-#[allow(clippy::unused_async, reason = "handlers are async")]
-pub(crate) async fn get_file(Path(name): Path<String>) -> ApiResult {
+pub(crate) fn get_file(mut request: RoutedRequest) -> ApiResult {
+    let name = request.next_parameter()?;
+    if name == INDEX {
+        // The links of the page are relative to `/docs`.
+        return Ok(axum::response::Redirect::temporary("../docs").into_response());
+    }
     file(&name)
 }
 

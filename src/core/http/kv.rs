@@ -1,10 +1,7 @@
 //! `/v1/kv`: stores raw bytes under keys. These are the most frequent requests, so their handlers
 //! do only what is necessary.
 
-use axum::{
-    body::Body,
-    http::{HeaderMap, HeaderValue, StatusCode, header},
-};
+use axum::http::{HeaderMap, HeaderValue, StatusCode, header};
 use base64::{Engine as _, prelude::BASE64_STANDARD};
 use grapevine_api::{AddBody, KeyEntry, Number, Page};
 use grapevine_crdt::raw::Timestamp;
@@ -17,22 +14,16 @@ use grapevine_service::{KvCommand, MAX_TTL_S, ServiceError, value_tag};
 use serde::Deserialize;
 use utoipa::IntoParams;
 
-use super::{
+use crate::{
     openapi::describe::{
         ConditionalHeaders, FencingHeaders, KeyPath, NumberPath, SessionTokenHeader,
     },
     problem::Problem,
     request::{
-        api_request::{ApiRequest, ApiResult, PathOf},
-        body::{page, to_json},
-        conditions::tagged_response,
-        cursor::ListKind,
-        idempotency,
-        outcome::set_expiry,
-        query::{Cursor, Limit},
+        ApiRequest, ApiResult, Cursor, Limit, ListKind, content, idempotency, outcome::set_expiry,
+        page, query::flag, tagged_response, to_json,
     },
 };
-use crate::request::body::empty;
 
 #[derive(Deserialize, IntoParams)]
 #[serde(deny_unknown_fields)]
@@ -71,12 +62,7 @@ pub(super) async fn list(request: ApiRequest<ListQuery>) -> ApiResult {
     let query = &request.query;
     let mut page_request = query.cursor.page(kind, query.limit.0)?;
     page_request.prefix.clone_from(&query.prefix);
-    let with_values = query
-        .values
-        .as_deref()
-        .map_or(Ok(false), str::parse::<bool>);
-    let with_values =
-        with_values.map_err(|_| Problem::malformed("values", "values must be true or false"))?;
+    let with_values = flag("values", query.values.as_deref())?;
     let reader = request.read().await?;
     let values = reader.values(page_request, move |key, value| {
         let text = with_values.then(|| std::str::from_utf8(&value.bytes));
@@ -102,28 +88,22 @@ pub(super) async fn list(request: ApiRequest<ListQuery>) -> ApiResult {
         (
             status = 200, description = "The value, with its content type",
             content(("*/*")),
-            headers((
-                "Grapevine-Expires" = String,
-                description = "When the value expires, if it does (RFC 3339)"
-            ))
+            headers(("Grapevine-Expires" = String))
         ),
         (status = 404, description = "")
     )
 )]
-pub(super) async fn get(PathOf(key): PathOf<String>, request: ApiRequest) -> ApiResult {
+pub(super) async fn get(key: String, request: ApiRequest) -> ApiResult {
     let id = kv_id(key)?;
     let preconditions = request.preconditions()?;
     let reader = request.read_entity(&id).await?;
     reader.value(&id, |value| {
         let value = value.ok_or_else(|| Problem::not_found("there is no value for this key"))?;
         tagged_response(&preconditions, &value_tag(&value), || {
-            let mut response = empty(StatusCode::OK);
-            *response.body_mut() = Body::from(value.bytes.to_vec());
             let content_type = HeaderValue::try_from(value.content_type)
                 .unwrap_or(HeaderValue::from_static(DEFAULT_CONTENT_TYPE));
-            let headers = response.headers_mut();
-            headers.insert(header::CONTENT_TYPE, content_type);
-            set_expiry(headers, value.expires_ms);
+            let mut response = content(StatusCode::OK, content_type, value.bytes.to_vec().into());
+            set_expiry(response.headers_mut(), value.expires_ms);
             response
         })
     })?
@@ -157,18 +137,12 @@ impl TtlQuery {
     responses(
         (
             status = 204, description = "The value is stored",
-            headers((
-                "Grapevine-Expires" = String,
-                description = "When the value expires, if it does (RFC 3339)"
-            ))
+            headers(("Grapevine-Expires" = String))
         ),
         (status = 422, description = "`ttl` or `Content-Type` is not valid")
     )
 )]
-pub(super) async fn put(
-    PathOf(key): PathOf<String>,
-    mut request: ApiRequest<TtlQuery>,
-) -> ApiResult {
+pub(super) async fn put(key: String, mut request: ApiRequest<TtlQuery>) -> ApiResult {
     let id = kv_id(key)?;
     let ttl_s = request.query.seconds()?;
     let preconditions = request.preconditions()?;
@@ -188,7 +162,7 @@ pub(super) async fn put(
     params(KeyPath, ConditionalHeaders, FencingHeaders, SessionTokenHeader),
     responses((status = 204, description = "The key does not exist any more"))
 )]
-pub(super) async fn delete(PathOf(key): PathOf<String>, request: ApiRequest) -> ApiResult {
+pub(super) async fn delete(key: String, request: ApiRequest) -> ApiResult {
     let id = kv_id(key)?;
     let preconditions = request.preconditions()?;
     request.write(id, KvCommand::Delete, preconditions).await
@@ -205,16 +179,13 @@ pub(super) async fn delete(PathOf(key): PathOf<String>, request: ApiRequest) -> 
     responses(
         (
             status = 200, description = "The number after the change", body = Number,
-            headers((
-                "Grapevine-Expires" = String,
-                description = "When the value expires, if it does (RFC 3339)"
-            )),
+            headers(("Grapevine-Expires" = String)),
             example = json!({"key": "stock/apples", "value": 42})
         ),
         (status = 409, description = "The value is not a whole number, or would not fit 64 bits")
     )
 )]
-pub(super) async fn add(PathOf(key): PathOf<String>, mut request: ApiRequest) -> ApiResult {
+pub(super) async fn add(key: String, mut request: ApiRequest) -> ApiResult {
     let id = kv_id(key)?;
     idempotency::refuse(request.headers(), idempotency::NO_KEYS_OF_NUMBERS)?;
     let preconditions = request.preconditions()?;

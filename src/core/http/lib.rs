@@ -1,6 +1,6 @@
 //! The HTTP API, version 1: one file per resource, on top of the service.
 //!
-//! [`router()`] is the whole API. [`serve`] runs it on a listener. Each handler carries its own API
+//! `router` lists the handlers. [`serve`] runs them on a listener. Each handler carries its own API
 //! description (see `describe`); `openapi` and `docs` serve it. Every error is an RFC 9457 problem,
 //! made in `problem`. The service checks conditions (`If-Match`, `If-None-Match`) together with the
 //! write that they guard, in one atomic step. Reads use snapshots and never wait for writes.
@@ -14,6 +14,7 @@ mod bundle;
 mod cluster;
 mod counters;
 mod docs;
+mod handler;
 mod kv;
 pub mod live;
 mod maps;
@@ -25,6 +26,7 @@ mod path_rules;
 pub mod problem;
 mod recovery;
 pub mod request;
+mod route_table;
 mod router;
 mod routes;
 mod server;
@@ -37,12 +39,12 @@ mod topic_settings;
 mod topics;
 mod unbind;
 
+pub use handler::{Argument, Handler};
 pub use operation::Operation;
 #[doc(hidden)]
 pub use pastey::paste;
 pub use path_prefix::path_prefix;
 pub use path_rules::{FindPathRules, PathRules};
-pub use router::router;
-pub use routes::{FeatureRoutes, FeatureState};
+pub use routes::FeatureRoutes;
 pub use server::{body_file::spool, in_process::InProcessApi, serve};
 pub use state::{HttpLimits, HttpState, MissingFeature, ParseWrite, WriteHooks};

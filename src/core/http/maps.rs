@@ -1,25 +1,19 @@
 //! `/v1/maps`: JSON objects whose fields merge one by one.
 
-use axum::http::StatusCode;
 use grapevine_api::{AddBody, FieldNumber, LostField, MapEntry, Page};
 use grapevine_model::{Collection, EntityId};
 use grapevine_service::{MapCommand, ServiceError, no_field};
 use serde_json::{Map, Value};
 
-use super::{
+use crate::{
     kv::TtlQuery,
     openapi::describe::{
         ConditionalHeaders, FencingHeaders, FieldPath, MapPath, NumberFieldPath, SessionTokenHeader,
     },
     problem::Problem,
     request::{
-        api_request::{ApiRequest, ApiResult, PathOf},
-        body::{json, page, to_json},
-        conditions::read_response,
-        cursor::ListKind,
-        idempotency,
-        outcome::set_expiry,
-        query::PrefixQuery,
+        ApiRequest, ApiResult, ListKind, PrefixQuery, idempotency, ok_json, outcome::set_expiry,
+        page, read_response,
     },
 };
 
@@ -35,7 +29,7 @@ pub(super) async fn list(request: ApiRequest<PrefixQuery>) -> ApiResult {
     let kind = ListKind::Entities(Collection::Maps);
     let page_request = request.query.page(kind)?;
     let reader = request.read().await?;
-    page(kind, reader.maps(page_request, to_json).await?)
+    page(kind, reader.maps(page_request).await?)
 }
 
 /// Get a map
@@ -45,15 +39,12 @@ pub(super) async fn list(request: ApiRequest<PrefixQuery>) -> ApiResult {
     responses(
         (
             status = 200, description = "The fields", body = Object,
-            headers((
-                "Grapevine-Expires" = String,
-                description = "When the map expires, if it does (RFC 3339)"
-            ))
+            headers(("Grapevine-Expires" = String))
         ),
         (status = 404, description = "")
     )
 )]
-pub(super) async fn get(PathOf(key): PathOf<String>, request: ApiRequest) -> ApiResult {
+pub(super) async fn get(key: String, request: ApiRequest) -> ApiResult {
     let id = map_id(key)?;
     let preconditions = request.preconditions()?;
     let reader = request.read_entity(&id).await?;
@@ -74,18 +65,12 @@ pub(super) async fn get(PathOf(key): PathOf<String>, request: ApiRequest) -> Api
     responses(
         (
             status = 200, description = "The fields", body = Object,
-            headers((
-                "Grapevine-Expires" = String,
-                description = "When the map expires, if it does (RFC 3339)"
-            ))
+            headers(("Grapevine-Expires" = String))
         ),
         (status = 201, description = "The fields of the new map", body = Object)
     )
 )]
-pub(super) async fn put(
-    PathOf(key): PathOf<String>,
-    mut request: ApiRequest<TtlQuery>,
-) -> ApiResult {
+pub(super) async fn put(key: String, mut request: ApiRequest<TtlQuery>) -> ApiResult {
     let id = map_id(key)?;
     let ttl_s = request.query.seconds()?;
     let expires_ms = request.state.expires_ms(ttl_s)?;
@@ -105,18 +90,12 @@ pub(super) async fn put(
     responses(
         (
             status = 200, description = "The fields", body = Object,
-            headers((
-                "Grapevine-Expires" = String,
-                description = "When the map expires, if it does (RFC 3339)"
-            ))
+            headers(("Grapevine-Expires" = String))
         ),
         (status = 201, description = "The fields of the new map", body = Object)
     )
 )]
-pub(super) async fn patch(
-    PathOf(key): PathOf<String>,
-    mut request: ApiRequest<TtlQuery>,
-) -> ApiResult {
+pub(super) async fn patch(key: String, mut request: ApiRequest<TtlQuery>) -> ApiResult {
     let id = map_id(key)?;
     let ttl_s = request.query.seconds()?;
     let expires_ms = request.state.expires_ms(ttl_s)?;
@@ -138,15 +117,12 @@ pub(super) async fn patch(
     responses(
         (
             status = 200, description = "The fields", body = Object,
-            headers((
-                "Grapevine-Expires" = String,
-                description = "When the map expires, if it does (RFC 3339)"
-            ))
+            headers(("Grapevine-Expires" = String))
         ),
         (status = 201, description = "The fields of the new map", body = Object)
     )
 )]
-pub(super) async fn put_fields(PathOf(key): PathOf<String>, mut request: ApiRequest) -> ApiResult {
+pub(super) async fn put_fields(key: String, mut request: ApiRequest) -> ApiResult {
     let (id, preconditions) = (map_id(key)?, request.preconditions()?);
     let fields = object(request.any_json().await?)?;
     request
@@ -160,7 +136,7 @@ pub(super) async fn put_fields(PathOf(key): PathOf<String>, mut request: ApiRequ
     params(MapPath, ConditionalHeaders, FencingHeaders, SessionTokenHeader),
     responses((status = 204, description = "The map is removed"), (status = 404, description = ""))
 )]
-pub(super) async fn delete(PathOf(key): PathOf<String>, request: ApiRequest) -> ApiResult {
+pub(super) async fn delete(key: String, request: ApiRequest) -> ApiResult {
     let id = map_id(key)?;
     let preconditions = request.preconditions()?;
     request.write(id, MapCommand::Delete, preconditions).await
@@ -178,26 +154,23 @@ pub(super) async fn delete(PathOf(key): PathOf<String>, request: ApiRequest) -> 
         (status = 404, description = "")
     )
 )]
-pub(super) async fn conflicts(PathOf(key): PathOf<String>, request: ApiRequest) -> ApiResult {
+pub(super) async fn conflicts(key: String, request: ApiRequest) -> ApiResult {
     let id = map_id(key)?;
     let reader = request.read_entity(&id).await?;
     let items = reader.lost_fields(&id)?;
-    json(StatusCode::OK, &Page { items, next: None })
+    ok_json(&Page { items, next: None })
 }
 
 /// Get a field of a map
 #[utoipa::path(
     get, path = "/v1/maps/{map}/fields/{field}", tag = "maps", operation_id = "getField",
-    params(FieldPath, ConditionalHeaders, SessionTokenHeader),
+    params(MapPath, FieldPath, ConditionalHeaders, SessionTokenHeader),
     responses(
         (status = 200, description = "The value", body = Value),
         (status = 404, description = "")
     )
 )]
-pub(super) async fn get_field(
-    PathOf((key, field)): PathOf<(String, String)>,
-    request: ApiRequest,
-) -> ApiResult {
+pub(super) async fn get_field(key: String, field: String, request: ApiRequest) -> ApiResult {
     let id = map_id(key)?;
     let preconditions = request.preconditions()?;
     let reader = request.read_entity(&id).await?;
@@ -208,17 +181,14 @@ pub(super) async fn get_field(
 /// Set a field of a map
 #[utoipa::path(
     put, path = "/v1/maps/{map}/fields/{field}", tag = "maps", operation_id = "putField",
-    params(FieldPath, ConditionalHeaders, FencingHeaders, SessionTokenHeader),
+    params(MapPath, FieldPath, ConditionalHeaders, FencingHeaders, SessionTokenHeader),
     request_body(content = Value, example = json!("dark")),
     responses(
         (status = 200, description = "The value", body = Value),
         (status = 201, description = "The value of the new field", body = Value)
     )
 )]
-pub(super) async fn put_field(
-    PathOf((key, field)): PathOf<(String, String)>,
-    mut request: ApiRequest,
-) -> ApiResult {
+pub(super) async fn put_field(key: String, field: String, mut request: ApiRequest) -> ApiResult {
     let id = map_id(key)?;
     let preconditions = request.preconditions()?;
     let value = request.any_json().await?;
@@ -230,16 +200,13 @@ pub(super) async fn put_field(
 /// Remove a field of a map
 #[utoipa::path(
     delete, path = "/v1/maps/{map}/fields/{field}", tag = "maps", operation_id = "deleteField",
-    params(FieldPath, ConditionalHeaders, FencingHeaders, SessionTokenHeader),
+    params(MapPath, FieldPath, ConditionalHeaders, FencingHeaders, SessionTokenHeader),
     responses(
         (status = 204, description = "The field is removed"),
         (status = 404, description = "")
     )
 )]
-pub(super) async fn delete_field(
-    PathOf((key, field)): PathOf<(String, String)>,
-    request: ApiRequest,
-) -> ApiResult {
+pub(super) async fn delete_field(key: String, field: String, request: ApiRequest) -> ApiResult {
     let id = map_id(key)?;
     let preconditions = request.preconditions()?;
     request
@@ -254,17 +221,14 @@ pub(super) async fn delete_field(
 #[utoipa::path(
     post, path = "/v1/maps/{map}/fields/{field}/increment", tag = "maps",
     operation_id = "addToField",
-    params(NumberFieldPath, ConditionalHeaders, FencingHeaders, SessionTokenHeader),
+    params(MapPath, NumberFieldPath, ConditionalHeaders, FencingHeaders, SessionTokenHeader),
     request_body(content = Option<AddBody>, example = json!({"by": 3})),
     responses(
         (status = 200, description = "The number after the change", body = FieldNumber),
         (status = 409, description = "The value is not a whole number, or would not fit 64 bits")
     )
 )]
-pub(super) async fn add(
-    PathOf((key, field)): PathOf<(String, String)>,
-    mut request: ApiRequest,
-) -> ApiResult {
+pub(super) async fn add(key: String, field: String, mut request: ApiRequest) -> ApiResult {
     let id = map_id(key)?;
     idempotency::refuse(request.headers(), idempotency::NO_KEYS_OF_NUMBERS)?;
     let preconditions = request.preconditions()?;

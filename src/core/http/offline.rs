@@ -1,17 +1,13 @@
 //! `/v1/merge`: merges edits that a client made offline. Each edit has its own time and gets its
 //! own result.
 
-use axum::http::StatusCode;
 use grapevine_api::{MergeBody, MergeResults};
 use grapevine_model::read_instant;
 
-use super::{
+use crate::{
     openapi::describe::SessionTokenHeader,
     problem::Problem,
-    request::{
-        api_request::{ApiRequest, ApiResult},
-        body::{json, with_token},
-    },
+    request::{ApiRequest, ApiResult, ok_json, with_token},
 };
 
 /// The maximum number of edits in one request.
@@ -63,5 +59,5 @@ pub(super) async fn post(mut request: ApiRequest) -> ApiResult {
         .state
         .merge_offline(&request.caller, request.session, now, &edits);
     let (results, token) = merged.await?;
-    Ok(with_token(json(StatusCode::OK, &results)?, &token))
+    Ok(with_token(ok_json(&results)?, &token))
 }

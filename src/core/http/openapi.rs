@@ -13,7 +13,6 @@ use utoipa::{OpenApi, PartialSchema as _};
 pub use write_concern::describe_hinted;
 
 use crate::{
-    operation::Describe,
     path_rules::{FindPathRules, PathRules},
     problem::ProblemKind,
 };
@@ -91,6 +90,9 @@ impl Default for DescriptionOptions {
     }
 }
 
+/// Adds one operation and its schemas to a description.
+pub(crate) type Describe = fn(&mut utoipa::openapi::OpenApi);
+
 /// The part of the description that the core or one feature gives.
 pub(crate) struct Description {
     pub(crate) describers: Vec<Describe>,
@@ -126,7 +128,7 @@ pub(crate) fn description(parts: &[Description], path_rules: &[FindPathRules]) -
             (options.amend)(operation, &mut description["components"]["schemas"]);
             let guarded = !PathRules::find(path_rules, &Method::GET, path).is_open;
             complete(path, method, operation, guarded, options);
-            // axum writes a parameter for the rest of a path as `{*name}`, OpenAPI as `{name}`.
+            // A route has a parameter for the rest of a path as `{*name}`, OpenAPI as `{name}`.
             description["paths"][path.replace("{*", "{")][method] = operation.take();
         }
     }
@@ -336,24 +338,24 @@ fn complete_problem(status: &str, response: &mut Value) {
         response["content"] = json!({"application/problem+json": {"schema": {"$ref": PROBLEM}}});
     }
     if status == "503" {
-        header(
-            response,
-            "Retry-After",
-            "Seconds to wait before the next attempt",
-            "integer",
-        );
+        let text = "Seconds to wait before the next attempt";
+        header(response, "Retry-After", text, "integer");
     }
 }
 
 fn complete_success(response: &mut Value, tagged: bool, in_session: bool) {
     describe_bytes(response);
+    // The schema of an event stream has no type, because tools disagree: client generators apply
+    // it to the whole text, and schemathesis to each parsed event.
+    if let Some(schema) = response.pointer_mut("/content/text~1event-stream/schema") {
+        *schema = json!({"description": "Server-sent events, each with JSON in its `data`"});
+    }
+    if let Some(header) = response.pointer_mut("/headers/Grapevine-Expires") {
+        header["description"] = "When the value or the map expires, if it does (RFC 3339)".into();
+    }
     if tagged {
-        header(
-            response,
-            "ETag",
-            "The strong entity tag of the current state",
-            "string",
-        );
+        let text = "The strong entity tag of the current state";
+        header(response, "ETag", text, "string");
     }
     if in_session {
         let text =

@@ -1,57 +1,68 @@
 //! An operation of the API: a handler, with the method, the path and the description that its
 //! `#[utoipa::path]` gives.
 
-use axum::{
-    handler::Handler,
-    routing::{MethodFilter, MethodRouter, on},
-};
+use std::sync::Arc;
+
+use axum::http::Method;
 use utoipa::{
     __dev::{SchemaReferences, Tags},
     openapi::{HttpMethod, OpenApi},
 };
 
-/// Adds one operation and its schemas to a description.
-pub(crate) type Describe = fn(&mut OpenApi);
+use crate::{
+    handler::{Handler, HandlerCall},
+    openapi::Describe,
+    request::RoutedRequest,
+};
 
-/// A described handler whose state is `S`. Made by [`operations!`](crate::operations).
-pub struct Operation<S> {
+type BoxedHandler<F> = Box<dyn Fn(&Arc<F>, RoutedRequest) -> HandlerCall + Send + Sync>;
+
+/// An operation of the feature whose struct is `F`. Made by [`operations!`](crate::operations).
+pub struct Operation<F> {
     pub(crate) path: String,
-    pub(crate) handler: MethodRouter<S>,
+    pub(crate) method: Option<Method>,
+    pub(crate) handler: BoxedHandler<F>,
     /// Runs only when a client asks for the description.
-    pub(crate) describe: Describe,
+    pub(crate) describe: Option<Describe>,
 }
 
-impl<S: Clone + Send + Sync + 'static> Operation<S> {
+impl<F> Operation<F> {
     /// `P` is the type that `#[utoipa::path]` generates for `handler`.
     #[doc(hidden)]
-    pub fn new<P, T: 'static>(handler: impl Handler<T, S>) -> Self
+    pub fn new<P, A>(handler: impl Handler<F, A>) -> Self
     where
         P: utoipa::Path + Tags<'static> + SchemaReferences,
     {
         Self {
-            path: P::path(),
-            handler: on(method_filter(&P::methods()), handler),
-            describe: |description| {
+            describe: Some(|description| {
                 let path = (P::path(), P::methods());
                 add(description, path, P::operation(), &P::tags(), P::schemas);
-            },
+            }),
+            ..Self::undescribed(Some(method(&P::methods())), &P::path(), handler)
+        }
+    }
+
+    /// An operation of another protocol, or a file. Without `method`, it gets the requests that no
+    /// other operation of the path takes.
+    pub fn undescribed<A>(method: Option<Method>, path: &str, handler: impl Handler<F, A>) -> Self {
+        Self {
+            path: path.to_owned(),
+            method,
+            handler: Box::new(move |feature, request| handler.call(feature, request)),
+            describe: None,
         }
     }
 }
 
-fn method_filter(methods: &[HttpMethod]) -> MethodFilter {
-    let filters = methods.iter().map(|method| match method {
-        HttpMethod::Get => MethodFilter::GET,
-        HttpMethod::Post => MethodFilter::POST,
-        HttpMethod::Put => MethodFilter::PUT,
-        HttpMethod::Delete => MethodFilter::DELETE,
-        HttpMethod::Options => MethodFilter::OPTIONS,
-        HttpMethod::Head => MethodFilter::HEAD,
-        HttpMethod::Patch => MethodFilter::PATCH,
-        HttpMethod::Trace => MethodFilter::TRACE,
-    });
-    let filter = filters.reduce(MethodFilter::or);
-    filter.expect("`#[utoipa::path]` requires a method")
+fn method(methods: &[HttpMethod]) -> Method {
+    match methods {
+        [HttpMethod::Get] => Method::GET,
+        [HttpMethod::Post] => Method::POST,
+        [HttpMethod::Put] => Method::PUT,
+        [HttpMethod::Delete] => Method::DELETE,
+        [HttpMethod::Patch] => Method::PATCH,
+        _ => unreachable!("each `#[utoipa::path]` has one of these methods"),
+    }
 }
 
 /// Schemas, each with its name.

@@ -5,6 +5,8 @@
 
 use axum::http::{HeaderMap, HeaderName, HeaderValue, header::LOCATION};
 
+use crate::request::header_lookup;
+
 const FORWARDED_PREFIX: HeaderName = HeaderName::from_static("x-forwarded-prefix");
 const MAX_PREFIX_BYTES: usize = 128;
 
@@ -17,8 +19,7 @@ pub fn path_prefix(headers: &HeaderMap) -> &str {
     let is_unreserved = |byte: u8| byte.is_ascii_alphanumeric() || b"-._~".contains(&byte);
     let is_segment =
         |text: &str| !matches!(text, "" | "." | "..") && text.bytes().all(is_unreserved);
-    headers
-        .get(FORWARDED_PREFIX)
+    header_lookup::first(headers, &FORWARDED_PREFIX)
         .and_then(|value| value.to_str().ok())
         .map(|prefix| prefix.trim_end_matches('/'))
         .filter(|prefix| prefix.starts_with('/') && prefix.len() <= MAX_PREFIX_BYTES)

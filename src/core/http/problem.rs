@@ -10,10 +10,10 @@ use axum::{
 };
 use grapevine_api::{InvalidField, WriteConcern};
 use grapevine_model::InvalidTopic;
-use grapevine_service::{RequestId, ServiceError};
+use grapevine_service::ServiceError;
 use serde_json::{Map, Value, json};
 
-use crate::server::request_id::RequestIdExt as _;
+use crate::server::request_id;
 
 pub use grapevine_api::ProblemKind;
 
@@ -81,7 +81,7 @@ impl Problem {
 
     /// 500. The error goes to the log, and not to the client.
     pub fn internal(error: &dyn std::fmt::Display) -> Self {
-        tracing::error!(request_id = RequestId::current_text(), %error, "a request failed");
+        tracing::error!(request_id = request_id::current(), %error, "a request failed");
         Self::new(
             ProblemKind::Internal,
             "the node had an internal error; its log has the details",
@@ -118,14 +118,12 @@ impl Problem {
         self.headers.push((name, value));
         self
     }
-}
 
-impl Problem {
     /// Returns the status and the JSON.
     #[must_use]
     pub fn into_parts(self) -> (StatusCode, Value) {
         let (status, title) = (self.kind.status(), self.kind.title());
-        let request_id = RequestId::current_text();
+        let request_id = request_id::current();
         tracing::debug!(request_id, %status, detail = self.detail, field = self.field, "a problem is answered");
         let mut body = json!({
             "type": self.kind.urn(),
@@ -147,9 +145,9 @@ impl IntoResponse for Problem {
     fn into_response(mut self) -> Response {
         let own_headers = std::mem::take(&mut self.headers);
         let (status, mut body) = self.into_parts();
-        let id = RequestId::current();
+        let id = request_id::current();
         if let Some(id) = &id {
-            body["request_id"] = id.to_string().into();
+            body["request_id"] = id.as_str().into();
         }
         let mut response = Response::new(Body::from(body.to_string()));
         *response.status_mut() = status;
@@ -166,7 +164,7 @@ impl IntoResponse for Problem {
         }
         headers.extend(own_headers);
         if let Some(id) = id {
-            id.put(headers);
+            request_id::put(&id, headers);
         }
         response
     }
@@ -203,7 +201,7 @@ impl From<ServiceError> for Problem {
             ServiceError::Overloaded(_) => Self::new(ProblemKind::Overloaded, detail),
             ServiceError::Unavailable(_) => {
                 tracing::warn!(
-                    request_id = RequestId::current_text(),
+                    request_id = request_id::current(),
                     detail,
                     "a request was refused"
                 );

@@ -1,18 +1,13 @@
 //! `POST /v1/recover`: writes data of a backup into the running cluster.
 
-use axum::http::StatusCode;
 use grapevine_api::{RecoveryOptions, RecoveryReport};
 use serde::Deserialize;
 use utoipa::IntoParams;
 
-use super::{
+use crate::{
     bundle::MAX_BUNDLE_BYTES,
     openapi::describe::SessionTokenHeader,
-    problem::Problem,
-    request::{
-        api_request::{ApiRequest, ApiResult},
-        body::{json, with_token},
-    },
+    request::{ApiRequest, ApiResult, ok_json, query::flag, with_token},
     server::body_file::spool,
 };
 
@@ -69,10 +64,5 @@ pub(super) async fn post(mut request: ApiRequest<RecoveryQuery>) -> ApiResult {
     let recovery = state.begin_recovery(&request.caller, options)?;
     let file = spool(&state.spool, body, "backup", MAX_BUNDLE_BYTES).await?;
     let (report, token) = recovery.run(request.session, file).await?;
-    Ok(with_token(json(StatusCode::OK, &report)?, &token))
-}
-
-fn flag(name: &str, text: Option<&str>) -> Result<bool, Problem> {
-    let parsed = text.map_or(Ok(false), str::parse);
-    parsed.map_err(|_| Problem::malformed(name, format!("{name} must be true or false")))
+    Ok(with_token(ok_json(&report)?, &token))
 }

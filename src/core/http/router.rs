@@ -6,11 +6,7 @@
 
 use std::sync::Arc;
 
-use axum::{
-    Router,
-    http::{Method, Uri},
-    routing::get,
-};
+use axum::http::Method;
 use grapevine_model::Role;
 
 use crate::{
@@ -26,10 +22,12 @@ use crate::{
     live::{changes, watch},
     maps, offline,
     openapi::DescriptionOptions,
+    operation::Operation,
     operations,
     path_rules::PathRules,
-    problem::{Problem, ProblemKind},
+    problem::Problem,
     recovery,
+    route_table::RouteTable,
     routes::FeatureRoutes,
     server::meter::HttpMetrics,
     sets,
@@ -38,37 +36,24 @@ use crate::{
     tallies, tokens, topic_settings, topics, unbind,
 };
 
-/// The whole API, without authorization: [`serve`](crate::serve) adds that.
-pub fn router(state: HttpState, features: Vec<FeatureRoutes>) -> Router {
-    assemble(state, features).1
-}
-
-/// Returns the router, and its state, which now knows the features.
+/// Returns the state, which now knows the features, and all routes.
 pub(crate) fn assemble(
     mut state: HttpState,
     features: Vec<FeatureRoutes>,
-) -> (Arc<HttpState>, Router) {
-    let (mut routers, mut patterns, mut descriptions) = (Vec::new(), Vec::new(), Vec::new());
-    for routes in [core_routes()].into_iter().chain(features) {
-        routers.push(routes.router);
-        patterns.extend(routes.patterns);
-        descriptions.extend(routes.description);
-        state.path_rules.extend(routes.path_rules);
-        state.write_hooks.extend(routes.write_hooks);
+) -> (Arc<HttpState>, RouteTable) {
+    let files = Operation::undescribed(Some(Method::GET), docs::FILES, docs::get_file);
+    let files = FeatureRoutes::undescribed(Arc::new(()), vec![files], &[]);
+    let (mut routes, mut patterns) = (Vec::new(), Vec::new());
+    for feature in [core_routes(), files].into_iter().chain(features) {
+        routes.extend(feature.routes);
+        patterns.extend(feature.patterns);
+        state.descriptions.extend(feature.description);
+        state.path_rules.extend(feature.path_rules);
+        state.write_hooks.extend(feature.write_hooks);
     }
-    state.meter = Arc::new(HttpMetrics::new(patterns));
-    state.descriptions = descriptions;
-    let state = Arc::new(state);
-    let mut router = Router::new().route(docs::FILES, get(docs::get_file));
-    for with_state in routers {
-        router = router.merge(with_state(Arc::clone(&state)));
-    }
-    let shared = Arc::clone(&state);
-    let router = router
-        .fallback(async move |uri: Uri| shared.unknown_path(uri.path()))
-        .method_not_allowed_fallback(not_allowed)
-        .with_state(());
-    (state, router)
+    let table = RouteTable::new(routes, &patterns);
+    state.meter = HttpMetrics::new(patterns);
+    (Arc::new(state), table)
 }
 
 fn core_routes() -> FeatureRoutes {
@@ -98,7 +83,7 @@ fn core_routes() -> FeatureRoutes {
         health::{ping, live, ready},
         docs::{get_description, get},
     ];
-    FeatureRoutes::from_operations(operations, DescriptionOptions::default(), |state| state)
+    FeatureRoutes::described(Arc::new(()), operations, DescriptionOptions::default())
         .with_path_rules(path_rules)
 }
 
@@ -125,15 +110,6 @@ fn path_rules(method: &Method, path: &str) -> Option<PathRules> {
     Some(rules)
 }
 
-#[allow(clippy::unused_async, reason = "handlers are async")]
-async fn not_allowed(method: Method, uri: Uri) -> Problem {
-    let detail = format!(
-        "{} does not support {method}; the header `Allow` lists its methods",
-        uri.path()
-    );
-    Problem::new(ProblemKind::MethodNotAllowed, detail)
-}
-
 impl HttpState {
     /// Returns the problem of a path that has no route.
     pub fn unknown_path(&self, path: &str) -> Problem {
@@ -154,20 +130,9 @@ mod tests {
     #[test]
     fn every_route_is_registered_with_its_description() {
         let source = include_str!("router.rs");
-        let mut source = source
-            .split("#[cfg(test)]")
-            .next()
-            .unwrap_or_default()
-            .to_owned();
-        // The files of Swagger UI are not a part of this API, and features register their own.
-        for other in [".route(docs::FILES", ".merge(with_state("] {
-            source = source.replace(other, "");
-        }
-        for other in [".route(", ".route_service(", ".nest(", ".merge("] {
-            assert!(
-                !source.contains(other),
-                "use operations! in place of {other}"
-            );
-        }
+        let source = source.split("#[cfg(test)]").next().unwrap_or_default();
+        // Only the files of Swagger UI are not a part of this API.
+        let undescribed = source.matches("Operation::undescribed(").count();
+        assert_eq!(undescribed, 1, "use operations!");
     }
 }

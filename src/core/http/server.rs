@@ -16,11 +16,9 @@ pub(super) mod meter;
 pub(super) mod metered_body;
 pub(super) mod metered_response;
 mod progress;
-mod request_deadline;
 pub(super) mod request_id;
 mod write_concern;
 
-use self::request_id::RequestIdExt as _;
 use std::{
     convert::Infallible,
     future::{Future, poll_fn},
@@ -31,16 +29,15 @@ use std::{
 };
 
 use axum::{
-    Router,
     body::{Body, HttpBody},
-    http::{HeaderValue, Request, Response, StatusCode, Version, header},
+    http::{HeaderValue, Request, Response, StatusCode, Version, header, request::Parts},
     response::IntoResponse,
 };
 use grapevine_server::{
     ArrivalDeadline, ConnectionPermit, IncomingConnection, NegotiatedStream, RequestMemory,
     ResponseMemory, Server,
 };
-use grapevine_service::Caller;
+use grapevine_service::{Caller, RequestId};
 use grapevine_telemetry::traces::RequestSpan;
 use grapevine_util::future::BoxFuture;
 use hyper::{body::Incoming, server::conn::http1, service::service_fn};
@@ -48,26 +45,25 @@ use hyper_util::rt::{TokioIo, TokioTimer};
 use tokio::{
     io::{AsyncRead, AsyncWrite},
     net::TcpListener,
-    time::Instant,
+    time::{Instant, timeout_at},
 };
 use tokio_util::sync::CancellationToken;
-use tower::Service;
 
-use super::{
+use crate::{
     live::events::{self, is_live},
     path_prefix::{path_prefix, prefix_location},
     path_rules::PathRules,
     problem::{Problem, ProblemKind},
+    request::{RoutedRequest, header_lookup},
+    route_table::RouteTable,
     router::assemble,
     routes::FeatureRoutes,
     server::{
-        authorization::Authorization,
         authorized_body::AuthorizedBody,
         departure::WatchedStream,
         headers::{MAX_HEADER_BYTES, add_security_headers},
-        metered_body::meter,
+        metered_body::{BodyLimits, MeteredBody},
         metered_response::{is_small, reserve_memory},
-        request_deadline::RequestDeadline,
         request_id::CURRENT,
     },
     state::HttpState,
@@ -91,19 +87,7 @@ pub fn serve(
     features: Vec<FeatureRoutes>,
     shutdown: CancellationToken,
 ) -> BoxFuture<'static, ()> {
-    let (state, router) = assemble(state, features);
-    Box::pin(accept_until(listener, state, router, shutdown))
-}
-
-async fn accept_until(
-    listener: TcpListener,
-    state: Arc<HttpState>,
-    router: Router,
-    shutdown: CancellationToken,
-) {
-    let headers_within = state.limits.headers_within;
-    let service = state.service.clone();
-    let meter = state.meter.clone();
+    let (state, routes) = assemble(state, features);
     let server = Server {
         listener,
         tls: state.tls.clone(),
@@ -111,51 +95,50 @@ async fn accept_until(
         draining: state.draining.clone(),
         closing: state.closing(),
     };
-    let authorization = Arc::new(Authorization::new(state));
-    let request_memory = RequestMemory::default();
-    let (response_memory, anonymous_response_memory) =
-        (ResponseMemory::default(), ResponseMemory::for_anonymous());
-    let close = || service.close();
-    let serve = |accepted: IncomingConnection| {
-        let context = ConnectionContext {
-            router: router.clone(),
-            request_memory: request_memory.clone(),
-            authorization: authorization.clone(),
-            client: accepted.client,
-            response_memory: response_memory.clone(),
-            anonymous_response_memory: anonymous_response_memory.clone(),
-            permit: accepted.permit.clone(),
-        };
-        let connected = meter.connected();
-        async move {
-            let _connected = connected;
-            connection(accepted, context, headers_within).await;
-        }
-    };
-    server.run(shutdown.cancelled(), close, serve).await;
+    let context = Arc::new(ServerContext {
+        state,
+        routes,
+        request_memory: RequestMemory::default(),
+        response_memory: ResponseMemory::default(),
+        anonymous_response_memory: ResponseMemory::for_anonymous(),
+    });
+    Box::pin(async move {
+        let close = || context.state.close();
+        let serve = |accepted| connection(accepted, Arc::clone(&context));
+        server.run(shutdown.cancelled(), close, serve).await;
+    })
+}
+
+/// What all connections share.
+struct ServerContext {
+    state: Arc<HttpState>,
+    routes: RouteTable,
+    request_memory: RequestMemory,
+    response_memory: ResponseMemory,
+    anonymous_response_memory: ResponseMemory,
 }
 
 /// What a connection needs to answer requests.
 struct ConnectionContext {
-    router: Router,
-    request_memory: RequestMemory,
-    authorization: Arc<Authorization>,
+    server: Arc<ServerContext>,
     /// The address of the client.
     client: SocketAddr,
-    response_memory: ResponseMemory,
-    anonymous_response_memory: ResponseMemory,
     /// This connection's permit among the open connections.
     permit: Arc<ConnectionPermit>,
 }
 
-async fn connection(
-    accepted: IncomingConnection,
-    context: ConnectionContext,
-    headers_within: Duration,
-) {
-    let closing = accepted.closing.clone();
-    let context = Arc::new(context);
-    let handler = move |request| handle_request(Arc::clone(&context), request);
+async fn connection(accepted: IncomingConnection, server: Arc<ServerContext>) {
+    let _connected = server.state.meter.connected();
+    let (closing, headers_within) = (accepted.closing.clone(), server.state.limits.headers_within);
+    let context = Arc::new(ConnectionContext {
+        server,
+        client: accepted.client,
+        permit: Arc::clone(&accepted.permit),
+    });
+    let handler = move |request: Request<Incoming>| {
+        let (parts, body) = request.into_parts();
+        handle_request(Arc::clone(&context), Box::new(parts), body)
+    };
     match accepted.open().await {
         Some(NegotiatedStream::Http2(stream)) => {
             http2::serve(stream, handler, closing, headers_within).await;
@@ -233,58 +216,64 @@ async fn serve_connection<S, A, F>(
 /// response closes the connection, so the client's next request goes to another node.
 async fn handle_request(
     context: Arc<ConnectionContext>,
-    mut request: Request<Incoming>,
+    mut parts: Box<Parts>,
+    body: Incoming,
 ) -> Result<Response<Body>, Infallible> {
-    let ConnectionContext {
-        authorization,
-        permit,
-        ..
-    } = &*context;
-    let state = &authorization.state;
-    let accepts_only_events = events::accepts_only_events(request.headers());
-    let is_safe = request.method().is_safe();
-    let shares_connection = request.version() == Version::HTTP_2;
-    if request.body().is_end_stream() {
+    let (state, permit) = (&context.server.state, &context.permit);
+    let accepts_only_events = events::accepts_only_events(&parts.headers);
+    let is_safe = parts.method.is_safe();
+    let shares_connection = parts.version == Version::HTTP_2;
+    if body.is_end_stream() {
         permit.mark_busy();
     } else {
         // The rest of the body may take any time to arrive.
         permit.mark_idle();
     }
-    if request.headers().contains_key(header::UPGRADE) {
-        request.extensions_mut().insert(Arc::clone(permit));
+    if header_lookup::contains(&parts.headers, &header::UPGRADE) {
+        parts.extensions.insert(Arc::clone(permit));
     }
-    let timing = state.meter.begin(request.method(), request.uri().path());
-    let span = RequestSpan::begin(timing.method(), timing.route(), request.headers());
+    let (routes, parameters) = context.server.routes.find(parts.uri.path());
+    let timing = state.meter.begin(&parts.method, routes.label);
+    let span = RequestSpan::begin(timing.method(), timing.route(), &parts.headers);
     let mut response;
-    if let Some(preflight) = state.cors.preflight(request.method(), request.headers()) {
+    if let Some(preflight) = state.cors.preflight(&parts.method, &parts.headers) {
         response = preflight;
     } else {
-        let allowed = state.cors.allowed(request.headers());
-        let prefix = path_prefix(request.headers()).to_owned();
-        let id = authorization.id(&request);
-        let rules = PathRules::find(&state.path_rules, request.method(), request.uri().path());
-        let passed = authorization.pass(&mut request, rules, &id, context.client);
+        let allowed = state.cors.allowed(&parts.headers);
+        let prefix = path_prefix(&parts.headers).to_owned();
+        let id = state.request_ids.for_request(&parts.headers);
+        let rules = PathRules::find(&state.path_rules, &parts.method, parts.uri.path());
+        let passed = state.authorize(&parts, rules, &id, context.client);
         let response_future = pin!(async {
             let (mut response, caller) = match passed {
-                Ok(caller) => (context.route(request, rules, caller.as_ref()).await, caller),
-                Err(problem) => (
-                    (rules.render_problem)(problem, &request.into_parts().0),
-                    None,
-                ),
+                Ok(caller) => {
+                    let (body, limits) = context.server.limit_body(body, rules, caller.as_ref());
+                    let call = routes.call(RoutedRequest {
+                        state: Arc::clone(state),
+                        parts,
+                        caller: caller.clone(),
+                        parameters,
+                        body,
+                    });
+                    let reader = caller.as_ref().filter(|_| is_safe);
+                    let response = context.server.run(call, rules, limits, reader).await;
+                    (response, caller)
+                }
+                Err(problem) => ((rules.render_problem)(problem, &parts), None),
             };
             add_usage(state, timing.method(), timing.route(), &mut response);
             if let Some(caller) = caller.as_ref().filter(|it| it.tracker().is_some()) {
                 response = Box::pin(write_concern::confirmed(state, caller, response)).await;
             }
-            if is_live(&response) || (is_small(&response) && !shares_connection) {
+            if (is_small(&response) && !shares_connection) || is_live(&response) {
                 return response;
             }
             Box::pin(context.reserve_memory(response, caller, is_safe)).await
         });
         response = span.scope(CURRENT.scope(id.clone(), response_future)).await;
         let headers = response.headers_mut();
-        if id.is_given() {
-            id.put(headers);
+        if let RequestId::Given(id) = &id {
+            request_id::put(id, headers);
         }
         prefix_location(&prefix, headers);
         add_security_headers(headers, state.tls.is_some());
@@ -307,60 +296,68 @@ async fn handle_request(
     Ok(response)
 }
 
-impl ConnectionContext {
-    /// Lets the handler of the path answer a request within its time limit. A write that times out
-    /// may still happen.
-    async fn route(
+impl ServerContext {
+    /// Returns the body for the handler, and its limits unless it is empty.
+    fn limit_body(
         &self,
-        request: Request<Incoming>,
+        body: Incoming,
         rules: PathRules,
         caller: Option<&Caller>,
-    ) -> Response<Body> {
-        let silence = self.authorization.state.limits.request_timeout;
-        let limit = silence + rules.extra_time;
-        let is_safe = request.method().is_safe();
-        let mut reservation = None;
-        let mut deadline = RequestDeadline::Fixed(Instant::now() + limit);
-        let request = request.map(|body| {
-            let body = AuthorizedBody::new(body, caller.cloned());
-            if body.is_end_stream() {
-                return Body::new(body);
-            }
-            let is_public = caller.is_none_or(Caller::is_public);
-            let arrival = ArrivalDeadline::new(silence, is_public);
-            let (moving, body) = RequestDeadline::with_body(body, arrival, limit);
-            deadline = moving;
-            if rules.is_spooled {
-                return Body::new(body);
-            }
-            let (body, reserved) = meter(self.request_memory.reservation(is_public), body);
-            reservation = Some(reserved);
-            Body::new(body)
-        });
-        let mut call = Box::pin(self.router.clone().call(request));
-        let Some(Ok(response)) = deadline.run(call.as_mut()).await else {
-            if let Some(reservation) = reservation {
-                // A write that the store has not decided yet keeps its memory. The rest of the body
-                // is not read.
-                reservation.abandon();
-                tokio::spawn(async move {
-                    let _unsent = call.await;
-                    drop(reservation);
-                });
-            }
-            let detail = format!(
-                "the body stopped for {silence:?}, or there was no answer within {limit:?}; a write may still have happened"
-            );
-            return Problem::new(ProblemKind::Timeout, detail).into_response();
-        };
-        // A write that has happened is reported. But a read that waited is refused if its token has
-        // ended meanwhile.
-        if is_safe && let Some(Err(ended)) = caller.map(Caller::check_valid) {
-            return Problem::new(ProblemKind::Unauthorized, ended.to_string()).into_response();
+    ) -> (Body, Option<Arc<BodyLimits>>) {
+        if body.is_end_stream() {
+            return (Body::empty(), None);
         }
-        response
+        let silence = self.state.limits.request_timeout;
+        let is_public = caller.is_none_or(Caller::is_public);
+        let memory = (!rules.is_spooled).then(|| self.request_memory.reservation(is_public));
+        let arrival = ArrivalDeadline::new(silence, is_public);
+        let body = AuthorizedBody::new(body, caller.cloned());
+        let body = MeteredBody::new(body, memory, arrival, silence + rules.extra_time);
+        let limits = Arc::clone(&body.limits);
+        (Body::new(body), Some(limits))
     }
 
+    /// Lets a handler answer within its time limit. A write that times out may still happen.
+    /// `reader` is the client, if the request only reads.
+    async fn run(
+        &self,
+        mut call: impl Future<Output = Response<Body>> + Send + Unpin + 'static,
+        rules: PathRules,
+        body: Option<Arc<BodyLimits>>,
+        reader: Option<&Caller>,
+    ) -> Response<Body> {
+        let silence = self.state.limits.request_timeout;
+        let limit = silence + rules.extra_time;
+        let body_deadline = || body.as_ref().map(|body| *body.deadline());
+        let mut next_deadline = body_deadline().or_else(|| Some(Instant::now() + limit));
+        while let Some(deadline) = next_deadline {
+            if let Ok(response) = timeout_at(deadline, &mut call).await {
+                // A write that has happened is reported. But a read that waited is refused if its
+                // token has ended meanwhile.
+                let Some(Err(ended)) = reader.map(Caller::check_valid) else {
+                    return response;
+                };
+                return Problem::new(ProblemKind::Unauthorized, ended.to_string()).into_response();
+            }
+            next_deadline = body_deadline().filter(|moved| *moved > deadline);
+        }
+        if let Some(body) = body.filter(|body| body.memory.is_some()) {
+            // A write that the store has not decided yet keeps its memory. The rest of the body is
+            // not read.
+            body.abandon();
+            tokio::spawn(async move {
+                let _unsent = call.await;
+                drop(body);
+            });
+        }
+        let detail = format!(
+            "the body stopped for {silence:?}, or there was no answer within {limit:?}; a write may still have happened"
+        );
+        Problem::new(ProblemKind::Timeout, detail).into_response()
+    }
+}
+
+impl ConnectionContext {
     /// Reserves memory for a response while its client reads it.
     async fn reserve_memory(
         &self,
@@ -369,11 +366,11 @@ impl ConnectionContext {
         is_safe: bool,
     ) -> Response<Body> {
         let response_memory = if caller.is_some() {
-            &self.response_memory
+            &self.server.response_memory
         } else {
             // A stranger cannot keep its permit by reading slowly.
             self.permit.mark_idle();
-            &self.anonymous_response_memory
+            &self.server.anonymous_response_memory
         };
         // A write may have revoked its own token, and its response has the next one.
         let caller = caller.filter(|_| is_safe || !is_small(&response));

@@ -9,16 +9,13 @@ use grapevine_model::{
 use grapevine_service::{Preconditions, ServiceError, SetCommand};
 use serde_json::Value;
 
-use super::{
+use crate::{
     kv::TtlQuery,
     openapi::describe::{ConditionalHeaders, MemberPath, SessionTokenHeader, SetPath},
     problem::Problem,
     request::{
-        api_request::{ApiRequest, ApiResult, PathOf},
-        body::{empty, page, to_json, with_token},
-        conditions::read_response,
-        cursor::ListKind,
-        query::{PageQuery, PrefixQuery},
+        ApiRequest, ApiResult, ListKind, PageQuery, PrefixQuery, empty, page, read_response,
+        to_json, with_token,
     },
 };
 
@@ -45,7 +42,7 @@ pub(super) async fn list(request: ApiRequest<PrefixQuery>) -> ApiResult {
     params(SetPath, ConditionalHeaders, SessionTokenHeader),
     responses((status = 200, description = "The set, without its members", body = SetEntry))
 )]
-pub(super) async fn get(PathOf(key): PathOf<String>, request: ApiRequest) -> ApiResult {
+pub(super) async fn get(key: String, request: ApiRequest) -> ApiResult {
     let key = SetKey::new(key).map_err(ServiceError::from)?;
     let preconditions = request.preconditions()?;
     let reader = request.read_entity(&key.id()).await?;
@@ -60,7 +57,7 @@ pub(super) async fn get(PathOf(key): PathOf<String>, request: ApiRequest) -> Api
     params(SetPath, SessionTokenHeader),
     responses((status = 204, description = "The members are removed"))
 )]
-pub(super) async fn delete(PathOf(key): PathOf<String>, request: ApiRequest) -> ApiResult {
+pub(super) async fn delete(key: String, request: ApiRequest) -> ApiResult {
     let key = SetKey::new(key).map_err(ServiceError::from)?;
     let deleted = request
         .state
@@ -79,10 +76,7 @@ pub(super) async fn delete(PathOf(key): PathOf<String>, request: ApiRequest) -> 
         body = Page<Value>
     ))
 )]
-pub(super) async fn members(
-    PathOf(key): PathOf<String>,
-    request: ApiRequest<PageQuery>,
-) -> ApiResult {
+pub(super) async fn members(key: String, request: ApiRequest<PageQuery>) -> ApiResult {
     let kind = ListKind::Entities(Collection::Sets);
     let key = SetKey::new(key).map_err(ServiceError::from)?;
     let page_request = request.query.page(kind)?;
@@ -94,7 +88,7 @@ pub(super) async fn members(
 /// Check whether a text is in a set
 #[utoipa::path(
     get, path = "/v1/sets/{set}/members/{member}", tag = "sets", operation_id = "getMember",
-    params(MemberPath, ConditionalHeaders, SessionTokenHeader),
+    params(SetPath, MemberPath, ConditionalHeaders, SessionTokenHeader),
     responses(
         (
             status = 200, description = "The member", body = String,
@@ -103,10 +97,7 @@ pub(super) async fn members(
         (status = 404, description = "It is not in the set")
     )
 )]
-pub(super) async fn member(
-    PathOf((key, member)): PathOf<(String, String)>,
-    request: ApiRequest,
-) -> ApiResult {
+pub(super) async fn member(key: String, member: String, request: ApiRequest) -> ApiResult {
     let key = SetKey::new(key).map_err(ServiceError::from)?;
     let preconditions = request.preconditions()?;
     let reader = request
@@ -130,10 +121,7 @@ pub(super) async fn member(
         example = json!({"key": "online", "changed": 1})
     ))
 )]
-pub(super) async fn add(
-    PathOf(key): PathOf<String>,
-    mut request: ApiRequest<TtlQuery>,
-) -> ApiResult {
+pub(super) async fn add(key: String, mut request: ApiRequest<TtlQuery>) -> ApiResult {
     let key = SetKey::new(key).map_err(ServiceError::from)?;
     let MembersBody { members } = request.json().await?;
     let members = read_members(members)?;
@@ -156,7 +144,7 @@ pub(super) async fn add(
         example = json!({"key": "online", "changed": 1})
     ))
 )]
-pub(super) async fn remove(PathOf(key): PathOf<String>, mut request: ApiRequest) -> ApiResult {
+pub(super) async fn remove(key: String, mut request: ApiRequest) -> ApiResult {
     let key = SetKey::new(key).map_err(ServiceError::from)?;
     let MembersBody { members } = request.json().await?;
     let remove = SetCommand::Remove(key.clone(), read_members(members)?);

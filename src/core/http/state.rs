@@ -18,12 +18,14 @@ use grapevine_service::{Command, Reply, Service, ServiceError};
 use ipnet::IpNet;
 use tokio_util::sync::CancellationToken;
 
-use super::{
+use crate::{
     openapi::{Description, Usage},
     path_rules::FindPathRules,
     problem::Problem,
     request::outcome::{RenderReply, WriteOutcome},
-    server::{client_address::TrustedProxies, cors::Cors, meter::HttpMetrics},
+    server::{
+        client_address::TrustedProxies, cors::Cors, meter::HttpMetrics, request_id::RequestIds,
+    },
 };
 
 /// The maximum time for the headers of a request. It also limits the pause between two requests.
@@ -115,9 +117,10 @@ pub struct HttpState {
     /// The directory for request bodies that are written to files.
     pub spool: PathBuf,
     /// The web pages that may use the API.
-    pub(super) cors: Arc<Cors>,
+    pub(super) cors: Cors,
     /// The request metrics.
-    pub(super) meter: Arc<HttpMetrics>,
+    pub(super) meter: HttpMetrics,
+    pub(super) request_ids: RequestIds,
     /// Cancelled when this node begins to shut down.
     pub(super) draining: CancellationToken,
     /// The proxies whose headers about the client's address are trusted.
@@ -153,8 +156,9 @@ impl HttpState {
             tls: None,
             limits,
             spool: env::temp_dir(),
-            cors: Arc::default(),
-            meter: Arc::new(HttpMetrics::new(Vec::new())),
+            cors: Cors::default(),
+            meter: HttpMetrics::new(Vec::new()),
+            request_ids: RequestIds::default(),
             draining: CancellationToken::new(),
             path_rules: Vec::new(),
             write_hooks: Vec::new(),
@@ -176,7 +180,7 @@ impl HttpState {
     /// it, or `*` for all.
     #[must_use]
     pub fn allowing(mut self, origins: Vec<String>) -> Self {
-        self.cors = Arc::new(Cors::new(origins));
+        self.cors = Cors::new(origins);
         self
     }
 

@@ -2,7 +2,7 @@
 //!
 //! They all come from the routes and their description, so a new route needs no code here.
 
-use axum::{http::header::CONTENT_LENGTH, response::Response};
+use axum::response::Response;
 
 use crate::{openapi::usages, problem::WrongRequest, state::HttpState};
 
@@ -44,7 +44,6 @@ pub(crate) fn add_usage(state: &HttpState, method: &str, route: &str, response: 
         let alternatives = alternatives.join(", or ");
         problem["detail"] = format!("{route} does not support {method}; use {alternatives}").into();
     }
-    response.headers_mut().remove(CONTENT_LENGTH);
     *response.body_mut() = problem.to_string().into();
 }
 

@@ -4,23 +4,16 @@
 //! An external count only rises, so repeating a request, late or through another node, changes
 //! nothing.
 
-use axum::http::StatusCode;
 use grapevine_api::{Page, Tally, TallyBody};
 use grapevine_crdt::raw::MAX_WRITER_BYTES;
 use grapevine_model::{EntityId, counter};
 use grapevine_service::CounterCommand;
 
-use super::{
+use crate::{
     counters::counter_id,
     openapi::describe::{ConditionalHeaders, CounterPath, SessionTokenHeader, WriterPath},
     problem::Problem,
-    request::{
-        api_request::{ApiRequest, ApiResult, PathOf},
-        body::json,
-        conditions::read_response,
-        cursor::{self, ListKind},
-        query::PageQuery,
-    },
+    request::{ApiRequest, ApiResult, ListKind, PageQuery, cursor, ok_json, read_response},
 };
 
 /// List the external counts of a counter
@@ -32,10 +25,7 @@ use super::{
         body = Page<Tally>
     ))
 )]
-pub(super) async fn list(
-    PathOf(name): PathOf<String>,
-    request: ApiRequest<PageQuery>,
-) -> ApiResult {
+pub(super) async fn list(name: String, request: ApiRequest<PageQuery>) -> ApiResult {
     let id = counter_id(name)?;
     let page_request = request.query.page(ListKind::Tallies)?;
     let reader = request.read_entity(&id).await?;
@@ -47,7 +37,7 @@ pub(super) async fn list(
     items.truncate(page_request.limit);
     let last = items.last().filter(|_| has_more);
     let next = last.map(|tally| cursor::write(ListKind::Tallies, tally.writer.as_bytes()));
-    json(StatusCode::OK, &Page { items, next })
+    ok_json(&Page { items, next })
 }
 
 /// Get the external count of a writer
@@ -62,7 +52,7 @@ pub(super) async fn list(
         (status = 404, description = "The writer has sent no count")
     )
 )]
-pub(super) async fn get(PathOf(path): PathOf<(String, String)>, request: ApiRequest) -> ApiResult {
+pub(super) async fn get(path: (String, String), request: ApiRequest) -> ApiResult {
     let (id, writer) = read_path(path)?;
     let preconditions = request.preconditions()?;
     let reader = request.read_entity(&id).await?;
@@ -88,10 +78,7 @@ pub(super) async fn get(PathOf(path): PathOf<(String, String)>, request: ApiRequ
         (status = 409, description = "The counter has too many external counts, or would overflow")
     )
 )]
-pub(super) async fn put(
-    PathOf(path): PathOf<(String, String)>,
-    mut request: ApiRequest,
-) -> ApiResult {
+pub(super) async fn put(path: (String, String), mut request: ApiRequest) -> ApiResult {
     let (id, writer) = read_path(path)?;
     let preconditions = request.preconditions()?;
     let TallyBody { value } = request.json().await?;

@@ -8,14 +8,11 @@ use grapevine_api::{
 use grapevine_model::{Collection, GrantId};
 use utoipa::IntoParams;
 
-use super::{
+use crate::{
     problem::Problem,
     request::{
-        api_request::{ApiRequest, ApiResult, PathOf},
-        body::{empty, json, page, to_json, with_location},
-        cursor::ListKind,
-        idempotency,
-        query::PageQuery,
+        ApiRequest, ApiResult, ListKind, PageQuery, empty, idempotency, json, ok_json, page,
+        with_location,
     },
 };
 
@@ -82,7 +79,7 @@ pub(super) async fn create_first(mut request: ApiRequest) -> ApiResult {
 pub(super) async fn list(request: ApiRequest<PageQuery>) -> ApiResult {
     let kind = ListKind::Entities(Collection::Tokens);
     let page_request = request.query.page(kind)?;
-    let tokens = request.state.tokens(&request.caller, page_request, to_json);
+    let tokens = request.state.tokens(&request.caller, page_request);
     page(kind, tokens.await?)
 }
 
@@ -102,9 +99,9 @@ pub(super) async fn list(request: ApiRequest<PageQuery>) -> ApiResult {
         (status = 404, description = "")
     )
 )]
-pub(super) async fn get(PathOf(id): PathOf<String>, request: ApiRequest) -> ApiResult {
+pub(super) async fn get(id: String, request: ApiRequest) -> ApiResult {
     let token = request.state.token(&request.caller, token_id(&id)?)?;
-    json(StatusCode::OK, &token)
+    ok_json(&token)
 }
 
 /// Get the access token of this request
@@ -125,7 +122,7 @@ pub(super) async fn get(PathOf(id): PathOf<String>, request: ApiRequest) -> ApiR
     )
 )]
 pub(super) async fn get_own(request: ApiRequest) -> ApiResult {
-    json(StatusCode::OK, &request.caller.token()?)
+    ok_json(&request.caller.token()?)
 }
 
 /// Create a ticket for live streams
@@ -138,7 +135,7 @@ pub(super) async fn get_own(request: ApiRequest) -> ApiResult {
 )]
 pub(super) async fn create_ticket(request: ApiRequest) -> ApiResult {
     let ticket = request.state.create_ticket(&request.caller)?;
-    json(StatusCode::OK, &ticket)
+    ok_json(&ticket)
 }
 
 /// Revoke an access token
@@ -150,7 +147,7 @@ pub(super) async fn create_ticket(request: ApiRequest) -> ApiResult {
         (status = 404, description = "")
     )
 )]
-pub(super) async fn revoke(PathOf(id): PathOf<String>, request: ApiRequest) -> ApiResult {
+pub(super) async fn revoke(id: String, request: ApiRequest) -> ApiResult {
     let id = token_id(&id)?;
     request.state.revoke_token(&request.caller, id).await?;
     Ok(empty(StatusCode::NO_CONTENT))
@@ -204,13 +201,13 @@ pub(super) async fn revoke_all(mut request: ApiRequest) -> ApiResult {
         (status = 409, description = "The secret or the rights are not the expected ones")
     )
 )]
-pub(super) async fn confirm(PathOf(id): PathOf<String>, mut request: ApiRequest) -> ApiResult {
+pub(super) async fn confirm(id: String, mut request: ApiRequest) -> ApiResult {
     let (id, rights) = (token_id(&id)?, request.json_or_default().await?);
     let token = request
         .state
         .confirm_token(&request.caller, id, rights)
         .await?;
-    json(StatusCode::OK, &token)
+    ok_json(&token)
 }
 
 fn token_id(id: &str) -> Result<GrantId, Problem> {

@@ -3,15 +3,9 @@
 use grapevine_api::{Page, RetentionBody, TopicSettings};
 use grapevine_model::Topic;
 
-use super::{
+use crate::{
     openapi::describe::{ConditionalHeaders, SessionTokenHeader, TopicPath},
-    request::{
-        api_request::{ApiRequest, ApiResult, PathOf},
-        body::{page, to_json},
-        conditions::read_response,
-        cursor::ListKind,
-        query::PageQuery,
-    },
+    request::{ApiRequest, ApiResult, ListKind, PageQuery, page, read_response},
 };
 
 /// List the topics
@@ -26,7 +20,7 @@ pub(super) async fn list(request: ApiRequest<PageQuery>) -> ApiResult {
     let kind = ListKind::Topics;
     let page_request = request.query.page(kind)?;
     let reader = request.read().await?;
-    page(kind, reader.topics(page_request, to_json).await?)
+    page(kind, reader.topics(page_request).await?)
 }
 
 /// Get the retention of a topic
@@ -38,7 +32,7 @@ pub(super) async fn list(request: ApiRequest<PageQuery>) -> ApiResult {
         body = TopicSettings
     ))
 )]
-pub(super) async fn get(PathOf(topic): PathOf<String>, request: ApiRequest) -> ApiResult {
+pub(super) async fn get(topic: String, request: ApiRequest) -> ApiResult {
     let topic = Topic::new(topic)?;
     let preconditions = request.preconditions()?;
     let reader = request.read_entity(&topic.settings_id()).await?;
@@ -55,7 +49,7 @@ pub(super) async fn get(PathOf(topic): PathOf<String>, request: ApiRequest) -> A
     ),
     responses((status = 200, description = "The new retention", body = TopicSettings))
 )]
-pub(super) async fn put(PathOf(topic): PathOf<String>, mut request: ApiRequest) -> ApiResult {
+pub(super) async fn put(topic: String, mut request: ApiRequest) -> ApiResult {
     let topic = Topic::new(topic)?;
     let preconditions = request.preconditions()?;
     let retention = request.json().await?;

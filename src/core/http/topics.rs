@@ -10,16 +10,12 @@ use serde::Deserialize;
 use serde_json::Value;
 use utoipa::IntoParams;
 
-use super::{
+use crate::{
     openapi::describe::{ConditionalHeaders, IdempotencyKeyHeader, SessionTokenHeader, TopicPath},
     problem::Problem,
     request::{
-        api_request::{ApiRequest, ApiResult, PathOf},
-        body::{json_bytes, page, to_json, with_location},
-        conditions::tagged_response,
-        cursor::ListKind,
-        idempotency,
-        query::{Cursor, Limit},
+        ApiRequest, ApiResult, Cursor, Limit, ListKind, idempotency, json_bytes, page,
+        tagged_response, to_json, with_location,
     },
 };
 
@@ -56,7 +52,7 @@ const ESCAPED: &AsciiSet = &NON_ALPHANUMERIC
         )
     )
 )]
-pub(super) async fn post(PathOf(topic): PathOf<String>, mut request: ApiRequest) -> ApiResult {
+pub(super) async fn post(topic: String, mut request: ApiRequest) -> ApiResult {
     let topic = Topic::new(topic)?;
     let key = request.idempotency_key()?;
     let key = key.map(|key| idempotency::message_request(topic.name(), key));
@@ -106,10 +102,7 @@ pub(super) struct MessagesQuery {
         status = 200, description = "A page of messages, in the given order", body = Page<Message>
     ))
 )]
-pub(super) async fn list(
-    PathOf(topic): PathOf<String>,
-    request: ApiRequest<MessagesQuery>,
-) -> ApiResult {
+pub(super) async fn list(topic: String, request: ApiRequest<MessagesQuery>) -> ApiResult {
     let topic = Topic::new(topic)?;
     let query = &request.query;
     let since = query.since.as_deref().map(read_time).transpose()?;
@@ -124,7 +117,7 @@ pub(super) async fn list(
     };
     let page_request = query.cursor.page(kind, query.limit.0)?;
     let reader = request.read_near(&topic.settings_id()).await?;
-    let messages = reader.messages(topic, since, order, page_request, to_json);
+    let messages = reader.messages(topic, since, order, page_request);
     page(kind, messages.await?)
 }
 
@@ -154,7 +147,7 @@ pub(super) fn read_time(text: &str) -> Result<Timestamp, Problem> {
         (status = 404, description = "")
     )
 )]
-pub(super) async fn get(PathOf(path): PathOf<(String, String)>, request: ApiRequest) -> ApiResult {
+pub(super) async fn get(path: (String, String), request: ApiRequest) -> ApiResult {
     let (topic, id) = read_path(path)?;
     let preconditions = request.preconditions()?;
     let reader = request.read_entity(&topic.message_id(&id)).await?;
@@ -175,10 +168,7 @@ pub(super) async fn get(PathOf(path): PathOf<(String, String)>, request: ApiRequ
         (status = 404, description = "")
     )
 )]
-pub(super) async fn delete(
-    PathOf(path): PathOf<(String, String)>,
-    request: ApiRequest,
-) -> ApiResult {
+pub(super) async fn delete(path: (String, String), request: ApiRequest) -> ApiResult {
     let (topic, id) = read_path(path)?;
     let preconditions = request.preconditions()?;
     let command = Command::Topic(TopicCommand::Delete);

@@ -1,14 +1,10 @@
 //! `POST /v1/unbind`: frees keys from their leases.
 
-use axum::http::StatusCode;
 use grapevine_api::{UnbindBody, UnbindReport};
 
-use super::{
+use crate::{
     openapi::describe::SessionTokenHeader,
-    request::{
-        api_request::{ApiRequest, ApiResult},
-        body::{json, with_token},
-    },
+    request::{ApiRequest, ApiResult, ok_json, with_token},
 };
 
 /// Unbind keys from their leases
@@ -30,5 +26,5 @@ pub(super) async fn post(mut request: ApiRequest) -> ApiResult {
         .state
         .unbind(&request.caller, request.session, body)
         .await?;
-    Ok(with_token(json(StatusCode::OK, &report)?, &token))
+    Ok(with_token(ok_json(&report)?, &token))
 }

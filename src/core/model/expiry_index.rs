@@ -23,7 +23,7 @@ pub(super) const fn rules<const COLLECTION: u8>() -> IndexRules {
         rows: |key, entity| {
             let times = LazyOrMap::clean_up_times(entity).into_iter();
             times
-                .map(|(due_ms, bytes)| encode(due_ms, bytes, COLLECTION, key))
+                .map(|(due_ms, bytes)| encode(TAG, due_ms, bytes, COLLECTION, key))
                 .collect()
         },
         key: |row| {
@@ -43,7 +43,7 @@ pub(super) const SET_RULES: IndexRules = IndexRules {
             return BTreeSet::new();
         }
         let times = SharedLifetimes::new(entity.clone()).clean_up_times();
-        let row = |due_ms| encode(due_ms, 0, Collection::Sets.into(), key);
+        let row = |due_ms| encode(TAG, due_ms, 0, Collection::Sets.into(), key);
         times.into_iter().map(row).collect()
     },
     ..rules::<{ Collection::Sets as u8 }>()
@@ -52,12 +52,18 @@ pub(super) const SET_RULES: IndexRules = IndexRules {
 /// The rules of the index for counters.
 pub(super) const COUNTER_RULES: IndexRules = IndexRules {
     rows: |key, entity| {
+        if !entity.may_need_clean_up() && !entity.is_legacy_counter() {
+            return BTreeSet::new();
+        }
         let counter = PnCounter::new(entity, 0);
-        let row = |due_ms| encode(due_ms, 0, Collection::Counters.into(), key);
+        let row = |tag, due_ms| encode(tag, due_ms, 0, Collection::Counters.into(), key);
         let deleted_ms = counter.deleted_tallies().map(|(_, at_ms)| at_ms).min();
-        let delayed = deleted_ms.map(|at_ms| [&[DELAYED_TAG], &row(at_ms)[1..]].concat().into());
+        let delayed = deleted_ms.map(|at_ms| row(DELAYED_TAG, at_ms));
         let times = counter.clean_up_times().into_keys();
-        times.map(row).chain(delayed).collect()
+        times
+            .map(|due_ms| row(TAG, due_ms))
+            .chain(delayed)
+            .collect()
     },
     ..rules::<{ Collection::Counters as u8 }>()
 };
@@ -65,11 +71,9 @@ pub(super) const COUNTER_RULES: IndexRules = IndexRules {
 /// The rules of the index for messages.
 pub(super) const MESSAGE_RULES: IndexRules = IndexRules {
     rows: |key, entity| {
-        let row = |at_ms| encode(at_ms, 0, Collection::Topics.into(), key);
+        let row = |at_ms| encode(TRANSIENT_TAG, at_ms, 0, Collection::Topics.into(), key);
         let times = MessageDraft::transient_since_ms(entity).into_iter();
-        times
-            .map(|at_ms| [&[TRANSIENT_TAG], &row(at_ms)[1..]].concat().into())
-            .collect()
+        times.map(row).collect()
     },
     ..rules::<{ Collection::Topics as u8 }>()
 };
@@ -116,17 +120,10 @@ fn range(tag: u8, before_ms: u64) -> Range<Vec<u8>> {
     vec![tag]..[&[tag], &before_ms.to_be_bytes()[..]].concat()
 }
 
-fn encode(due_ms: u64, bytes: usize, collection: u8, key: &str) -> Bytes {
+fn encode(tag: u8, due_ms: u64, bytes: usize, collection: u8, key: &str) -> Bytes {
     let bytes = u32::try_from(bytes).unwrap_or(u32::MAX).to_be_bytes();
-    [
-        &[TAG],
-        &due_ms.to_be_bytes()[..],
-        &bytes,
-        &[collection],
-        key.as_bytes(),
-    ]
-    .concat()
-    .into()
+    let due_ms = due_ms.to_be_bytes();
+    Bytes::from([&[tag], &due_ms[..], &bytes, &[collection], key.as_bytes()].concat())
 }
 
 fn decode(row: &[u8]) -> Option<(u64, u32, u8, &str)> {
@@ -151,7 +148,7 @@ mod tests {
     #[test]
     fn rows_are_sorted_by_time() {
         let sorted = [(0, "z"), (1, "y"), (256, "b"), (256, "c")];
-        let rows = sorted.map(|(due_ms, key)| encode(due_ms, 5, 3, key));
+        let rows = sorted.map(|(due_ms, key)| encode(TAG, due_ms, 5, 3, key));
         assert!(rows.is_sorted());
         for ((due_ms, key), row) in sorted.into_iter().zip(rows) {
             assert_eq!(decode(&row), Some((due_ms, 5, 3, key)));
@@ -164,7 +161,7 @@ mod tests {
 
     #[test]
     fn damaged_rows_are_refused() {
-        let row = encode(1, 1, 3, "k");
+        let row = encode(TAG, 1, 1, 3, "k");
         for length in 0..row.len() {
             assert_eq!(ExpiryRow::read(&row[..length]), None);
         }
@@ -178,7 +175,7 @@ mod tests {
     #[test]
     fn the_encoding_of_a_row_does_not_change() {
         assert_eq!(
-            encode(258, 9, 3, "a/b").as_ref(),
+            encode(TAG, 258, 9, 3, "a/b").as_ref(),
             b"\x07\0\0\0\0\0\0\x01\x02\0\0\0\x09\x03a/b"
         );
     }

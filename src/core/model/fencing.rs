@@ -11,10 +11,7 @@ use crate::{
 pub const TOKEN_LIMIT: u64 = 1 << 53;
 
 /// Version 0.2.0 did not ask the voters, and left this register empty.
-const IS_VERIFIED: Register = Register {
-    name: "",
-    format: 1,
-};
+const IS_VERIFIED: Register = Register::new("");
 
 /// The record of a lease. Its fence is that of the last holder that has written.
 #[derive(Clone, Debug, Default)]

@@ -28,26 +28,14 @@ pub(crate) const MAX_GRANT_NAME_CHARS: usize = 128;
 /// nodes with an empty disk may add it again from a file.
 pub const FIRST_TOKEN_NAME: &str = "first";
 
-const GRANT: Register = Register {
-    name: "grant",
-    format: 1,
-};
-const CONFIRMATION: Register = Register {
-    name: "confirmation",
-    format: 1,
-};
+const GRANT: Register = Register::new("grant");
+const CONFIRMATION: Register = Register::new("confirmation");
 /// The permanent mark of a revoked first token.
-const REVOKED: Register = Register {
-    name: "revoked",
-    format: 1,
-};
+const REVOKED: Register = Register::new("revoked");
 /// This key sorts before every grant id.
 const CLOSED_KEY: &str = "!";
 /// The mark has no content, so it is only the format byte.
-const CLOSED: Register = Register {
-    name: "closed",
-    format: 1,
-};
+const CLOSED: Register = Register::new("closed");
 
 /// The role of a token. Each role includes the rights of the ones before it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -256,12 +244,7 @@ impl Grant {
     /// Creates the grant of `bearer` from `draft`, at the time `created_ms` (milliseconds since
     /// 1970-01-01T00:00:00Z).
     pub fn new(bearer: &Bearer, draft: GrantDraft, created_ms: u64) -> Result<Self, InvalidGrant> {
-        let GrantDraft {
-            name,
-            role,
-            limit,
-            expires_ms,
-        } = draft;
+        let (name, role, limit) = (draft.name, draft.role, draft.limit);
         if name.chars().count() > MAX_GRANT_NAME_CHARS || name.chars().any(char::is_control) {
             return Err(InvalidGrant::Name);
         }
@@ -280,7 +263,7 @@ impl Grant {
             role,
             limit,
             created_ms,
-            expires_ms,
+            expires_ms: draft.expires_ms,
             hash: bearer.hash(),
             confirmation: None,
         })

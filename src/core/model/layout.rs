@@ -11,10 +11,7 @@ use uuid::Uuid;
 
 use super::{Collection, EntityId, PartitionId, PartitionSet, register::Register};
 
-const REGISTER: Register = Register {
-    name: "layout",
-    format: 1,
-};
+const REGISTER: Register = Register::new("layout");
 
 /// Names one layout by the write that stored it. A later layout has a greater id.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]

@@ -13,18 +13,9 @@ pub(crate) const MAX_AUTHOR_BYTES: usize = 256;
 /// The maximum length of the body of a message, in bytes.
 pub(crate) const MAX_MESSAGE_BYTES: usize = 262_144;
 
-const MESSAGE: Register = Register {
-    name: "message",
-    format: 1,
-};
-const TRANSIENT: Register = Register {
-    name: "transient",
-    format: 1,
-};
-const REQUEST: Register = Register {
-    name: "request",
-    format: 1,
-};
+const MESSAGE: Register = Register::new("message");
+const TRANSIENT: Register = Register::new("transient");
+const REQUEST: Register = Register::new("request");
 
 /// The reason why a message is refused. No state changed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]

@@ -25,6 +25,7 @@ use serde_json::{Map, Value};
 use uuid::Uuid;
 
 use super::{CountKey, DELETION_PREFIX, EntityId, EntityVersion, Frontier};
+use crate::register::marker;
 
 /// The prefix of the name of a trace. The id of the edit follows.
 const TRACE_PREFIX: &str = "edit/";
@@ -118,6 +119,12 @@ pub enum EditOutcome {
 }
 
 impl EditOutcome {
+    /// The result of a removal whose client does not say what it had read.
+    #[must_use]
+    pub(crate) fn without_version() -> Self {
+        Self::Rejected("version is missing: send the version that was read".to_owned())
+    }
+
     /// Returns the later edits that won against this one.
     #[must_use]
     pub fn later(&self) -> &[WinningEdit] {
@@ -150,14 +157,6 @@ pub struct MergeContext<'a> {
     pub edit_time: Timestamp,
     /// The setting `default_region` of the node that received the edit, such as `FR`.
     pub region: Option<&'a str>,
-}
-
-impl EditOutcome {
-    /// The result of a removal whose client does not say what it had read.
-    #[must_use]
-    pub(crate) fn without_version() -> Self {
-        Self::Rejected("version is missing: send the version that was read".to_owned())
-    }
 }
 
 impl OfflineEdit {
@@ -319,15 +318,7 @@ pub fn traced(
     }
     let (mut cells, outcome) = decide();
     if !cells.is_empty() {
-        cells.push(FieldCell {
-            field: trace,
-            cell: Cell {
-                rank: Rank::default(),
-                dot,
-                seen: CausalContext::default(),
-                value: CellValue::Tombstone,
-            },
-        });
+        cells.push(marker(trace, dot, CausalContext::default()));
     }
     (cells, outcome)
 }

@@ -77,10 +77,14 @@ impl PartitionSet {
     /// Returns the partitions in ascending order.
     #[must_use]
     pub fn iter(self) -> impl DoubleEndedIterator<Item = PartitionId> {
-        let candidates = (!self.is_empty())
-            .then(PartitionId::all)
-            .into_iter()
-            .flatten();
+        // Most sets are small, so only words with a partition are searched.
+        let words = (0..=u8::MAX)
+            .step_by(WORD_BITS)
+            .zip(self.0)
+            .filter(|(_, word)| *word != 0);
+        let candidates = words
+            .flat_map(|(first, _)| first..=first + 63)
+            .map(PartitionId::new);
         candidates.filter(move |partition| self.contains(*partition))
     }
 }
@@ -94,9 +98,7 @@ impl From<PartitionId> for PartitionSet {
 impl FromIterator<PartitionId> for PartitionSet {
     fn from_iter<I: IntoIterator<Item = PartitionId>>(partitions: I) -> Self {
         let mut set = Self::EMPTY;
-        for partition in partitions {
-            set.insert(partition);
-        }
+        partitions.into_iter().for_each(|it| set.insert(it));
         set
     }
 }

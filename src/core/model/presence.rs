@@ -54,6 +54,12 @@ pub struct Inventory {
     pub deleting: PartitionSet,
 }
 
+impl Default for Inventory {
+    fn default() -> Self {
+        Self::FULL
+    }
+}
+
 impl Inventory {
     /// The inventory of a node without a layout.
     pub const FULL: Self = Self {

@@ -6,14 +6,19 @@ use grapevine_crdt::raw::{
 use grapevine_util::codec;
 use serde::{Serialize, de::DeserializeOwned};
 
+const FORMAT: u8 = 1;
+
 /// A register with values of one type. They are stored after a format byte.
 pub(super) struct Register {
     /// The name of the field.
-    pub(super) name: &'static str,
-    pub(super) format: u8,
+    name: &'static str,
 }
 
 impl Register {
+    pub(super) const fn new(name: &'static str) -> Self {
+        Self { name }
+    }
+
     /// Returns the bytes that the register of `entity` holds, even if the entity is hidden.
     pub(super) fn bytes<'a>(&self, entity: &'a Entity) -> Option<&'a [u8]> {
         entity.field(&self.key())?.winner().bytes()
@@ -21,12 +26,12 @@ impl Register {
 
     /// Reads the value that the register of `entity` holds, even if the entity is hidden.
     pub(super) fn read<T: DeserializeOwned>(&self, entity: &Entity) -> Option<T> {
-        codec::decode_versioned(self.format, self.bytes(entity)?).ok()
+        codec::decode_versioned(FORMAT, self.bytes(entity)?).ok()
     }
 
     /// Returns the cell of the write `dot` at `time` that stores `value`.
     pub(super) fn put<T: Serialize>(&self, value: &T, dot: Dot, time: Timestamp) -> FieldCell {
-        let bytes = codec::encode_versioned(self.format, value)
+        let bytes = codec::encode_versioned(FORMAT, value)
             .expect("the values of registers are checked, and are far smaller than the limit");
         register_cell(self.key(), Value::Bytes(bytes), dot, time)
     }
@@ -55,4 +60,15 @@ pub fn register_cell(field: FieldKey, value: Value, dot: Dot, time: Timestamp) -
             value,
         },
     }
+}
+
+/// Returns a cell of the write `dot` that has no value, and only replaces the cells in `seen`.
+pub(crate) fn marker(field: FieldKey, dot: Dot, seen: CausalContext) -> FieldCell {
+    let cell = Cell {
+        rank: Rank::default(),
+        dot,
+        seen,
+        value: Value::Tombstone,
+    };
+    FieldCell { field, cell }
 }

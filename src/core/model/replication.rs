@@ -10,7 +10,7 @@ pub(crate) mod rejoin_builder;
 use core::fmt;
 
 use grapevine_crdt::raw::{
-    CausalContext, Dot, Fence, FieldCell, FieldKey, Malformed, ReplicaId, Seq, Timestamp,
+    CausalContext, Dot, Entity, Fence, FieldCell, FieldKey, Malformed, ReplicaId, Seq, Timestamp,
     VersionVector,
 };
 use serde::{Deserialize, Serialize};
@@ -287,6 +287,13 @@ pub enum Invalid {
 }
 
 impl EntityCells {
+    /// Returns the cells of `entity` that `base` does not cover.
+    #[must_use]
+    pub fn delta(id: EntityId, entity: &Entity, base: &VersionVector) -> Self {
+        let (fence, cells) = (entity.fence().cloned(), entity.delta(base));
+        Self { id, fence, cells }
+    }
+
     /// Checks that the entity belongs to `partition`, that the cells are well-formed, and that no
     /// time is above `announced`, the clock of the sender.
     pub fn check(&self, partition: PartitionId, announced: Timestamp) -> Result<(), Invalid> {

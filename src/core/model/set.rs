@@ -17,12 +17,12 @@ mod state;
 
 use grapevine_crdt::raw::{
     Cell, Dot, Entity, Field, FieldCell, FieldKey, GenerationId, LwwMap, Rank, Timestamp,
-    Value as CellValue,
 };
 use serde::{Deserialize, Serialize};
-use serde_json::{Value, json};
+use serde_json::Value;
 
 use super::{Collection, EntityId, MAX_KEY_BYTES, collection::MEMBER_SEPARATOR, map::FieldValue};
+use crate::register::marker;
 
 pub(crate) use offline::read_operation;
 
@@ -158,8 +158,7 @@ impl Member {
     /// Returns the member as JSON; null if only its hash is left.
     #[must_use]
     pub fn to_json(&self) -> Value {
-        let bytes = self.bytes.clone();
-        bytes.map_or(Value::Null, |bytes| FieldValue::Bytes(bytes).to_json())
+        self.bytes.as_deref().map_or(Value::Null, member_json)
     }
 }
 
@@ -175,8 +174,7 @@ pub fn member_of_json(json: Value) -> Result<Vec<u8>, InvalidSet> {
 /// Returns the member as JSON.
 #[must_use]
 pub fn member_json(member: &[u8]) -> Value {
-    let json = FieldValue::Bytes(member.to_vec()).to_json();
-    json!(json)
+    FieldValue::Bytes(member.to_vec()).to_json()
 }
 
 /// Returns the cells of the write `dot` at `time` that adds `member`, whose entity is `entity`.
@@ -249,19 +247,14 @@ pub fn remove_ended(
     if !additions(true).any(|dot| seen.covers(dot)) {
         return Vec::new();
     }
-    let cell = Cell {
-        rank: Rank::default(),
-        dot,
-        seen,
-        value: CellValue::Tombstone,
-    };
-    vec![FieldCell { field, cell }]
+    vec![marker(field, dot, seen)]
 }
 
 #[cfg(test)]
 mod tests {
     use grapevine_crdt::raw::{ReplicaId, Seq};
     use proptest::prelude::*;
+    use serde_json::json;
 
     use super::*;
 

@@ -8,15 +8,12 @@
 use grapevine_crdt::raw::{Dot, Entity, FieldCell, Timestamp};
 use serde::{Deserialize, Serialize};
 
-use super::{Collection, EntityId, GROUP_SEPARATOR, MessageId, register::Register};
+use super::{Collection, EntityId, GROUP_SEPARATOR, MessageId, PartitionId, register::Register};
 
 /// The maximum length of the name of a topic, in bytes.
 pub(crate) const MAX_TOPIC_BYTES: usize = 128;
 
-const SETTINGS: Register = Register {
-    name: "retention",
-    format: 1,
-};
+const SETTINGS: Register = Register::new("retention");
 const SETTINGS_KEY: &str = "!";
 const REQUEST_MARK: &str = "~";
 
@@ -71,6 +68,12 @@ impl Topic {
     #[must_use]
     pub fn settings_id(&self) -> EntityId {
         self.entity(SETTINGS_KEY)
+    }
+
+    /// Returns the partition that has all entities of the topic.
+    #[must_use]
+    pub fn partition(&self) -> PartitionId {
+        self.settings_id().partition()
     }
 
     /// Returns the entity that says which message the request with this digest posted.
@@ -137,10 +140,7 @@ impl Retention {
     /// Returns the settings, lowered to at most `max`.
     #[must_use]
     pub fn within(self, max: Self) -> Self {
-        let less = |own: Option<u64>, max: Option<u64>| match (own, max) {
-            (Some(own), Some(max)) => Some(own.min(max)),
-            (own, max) => own.or(max),
-        };
+        let less = |own: Option<u64>, max: Option<u64>| own.into_iter().chain(max).min();
         Self {
             count: less(self.count, max.count),
             seconds: less(self.seconds, max.seconds),

@@ -15,9 +15,10 @@
 use std::collections::BTreeMap;
 
 use grapevine_crdt::raw::{
-    CausalContext, Cell, Dot, Entity, Field, FieldCell, FieldKey, Rank, ReplicaId, Seq, Timestamp,
-    Value,
+    CausalContext, Cell, Dot, Entity, Field, FieldCell, ReplicaId, Seq, Timestamp,
 };
+
+use crate::register::marker;
 
 /// How many conflicts of one field are kept. The latest ones stay.
 pub const MAX_CONFLICTS_PER_FIELD: usize = 16;
@@ -31,17 +32,7 @@ pub fn trim(entity: &Entity, dot: Dot, now: Timestamp) -> Vec<FieldCell> {
     entity
         .fields()
         .filter(|(key, field)| key.attribute().is_some() && !field.conflicts().is_empty())
-        .filter_map(|(key, field)| {
-            Some(FieldCell {
-                field: FieldKey::clone(key),
-                cell: Cell {
-                    rank: Rank::default(),
-                    dot,
-                    seen: trimmed(field, now)?,
-                    value: Value::Tombstone,
-                },
-            })
-        })
+        .filter_map(|(key, field)| Some(marker(key.clone(), dot, trimmed(field, now)?)))
         .collect()
 }
 

@@ -35,9 +35,9 @@ impl CheckpointReader {
     }
 
     /// Returns the cut of the checkpoint `id` as far as `state` explains it, and whether that is all.
-    fn read<R: Rows + ?Sized>(
+    fn read(
         &self,
-        rows: &R,
+        rows: &dyn Rows,
         state: &State,
         id: &EntityId,
     ) -> Result<Option<(Arc<Cut>, bool)>, StoreError> {
@@ -62,9 +62,9 @@ impl CheckpointReader {
 
     /// Returns what an incarnation held at a moment, or a little earlier. `None` if deletions since
     /// then may have been garbage-collected.
-    pub fn cut_at<R: Rows + ?Sized>(
+    pub fn cut_at(
         &self,
-        rows: &R,
+        rows: &dyn Rows,
         state: &State,
         moment: Moment,
         horizon: &Horizon,
@@ -81,9 +81,9 @@ impl CheckpointReader {
 
     /// Returns a cut that includes a moment and that `accepts` accepts: that of the first or the last
     /// checkpoint from the moment on. `None` if there is none yet, or if `state` does not explain it.
-    pub(crate) fn cut_after<R: Rows + ?Sized>(
+    pub(crate) fn cut_after(
         &self,
-        rows: &R,
+        rows: &dyn Rows,
         state: &State,
         moment: Moment,
         accepts: impl Fn(&Cut) -> bool,
@@ -101,9 +101,9 @@ impl CheckpointReader {
     }
 
     /// Returns true if this node holds everything that an incarnation held at a moment.
-    pub(crate) fn holds<R: Rows + ?Sized>(
+    pub(crate) fn holds(
         &self,
-        rows: &R,
+        rows: &dyn Rows,
         state: &State,
         moment: Moment,
     ) -> Result<bool, StoreError> {
@@ -125,9 +125,9 @@ impl CheckpointReader {
 
     /// Returns `moment` if this node is sure to have all its writes, or else the checkpoint before it
     /// if that is so there. `ours` is the incarnation of this node.
-    pub(crate) fn covered_moment<R: Rows + ?Sized>(
+    pub(crate) fn covered_moment(
         &self,
-        rows: &R,
+        rows: &dyn Rows,
         state: &State,
         ours: Option<Origin>,
         moment: Moment,

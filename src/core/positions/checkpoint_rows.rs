@@ -48,14 +48,14 @@ pub fn retains_deletions_in(
 }
 
 /// Returns true if there is a checkpoint for a moment or for an earlier one.
-pub(crate) fn knows<R: Rows + ?Sized>(rows: &R, moment: Moment) -> Result<bool, StoreError> {
+pub(crate) fn knows(rows: &dyn Rows, moment: Moment) -> Result<bool, StoreError> {
     let [from, to] = Checkpoint::keys_upto(moment);
     Ok(!stored_ids(rows, &from, &to)?.is_empty())
 }
 
 /// Returns the incarnation `origin` if it has written checkpoints, and all of them are deleted.
-pub(super) fn pruned_incarnation<R: Rows + ?Sized>(
-    rows: &R,
+pub(super) fn pruned_incarnation(
+    rows: &dyn Rows,
     state: &State,
     origin: Origin,
 ) -> Result<Option<ReplicaId>, StoreError> {
@@ -70,14 +70,14 @@ pub(super) fn pruned_incarnation<R: Rows + ?Sized>(
 }
 
 /// Returns the horizon: the join of all stored parts.
-pub fn horizon<R: Rows + ?Sized>(rows: &R) -> Result<Horizon, StoreError> {
+pub fn horizon(rows: &dyn Rows) -> Result<Horizon, StoreError> {
     let [from, to] = Horizon::KEYS;
     with_parts(rows, Horizon::default(), &stored_ids(rows, from, to)?)
 }
 
 /// Raises `horizon` by the stored parts `ids`.
-pub(crate) fn with_parts<R: Rows + ?Sized>(
-    rows: &R,
+pub(crate) fn with_parts(
+    rows: &dyn Rows,
     mut horizon: Horizon,
     ids: &[EntityId],
 ) -> Result<Horizon, StoreError> {
@@ -104,8 +104,8 @@ pub struct PrunePlan {
 
 impl PrunePlan {
     /// Returns what to do at `now_ms`. `members` are the incarnations that have not ended.
-    pub fn due<R: Rows + ?Sized>(
-        rows: &R,
+    pub fn due(
+        rows: &dyn Rows,
         (ours, before): (&StoredWrites, &Horizon),
         keeping: CheckpointRetention,
         members: &BTreeSet<Origin>,
@@ -170,8 +170,8 @@ impl PrunePlan {
 }
 
 /// Returns the checkpoints, or horizons, with keys between `from` and `to`, in key order.
-pub(crate) fn stored_ids<R: Rows + ?Sized>(
-    rows: &R,
+pub(crate) fn stored_ids(
+    rows: &dyn Rows,
     from: &str,
     to: &str,
 ) -> Result<Vec<EntityId>, StoreError> {

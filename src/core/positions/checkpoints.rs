@@ -182,8 +182,8 @@ impl Checkpoints {
 
     /// Writes a checkpoint if user data has changed since the last one, or if this incarnation has
     /// none.
-    pub async fn publish(&self) -> Result<(), StoreError> {
-        self.publish_if(|_, _| true).await
+    pub fn publish(&self) -> BoxFuture<'_, Result<(), StoreError>> {
+        Box::pin(self.publish_if(|_, _| true))
     }
 
     /// Like [`Self::publish`], but only if a client needs the checkpoint or a regular one is due.

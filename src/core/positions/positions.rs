@@ -161,10 +161,10 @@ impl Positions {
     /// Returns true if the incarnation `ours` needs nothing more for the moments in `since` before
     /// the newest: a checkpoint for the base, and the writes that the next page needs. If not, a
     /// moment is too old, or data has not arrived yet.
-    pub fn knows<R: Rows + ?Sized>(
+    pub fn knows(
         reader: &CheckpointReader,
         since: &Since,
-        rows: &R,
+        rows: &dyn Rows,
         state: &State,
         ours: Option<Origin>,
     ) -> Result<bool, StoreError> {
@@ -185,10 +185,10 @@ impl Positions {
     }
 
     /// Returns the incarnation that had writes which `ours` needs for `since` and may lack.
-    pub fn awaited_origin<R: Rows + ?Sized>(
+    pub fn awaited_origin(
         reader: &CheckpointReader,
         since: &Since,
-        rows: &R,
+        rows: &dyn Rows,
         state: &State,
         ours: Option<Origin>,
     ) -> Result<Option<Origin>, StoreError> {

@@ -50,9 +50,9 @@ impl ChangesRead {
 /// Reads the next page of changes after `begins`, with the entities that `includes` accepts.
 /// `state` is the state of `rows`, and `position` the position of a client that has read all of
 /// them. `cut` returns what was held at a moment.
-pub fn read_since<R: Rows + ?Sized>(
+pub fn read_since(
     reader: &CheckpointReader,
-    rows: &R,
+    rows: &dyn Rows,
     (state, position): (&State, Position),
     begins: Option<Since>,
     budget: DeltaBudget,
@@ -87,9 +87,9 @@ pub fn read_since<R: Rows + ?Sized>(
 }
 
 /// Returns the cursor of the page after `begins`. Its `upto` is a moment whose writes `state` has.
-pub fn begin_page<R: Rows + ?Sized>(
+pub fn begin_page(
     reader: &CheckpointReader,
-    rows: &R,
+    rows: &dyn Rows,
     (state, position): (&State, Position),
     begins: Option<Since>,
 ) -> Result<PageCursor, PositionError> {

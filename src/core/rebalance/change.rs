@@ -65,30 +65,15 @@ pub fn leave_cluster<'a>(
 async fn hand_over(service: &Service, until: Instant) -> Result<(), ServiceError> {
     let store = service.store();
     let local = store.identity().store_id;
-    let owned = || {
-        Some(
-            store
-                .snapshot()
-                .state()
-                .layout()?
-                .layout
-                .partitions_of(local)
-                .len(),
-        )
-    };
+    let layout = || store.snapshot().state().layout().cloned();
+    let owned = || Some(layout()?.layout.partitions_of(local).len());
     match owned() {
         None => return Ok(()),
         Some(0) => {}
         Some(_) => drop(spread(service, &RebalanceBody::default(), Some(local)).await?),
     }
-    let remaining = || {
-        store
-            .snapshot()
-            .state()
-            .present()
-            .intersection(PartitionSet::USER)
-            .len()
-    };
+    let present = || store.snapshot().state().present();
+    let remaining = || present().intersection(PartitionSet::USER).len();
     let ended = store.wait_for(|_| remaining() == 0 || owned() != Some(0));
     let _checked_below = service.unless_closing(timeout_at(until, ended)).await?;
     match remaining() {
@@ -118,7 +103,7 @@ async fn spread(
     if !leaving.is_empty() {
         leaving.extend(earlier_leavers(&survey)?);
     }
-    check_features(&survey, &leaving)?;
+    plan::check_features(&survey, &leaving)?;
     let mut layout = plan::spread(&survey, body.replication_factor, &leaving).await?;
     layout.accepted_loss = lost;
     let mut plan = plan::moves(&survey, &layout, lost)?;
@@ -168,7 +153,7 @@ async fn replace(
             .members
             .extract_if(.., |it| it.entry.store_id == old)
             .collect();
-        check_features(&survey, &[])?;
+        plan::check_features(&survey, &[])?;
         let mut plan = plan::moves(&survey, &layout, survey.lost())?;
         if is_dry_run {
             return Ok(plan);
@@ -183,15 +168,6 @@ async fn replace(
         }
     }
     Err(concurrent_change())
-}
-
-fn check_features(survey: &Survey, leaving: &[Uuid]) -> Result<(), ServiceError> {
-    let entries = survey.members.iter().map(|member| &member.entry);
-    plan::check_features(
-        &entries
-            .filter(|it| !leaving.contains(&it.store_id))
-            .collect::<Vec<_>>(),
-    )
 }
 
 /// Returns false, and keeps the layout, if it has changed since `survey`.

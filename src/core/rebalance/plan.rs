@@ -1,14 +1,13 @@
 //! Computes a new layout from a survey, and checks that it can work.
 
 use grapevine_api::{MemberMoves, RebalancePlan, Replacement};
-use grapevine_cluster::Member;
 use grapevine_model::{
     FeatureSet, Layout, LayoutMember, PartitionId, PartitionSet, PlacementError, PlacementLimits,
 };
 use grapevine_service::{Capacity, ServiceError, long_read};
 use uuid::Uuid;
 
-use crate::survey::{Survey, SurveyedMember, layout_member, numbers, refusal};
+use crate::survey::{Survey, layout_member, numbers, refusal};
 
 const BYTES_PER_MIB: u64 = 1 << 20;
 
@@ -40,17 +39,10 @@ pub(crate) async fn spread(
         )));
     }
     let (mut members, mut limits) = (Vec::new(), PlacementLimits::default());
-    for SurveyedMember {
-        entry,
-        capacity,
-        present,
-        ..
-    } in &survey.members
-    {
-        let mut member = match (
-            capacity,
-            previous.as_ref().and_then(|it| it.member(entry.store_id)),
-        ) {
+    for surveyed in &survey.members {
+        let (entry, capacity) = (&surveyed.entry, surveyed.capacity.as_ref());
+        let stored = survey.layout().and_then(|it| it.member(entry.store_id));
+        let mut member = match (capacity, stored) {
             (Some(_), _) => layout_member(entry.clone()),
             (None, Some(member)) => member.clone(),
             // A node whose first layout names it takes its partitions for whole, even empty ones.
@@ -59,11 +51,11 @@ pub(crate) async fn spread(
         if leaving.contains(&member.store) {
             member.weight = 0;
         }
-        if capacity.as_ref().is_none_or(|it| it.write_fault.is_some()) {
+        if capacity.is_none_or(|it| it.write_fault.is_some()) {
             limits.unavailable.push(member.store);
         }
         limits.is_repair |= capacity.is_none() && member.weight > 0;
-        members.push((member, *present));
+        members.push((member, surveyed.present));
     }
     limits.is_repair |= keeps_copies
         && previous
@@ -147,15 +139,10 @@ pub(crate) fn moves(
             .unwrap_or(0)
     };
     let mut members = Vec::new();
-    for SurveyedMember {
-        entry,
-        capacity,
-        present,
-        ..
-    } in &survey.members
-    {
+    for surveyed in &survey.members {
+        let (entry, capacity) = (&surveyed.entry, surveyed.capacity.as_ref());
         let owned = layout.partitions_of(entry.store_id);
-        let missing = owned.difference(*present);
+        let missing = owned.difference(surveyed.present);
         let moves = MemberMoves {
             name: entry.name.clone(),
             zone: entry.zone.clone(),
@@ -164,21 +151,16 @@ pub(crate) fn moves(
                 .map_or(entry.weight, |it| it.weight),
             owns: owned.len(),
             bootstraps: missing.len(),
-            releases: capacity
-                .as_ref()
-                .map_or(0, |it| it.present.difference(owned).len()),
+            releases: capacity.map_or(0, |it| it.present.difference(owned).len()),
             needed_bytes: missing.iter().map(disk_bytes).fold(0, u64::saturating_add),
-            available_bytes: capacity.as_ref().and_then(Capacity::available_bytes),
+            available_bytes: capacity.and_then(Capacity::available_bytes),
         };
         // A member that is stuck in an earlier rebalance must not block the one that relieves it.
         if !survey
             .layout()
             .is_some_and(|it| it.partitions_of(entry.store_id).includes(owned))
         {
-            check_space(
-                &moves,
-                capacity.as_ref().and_then(|it| it.write_fault.clone()),
-            )?;
+            check_space(&moves, capacity.and_then(|it| it.write_fault.clone()))?;
         }
         members.push(moves);
     }
@@ -229,10 +211,12 @@ fn check_space(moves: &MemberMoves, write_fault: Option<String>) -> Result<(), S
 
 /// Refuses an owner that lacks a feature of another member, because that member would send it
 /// requests that it cannot serve.
-pub(crate) fn check_features(members: &[&Member]) -> Result<(), ServiceError> {
-    for owner in members.iter().filter(|member| member.weight > 0) {
+pub(crate) fn check_features(survey: &Survey, leaving: &[Uuid]) -> Result<(), ServiceError> {
+    let entries = survey.members.iter().map(|member| &member.entry);
+    let members = entries.filter(|it| !leaving.contains(&it.store_id));
+    for owner in members.clone().filter(|member| member.weight > 0) {
         let lacking = owner.features().missing();
-        for other in members {
+        for other in members.clone() {
             let missing = other.features().intersection(lacking);
             if missing != FeatureSet::NONE {
                 return Err(refusal(format!(

@@ -51,6 +51,12 @@ impl AuditEntry {
         self.end_with(result.is_ok());
     }
 
+    /// Ends the operation with `result`, and returns it.
+    pub fn record<T>(self, result: Result<T, ServiceError>) -> Result<T, ServiceError> {
+        self.end(&result);
+        result
+    }
+
     /// Forgets an operation that was not tried. It writes no entry.
     pub(super) fn forget(mut self) {
         self.client = None;

@@ -6,8 +6,11 @@ use grapevine_api::{BundleImported, BundleToken};
 use grapevine_cluster::BundleLink;
 use grapevine_model::{Cut, PartitionId, PartitionSet, Role};
 use grapevine_secret::Key;
-use grapevine_store::bundle::{BundleError, BundleFile, BundleHeader, Export, FileKeys, Importer};
-use tokio::{sync::SemaphorePermit, task::spawn_blocking};
+use grapevine_store::{
+    bundle::{BundleError, BundleFile, BundleHeader, Export, FileKeys, Importer},
+    run_blocking,
+};
+use tokio::sync::SemaphorePermit;
 
 use super::{Caller, Service, ServiceError, access::Principal, audit::AuditEntry};
 
@@ -55,8 +58,7 @@ impl Service {
         let header = self.bundle_header(link).await;
         let pieces =
             header.and_then(|header| self.seal(Export::backup(self.store.snapshot(), header)?));
-        audited.end(&pieces);
-        Ok(pieces?.map(move |piece| {
+        Ok(audited.record(pieces)?.map(move |piece| {
             let _until_the_end = &permit;
             Ok(piece?)
         }))
@@ -130,13 +132,13 @@ impl Service {
     }
 
     async fn bundle_header(&self, link: BundleLink) -> Result<BundleHeader, ServiceError> {
-        let membership = spawn_blocking(move || link.membership()).await;
+        let membership = run_blocking(move || link.membership()).await;
         let node = self.cluster.node();
         Ok(BundleHeader {
             cluster: node.cluster,
             node: node.name,
             store: self.store.identity().store_id,
-            unix_ms: self.clock.unix_ms(),
+            unix_ms: self.now_ms(),
             is_full: false,
             partitions: PartitionSet::EMPTY,
             membership: membership.map_err(ServiceError::internal)??,
@@ -161,11 +163,9 @@ impl BundleImport<'_> {
         };
         let importing =
             move || link.import(&import, BundleFile::open(BufReader::new(file), &keys)?);
-        let imported = spawn_blocking(importing).await;
+        let imported = run_blocking(importing).await;
         let imported = imported.map_err(ServiceError::internal)?;
-        let imported = imported.map_err(ServiceError::from);
-        self.audited.end(&imported);
-        let imported = imported?;
+        let imported = self.audited.record(imported.map_err(ServiceError::from))?;
         Ok(BundleImported {
             from: imported.from,
             partitions: imported.partitions,

@@ -160,10 +160,7 @@ impl Caller {
     /// Returns the part of the data that the token is limited to.
     #[must_use]
     pub fn limit(&self) -> Option<&Limit> {
-        match &self.principal {
-            Principal::By(grant) => grant.limit(),
-            Principal::Open | Principal::Owner => None,
-        }
+        self.grant()?.limit()
     }
 
     /// Returns the access token of the client, if it has one.
@@ -177,10 +174,7 @@ impl Caller {
     /// Returns a short digest of the id of the access token, or zeros without a token.
     #[must_use]
     pub fn writer(&self) -> [u8; 2] {
-        match &self.principal {
-            Principal::By(grant) => grant.id().digest(),
-            Principal::Open | Principal::Owner => [0; 2],
-        }
+        self.grant().map_or([0; 2], |grant| grant.id().digest())
     }
 
     /// Returns true if the log records operations that need `role`.

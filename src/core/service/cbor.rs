@@ -30,3 +30,9 @@ pub fn decode<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, ServiceError> {
     let mut buffer = vec![0; bytes.len()];
     ciborium::de::from_reader_with_buffer(bytes, &mut buffer).map_err(ServiceError::internal)
 }
+
+/// Like [`encode`], into a new buffer.
+pub(crate) fn to_vec(value: &dyn erased_serde::Serialize) -> Result<Vec<u8>, ServiceError> {
+    let mut bytes = Vec::new();
+    encode(value, &mut bytes).map(|()| bytes)
+}

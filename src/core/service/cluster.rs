@@ -19,7 +19,8 @@ use tokio::{
 };
 use uuid::Uuid;
 
-use super::{Caller, Service, ServiceError, long_read, sharding::missing_copies};
+use super::{Caller, Service, ServiceError, long_read};
+use crate::sharding::{count_partitions, measure_sharding, missing_copies};
 
 /// The key that is read to test the store. It need not exist.
 const PROBE_KEY: &str = "readiness";
@@ -58,7 +59,7 @@ impl Service {
         });
         let mut status = ClusterStatus {
             node: self.node_status(),
-            sharding: self.sharding_status(),
+            sharding: self.router.map().as_deref().map(count_partitions),
             refused: self.cluster.refused().into_iter().map(refused).collect(),
             namesakes: namesakes.collect(),
             collection: garbage_collection(&health.collection, &members),
@@ -139,14 +140,11 @@ impl Service {
         }
         absent.extend(self.absent_members().await);
         let disagreeing = converged.err().unwrap_or_default();
-        let mut uncompared: Vec<Member> =
-            absent.into_values().map(|it| member(it, caller)).collect();
+        let to_api = |status| member(status, caller);
+        let mut uncompared: Vec<Member> = absent.into_values().map(to_api).collect();
         uncompared.sort_by(|one, other| one.name.cmp(&other.name));
         Ok(Convergence {
-            disagreeing: disagreeing
-                .into_iter()
-                .map(|it| member(it, caller))
-                .collect(),
+            disagreeing: disagreeing.into_iter().map(to_api).collect(),
             uncompared,
         })
     }
@@ -169,13 +167,11 @@ impl Service {
         let id = id.map_err(ServiceError::internal)?;
         let audited = caller.begin(Role::Admin, "members forget").with_entity(&id);
         let forgotten = self.cluster.forget(replica).await;
-        let forgotten = forgotten.map_err(|error| match error {
+        audited.record(forgotten.map_err(|error| match error {
             ForgetError::Unknown => ServiceError::NotFound(error.to_string()),
             ForgetError::Alive => ServiceError::conflict(None, error.to_string()),
             ForgetError::MemberList(_) => ServiceError::Unavailable(error.to_string()),
-        });
-        audited.end(&forgotten);
-        forgotten
+        }))
     }
 
     /// Makes this node leave its cluster. First waits, at most for `wait`, until the live members
@@ -195,9 +191,7 @@ impl Service {
             hand_over.await?;
             self.leave(until - Instant::now()).await
         };
-        let left = left.await;
-        audited.end(&left);
-        left
+        audited.record(left.await)
     }
 
     async fn leave(&self, wait: Duration) -> Result<(), ServiceError> {
@@ -266,8 +260,7 @@ impl Service {
         caller.require(Role::Admin)?;
         let audited = caller.begin(Role::Admin, "log-level put");
         let changed = logging::set_level(set.level.as_deref()).map_err(ServiceError::from);
-        audited.end(&changed);
-        changed?;
+        audited.record(changed)?;
         self.log_level(caller)
     }
 
@@ -276,7 +269,7 @@ impl Service {
         caller.check_sees_cluster()?;
         caller.require_everything()?;
         self.cluster.measure(out).await;
-        self.measure_sharding(out);
+        measure_sharding(self.router.map().as_deref(), out);
         self.confirmations.measure(out);
         self.hints.measure(out, self.now_ms());
         self.idempotency.measure(out);
@@ -296,15 +289,13 @@ impl Service {
 
     /// Checks whether this node should get requests. This needs no access token.
     pub fn readiness(&self) -> Result<[HealthCheck; 8], ServiceError> {
-        let probe = EntityId::new(Collection::Members, PROBE_KEY);
-        let read = self
-            .store
-            .snapshot()
-            .entity(&probe.map_err(ServiceError::internal)?);
+        let probe = EntityId::new(Collection::Members, PROBE_KEY).expect("the key is short");
+        let read = self.store.snapshot().entity(&probe);
         // A leaving node refuses writes, and its data gets old.
         let leaving = "this node is leaving its cluster, or has left it; it takes no writes";
         let is_leaving = self.cluster.is_leaving();
         let clock = self.cluster.clock_fault();
+        let clock = clock.or_else(|| self.cluster.future_timestamps_error());
         let disk = self
             .store
             .disk_fault()
@@ -317,10 +308,7 @@ impl Service {
             ("caught_up", self.cluster.catching_up()),
             ("partitions", self.cluster.missing_partitions()),
             ("link", self.router.link_fault()),
-            (
-                "clock",
-                clock.or_else(|| self.cluster.future_timestamps_error()),
-            ),
+            ("clock", clock),
         ])
     }
 

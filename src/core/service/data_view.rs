@@ -4,9 +4,9 @@ use std::{ops::ControlFlow, sync::Arc};
 
 use bytes::Bytes;
 use grapevine_crdt::raw::Entity;
-use grapevine_model::{Collection, EntityId, PartitionId, PartitionSet};
+use grapevine_model::{Collection, EntityId, PartitionSet};
 use grapevine_store::{
-    Listing, Rows, Snapshot, Store, StoreError, Table, Visit, list_groups, read_entity,
+    Listing, RowRange, Rows, Snapshot, Store, StoreError, Table, Visit, list_groups, read_entity,
 };
 
 use crate::{ServiceError, sharding::ClusterRows};
@@ -73,7 +73,10 @@ impl DataView {
     ) -> Result<Option<T>, ServiceError> {
         match self {
             Self::Cluster(cluster) if !cluster.is_speculating() => {
-                cluster.block_on(cluster.read_ahead(rows, read))
+                let mut result = None;
+                let is_complete =
+                    cluster.read_ahead_blocking(rows, &mut || result = Some(read()))?;
+                Ok(result.filter(|_| is_complete))
             }
             Self::Cluster(_) | Self::Local(_) => Ok(None),
         }
@@ -118,11 +121,7 @@ impl DataView {
         after: Option<&str>,
         visit: &mut VisitEntity<'_>,
     ) -> Result<(), StoreError> {
-        let listing = Listing {
-            collection,
-            prefix: "",
-            after,
-        };
+        let listing = Listing::new(collection, "", after);
         match self {
             Self::Local(snapshot) => snapshot.list_conflicting(collection, after, visit),
             Self::Cluster(rows) => rows.list_entities(&listing, true, visit),
@@ -133,11 +132,15 @@ impl DataView {
     pub(crate) fn list_groups(
         &self,
         listing: &Listing<'_>,
-        visit: &mut dyn FnMut(&str, PartitionId) -> ControlFlow<()>,
+        visit: &mut dyn FnMut(&str) -> ControlFlow<()>,
     ) -> Result<(), StoreError> {
         let (collection, prefix, after) = (listing.collection, listing.prefix, listing.after);
         match self {
-            Self::Local(snapshot) => list_groups(&**snapshot, collection, prefix, after, visit),
+            Self::Local(snapshot) => {
+                list_groups(&**snapshot, collection, prefix, after, &mut |name, _| {
+                    visit(name)
+                })
+            }
             Self::Cluster(rows) => rows.list_groups(listing, visit),
         }
     }
@@ -155,25 +158,11 @@ impl Rows for DataView {
         self.rows().get(table, key)
     }
 
-    fn scan(
-        &self,
-        table: Table,
-        from: &[u8],
-        exclusive: bool,
-        to: &[u8],
-        visit: &mut Visit<'_>,
-    ) -> Result<(), StoreError> {
-        self.rows().scan(table, from, exclusive, to, visit)
+    fn scan(&self, range: RowRange<'_>, visit: &mut Visit<'_>) -> Result<(), StoreError> {
+        self.rows().scan(range, visit)
     }
 
-    fn scan_reversed(
-        &self,
-        table: Table,
-        from: &[u8],
-        exclusive: bool,
-        to: &[u8],
-        visit: &mut Visit<'_>,
-    ) -> Result<(), StoreError> {
-        self.rows().scan_reversed(table, from, exclusive, to, visit)
+    fn scan_reversed(&self, range: RowRange<'_>, visit: &mut Visit<'_>) -> Result<(), StoreError> {
+        self.rows().scan_reversed(range, visit)
     }
 }

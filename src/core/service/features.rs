@@ -141,11 +141,7 @@ impl Features {
                 .read_hint(*id, change)?,
         };
         let at_ms = i64::try_from(id.as_u64_pair().0 >> u16::BITS).unwrap_or(i64::MAX);
-        Ok(OfflineEdit::without_version(
-            *id,
-            target.clone(),
-            at_ms,
-            operation,
-        ))
+        let edit = OfflineEdit::without_version(*id, target.clone(), at_ms, operation);
+        Ok(edit)
     }
 }

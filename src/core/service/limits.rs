@@ -27,7 +27,11 @@ const BACKOFF_RESET_AFTER: Duration = Duration::from_secs(300);
 /// The permits for requests that take long.
 pub(crate) struct Limits {
     /// For requests that wait for writes from other nodes.
-    pub(crate) sessions: SessionWaiters,
+    sessions: FairSemaphore,
+    /// Limits how often these requests make the node ask its peers.
+    sync_backoff: Mutex<Option<Backoff>>,
+    /// Public tokens have their own, so that a visitor cannot slow down other clients.
+    public_sync_backoff: Mutex<Option<Backoff>>,
     /// For reads that wait for a counter to reach a value.
     pub(crate) counters: FairSemaphore,
     /// Allows one import of a bundle at a time.
@@ -39,21 +43,14 @@ pub(crate) struct Limits {
 impl Default for Limits {
     fn default() -> Self {
         Self {
-            sessions: SessionWaiters::default(),
+            sessions: FairSemaphore::new(MAX_WAITING_REQUESTS),
+            sync_backoff: Mutex::default(),
+            public_sync_backoff: Mutex::default(),
             counters: FairSemaphore::new(MAX_WAITING_FOR_COUNTERS),
             bundle_imports: Semaphore::new(1),
             backups: Arc::new(Semaphore::new(1)),
         }
     }
-}
-
-/// The requests that wait for writes from other nodes.
-#[derive(Debug)]
-pub(super) struct SessionWaiters {
-    permits: FairSemaphore,
-    sync_backoff: Mutex<Option<Backoff>>,
-    /// Public tokens have their own, so that a visitor cannot slow down other clients.
-    public_sync_backoff: Mutex<Option<Backoff>>,
 }
 
 /// The last question to the peers, and the least time until the next.
@@ -63,20 +60,10 @@ struct Backoff {
     pause: Duration,
 }
 
-impl Default for SessionWaiters {
-    fn default() -> Self {
-        Self {
-            permits: FairSemaphore::new(MAX_WAITING_REQUESTS),
-            sync_backoff: Mutex::default(),
-            public_sync_backoff: Mutex::default(),
-        }
-    }
-}
-
-impl SessionWaiters {
+impl Limits {
     /// Returns a permit to wait, unless too many requests do.
-    pub(crate) fn try_acquire(&self, caller: &Caller) -> Option<FairPermit> {
-        self.permits.try_acquire(&caller.principal, &caller.source)
+    pub(crate) fn session_permit(&self, caller: &Caller) -> Option<FairPermit> {
+        self.sessions.try_acquire(&caller.principal, &caller.source)
     }
 
     /// Asks the peers for new writes, once for all waiting requests. A client can wait for writes

@@ -6,10 +6,10 @@ use std::{
     thread::available_parallelism,
 };
 
+use grapevine_store::run_blocking;
 use tokio::{
     runtime::Handle,
     sync::{OwnedSemaphorePermit, Semaphore},
-    task::spawn_blocking,
 };
 
 use crate::ServiceError;
@@ -58,7 +58,7 @@ pub async fn long_read<T: Send + 'static>(
 ) -> Result<T, ServiceError> {
     let permit = Arc::clone(&LONG_READS).acquire_owned().await;
     let permit = permit.map_err(ServiceError::internal)?;
-    let read = spawn_blocking(move || {
+    let read = run_blocking(move || {
         PERMIT.set(Some(permit));
         let _released = PermitGuard;
         read()

@@ -1,10 +1,11 @@
 //! Reads of maps.
 
 use grapevine_api::{LostField, MapEntry};
-use grapevine_crdt::raw::{Entity, Timestamp};
+use grapevine_crdt::raw::Entity;
 use grapevine_model::{Collection, EntityId, EntityVersion, map::Map, rfc3339};
 
 use super::{Page, PageRequest, Reader, ServiceError};
+use crate::to_api;
 
 impl Reader {
     /// Reads a map. `use_map` gets it.
@@ -18,14 +19,10 @@ impl Reader {
     }
 
     /// Lists maps.
-    pub async fn maps(
-        self,
-        request: PageRequest,
-        render: impl Fn(&MapEntry) -> Result<Vec<u8>, ServiceError> + Send + 'static,
-    ) -> Result<Page, ServiceError> {
+    pub async fn maps(self, request: PageRequest) -> Result<Page, ServiceError> {
         self.list(Collection::Maps, request, move |reader, id, entity| {
             let entry = map_entry(id.key(), entity, reader.now_ms);
-            entry.as_ref().map(&render).transpose()
+            entry.as_ref().map(to_api::json).transpose()
         })
         .await
     }
@@ -53,9 +50,7 @@ pub(super) fn map_entry(key: &str, entity: &Entity, now_ms: u64) -> Option<MapEn
         fields: map.to_json(),
         conflicts: map.conflicts().len() as u64,
         updated_at: rfc3339(map.updated()),
-        expires_at: map
-            .expires_ms
-            .map(|ms| rfc3339(Timestamp::from_unix_ms(ms))),
+        expires_at: map.expires_ms.map(to_api::time),
         version: EntityVersion::from_entity(entity).to_text(),
     })
 }

@@ -10,15 +10,13 @@ use std::{
 
 use grapevine_api::{MergeResult, MergeResults};
 use grapevine_crdt::raw::{Dot, Rank, Timestamp};
-use grapevine_model::{
-    Collection, EditOutcome, EntityVersion, OfflineEdit, PartitionId, Role, rfc3339,
-};
+use grapevine_model::{Collection, EditOutcome, EntityVersion, OfflineEdit, PartitionSet, Role};
 use grapevine_store::Snapshot;
 use serde_json::Value;
 
 use super::{
-    Caller, Command, EditSource, Features, OfflineCommand, Preconditions, Reply, Service,
-    ServiceError, Session, Write, Writes, to_api,
+    Caller, Command, EditSource, Features, OfflineCommand, Reply, Service, ServiceError, Session,
+    Write, Writes, to_api,
 };
 
 /// How much two nodes, or two requests of a client, may differ in the time of an edit, in
@@ -47,25 +45,23 @@ impl OfflineWindow {
         own: Arc<Mutex<BTreeSet<Dot>>>,
     ) -> Option<Write> {
         let last_ms = time.unix_ms() + self.good_for_ms;
-        (self.now_ms <= last_ms).then(|| Write {
-            id: edit.target.clone(),
-            command: Command::Offline(Box::new(OfflineCommand {
-                edit,
-                source,
-                requested_time: time,
-                forgotten: self.forgotten,
-                until: Timestamp::from_unix_ms(last_ms + MAX_AGE_ERROR_MS),
-                own,
-            })),
-            preconditions: Preconditions::default(),
-        })
+        let id = edit.target.clone();
+        let command = Box::new(OfflineCommand {
+            edit,
+            source,
+            requested_time: time,
+            forgotten: self.forgotten,
+            until: Timestamp::from_unix_ms(last_ms + MAX_AGE_ERROR_MS),
+            own,
+        });
+        (self.now_ms <= last_ms).then(|| Write::new(id, Command::Offline(command)))
     }
 }
 
 impl Service {
     pub(crate) fn offline_window(&self) -> Result<OfflineWindow, ServiceError> {
         Ok(OfflineWindow {
-            now_ms: self.clock.unix_ms(),
+            now_ms: self.now_ms(),
             good_for_ms: self.checkpoints.good_for_ms(),
             forgotten: Rank::at(self.checkpoints.horizon()?.time),
         })
@@ -87,12 +83,12 @@ impl Service {
             self.features.require(collection)?;
         }
         let _writing = self.begin_writing()?;
-        let now_ms = self.clock.unix_ms();
+        let now_ms = self.now_ms();
         let ahead_ms = client_now_ms.saturating_sub_unsigned(now_ms);
         let (mut results, edits) = read_edits(&self.features, caller, given);
         let partitions = edits.iter().map(|(_, edit)| edit.target.partition());
-        let partitions: BTreeSet<PartitionId> = partitions.collect();
-        let needs = self.prepare_writes(caller, &session, &partitions).await?;
+        let partitions: PartitionSet = partitions.collect();
+        let needs = self.prepare_writes(caller, &session, partitions).await?;
 
         // The versions that the client had read may still be on their way to this node. If they do
         // not arrive, the client's own edit may be shown as a conflict.
@@ -134,11 +130,8 @@ impl Service {
             Ok(())
         })
         .await?;
-        let now = rfc3339(Timestamp::from_unix_ms(now_ms));
-        Ok((
-            MergeResults { now, results },
-            self.token_after(session, all_written),
-        ))
+        let (now, token) = (to_api::time(now_ms), self.token_after(session, all_written));
+        Ok((MergeResults { now, results }, token))
     }
 }
 

@@ -42,7 +42,7 @@ pub struct Page<P = String> {
 }
 
 /// A page that is being filled.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub struct PageBuilder {
     limit: usize,
     items: Vec<Vec<u8>>,
@@ -57,16 +57,10 @@ pub struct PageBuilder {
 impl PageBuilder {
     /// An empty page for at most `limit` items.
     #[must_use]
-    pub const fn new(limit: usize) -> Self {
+    pub fn new(limit: usize) -> Self {
         Self {
             limit,
-            items: Vec::new(),
-            bytes: 0,
-            scanned: 0,
-            read_bytes: 0,
-            last: None,
-            has_more: false,
-            failure: None,
+            ..Self::default()
         }
     }
 
@@ -110,13 +104,8 @@ impl PageBuilder {
 
     /// Returns the page.
     pub fn finish(self) -> Result<Page, ServiceError> {
-        match self.failure {
-            Some(error) => Err(error),
-            None => Ok(Page {
-                items: self.items,
-                next: self.last.filter(|_| self.has_more),
-            }),
-        }
+        let (items, next) = (self.items, self.last.filter(|_| self.has_more));
+        self.failure.map_or(Ok(Page { items, next }), Err)
     }
 }
 

@@ -32,26 +32,13 @@ pub struct ListedTag {
 }
 
 impl Tags {
-    /// Strong comparison: a weak tag matches nothing.
-    fn match_strongly(&self, current: Option<&Tag>) -> bool {
-        match (self, current) {
-            (_, None) => false,
-            (Self::Any, Some(_)) => true,
-            (Self::Listed(tags), Some(current)) => tags
-                .iter()
-                .any(|tag| !tag.is_weak && tag.text == current.text()),
-        }
-    }
-
-    /// Weak comparison: weak and strong tags match each other.
-    fn match_weakly(&self, current: Option<&Tag>) -> bool {
-        match (self, current) {
-            (_, None) => false,
-            (Self::Any, Some(_)) => true,
-            (Self::Listed(tags), Some(current)) => {
-                tags.iter().any(|tag| tag.text == current.text())
-            }
-        }
+    /// Returns true if one of the tags is `current`. A weak tag counts only if `allows_weak`.
+    fn contain(&self, current: Option<&Tag>, allows_weak: bool) -> bool {
+        let (Self::Listed(tags), Some(current)) = (self, current) else {
+            return current.is_some();
+        };
+        let mut tags = tags.iter().filter(|tag| allows_weak || !tag.is_weak);
+        tags.any(|tag| tag.text == current.text())
     }
 }
 
@@ -96,14 +83,14 @@ impl Preconditions {
         if self.is_unchanged(current.as_ref()) {
             return Err(failed("If-None-Match", current));
         }
-        self.check_match(current)
+        self.check_match(current.as_ref())
     }
 
     /// Checks that the entity has one of the tags that it must have.
-    pub fn check_match(&self, current: Option<Tag>) -> Result<(), ServiceError> {
+    pub fn check_match(&self, current: Option<&Tag>) -> Result<(), ServiceError> {
         match &self.if_match {
-            Some(tags) if !tags.match_strongly(current.as_ref()) => {
-                Err(failed("If-Match", current))
+            Some(tags) if !tags.contain(current, false) => {
+                Err(failed("If-Match", current.cloned()))
             }
             Some(_) | None => Ok(()),
         }
@@ -114,7 +101,7 @@ impl Preconditions {
     #[must_use]
     pub fn is_unchanged(&self, current: Option<&Tag>) -> bool {
         let tags = self.if_none_match.as_ref();
-        tags.is_some_and(|tags| tags.match_weakly(current))
+        tags.is_some_and(|tags| tags.contain(current, true))
     }
 }
 

@@ -56,11 +56,7 @@ impl Reader {
             return Ok(Page::default());
         };
         self.page(request.limit, move |reader| {
-            let listing = Listing {
-                collection,
-                prefix: &prefix,
-                after: request.after.as_deref(),
-            };
+            let listing = Listing::new(collection, &prefix, request.after.as_deref());
             let mut page = PageBuilder::new(request.limit);
             reader.view.list(&listing, &mut |id, entity| {
                 let flow = page.take(id.key(), || show(reader, &id, &entity));
@@ -97,24 +93,19 @@ impl Reader {
 
     /// Returns a counter. One that was never changed stands at 0.
     pub fn counter(&self, id: &EntityId) -> Result<Counter, ServiceError> {
-        Ok(to_api::counter(
-            id.key(),
-            &PnCounter::new(&self.entity(id)?, self.now_ms),
-        ))
+        let entity = self.entity(id)?;
+        let counter = PnCounter::new(&entity, self.now_ms);
+        Ok(to_api::counter(id.key(), &counter))
     }
 
     /// Lists counters.
-    pub async fn counters(
-        self,
-        request: PageRequest,
-        render: impl Fn(&Counter) -> Result<Vec<u8>, ServiceError> + Send + 'static,
-    ) -> Result<Page, ServiceError> {
+    pub async fn counters(self, request: PageRequest) -> Result<Page, ServiceError> {
         self.list(Collection::Counters, request, move |reader, id, entity| {
             let counter = PnCounter::new(entity, reader.now_ms);
             let counter = counter
                 .exists()
                 .then(|| to_api::counter(id.key(), &counter));
-            counter.as_ref().map(&render).transpose()
+            counter.as_ref().map(to_api::json).transpose()
         })
         .await
     }
@@ -122,17 +113,14 @@ impl Reader {
     /// Returns the external counts of a counter, in the order of their writers.
     pub fn tallies(&self, id: &EntityId) -> Result<Vec<Tally>, ServiceError> {
         let entity = self.entity(id)?;
-        Ok(PnCounter::new(&entity, self.now_ms)
-            .tallies()
-            .map(to_api::tally)
-            .collect())
+        let counter = PnCounter::new(&entity, self.now_ms);
+        Ok(counter.tallies().map(to_api::tally).collect())
     }
 
     /// Returns the external count of a writer, if it has sent one.
     pub fn tally(&self, id: &EntityId, writer: &str) -> Result<Option<Tally>, ServiceError> {
         let entity = self.entity(id)?;
-        Ok(PnCounter::new(&entity, self.now_ms)
-            .tally(writer)
-            .map(to_api::tally))
+        let counter = PnCounter::new(&entity, self.now_ms);
+        Ok(counter.tally(writer).map(to_api::tally))
     }
 }

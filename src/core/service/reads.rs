@@ -11,7 +11,7 @@ use grapevine_api::Counter;
 use grapevine_crdt::raw::Entity;
 use grapevine_model::{EntityId, PartitionId, PartitionSet, Role, set::SetKey};
 use grapevine_positions::RequiredWrites;
-use grapevine_store::Store;
+use grapevine_store::{Snapshot, Store};
 use tokio::{
     runtime::Handle,
     time::{Instant, timeout_at},
@@ -71,11 +71,7 @@ impl Service {
         partitions: PartitionSet,
     ) -> Result<Reader, ServiceError> {
         let needs = self.begin_reading(caller, session, partitions).await?;
-        Ok(Reader {
-            view: self.view_with(needs)?,
-            caller: caller.clone(),
-            now_ms: self.clock.unix_ms(),
-        })
+        Ok(self.reader(caller, self.view_with(needs)?))
     }
 
     /// Waits until this node has the writes of the session. With a layout, it returns those to
@@ -93,7 +89,11 @@ impl Service {
             Box::pin(coordinator.verify_writes(caller, &needs)).await?;
             return Ok(Some(needs));
         }
-        self.wait_for_session(caller, session).await.map(|()| None)
+        if let Session(Some(token)) = session {
+            let lacking = |snapshot: &Snapshot| self.lacking(token, snapshot);
+            self.wait_until(caller, lacking).await?;
+        }
+        Ok(None)
     }
 
     /// Returns the data now. A replica serves it once it has the writes in `needs`.
@@ -138,12 +138,12 @@ impl Service {
         }
     }
 
-    /// Returns the data of this node now. With a layout, that includes only some partitions.
-    pub(super) fn reader(&self, caller: &Caller) -> Reader {
+    /// Returns a reader of `view` with the rights of `caller`.
+    pub(super) fn reader(&self, caller: &Caller, view: DataView) -> Reader {
         Reader {
-            view: DataView::Local(self.store.snapshot()),
+            view,
             caller: caller.clone(),
-            now_ms: self.clock.unix_ms(),
+            now_ms: self.now_ms(),
         }
     }
 
@@ -157,11 +157,8 @@ impl Service {
     ) -> Result<Counter, ServiceError> {
         let deadline = Instant::now() + wait;
         let mut commits = self.store.changes();
-        let Some(permit) = self
-            .limits
-            .counters
-            .try_acquire(&caller.principal, &caller.source)
-        else {
+        let permits = &self.limits.counters;
+        let Some(permit) = permits.try_acquire(&caller.principal, &caller.source) else {
             let detail = "too many requests wait for counters of this node; try again";
             return Err(ServiceError::Overloaded(detail.to_owned()));
         };

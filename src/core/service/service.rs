@@ -1,7 +1,6 @@
 //! The service of one node.
 
 use std::{
-    collections::BTreeSet,
     future::Future,
     net::{Ipv4Addr, SocketAddr},
     path::PathBuf,
@@ -12,7 +11,7 @@ use std::{
 use grapevine_cluster::{ClusterView, NodeStatus, calls::MAX_CLOCK_AHEAD_MS};
 use grapevine_config::{AuditLog, NodeConfig};
 use grapevine_crdt::raw::{Fence, HybridClock};
-use grapevine_model::{PartitionId, Retention, WriteConcern};
+use grapevine_model::{PartitionSet, Retention, WriteConcern};
 use grapevine_secret::Keyring;
 use grapevine_store::Store;
 use grapevine_telemetry::metrics::Exposition;
@@ -44,7 +43,7 @@ pub trait LeaseHook: Send + Sync {
         service: &Service,
         caller: &Caller,
         lease: Option<String>,
-        partitions: BTreeSet<PartitionId>,
+        partitions: PartitionSet,
     ) -> Result<(), ServiceError>;
 
     /// Adds the metrics of the leases.
@@ -178,12 +177,8 @@ impl Service {
     pub fn new(store: Store, cluster: Arc<dyn ClusterView>, options: ServiceOptions) -> Self {
         let clock = options.clock;
         let checkpoints = options.checkpoints.unwrap_or_else(|| {
-            let tombstone_retention = TombstoneRetention::default();
-            Arc::new(Checkpoints::new(
-                store.clone(),
-                clock.clone(),
-                tombstone_retention,
-            ))
+            let retention = TombstoneRetention::default();
+            Arc::new(Checkpoints::new(store.clone(), clock.clone(), retention))
         });
         let access = AccessControl::new(&store, options.peers, options.is_open, options.audit);
         options.hints.resume_clock(&store);

@@ -11,10 +11,8 @@
 //!
 //! With a layout, the replicas wait instead of this node: see `sharding::sessions`.
 
-use std::collections::BTreeSet;
-
 use grapevine_crdt::raw::Timestamp;
-use grapevine_model::{Moment, PartitionId, Role, SessionToken};
+use grapevine_model::{Moment, PartitionSet, SessionToken};
 use grapevine_store::Snapshot;
 use tokio::time::{Instant, sleep_until};
 
@@ -60,12 +58,21 @@ impl Service {
     pub async fn wait_until(
         &self,
         caller: &Caller,
-        lacking: impl Fn(&Snapshot) -> u64,
+        lacking: impl Fn(&Snapshot) -> u64 + Sync,
     ) -> Result<(), ServiceError> {
         if lacking(&self.store.snapshot()) == 0 {
             return Ok(());
         }
-        let Some(permit) = self.limits.sessions.try_acquire(caller) else {
+        // Few requests wait, so the future of the others stays small.
+        Box::pin(self.wait_for_peers(caller, &lacking)).await
+    }
+
+    async fn wait_for_peers(
+        &self,
+        caller: &Caller,
+        lacking: &(dyn Fn(&Snapshot) -> u64 + Sync),
+    ) -> Result<(), ServiceError> {
+        let Some(permit) = self.limits.session_permit(caller) else {
             let detail = "too many requests wait for writes from other nodes; try again";
             return Err(behind(detail.to_owned()));
         };
@@ -75,35 +82,20 @@ impl Service {
             commits.borrow_and_update();
             let missing = lacking(&self.store.snapshot());
             if missing == 0 {
-                self.limits.sessions.reset_backoff(caller);
+                self.limits.reset_backoff(caller);
                 return Ok(());
             }
             let now = Instant::now();
             if now >= deadline {
                 return Err(behind(missing_writes(missing)));
             }
-            self.limits
-                .sessions
-                .request_sync(&*self.cluster, Some(caller));
+            self.limits.request_sync(&*self.cluster, Some(caller));
             tokio::select! {
                 Ok(()) = commits.changed() => permit.pause().await,
                 () = self.closing.cancelled() => return Err(ServiceError::closing()),
                 () = sleep_until(deadline.min(now + SYNC_REQUEST_PERIOD)) => {}
             }
         }
-    }
-
-    /// Waits until this node holds everything that the session has written.
-    pub(super) async fn wait_for_session(
-        &self,
-        caller: &Caller,
-        session: &Session,
-    ) -> Result<(), ServiceError> {
-        let Session(Some(token)) = session else {
-            return Ok(());
-        };
-        self.wait_until(caller, |snapshot| self.lacking(token, snapshot))
-            .await
     }
 
     /// Counts the writes of `token` that are missing in `snapshot`.
@@ -118,12 +110,12 @@ impl Service {
     pub fn lacking_in(
         &self,
         token: &SessionToken,
-        partitions: &BTreeSet<PartitionId>,
+        partitions: PartitionSet,
         snapshot: &Snapshot,
     ) -> u64 {
         let state = snapshot.state();
         let lacking = |partition| token.lacking_in(partition, &state.partition(partition).vector);
-        let writes = partitions.iter().copied().map(lacking);
+        let writes = partitions.iter().map(lacking);
         writes.fold(self.lacking_moments(token, snapshot), u64::saturating_add)
     }
 
@@ -132,7 +124,7 @@ impl Service {
         &self,
         caller: &Caller,
         session: &Session,
-        partitions: &BTreeSet<PartitionId>,
+        partitions: PartitionSet,
     ) -> Result<(), ServiceError> {
         if let Session(Some(token)) = session
             && !partitions.is_empty()
@@ -158,9 +150,9 @@ impl Service {
         let Session(token) = session;
         let chars = token.as_ref().map_or(0, |token| token.to_text().len());
         if written > 1 || chars > MAX_CHARS_LACKING {
-            self.checkpoints.begin().await?;
+            Box::pin(self.checkpoints.begin()).await?;
         }
-        let Some(token) = token else {
+        let Some(token) = token.as_ref().filter(|_| chars > MAX_CHARS_LACKING) else {
             return Ok(());
         };
         self.wait_until(caller, |snapshot| {
@@ -186,10 +178,7 @@ impl Service {
     /// time, so it counts only as far as the clocks of two members may differ.
     pub(super) fn observe_session(&self, caller: &Caller, session: &Session) {
         let time = session.0.as_ref().and_then(SessionToken::time);
-        let is_public = caller
-            .grant()
-            .is_some_and(|grant| grant.role() == Role::Add);
-        if let Some(time) = time.filter(|_| !is_public) {
+        if let Some(time) = time.filter(|_| !caller.is_public()) {
             let limit = Timestamp::from_unix_ms(self.now_ms() + self.settings.max_session_lead_ms);
             self.store.observe(time.min(limit));
         }

@@ -5,17 +5,17 @@ mod members;
 mod sample;
 
 use grapevine_api::{MAX_MEMBERS_PER_WRITE, SetEntry};
-use grapevine_crdt::raw::Timestamp;
 use grapevine_model::{
-    Collection, EntityId, rfc3339,
+    Collection, EntityId,
     set::{Member, SetKey},
 };
 use grapevine_store::{EntityRow, Listing};
 
 use super::{
-    Caller, Page, PageBuilder, PageRequest, Preconditions, Reader, Service, ServiceError, Session,
-    SetCommand, Write, long_read,
+    Caller, Page, PageBuilder, PageRequest, Reader, Service, ServiceError, Session, SetCommand,
+    Write, long_read,
 };
+use crate::to_api;
 
 pub use clean_up::SetCleanUp;
 pub use members::{first_members, read_set};
@@ -27,11 +27,10 @@ impl Reader {
     pub fn set(&self, key: &SetKey) -> Result<SetEntry, ServiceError> {
         self.caller.check(&key.id())?;
         let state = read_set(&self.view, key, self.now_ms)?;
-        let expires = state.expires_ms().map(Timestamp::from_unix_ms);
         Ok(SetEntry {
             key: key.text().to_owned(),
             size: state.size(),
-            expires_at: expires.map(rfc3339),
+            expires_at: state.expires_ms().map(to_api::time),
         })
     }
 
@@ -48,18 +47,6 @@ impl Reader {
         request: PageRequest,
         render: impl Fn(&Member) -> Result<Vec<u8>, ServiceError> + Send + 'static,
     ) -> Result<Page, ServiceError> {
-        let now_ms = self.now_ms;
-        self.members_at(now_ms, key, request, render).await
-    }
-
-    /// Lists the members that have not expired at `now_ms`.
-    async fn members_at(
-        self,
-        now_ms: u64,
-        key: SetKey,
-        request: PageRequest,
-        render: impl Fn(&Member) -> Result<Vec<u8>, ServiceError> + Send + 'static,
-    ) -> Result<Page, ServiceError> {
         self.caller.check(&key.id())?;
         let after = request.after;
         if after
@@ -69,7 +56,7 @@ impl Reader {
             return Err(ServiceError::foreign_cursor());
         }
         long_read(move || {
-            let state = read_set(&self.view, &key, now_ms)?;
+            let state = read_set(&self.view, &key, self.now_ms)?;
             if state.size() == 0 {
                 return Ok(Page::default());
             }
@@ -102,7 +89,7 @@ impl Reader {
         };
         self.page(request.limit, move |reader| {
             let mut page = PageBuilder::new(request.limit);
-            let mut take = |name: &str, _partition| {
+            let mut take = |name: &str| {
                 page.take(name, || {
                     let Ok(key) = SetKey::new(name) else {
                         return Ok(None);
@@ -111,11 +98,7 @@ impl Reader {
                     (entry.size > 0).then(|| render(&entry)).transpose()
                 })
             };
-            let listing = Listing {
-                collection: Collection::Sets,
-                prefix: &prefix,
-                after: request.after.as_deref(),
-            };
+            let listing = Listing::new(Collection::Sets, &prefix, request.after.as_deref());
             reader.view.list_groups(&listing, &mut take)?;
             page.finish()
         })
@@ -140,17 +123,14 @@ impl Service {
                 limit: MAX_MEMBERS_PER_WRITE,
             };
             let reader = self.read_partition(caller, &session, key.id().partition());
-            let reader = reader.await?;
+            let mut reader = reader.await?;
             // Expired members are removed too, because another node may have renewed them.
-            let members = reader.members_at(0, key.clone(), request, |member| {
+            reader.now_ms = 0;
+            let members = reader.members(key.clone(), request, |member| {
                 Ok(member.bytes.clone().unwrap_or_default())
             });
             let Page { items, next } = members.await?;
-            let write = Write {
-                id: key.id(),
-                command: SetCommand::Remove(key.clone(), items).into(),
-                preconditions: Preconditions::default(),
-            };
+            let write = Write::new(key.id(), SetCommand::Remove(key.clone(), items));
             let (_reply, token) = self.write(caller, session, write).await?;
             if next.is_none() {
                 return Ok(token);

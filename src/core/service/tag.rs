@@ -2,9 +2,12 @@
 
 use core::fmt;
 
+use grapevine_crdt::raw::Dot;
 use serde::{Deserialize, Serialize};
+use uuid::Uuid;
 
-const TAG_HEX_CHARS: usize = 32;
+/// The length of the longest tag of a dot.
+const MAX_DOT_CHARS: usize = 53;
 
 /// The tag of what an entity shows. Two nodes that show the same have the same tag.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -14,7 +17,14 @@ impl Tag {
     /// The tag of the JSON `bytes`.
     #[must_use]
     pub fn from_content(bytes: &[u8]) -> Self {
-        Self(blake3::hash(bytes).to_hex()[..TAG_HEX_CHARS].to_owned())
+        let hash = blake3::hash(bytes);
+        let half = hash.as_bytes().first_chunk().expect("a hash has 32 bytes");
+        Self(hex(*half))
+    }
+
+    /// The tag of the value that the write `dot` stored.
+    pub(crate) fn from_dot(dot: Dot) -> Self {
+        Self(hex(*dot.replica.as_bytes()) + "-" + itoa::Buffer::new().format(dot.seq.get()))
     }
 
     /// The tag with this text: visible ASCII without quotes.
@@ -34,4 +44,10 @@ impl fmt::Display for Tag {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "\"{}\"", self.0)
     }
+}
+
+/// Returns 32 hexadecimal digits, with capacity for the rest of a tag.
+fn hex(bytes: [u8; 16]) -> String {
+    let digits = Uuid::from_bytes(bytes).simple();
+    String::with_capacity(MAX_DOT_CHARS) + digits.encode_lower(&mut Uuid::encode_buffer())
 }

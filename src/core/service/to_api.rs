@@ -3,15 +3,15 @@
 use grapevine_api::{Counter, Message, Tally, TopicSettings, WinningEdit};
 use grapevine_crdt::raw::{PnCounter, TallyCount, Timestamp};
 use grapevine_model::{self as model, MessageDraft, MessageId, Retention, Topic, rfc3339};
+use serde::Serialize;
+
+use crate::ServiceError;
 
 pub(crate) fn counter(name: &str, counter: &PnCounter<'_>) -> Counter {
     Counter {
         name: name.to_owned(),
         value: counter.value(),
-        expires_at: counter
-            .expires_ms()
-            .map(Timestamp::from_unix_ms)
-            .map(rfc3339),
+        expires_at: counter.expires_ms().map(time),
     }
 }
 
@@ -50,4 +50,14 @@ pub(crate) fn winning_edit(edit: &model::WinningEdit) -> WinningEdit {
         at: edit.at.clone(),
         by: edit.by.clone(),
     }
+}
+
+/// Encodes an item of a page.
+pub(crate) fn json(item: &impl Serialize) -> Result<Vec<u8>, ServiceError> {
+    serde_json::to_vec(item).map_err(ServiceError::internal)
+}
+
+/// Formats milliseconds since 1970.
+pub(crate) fn time(unix_ms: u64) -> String {
+    rfc3339(Timestamp::from_unix_ms(unix_ms))
 }

@@ -1,11 +1,14 @@
 //! Access tokens, managed by admins.
 
 use grapevine_api::{NewToken, RevokeAllBody, Ticket, TokenDraft, TokenInfo, TokenRights};
-use grapevine_crdt::raw::Timestamp;
-use grapevine_model::{Bearer, Collection, Grant, GrantDraft, GrantId, Limit, Role, rfc3339};
+use grapevine_model::{Bearer, Collection, Grant, GrantDraft, GrantId, Limit, Role};
 
 use super::{Caller, Page, PageRequest, Service, ServiceError};
-use crate::access::{GrantError, Grants, Principal};
+use crate::{
+    DataView,
+    access::{GrantError, Grants, Principal},
+    to_api,
+};
 
 /// The longest lifetime of a token, in seconds: a hundred years.
 const MAX_EXPIRES_IN_S: u64 = 3_153_600_000;
@@ -21,7 +24,7 @@ impl Service {
     ) -> Result<NewToken, ServiceError> {
         caller.require(Role::Admin)?;
         let _writing = self.begin_writing()?;
-        let now_ms = self.clock.unix_ms();
+        let now_ms = self.now_ms();
         let draft = grant_draft(draft, now_ms)?;
         let grants = self.grants_for(caller);
         audit_creation(caller, CREATE, grants.create(draft, now_ms)).await
@@ -33,12 +36,8 @@ impl Service {
         caller.require(Role::Admin)?;
         self.require_cluster()?;
         let _writing = self.begin_writing()?;
-        audit_creation(
-            caller,
-            CREATE,
-            self.access.grants.create_first(self.clock.unix_ms()),
-        )
-        .await
+        let creating = self.access.grants.create_first(self.now_ms());
+        audit_creation(caller, CREATE, creating).await
     }
 
     /// Suspends all access tokens except those that `body` keeps, also tokens that arrive later.
@@ -54,7 +53,7 @@ impl Service {
         let detail = "keep must be a list of token ids, as the list of tokens shows them";
         let keep = keep.ok_or_else(|| ServiceError::invalid("keep", detail))?;
         let grants = self.grants_for(caller);
-        let revoking = grants.revoke_all(keep, self.clock.unix_ms());
+        let revoking = grants.revoke_all(keep, self.now_ms());
         audit_creation(caller, "tokens revoke-all", revoking).await
     }
 
@@ -84,9 +83,7 @@ impl Service {
                 .confirm(id, rights.map(|_| grant))
                 .await?)
         };
-        let confirmed = confirmed.await;
-        audited.end(&confirmed);
-        Ok(info(&confirmed?, false))
+        Ok(info(&audited.record(confirmed.await)?, false))
     }
 
     /// Refuses a stored write of a client whose token was revoked or suspended since.
@@ -110,14 +107,14 @@ impl Service {
         &self,
         caller: &Caller,
         request: PageRequest,
-        render: impl Fn(&TokenInfo) -> Result<Vec<u8>, ServiceError> + Send + 'static,
     ) -> Result<Page, ServiceError> {
         caller.require(Role::Admin)?;
-        let (tokens, epoch) = (self.reader(caller), self.access.grants.epoch()?);
+        let tokens = self.reader(caller, DataView::Local(self.store.snapshot()));
+        let epoch = self.access.grants.epoch()?;
         let tokens = tokens.list(Collection::Tokens, request, move |_, id, entity| {
             let grant = GrantId::parse(id.key()).and_then(|id| Grant::read(id, entity));
             let info = grant.map(|grant| info(&grant, grant.is_suspended(epoch)));
-            info.as_ref().map(&render).transpose()
+            info.as_ref().map(to_api::json).transpose()
         });
         tokens.await
     }
@@ -126,23 +123,16 @@ impl Service {
     pub fn token(&self, caller: &Caller, id: GrantId) -> Result<TokenInfo, ServiceError> {
         caller.require(Role::Admin)?;
         let grant = self.access.grants.find(id)?.ok_or_else(no_token)?;
-        Ok(info(
-            &grant,
-            grant.is_suspended(self.access.grants.epoch()?),
-        ))
+        let epoch = self.access.grants.epoch()?;
+        Ok(info(&grant, grant.is_suspended(epoch)))
     }
 
     /// Creates a ticket, with which the client opens live streams for a short time.
     pub fn create_ticket(&self, caller: &Caller) -> Result<Ticket, ServiceError> {
         caller.require(Role::Read)?;
-        let (ticket, expires_ms) = self
-            .access
-            .guard
-            .ticket(&caller.principal, self.clock.unix_ms());
-        Ok(Ticket {
-            ticket,
-            expires_at: rfc3339(Timestamp::from_unix_ms(expires_ms)),
-        })
+        let (ticket, expires_ms) = self.access.guard.ticket(&caller.principal, self.now_ms());
+        let expires_at = to_api::time(expires_ms);
+        Ok(Ticket { ticket, expires_at })
     }
 
     /// Revokes an access token.
@@ -151,13 +141,11 @@ impl Service {
         let _writing = self.begin_writing()?;
         let audited = caller.begin(Role::Admin, "tokens revoke");
         let audited = audited.with_entity(&id.entity_id());
-        let revoked = match self.grants_for(caller).revoke(id).await {
+        audited.record(match self.grants_for(caller).revoke(id).await {
             Ok(true) => Ok(()),
             Ok(false) => Err(no_token()),
             Err(error) => Err(error.into()),
-        };
-        audited.end(&revoked);
-        revoked
+        })
     }
 }
 
@@ -184,8 +172,7 @@ async fn audit_creation(
     if let Ok((grant, _)) = &result {
         audited = audited.with_entity(&grant.id().entity_id());
     }
-    audited.end(&result);
-    let (grant, bearer) = result?;
+    let (grant, bearer) = audited.record(result)?;
     Ok(NewToken {
         info: info(&grant, false),
         token: bearer.to_text(),
@@ -218,13 +205,8 @@ fn grant_draft(draft: TokenDraft, now_ms: u64) -> Result<GrantDraft, ServiceErro
             return Err(ServiceError::invalid("key", detail));
         }
         (None, prefix, _) => {
-            let (field, detail) = match prefix {
-                Some(_) => (
-                    "prefix",
-                    "a prefix needs a collection; add the field collection",
-                ),
-                None => ("key", "a key needs a collection; add the field collection"),
-            };
+            let field = if prefix.is_some() { "prefix" } else { "key" };
+            let detail = format!("a {field} needs a collection; add the field collection");
             return Err(ServiceError::invalid(field, detail));
         }
     };
@@ -244,7 +226,6 @@ fn grant_draft(draft: TokenDraft, now_ms: u64) -> Result<GrantDraft, ServiceErro
 }
 
 fn info(grant: &Grant, suspended: bool) -> TokenInfo {
-    let time = |ms: u64| rfc3339(Timestamp::from_unix_ms(ms));
     let limit = grant.limit();
     let allowed = |is_exact| {
         let limit = limit.filter(|limit| limit.is_exact == is_exact);
@@ -257,8 +238,8 @@ fn info(grant: &Grant, suspended: bool) -> TokenInfo {
         collection: limit.map(|limit| limit.collection.name().to_owned()),
         prefix: allowed(false),
         key: allowed(true),
-        created_at: time(grant.created_ms()),
-        expires_at: grant.expires_ms().map(time),
+        created_at: to_api::time(grant.created_ms()),
+        expires_at: grant.expires_ms().map(to_api::time),
         suspended,
     }
 }

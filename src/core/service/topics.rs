@@ -1,15 +1,14 @@
 //! Reads of topics and their messages.
 
-use std::ops::ControlFlow;
-
 use grapevine_api::{Message, MessageOrder, TopicSettings};
 use grapevine_crdt::raw::{Entity, Timestamp};
 use grapevine_model::{
-    Collection, EntityId, MessageDraft, MessageId, PartitionId, PostRecord, Retention, Topic,
-    TopicEntity, read_topic_key,
+    Collection, EntityId, MessageDraft, MessageId, PostRecord, Retention, Topic, TopicEntity,
+    read_topic_key,
 };
 use grapevine_store::{
-    EntityRow, Listing, Range, Rows, StoreError, list_range, list_range_reversed, read_entity,
+    EntityRow, Listing, Range, Rows, StoreError, break_if, list_range, list_range_reversed,
+    read_entity,
 };
 
 use super::{
@@ -34,7 +33,6 @@ impl Reader {
         since: Option<Timestamp>,
         order: MessageOrder,
         request: PageRequest,
-        render: impl Fn(&Message) -> Result<Vec<u8>, ServiceError> + Send + 'static,
     ) -> Result<Page, ServiceError> {
         let prefix = topic.prefix();
         self.caller.check_all(Collection::Topics, &prefix)?;
@@ -53,20 +51,15 @@ impl Reader {
         };
         self.page(request.limit, move |reader| {
             let mut page = PageBuilder::new(request.limit);
-            let range = Range {
-                partition: topic.settings_id().partition(),
-                collection: Collection::Topics,
-                from: &from,
-                exclusive,
-                to: &to,
-            };
+            let mut range = Range::in_group_of(&topic.settings_id(), &from, &to);
+            range.exclusive = exclusive;
             let mut take = |id: EntityId, row: EntityRow<'_>| {
                 page.take(id.key(), || {
                     if row.is_hidden() {
                         return Ok(None);
                     }
                     let message = listed_message(&reader.view, &id, &row.read()?)?;
-                    message.as_ref().map(&render).transpose()
+                    message.as_ref().map(to_api::json).transpose()
                 })
             };
             match order {
@@ -80,38 +73,28 @@ impl Reader {
 
     /// Returns how many messages a topic keeps, and for how long.
     pub fn topic(&self, topic: &Topic) -> Result<TopicSettings, ServiceError> {
-        Ok(to_api::topic_settings(
-            Retention::read(&self.entity(&topic.settings_id())?),
-            topic,
-        ))
+        let retention = Retention::read(&self.entity(&topic.settings_id())?);
+        Ok(to_api::topic_settings(retention, topic))
     }
 
     /// Lists the topics. The number of messages that are read for a page is limited, hidden ones
     /// included.
-    pub async fn topics(
-        self,
-        request: PageRequest,
-        render: impl Fn(&TopicSettings) -> Result<Vec<u8>, ServiceError> + Send + 'static,
-    ) -> Result<Page, ServiceError> {
+    pub async fn topics(self, request: PageRequest) -> Result<Page, ServiceError> {
         let Some(prefix) = self.caller.narrow(Collection::Topics, &request.prefix)? else {
             return Ok(Page::default());
         };
         self.page(request.limit, move |reader| {
             let mut page = PageBuilder::new(request.limit);
             let mut left = MAX_SCANNED_PER_PAGE;
-            let mut take = |name: &str, partition| {
+            let mut take = |name: &str| {
                 page.take(name, || match Topic::new(name) {
-                    Ok(topic) if is_visible(&reader.view, &topic, partition, &mut left)? => {
-                        render(&reader.topic(&topic)?).map(Some)
+                    Ok(topic) if is_visible(&reader.view, &topic, &mut left)? => {
+                        to_api::json(&reader.topic(&topic)?).map(Some)
                     }
                     Ok(_) | Err(_) => Ok(None),
                 })
             };
-            let listing = Listing {
-                collection: Collection::Topics,
-                prefix: &prefix,
-                after: request.after.as_deref(),
-            };
+            let listing = Listing::new(Collection::Topics, &prefix, request.after.as_deref());
             reader.view.list_groups(&listing, &mut take)?;
             page.finish()
         })
@@ -143,29 +126,15 @@ pub(super) fn listed_message(
 
 /// Returns true if anything in a topic is visible. Also returns true if finding out would take too
 /// long.
-fn is_visible(
-    rows: &dyn Rows,
-    topic: &Topic,
-    partition: PartitionId,
-    left: &mut usize,
-) -> Result<bool, StoreError> {
+fn is_visible(rows: &dyn Rows, topic: &Topic, left: &mut usize) -> Result<bool, StoreError> {
     let prefix = topic.prefix();
-    let range = Range {
-        partition,
-        collection: Collection::Topics,
-        from: &prefix,
-        exclusive: false,
-        to: &format!("{prefix}~"),
-    };
+    let end = format!("{prefix}~");
+    let range = Range::in_group_of(&topic.settings_id(), &prefix, &end);
     let mut is_visible = false;
     list_range(rows, &range, &mut |_, row| {
         is_visible = !row.is_hidden() || *left == 0;
         *left = left.saturating_sub(1);
-        if is_visible {
-            ControlFlow::Break(())
-        } else {
-            ControlFlow::Continue(())
-        }
+        break_if(is_visible)
     })?;
     Ok(is_visible)
 }

@@ -2,8 +2,7 @@
 
 use std::time::Duration;
 
-use grapevine_store::StoreError;
-use tokio::task::spawn_blocking;
+use grapevine_store::{StoreError, run_blocking};
 
 /// A task that runs again and again, with a pause before each round.
 pub trait Worker: Send + Sync + 'static {
@@ -26,7 +25,5 @@ pub trait Worker: Send + Sync + 'static {
 pub async fn blocking<T: Send + 'static>(
     read: impl FnOnce() -> Result<T, StoreError> + Send + 'static,
 ) -> Result<T, StoreError> {
-    spawn_blocking(read)
-        .await
-        .unwrap_or(Err(StoreError::Closed))
+    run_blocking(read).await.unwrap_or(Err(StoreError::Closed))
 }

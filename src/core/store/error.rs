@@ -181,6 +181,21 @@ impl StoreError {
     }
 }
 
+/// An error of redb, which `?` converts to a [`StoreError`].
+trait RedbError: Into<redb::Error> {}
+
+impl RedbError for redb::CommitError {}
+impl RedbError for redb::CompactionError {}
+impl RedbError for redb::StorageError {}
+impl RedbError for redb::TableError {}
+impl RedbError for redb::TransactionError {}
+
+impl<E: RedbError> From<E> for StoreError {
+    fn from(error: E) -> Self {
+        Self::storage(error)
+    }
+}
+
 /// Returns true if the operating system reports a full disk, a reached quota, or a file size limit.
 #[must_use]
 pub fn is_no_space(error: &std::io::Error) -> bool {

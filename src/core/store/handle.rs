@@ -8,7 +8,7 @@ use grapevine_telemetry::{
     metrics::{Exposition, to_f64},
     traces::WriteSpans,
 };
-use grapevine_util::clock::WallClock;
+use grapevine_util::{clock::WallClock, future::BoxFuture};
 use tokio::{
     sync::{mpsc, oneshot, watch},
     time::timeout,
@@ -33,7 +33,7 @@ use super::{
         writer_thread::{Job, WriterThread},
     },
 };
-use crate::error::WriteError;
+use crate::{error::WriteError, runtime::Erased};
 
 /// The thread that decides and commits a write.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -295,10 +295,19 @@ impl Store {
         T: Send + 'static,
         F: FnOnce(&mut BatchWriter<'_, '_>) -> T + Send + 'static,
     {
-        self.write_batch_on(CommitThread::Writer, build).await
+        let written = self.write_erased(Box::new(|batch| Erased::new(build(batch))));
+        written.await.map(Erased::into_inner)
     }
 
-    /// Like [`Self::write_batch`], on the given thread.
+    fn write_erased(
+        &self,
+        build: Box<dyn FnOnce(&mut BatchWriter<'_, '_>) -> Erased + Send>,
+    ) -> BoxFuture<'_, Result<Erased, StoreError>> {
+        Box::pin(self.write_batch_on(CommitThread::Writer, build))
+    }
+
+    /// Like [`Self::write_batch`], on the given thread. It allocates less, but is compiled for
+    /// each caller.
     pub async fn write_batch_on<T, F>(
         &self,
         thread: CommitThread,
@@ -351,8 +360,9 @@ impl Store {
     ) -> Result<oneshot::Receiver<Result<Outcome, StoreError>>, StoreError> {
         self.prefetch(&mut op.entities.iter().map(|entity| entity.id.clone()));
         let (reply, outcome) = oneshot::channel();
-        self.send(Box::new(PeerOperation::new(op, announced, reply)))
-            .await?;
+        let job = Job::QueuedWrite(Box::new(PeerOperation::new(op, announced, reply)));
+        let sent = self.inner.queue.send(job).await;
+        sent.map_err(|_closed| StoreError::Closed)?;
         Ok(outcome)
     }
 
@@ -437,13 +447,5 @@ impl Store {
         let _closing = self.inner.queue.send(Job::Close).await;
         let mut closed = self.inner.closed.clone();
         let _gone = closed.wait_for(|closed| *closed).await;
-    }
-
-    async fn send(&self, write: Box<dyn QueuedWrite>) -> Result<(), StoreError> {
-        self.inner
-            .queue
-            .send(Job::QueuedWrite(write))
-            .await
-            .map_err(|_closed| StoreError::Closed)
     }
 }

@@ -133,6 +133,15 @@ pub(super) fn partition_end(partition: PartitionId) -> Vec<u8> {
         .unwrap_or_default()
 }
 
+/// Returns the bounds of the entity keys of `partition` that follow `after`. Both are exclusive.
+pub(super) fn keys_after(partition: PartitionId, after: Option<&EntityId>) -> [Vec<u8>; 2] {
+    let from = after.map_or_else(
+        || vec![partition.get()],
+        |id| entity_key(partition, id).into(),
+    );
+    [from, partition_end(partition)]
+}
+
 pub(super) fn parse_log_key(bytes: &[u8]) -> Result<Dot, StoreError> {
     let malformed = || StoreError::Key(Table::Log.name());
     let rest = bytes.get(1..).ok_or_else(malformed)?;
@@ -353,18 +362,15 @@ pub(super) fn with_hash(row: &[u8], hash: u128) -> Bytes {
 }
 
 /// Returns the stored cells of an entity, which may be hidden; `None` if there are none.
-pub fn read_entity<R: Rows + ?Sized>(
-    rows: &R,
-    id: &EntityId,
-) -> Result<Option<Entity>, StoreError> {
+pub fn read_entity(rows: &dyn Rows, id: &EntityId) -> Result<Option<Entity>, StoreError> {
     let partition = id.partition();
     require(rows, partition)?;
     Ok(read_stored(rows, partition, id)?.map(|stored| stored.entity))
 }
 
 /// Reads and decodes the row of an entity, through the cache of `rows`.
-pub(super) fn read_stored<R: Rows + ?Sized>(
-    rows: &R,
+pub(super) fn read_stored(
+    rows: &dyn Rows,
     partition: PartitionId,
     id: &EntityId,
 ) -> Result<Option<StoredEntity>, StoreError> {

@@ -18,28 +18,28 @@ use super::{EntityCache, StoreError};
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub enum Table {
     /// (partition, collection, key) -> entity.
-    Entities,
+    Entities = 0,
     /// (partition, replica, seq) -> entity id. Deltas are read from this index, in order.
-    Log,
+    Log = 1,
     /// (partition, collection, key): the entities with deleted data that can be garbage-collected
     /// as soon as every node knows of the deletion.
-    Garbage,
+    Garbage = 2,
     /// (partition, collection, key) -> number of bytes: the entities with a deletion that must be
     /// remembered ([`GarbageKind`](grapevine_model::GarbageKind)).
-    Remembered,
+    Remembered = 3,
     /// (partition, collection, key): the entities with an attribute that stores a conflict.
-    Conflicts,
+    Conflicts = 4,
     /// The search index: for each entity the rows that [`index_rows`] returns.
     ///
     /// [`index_rows`]: grapevine_model::Schema::index_rows
-    Search,
+    Search = 5,
     /// (partition, collection, key, 0, number) -> what a change of the entity replaced.
-    History,
+    History = 6,
     /// (time, key in [`Table::History`]): the versions of all entities, the oldest first.
-    HistoryTimes,
+    HistoryTimes = 7,
     /// (partition, collection, group) -> number of visible entities, for the collections that count
     /// them.
-    Sizes,
+    Sizes = 8,
 }
 
 impl Table {
@@ -59,17 +59,25 @@ impl Table {
     /// Returns the index of the table in an array with one entry for each table. It is also in the
     /// keys of `long_values_v1`.
     pub(super) const fn index(self) -> usize {
-        match self {
-            Self::Entities => 0,
-            Self::Log => 1,
-            Self::Garbage => 2,
-            Self::Remembered => 3,
-            Self::Conflicts => 4,
-            Self::Search => 5,
-            Self::History => 6,
-            Self::HistoryTimes => 7,
-            Self::Sizes => 8,
-        }
+        self as usize
+    }
+
+    /// Returns the range of the rows with `from <= key < to`.
+    #[must_use]
+    pub const fn range<'a>(self, from: &'a [u8], to: &'a [u8]) -> RowRange<'a> {
+        RowRange::new(self, from, false, to)
+    }
+
+    /// Returns the range of the rows with `after < key < to`.
+    #[must_use]
+    pub const fn range_after<'a>(self, after: &'a [u8], to: &'a [u8]) -> RowRange<'a> {
+        RowRange::new(self, after, true, to)
+    }
+
+    /// Returns the range of all rows.
+    #[must_use]
+    pub const fn full_range(self) -> RowRange<'static> {
+        self.range(&[], &[])
     }
 
     /// Returns the name of the table in `data.redb`. It includes the version of the layout.
@@ -86,6 +94,45 @@ impl Table {
             Self::HistoryTimes => "history_times_v1",
             Self::Sizes => "sizes_v1",
         }
+    }
+}
+
+/// The rows of one table between two keys.
+#[derive(Clone, Copy, Debug)]
+pub struct RowRange<'a> {
+    /// The table to read.
+    pub table: Table,
+    /// The lower bound.
+    pub from: &'a [u8],
+    /// Whether the row with the key `from` is left out.
+    pub exclusive: bool,
+    /// The upper bound, which is left out. If it is empty, there is no upper bound.
+    pub to: &'a [u8],
+}
+
+impl<'a> RowRange<'a> {
+    /// Returns [`Table::range_after`] if `exclusive`, otherwise [`Table::range`].
+    #[must_use]
+    pub const fn new(table: Table, from: &'a [u8], exclusive: bool, to: &'a [u8]) -> Self {
+        Self {
+            table,
+            from,
+            exclusive,
+            to,
+        }
+    }
+
+    pub(crate) const fn start(&self) -> Bound<&'a [u8]> {
+        if self.exclusive {
+            Bound::Excluded(self.from)
+        } else {
+            Bound::Included(self.from)
+        }
+    }
+
+    /// Returns true if `key` is at or above the upper bound.
+    pub(crate) fn ends_before(&self, key: &[u8]) -> bool {
+        !self.to.is_empty() && key >= self.to
     }
 }
 
@@ -158,41 +205,19 @@ pub trait Rows {
     /// Returns the value of one row.
     fn get(&self, table: Table, key: &[u8]) -> Result<Option<Bytes>, StoreError>;
 
-    /// Calls `visit` for the rows with `from <= key` (`from < key` if `exclusive`) and `key < to`,
-    /// in the order of their keys, until it breaks. An empty `to` means no upper bound.
-    fn scan(
-        &self,
-        table: Table,
-        from: &[u8],
-        exclusive: bool,
-        to: &[u8],
-        visit: &mut Visit<'_>,
-    ) -> Result<(), StoreError>;
+    /// Calls `visit` for the rows of `range` in the order of their keys, until it breaks.
+    fn scan(&self, range: RowRange<'_>, visit: &mut Visit<'_>) -> Result<(), StoreError>;
 
     /// Like [`Self::scan`], but may pass an empty value instead of a long one, which it need not
     /// read then.
-    fn scan_short(
-        &self,
-        table: Table,
-        from: &[u8],
-        exclusive: bool,
-        to: &[u8],
-        visit: &mut Visit<'_>,
-    ) -> Result<(), StoreError> {
-        self.scan(table, from, exclusive, to, visit)
+    fn scan_short(&self, range: RowRange<'_>, visit: &mut Visit<'_>) -> Result<(), StoreError> {
+        self.scan(range, visit)
     }
 
     /// Like [`Self::scan`], in descending order. By default, it reads the whole range into memory.
-    fn scan_reversed(
-        &self,
-        table: Table,
-        from: &[u8],
-        exclusive: bool,
-        to: &[u8],
-        visit: &mut Visit<'_>,
-    ) -> Result<(), StoreError> {
+    fn scan_reversed(&self, range: RowRange<'_>, visit: &mut Visit<'_>) -> Result<(), StoreError> {
         let mut rows = Vec::new();
-        self.scan(table, from, exclusive, to, &mut |key, value| {
+        self.scan(range, &mut |key, value| {
             rows.push((key.to_vec(), value.to_vec()));
             ControlFlow::Continue(())
         })?;
@@ -205,15 +230,48 @@ pub trait Rows {
 }
 
 /// Returns [`StoreError::NotReplica`] unless the rows of `partition` are complete (invariant 13).
-pub(crate) fn require<R: Rows + ?Sized>(
-    rows: &R,
-    partition: PartitionId,
-) -> Result<(), StoreError> {
+pub(crate) fn require(rows: &dyn Rows, partition: PartitionId) -> Result<(), StoreError> {
     if rows.present().contains(partition) {
         Ok(())
     } else {
         Err(StoreError::NotReplica(partition))
     }
+}
+
+/// Ends a scan if `is_done`.
+pub const fn break_if(is_done: bool) -> ControlFlow<()> {
+    if is_done {
+        ControlFlow::Break(())
+    } else {
+        ControlFlow::Continue(())
+    }
+}
+
+/// Ends a scan if its visitor has failed, and moves the error to `result`.
+pub fn break_on_error<E>(
+    flow: Result<ControlFlow<()>, E>,
+    result: &mut Result<(), E>,
+) -> ControlFlow<()> {
+    flow.unwrap_or_else(|error| {
+        *result = Err(error);
+        ControlFlow::Break(())
+    })
+}
+
+/// Like [`Visit`], but an error ends the scan too.
+pub(crate) type TryVisit<'a> = dyn FnMut(&[u8], &[u8]) -> Result<ControlFlow<()>, StoreError> + 'a;
+
+/// Like [`Rows::scan`], with a visitor that can fail.
+pub(crate) fn try_scan(
+    rows: &dyn Rows,
+    range: RowRange<'_>,
+    visit: &mut TryVisit<'_>,
+) -> Result<(), StoreError> {
+    let mut result = Ok(());
+    rows.scan(range, &mut |key, row| {
+        break_on_error(visit(key, row), &mut result)
+    })?;
+    result
 }
 
 /// Rows in memory, for the simulation and for tests of the kernel.
@@ -245,24 +303,12 @@ impl Rows for MemoryRows {
         Ok(self.0.get(&(table, Bytes::copy_from_slice(key))).cloned())
     }
 
-    fn scan(
-        &self,
-        table: Table,
-        from: &[u8],
-        exclusive: bool,
-        to: &[u8],
-        visit: &mut Visit<'_>,
-    ) -> Result<(), StoreError> {
-        let start = (table, Bytes::copy_from_slice(from));
-        for ((row_table, key), value) in self.0.range(start..) {
-            let past = *row_table != table || (!to.is_empty() && key.as_ref() >= to);
-            if past {
-                break;
-            }
-            if exclusive && key.as_ref() == from {
-                continue;
-            }
-            if visit(key, value).is_break() {
+    fn scan(&self, range: RowRange<'_>, visit: &mut Visit<'_>) -> Result<(), StoreError> {
+        let start = range
+            .start()
+            .map(|key| (range.table, Bytes::copy_from_slice(key)));
+        for ((table, key), value) in self.0.range((start, Bound::Unbounded)) {
+            if *table != range.table || range.ends_before(key) || visit(key, value).is_break() {
                 break;
             }
         }

@@ -3,11 +3,11 @@
 //! Most reads find their pages in memory, so they run on the workers of the runtime. A worker that
 //! must wait for the disk first hands its other tasks to another thread.
 
-use std::{cell::Cell, time::Duration};
+use std::{any::Any, cell::Cell, time::Duration};
 
 use tokio::{
     runtime::{Builder, Handle, RuntimeFlavor},
-    task::block_in_place,
+    task::{JoinError, JoinHandle, block_in_place, spawn_blocking},
 };
 
 /// An idle blocking thread ends after this time. Idle threads get tasks in turn. So with tokio's
@@ -39,6 +39,31 @@ pub(crate) fn blocking<T>(read: impl FnOnce() -> T) -> T {
     } else {
         read()
     }
+}
+
+/// A result of any type. Code that only passes it on is compiled once, and not for each type.
+pub(crate) struct Erased(Box<dyn Any + Send>);
+
+impl Erased {
+    pub(crate) fn new(value: impl Any + Send) -> Self {
+        Self(Box::new(value))
+    }
+
+    pub(crate) fn into_inner<T: Any>(self) -> T {
+        *self.0.downcast().expect("the caller has erased this type")
+    }
+}
+
+/// Like [`spawn_blocking`], but the code that runs the task is compiled once for all callers.
+pub fn run_blocking<T: Send + 'static>(
+    work: impl FnOnce() -> T + Send + 'static,
+) -> impl Future<Output = Result<T, JoinError>> + Send {
+    let task = spawn_erased(Box::new(|| Erased::new(work())));
+    async { task.await.map(Erased::into_inner) }
+}
+
+fn spawn_erased(work: Box<dyn FnOnce() -> Erased + Send>) -> JoinHandle<Erased> {
+    spawn_blocking(work)
 }
 
 #[cfg(test)]

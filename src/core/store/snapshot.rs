@@ -12,18 +12,19 @@ use std::{
 };
 
 use bytes::Bytes;
-use grapevine_crdt::raw::{Entity, Timestamp, VersionVector};
+use grapevine_crdt::raw::{Entity, VersionVector};
 use grapevine_model::{Collection, Cursor, DeltaPage, EntityId, PartitionId, PartitionSet};
-use serde::de::DeserializeOwned;
 
 use super::{
-    DeltaBudget, EntityCache, Listing, Rows, State, StoreError, Table, Visit,
+    DeltaBudget, EntityCache, Listing, RowRange, Rows, State, StoreError, Table, UncoveredLog,
+    Visit,
     files::{
         data_view::DataView,
         memtable::{Generation, Lookup, ScannedRow},
     },
-    list_conflicting, list_entities, read_delta, read_entity, read_history, read_sound_delta,
-    rows::Order,
+    list_entities, read_delta, read_entity,
+    reading::listing::list_indexed,
+    rows::{Order, require},
 };
 use crate::files::data::Mark;
 
@@ -60,10 +61,7 @@ impl Snapshot {
 
     /// Like [`Self::require`], for sync. That also reads a partial partition.
     pub fn require_present(&self, partition: PartitionId) -> Result<(), StoreError> {
-        let is_present = self.state.present().contains(partition);
-        is_present
-            .then_some(())
-            .ok_or(StoreError::NotReplica(partition))
+        require(self, partition)
     }
 
     /// Returns the number of the last group in the snapshot. In one open store, a later snapshot
@@ -107,14 +105,6 @@ impl Snapshot {
         Ok(is_in_memtable || self.data.may_have_entity(&prefix)?)
     }
 
-    /// Returns the history of an entity, the newest change first; see `read_history`.
-    pub fn history<V: DeserializeOwned>(
-        &self,
-        id: &EntityId,
-    ) -> Result<Vec<(Timestamp, V)>, StoreError> {
-        read_history(self, id)
-    }
-
     /// Calls `visit` for the entities of a listing in the order of their keys, hidden ones too,
     /// until it breaks.
     pub fn list(
@@ -134,12 +124,8 @@ impl Snapshot {
         after: Option<&str>,
         visit: &mut dyn FnMut(EntityId, Entity) -> ControlFlow<()>,
     ) -> Result<(), StoreError> {
-        let listing = Listing {
-            collection,
-            prefix: "",
-            after,
-        };
-        list_conflicting(self, &listing, visit)
+        let listing = Listing::new(collection, "", after);
+        list_indexed(self, Table::Conflicts, &listing, visit)
     }
 
     /// Returns one page of the cells of `partition` that `base` does not cover.
@@ -154,7 +140,8 @@ impl Snapshot {
         read_delta(self, partition, state, base, cursor, budget)
     }
 
-    /// Like [`Self::delta`], but leaves out damaged entities and adds them to `damaged`.
+    /// Like [`Self::delta`], but leaves out damaged entities and adds them to `damaged`, unless a
+    /// recount has already marked them.
     pub fn sound_delta(
         &self,
         partition: PartitionId,
@@ -164,34 +151,26 @@ impl Snapshot {
         damaged: &mut Vec<EntityId>,
     ) -> Result<DeltaPage, StoreError> {
         let state = self.state.partition(partition);
-        read_sound_delta(self, partition, state, base, cursor, budget, damaged)
+        UncoveredLog::new(partition, state, base).sound_delta(self, cursor, budget, damaged)
     }
 
-    /// Calls `visit` for the rows with `from <= key` (`from < key` if `exclusive`) and `key < to`
-    /// in `order`, until it breaks. A long value of `data.redb` is read only if `reads_long` is
-    /// true; otherwise it is empty.
+    /// Calls `visit` for the rows of `range` in `order`, until it breaks. A long value of
+    /// `data.redb` is read only if `reads_long` is true; otherwise it is empty.
     pub(super) fn walk(
         &self,
-        table: Table,
-        (from, exclusive, to): (&[u8], bool, &[u8]),
+        range: RowRange<'_>,
         order: Order,
         reads_long: bool,
         visit: &mut Visit<'_>,
     ) -> Result<(), StoreError> {
-        if !to.is_empty() && from >= to {
+        if range.ends_before(range.from) {
             return Ok(());
         }
-        let lower = if exclusive {
-            Bound::Excluded(from)
-        } else {
-            Bound::Included(from)
+        let end = match range.to {
+            [] => Bound::Unbounded,
+            to => Bound::Excluded(to),
         };
-        let upper = if to.is_empty() {
-            Bound::Unbounded
-        } else {
-            Bound::Excluded(to)
-        };
-        let bounds = (lower, upper);
+        let (table, bounds) = (range.table, (range.start(), end));
         let active = self.active.range(table, bounds, order, self.group);
         let frozen = self
             .frozen
@@ -206,23 +185,20 @@ impl Snapshot {
         let mut above = memtable.next();
         let mut below = stored.next()?;
         loop {
-            let below_first = match (&above, &below) {
-                (None, None) => return Ok(()),
-                (None, Some(_)) => true,
-                (Some(_), None) => false,
-                (Some((key, _)), Some(row)) => order.compare(row.key, key.as_ref()).is_lt(),
+            let is_first = |key: &[u8]| {
+                above
+                    .as_ref()
+                    .is_none_or(|(other, _)| order.compare(key, other.as_ref()).is_lt())
             };
-            if below_first {
-                if let Some(row) = &below {
-                    let is_read = reads_long || !row.is_long();
-                    let value = if is_read {
-                        row.value()?
-                    } else {
-                        Cow::default()
-                    };
-                    if visit(row.key, &value).is_break() {
-                        return Ok(());
-                    }
+            if let Some(row) = below.as_ref().filter(|row| is_first(row.key)) {
+                let is_read = reads_long || !row.is_long();
+                let value = if is_read {
+                    row.value()?
+                } else {
+                    Cow::default()
+                };
+                if visit(row.key, &value).is_break() {
+                    return Ok(());
                 }
                 below = stored.next()?;
             } else if let Some((key, value)) = above {
@@ -235,6 +211,8 @@ impl Snapshot {
                     return Ok(());
                 }
                 above = memtable.next();
+            } else {
+                return Ok(());
             }
         }
     }
@@ -272,40 +250,16 @@ impl Rows for Snapshot {
         }
     }
 
-    fn scan(
-        &self,
-        table: Table,
-        from: &[u8],
-        exclusive: bool,
-        to: &[u8],
-        visit: &mut Visit<'_>,
-    ) -> Result<(), StoreError> {
-        let bounds = (from, exclusive, to);
-        self.walk(table, bounds, Order::Ascending, true, visit)
+    fn scan(&self, range: RowRange<'_>, visit: &mut Visit<'_>) -> Result<(), StoreError> {
+        self.walk(range, Order::Ascending, true, visit)
     }
 
-    fn scan_short(
-        &self,
-        table: Table,
-        from: &[u8],
-        exclusive: bool,
-        to: &[u8],
-        visit: &mut Visit<'_>,
-    ) -> Result<(), StoreError> {
-        let bounds = (from, exclusive, to);
-        self.walk(table, bounds, Order::Ascending, false, visit)
+    fn scan_short(&self, range: RowRange<'_>, visit: &mut Visit<'_>) -> Result<(), StoreError> {
+        self.walk(range, Order::Ascending, false, visit)
     }
 
-    fn scan_reversed(
-        &self,
-        table: Table,
-        from: &[u8],
-        exclusive: bool,
-        to: &[u8],
-        visit: &mut Visit<'_>,
-    ) -> Result<(), StoreError> {
-        let bounds = (from, exclusive, to);
-        self.walk(table, bounds, Order::Descending, true, visit)
+    fn scan_reversed(&self, range: RowRange<'_>, visit: &mut Visit<'_>) -> Result<(), StoreError> {
+        self.walk(range, Order::Descending, true, visit)
     }
 }
 

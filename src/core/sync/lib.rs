@@ -10,8 +10,8 @@ mod shard_report;
 mod versions;
 
 pub use messages::{
-    Channel, CompactDelta, CompactFrontier, CompactState, EncodingHints, LARGE_FRAME_BYTES,
-    MAX_FRAME_BYTES, MAX_LARGE_FRAMES_BYTES, Message, PeerInfo,
+    Channel, CompactDelta, CompactFrontier, CompactState, DeltaRequest, EncodingHints,
+    LARGE_FRAME_BYTES, MAX_FRAME_BYTES, MAX_LARGE_FRAMES_BYTES, Message, PageId, PeerInfo,
 };
 pub use report::{CompactCut, MAX_REPORTED, Report};
 pub use shard_report::{ShardReport, ShardStatus};

@@ -114,6 +114,56 @@ pub struct CompactState {
     pub next: Option<EntityId>,
 }
 
+/// Identifies a request for a page, and its response.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct PageId {
+    /// The requester's id for the pull, the rejoin or the repair.
+    pub pull: u64,
+    /// The number of requests sent before in this transfer.
+    pub page: u32,
+    /// The partition.
+    pub partition: PartitionId,
+}
+
+impl PageId {
+    /// Returns the id of request number `page` of the transfer `pull`.
+    #[must_use]
+    pub const fn new(pull: u64, page: u32, partition: PartitionId) -> Self {
+        Self {
+            pull,
+            page,
+            partition,
+        }
+    }
+
+    /// Returns true if this is the last of the `requests` that a transfer has sent.
+    pub(crate) fn is_last_of(self, pull: u64, requests: u32, partition: PartitionId) -> bool {
+        (self.pull, Some(self.page), self.partition) == (pull, requests.checked_sub(1), partition)
+    }
+}
+
+/// The content of [`Message::Pull`].
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct DeltaRequest {
+    /// Names the request. The response repeats it.
+    pub id: PageId,
+    /// The sender's own vector.
+    pub vector: CompactVector,
+    /// True if the sender held cells that its vector does not cover when the pull began. The
+    /// receiver then pulls from the sender too. False if the sender had another pull of the
+    /// partition, or if this pull is itself the response to such cells at the receiver.
+    pub open: bool,
+    /// True if the partition was empty at the sender when the pull began, and has received data
+    /// from this pull only. Then it has no old data whose deletion it could have missed.
+    pub fresh: bool,
+    /// The writes that need not be sent.
+    pub base: CompactVector,
+    /// The position in the log after which the page starts.
+    pub cursor: Option<Cursor>,
+    /// What the sender knows already, so that the response can be short.
+    pub hints: EncodingHints,
+}
+
 /// A message between peers.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Message {
@@ -139,51 +189,21 @@ pub enum Message {
     },
     /// Asks for a page of the cells that `base` does not cover. Answered by [`Self::Delta`],
     /// [`Self::Behind`] or [`Self::Unknown`]. It also reports the sender's `vector`.
-    Pull {
-        /// The sender's id for this pull. The responses repeat it.
-        pull: u64,
-        /// The number of pages requested before in this pull.
-        page: u32,
-        /// The partition.
-        partition: PartitionId,
-        /// The sender's own vector.
-        vector: CompactVector,
-        /// True if the sender held cells that its vector does not cover when the pull began. The
-        /// receiver then pulls from the sender too. False if the sender had another pull of the
-        /// partition, or if this pull is itself the response to such cells at the receiver.
-        open: bool,
-        /// True if the partition was empty at the sender when the pull began, and has received data
-        /// from this pull only. Then it has no old data whose deletion it could have missed.
-        fresh: bool,
-        /// The writes that need not be sent.
-        base: CompactVector,
-        /// The position in the log after which the page starts.
-        cursor: Option<Cursor>,
-        /// What the sender knows already, so that the response can be short.
-        hints: EncodingHints,
-    },
+    Pull(DeltaRequest),
     /// A page of a delta.
     Delta {
         /// The page.
         delta: CompactDelta,
-        /// The pull that it answers.
-        pull: u64,
-        /// The page that it answers.
-        page: u32,
-        /// The partition.
-        partition: PartitionId,
+        /// The request that it answers.
+        id: PageId,
         /// The sender's clock. No timestamp in the page is greater.
         clock: Timestamp,
     },
     /// The vector in the request does not cover the sender's GC frontier. A delta is not enough
     /// then, because it does not show what was garbage-collected.
     Behind {
-        /// The pull that it answers.
-        pull: u64,
-        /// The page that it answers.
-        page: u32,
-        /// The partition.
-        partition: PartitionId,
+        /// The request that it answers.
+        id: PageId,
         /// The sender's own vector.
         vector: CompactVector,
         /// The sender's GC frontier.
@@ -192,12 +212,8 @@ pub enum Message {
     /// Asks for a page of the whole state of the partition. Answered by [`Self::State`] or
     /// [`Self::Unknown`].
     RejoinPull {
-        /// The sender's id for this transfer. The responses repeat it.
-        pull: u64,
-        /// The number of pages requested before in this transfer.
-        page: u32,
-        /// The partition.
-        partition: PartitionId,
+        /// Names the request. The response repeats it.
+        id: PageId,
         /// The sender's own vector. For the writes that it covers, the response has only the dots,
         /// not the cells.
         vector: CompactVector,
@@ -209,12 +225,8 @@ pub enum Message {
     /// The sender knows no vector with the hash in the request. The request must be repeated,
     /// relative to `table`.
     Unknown {
-        /// The pull that it answers.
-        pull: u64,
-        /// The page that it answers.
-        page: u32,
-        /// The partition.
-        partition: PartitionId,
+        /// The request that it answers.
+        id: PageId,
         /// True if the sender holds cells of the partition that its vector does not cover.
         unclaimed: bool,
         /// The sender's vector of the partition, as a table.
@@ -224,24 +236,16 @@ pub enum Message {
     State {
         /// The page.
         state: CompactState,
-        /// The transfer that it answers.
-        pull: u64,
-        /// The page that it answers.
-        page: u32,
-        /// The partition.
-        partition: PartitionId,
+        /// The request that it answers.
+        id: PageId,
         /// The sender's clock. No timestamp in the page is greater.
         clock: Timestamp,
     },
     /// Asks for a page of the visible entities of the partition and their hashes. Answered by
     /// [`Self::Listing`].
     List {
-        /// The sender's id for this repair. The responses repeat it.
-        pull: u64,
-        /// The number of requests sent before in this repair.
-        page: u32,
-        /// The partition.
-        partition: PartitionId,
+        /// Names the request. The response repeats it.
+        id: PageId,
         /// The entity after which the page starts.
         cursor: Option<EntityId>,
     },
@@ -249,21 +253,13 @@ pub enum Message {
     Listing {
         /// The page.
         listing: ListingPage,
-        /// The repair that it answers.
-        pull: u64,
         /// The request that it answers.
-        page: u32,
-        /// The partition.
-        partition: PartitionId,
+        id: PageId,
     },
     /// Asks for all cells of some entities. Answered by [`Self::Cells`].
     Fetch {
-        /// The sender's id for this repair. The responses repeat it.
-        pull: u64,
-        /// The number of requests sent before in this repair.
-        page: u32,
-        /// The partition.
-        partition: PartitionId,
+        /// Names the request. The response repeats it.
+        id: PageId,
         /// The ids of the entities, in order.
         ids: Vec<EntityId>,
     },
@@ -271,12 +267,8 @@ pub enum Message {
     Cells {
         /// The entities, with all their cells, in order.
         entities: Vec<EntityCells>,
-        /// The repair that it answers.
-        pull: u64,
         /// The request that it answers.
-        page: u32,
-        /// The partition.
-        partition: PartitionId,
+        id: PageId,
         /// The sender's clock. No timestamp in the cells is greater.
         clock: Timestamp,
         /// The number of requested entities that this message answers, from the first one on.
@@ -287,7 +279,7 @@ pub enum Message {
     Push {
         /// The sender's clock. No timestamp in the records is greater.
         clock: Timestamp,
-        /// The records of one group commit, in order.
+        /// The records of one group commit, in order. The transport needs them as the last field.
         records: Vec<CommitRecord>,
     },
     /// A gossip message that is too large for a datagram. The engine does not see it.

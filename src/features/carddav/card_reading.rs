@@ -1,24 +1,26 @@
 //! Reads the cards of the address book, chunk by chunk. No snapshot is held between two chunks, so
 //! neither a large address book nor a slow client takes much memory.
 
-use std::{collections::BTreeSet, ops::ControlFlow, sync::Arc, vec};
+use std::{collections::BTreeSet, ops::ControlFlow, vec};
 
 use grapevine_contacts::{
-    cards::{BOOK_KEY, Program, card_name, is_group_card},
+    cards::{BOOK_KEY, card_name, is_group_card},
+    commands::contact_id,
     membership::touched_groups,
+    search::next_group,
 };
 use grapevine_crdt::raw::Entity;
 use grapevine_model::{Collection, EntityId, PartitionSet, Position, Since};
+use grapevine_service::{
+    DataView, Filter, Selection, ServiceError, Session, ViewSource, long_read,
+};
 use grapevine_store::{DeltaBudget, Listing};
 use tokio::runtime::Handle;
 
-use grapevine_contacts::{commands::contact_id, search::next_group};
-use grapevine_service::{
-    Caller, ChangesRead, DataView, Filter, Selection, Service, ServiceError, Session, ViewSource,
-    long_read,
+use crate::{
+    served_card::ServedCard,
+    service::{Client, card_id},
 };
-
-use crate::{CardDav, ServedCard, service::card_id};
 
 /// A chunk ends after the card with which it reaches this size.
 const CHUNK_BYTES: usize = 256 * 1_024;
@@ -30,7 +32,7 @@ const READ_AHEAD_CARDS: usize = 100;
 const MAX_BYTES_AT_ONCE: usize = 8 * 1_024 * 1_024;
 
 /// One event while cards are read.
-pub enum CardEvent<'a> {
+pub(crate) enum CardEvent<'a> {
     /// A card with its name.
     Card(&'a str, &'a ServedCard<'a>),
     /// There is no card with this name, or no longer.
@@ -44,12 +46,12 @@ pub enum CardEvent<'a> {
     },
 }
 
-/// Returns the text for an event. `Break` ends the reading.
-pub type RenderCard = Box<dyn FnMut(CardEvent<'_>) -> ControlFlow<Vec<u8>, Vec<u8>> + Send>;
+/// Appends the text for an event. `Break` ends the reading.
+pub(crate) type RenderCard = Box<dyn FnMut(CardEvent<'_>, &mut String) -> ControlFlow<()> + Send>;
 
 /// The cards that a client asks for.
 #[derive(Clone, Debug)]
-pub enum CardsRequest {
+pub(crate) enum CardsRequest {
     /// All cards.
     All,
     /// The cards with these names.
@@ -65,7 +67,6 @@ pub enum CardsRequest {
 
 /// The changes since a position.
 struct Changes {
-    service: Arc<Service>,
     runtime: Handle,
     selection: Selection,
     /// The position that a node without a layout gives.
@@ -77,19 +78,6 @@ struct Changes {
     remaining: usize,
     /// The ids of the groups that may have changed, also because contacts in them have.
     groups: BTreeSet<String>,
-}
-
-impl Changes {
-    /// Reads the next page of changed contacts. Blocks while it reads.
-    fn read_page(&self, caller: &Caller) -> Result<ChangesRead, ServiceError> {
-        let budget = DeltaBudget {
-            entities: self.remaining.min(MAX_READ_AT_ONCE),
-            bytes: MAX_BYTES_AT_ONCE,
-        };
-        let (selected, page) = ((&self.selection, caller), (self.position, self.since));
-        self.service
-            .read_changes_blocking(&self.runtime, page, budget, selected)
-    }
 }
 
 enum CardSource {
@@ -104,21 +92,19 @@ enum CardSource {
 }
 
 /// The cards of a response, as an iterator over its chunks. Making one may block.
-pub struct Cards {
+pub(crate) struct Cards {
     views: ViewSource,
-    caller: Caller,
     source: CardSource,
     output: Output,
 }
 
 /// The text that is not returned yet.
 struct Output {
-    caller: Caller,
-    viewer: Program,
+    client: Client,
     /// True if lists have the groups without a stored card.
     lists_all_groups: bool,
     render: RenderCard,
-    chunk: Vec<u8>,
+    chunk: String,
     has_ended: bool,
     failure: Option<ServiceError>,
 }
@@ -127,13 +113,7 @@ impl Output {
     /// Adds the text for an event. Breaks if the chunk is complete.
     fn add(&mut self, event: CardEvent<'_>) -> ControlFlow<()> {
         self.has_ended |= matches!(event, CardEvent::End { .. });
-        match (self.render)(event) {
-            ControlFlow::Continue(text) => self.chunk.extend(text),
-            ControlFlow::Break(text) => {
-                self.chunk.extend(text);
-                self.has_ended = true;
-            }
-        }
+        self.has_ended |= (self.render)(event, &mut self.chunk).is_break();
         if self.has_ended || self.chunk.len() >= CHUNK_BYTES {
             ControlFlow::Break(())
         } else {
@@ -151,7 +131,7 @@ impl Output {
         if id == BOOK_KEY {
             return ControlFlow::Continue(());
         }
-        match ServedCard::read(data, (&self.caller, &self.viewer), id, entity) {
+        match ServedCard::read(data, &self.client, id, entity) {
             Ok(Some(card)) => self.add(CardEvent::Card(name, &card)),
             Ok(None) => self.add(CardEvent::Missing(name)),
             Err(error) => {
@@ -179,10 +159,8 @@ impl Cards {
                 }
             }
             CardSource::Groups(after) => output.add_next_group(&data, after)?,
-            CardSource::ByName(names) => output.add_by_name(&data, &self.caller, names)?,
-            CardSource::Changed(changes) => {
-                output.add_changed(&data, &self.caller, changes)?;
-            }
+            CardSource::ByName(names) => output.add_by_name(&data, names)?,
+            CardSource::Changed(changes) => output.add_changed(&data, changes)?,
         }
         data.check()?;
         output.failure.take().map_or(Ok(()), Err)
@@ -197,11 +175,7 @@ impl Output {
         after: &mut Option<String>,
     ) -> Result<(), ServiceError> {
         let from = after.take();
-        let listing = Listing {
-            collection: Collection::Contacts,
-            prefix,
-            after: from.as_deref(),
-        };
+        let listing = Listing::new(Collection::Contacts, prefix, from.as_deref());
         let mut read = 0;
         data.list(&listing, &mut |id, entity| {
             read += 1;
@@ -235,7 +209,10 @@ impl Output {
         group: String,
         is_listed: impl Fn(&Entity, bool) -> bool,
     ) -> Result<(), ServiceError> {
-        let Some(id) = contact_id(group).ok().filter(|id| self.caller.may_see(id)) else {
+        let Some(id) = contact_id(group)
+            .ok()
+            .filter(|id| self.client.caller.may_see(id))
+        else {
             return Ok(());
         };
         let entity = data.entity(&id)?.unwrap_or_default();
@@ -243,7 +220,7 @@ impl Output {
             return Ok(());
         }
         let name = card_name(id.key(), &entity);
-        let card = ServedCard::read(data, (&self.caller, &self.viewer), id.key(), &entity)?;
+        let card = ServedCard::read(data, &self.client, id.key(), &entity)?;
         let card = card.filter(|_| self.lists_all_groups || entity.is_visible());
         if is_listed(&entity, card.is_some()) {
             let card = card.as_ref();
@@ -256,7 +233,6 @@ impl Output {
     fn add_by_name(
         &mut self,
         data: &DataView,
-        caller: &Caller,
         names: &mut vec::IntoIter<String>,
     ) -> Result<(), ServiceError> {
         let next = &names.as_slice()[..names.len().min(READ_AHEAD_CARDS)];
@@ -266,7 +242,9 @@ impl Output {
         };
         data.read_ahead(READ_AHEAD_CARDS, || entities().count())?;
         for name in names.by_ref().take(READ_AHEAD_CARDS) {
-            let id = card_id(&name).ok().filter(|id| caller.may_see(id));
+            let id = card_id(&name)
+                .ok()
+                .filter(|id| self.client.caller.may_see(id));
             let entity = id.as_ref().map(|id| data.entity(id)).transpose()?;
             let entity = entity.flatten().unwrap_or_default();
             let id = id.as_ref().map_or("", EntityId::key);
@@ -280,30 +258,25 @@ impl Output {
         Ok(())
     }
 
-    /// Fetches the rows that the cards of `entities` need.
-    fn read_ahead(
-        &self,
-        data: &DataView,
-        entities: &[(EntityId, Entity)],
-    ) -> Result<(), ServiceError> {
-        let client = (&self.caller, &self.viewer);
-        let read =
-            |(id, entity): &(EntityId, _)| ServedCard::read(data, client, id.key(), entity).is_ok();
-        data.read_ahead(entities.len(), || {
-            entities.iter().filter(|it| read(it)).count()
-        })?;
-        Ok(())
-    }
-
-    fn add_changed(
-        &mut self,
-        data: &DataView,
-        caller: &Caller,
-        changes: &mut Changes,
-    ) -> Result<(), ServiceError> {
-        let page = changes.read_page(caller)?;
+    fn add_changed(&mut self, data: &DataView, changes: &mut Changes) -> Result<(), ServiceError> {
+        let budget = DeltaBudget {
+            entities: changes.remaining.min(MAX_READ_AT_ONCE),
+            bytes: MAX_BYTES_AT_ONCE,
+        };
+        let (selected, page) = (
+            (&changes.selection, &self.client.caller),
+            (changes.position, changes.since),
+        );
+        let page = self
+            .client
+            .read_changes_blocking(&changes.runtime, page, budget, selected)?;
         changes.remaining -= page.entities.len().min(changes.remaining);
-        self.read_ahead(data, &page.entities)?;
+        // Fetches the rows that the cards need.
+        data.read_ahead(page.entities.len(), || {
+            for (id, entity) in &page.entities {
+                let _speculative = ServedCard::read(data, &self.client, id.key(), entity);
+            }
+        })?;
         // A page is limited already, so all of it goes into one chunk.
         for (id, entity) in &page.entities {
             if is_group_card(entity) {
@@ -336,21 +309,20 @@ impl Iterator for Cards {
             }
         }
         let chunk = std::mem::take(&mut self.output.chunk);
-        (!chunk.is_empty()).then_some(Ok(chunk))
+        (!chunk.is_empty()).then_some(Ok(chunk.into_bytes()))
     }
 }
 
-impl CardDav {
-    /// Reads cards. `render` makes the text of the response.
-    pub async fn cards(
+impl Client {
+    /// Reads cards. `render` makes the text of the response after `begin`.
+    pub(crate) async fn cards(
         &self,
-        caller: &Caller,
-        program: &Program,
         request: CardsRequest,
+        begin: String,
         render: RenderCard,
     ) -> Result<Cards, ServiceError> {
-        self.read(caller, &Session::default()).await?;
-        let prefix = caller.narrow(Collection::Contacts, "")?;
+        self.read(&self.caller, &Session::default()).await?;
+        let prefix = self.caller.narrow(Collection::Contacts, "")?;
         let source = match request {
             CardsRequest::All => match prefix {
                 Some(prefix) => CardSource::All {
@@ -365,12 +337,15 @@ impl CardDav {
                     collection: Some(Collection::Contacts),
                     prefix: String::new(),
                 };
-                let selection = contacts.selection(caller, false);
-                self.prepare_changes(caller, since.as_ref(), (PartitionSet::USER, &selection))
-                    .await?;
+                let selection = contacts.selection(&self.caller, false);
+                self.prepare_changes(
+                    &self.caller,
+                    since.as_ref(),
+                    (PartitionSet::USER, &selection),
+                )
+                .await?;
                 let (_, position) = self.checkpoints().now().await?;
                 CardSource::Changed(Changes {
-                    service: Arc::clone(&self.service),
                     runtime: Handle::current(),
                     selection,
                     position,
@@ -383,14 +358,12 @@ impl CardDav {
         };
         let mut cards = Cards {
             views: self.view_source(None),
-            caller: caller.clone(),
             source,
             output: Output {
-                caller: caller.clone(),
-                viewer: self.viewer(program),
-                lists_all_groups: program.wants_group_cards(),
+                client: self.clone(),
+                lists_all_groups: self.program.wants_group_cards(),
                 render,
-                chunk: Vec::new(),
+                chunk: begin,
                 has_ended: false,
                 failure: None,
             },

@@ -3,14 +3,14 @@
 use std::sync::Arc;
 
 use grapevine_contacts::{
-    Change, ContactReply, Region,
+    Change, ContactReply,
     cards::{CardTag, CardWrite, GroupWrite, has_uid, name_book},
     commands::{
         COMMAND_TAG, ContactWriter, assign_stale_groups, deleted, hide_deleted_groups, region,
         stamp,
     },
 };
-use grapevine_crdt::raw::{Entity, FieldCell, VersionVector};
+use grapevine_crdt::raw::{Entity, VersionVector};
 use grapevine_model::{EntityId, FeatureName};
 use grapevine_service::{
     Feature, FeatureCommand, Preconditions, Reply, ServiceError, Tag, Tags, Writer, cbor,
@@ -77,15 +77,31 @@ impl FeatureCommand for CardCommand {
         writer: &mut Writer<'_, '_>,
     ) -> Result<Reply, ServiceError> {
         let region = region(writer.context);
+        let reply = |is_new| Reply::from(ContactReply::Card { is_new });
         let make_cells = |edit: &Edit<'_>| match &*self {
-            Self::Card(operation) => operation.run(id, edit, preconditions, region),
+            Self::Card(CardOperation::Put(write, merges)) => {
+                if !merges {
+                    check_strictly(id.key(), edit.entity, write, preconditions)?;
+                }
+                let (mut cells, change) = write.cells(id.key(), edit.entity, stamp(edit, region));
+                // The groups on a new card are meant, also if deleted ones have these names.
+                if write.sender.tags().next().is_some() {
+                    hide_deleted_groups(edit, &mut cells)?;
+                }
+                assign_stale_groups(edit, &mut cells)?;
+                Ok((cells, reply(change == Change::Created)))
+            }
+            Self::Card(CardOperation::PutGroup(write)) => {
+                let (cells, change) = write.cells(id.key(), edit.entity, stamp(edit, region));
+                Ok((cells, reply(change == Change::Created)))
+            }
             Self::DeleteCard => {
                 preconditions.check_write(|| Ok(card_tag(edit.entity)))?;
                 deleted(edit)
             }
             Self::NameBook(name) => {
                 let cells = name_book(edit.entity, name.as_deref(), stamp(edit, region))?;
-                Ok((cells, ContactReply::Card { is_new: false }.into()))
+                Ok((cells, reply(false)))
             }
         };
         ContactWriter::scope(writer, |writer| writer.write(id, make_cells))
@@ -97,36 +113,7 @@ impl FeatureCommand for CardCommand {
             Self::Card(CardOperation::PutGroup(write)) => &write.sender,
             Self::DeleteCard | Self::NameBook(_) => return 0,
         };
-        sender.tags().map(|tag| tag.version().lacking(vector)).sum()
-    }
-}
-
-impl CardOperation {
-    fn run(
-        &self,
-        id: &EntityId,
-        edit: &Edit<'_>,
-        preconditions: &Preconditions,
-        region: Option<Region>,
-    ) -> Result<(Vec<FieldCell>, Reply), ServiceError> {
-        let (key, entity, stamp) = (id.key(), edit.entity, stamp(edit, region));
-        let (cells, change) = match self {
-            Self::Put(write, merges) => {
-                if !merges {
-                    check_strictly(key, entity, write, preconditions)?;
-                }
-                let (mut cells, change) = write.cells(key, entity, stamp);
-                // The groups on a new card are meant, also if deleted ones have these names.
-                if write.sender.tags().next().is_some() {
-                    hide_deleted_groups(edit, &mut cells)?;
-                }
-                assign_stale_groups(edit, &mut cells)?;
-                (cells, change)
-            }
-            Self::PutGroup(write) => write.cells(key, entity, stamp),
-        };
-        let is_new = change == Change::Created;
-        Ok((cells, ContactReply::Card { is_new }.into()))
+        sender.lacking(vector)
     }
 }
 
@@ -148,12 +135,10 @@ fn check_strictly(
 
 /// Returns the tag of a card in a precondition.
 pub(crate) fn sent_tag(preconditions: &Preconditions) -> Option<CardTag> {
-    let tags = match &preconditions.if_match {
-        Some(Tags::Listed(tags)) => tags.as_slice(),
-        Some(Tags::Any) | None => &[],
+    let Some(Tags::Listed(tags)) = &preconditions.if_match else {
+        return None;
     };
-    let mut tags = tags.iter();
-    tags.find_map(|tag| CardTag::from_text(&tag.text))
+    tags.iter().find_map(|tag| CardTag::from_text(&tag.text))
 }
 
 /// Returns `tag` as it is sent in a header.

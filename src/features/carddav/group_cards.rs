@@ -3,10 +3,6 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use grapevine_crdt::raw::{Entity, Timestamp};
-use grapevine_model::{Collection, EntityId, PartitionSet, Role};
-use grapevine_store::Rows;
-
 use grapevine_contacts::{
     cards::{CardSender, Group, GroupWrite, SentGroup, awaited_members, group_of_card},
     commands::{contact_id, membership_writes},
@@ -14,11 +10,14 @@ use grapevine_contacts::{
     membership::{GroupName, MembershipChange},
     search::{contact_with_uid, derived_group, load_group, outdated_members},
 };
-use grapevine_service::{Caller, Preconditions, ServiceError, Session, Write};
+use grapevine_crdt::raw::{Entity, Timestamp};
+use grapevine_model::{Collection, EntityId, PartitionSet, Role};
+use grapevine_service::{Preconditions, ServiceError};
+use grapevine_store::Rows;
 
 use crate::{
-    CardDav, CardWritten,
     command::{CardCommand, CardOperation, header_tag},
+    service::{CardWritten, Client},
 };
 
 /// The changes of a program to the members of a group.
@@ -71,19 +70,18 @@ impl MemberChanges {
     }
 }
 
-impl CardDav {
+impl Client {
     /// Adds or replaces the card `name` of a group, and changes its members.
     pub(super) async fn put_group_card(
         &self,
-        caller: &Caller,
         (mut id, name): (EntityId, &str),
         (mut sent, mut sender): (SentGroup, CardSender),
         preconditions: &Preconditions,
     ) -> Result<CardWritten, ServiceError> {
-        caller.require(Role::Write)?;
-        caller.check_all(Collection::Contacts, "")?;
+        self.caller.require(Role::Write)?;
+        self.caller.check_all(Collection::Contacts, "")?;
         // An earlier attempt may have changed the members.
-        self.confirm_later(caller, PartitionSet::USER)?;
+        self.confirm_later(&self.caller, PartitionSet::USER)?;
         let (mut entity, mut group) = self.read_group(&id).await?;
         let is_taken = entity.is_visible() && group_of_card(&entity).is_none();
         if is_taken && !self.merges_cards {
@@ -123,14 +121,14 @@ impl CardDav {
             awaited: members.awaited,
         };
         // Members leave first, so that they never get the new name.
-        self.change_members(caller, id.key(), members.leaving, &MembershipChange::Leave)
+        self.change_members(id.key(), members.leaving, &MembershipChange::Leave)
             .await?;
-        let name = self.write_group(caller, &id, write).await?;
-        self.rename_members(caller, id.key(), name.clone()).await?;
+        let name = self.write_group(&id, write).await?;
+        self.rename_members(id.key(), name.clone()).await?;
         let enter = MembershipChange::Enter(name);
-        self.change_members(caller, id.key(), members.entering, &enter)
+        self.change_members(id.key(), members.entering, &enter)
             .await?;
-        self.change_members(caller, &namesake, adopted, &MembershipChange::Leave)
+        self.change_members(&namesake, adopted, &MembershipChange::Leave)
             .await?;
         let (entity, group) = self.read_group(&id).await?;
         let tag = group.map(|group| group.tag(&entity));
@@ -142,11 +140,10 @@ impl CardDav {
     /// Deletes the card of a group. Its members no longer show the group, until it is restored.
     pub(super) async fn delete_group_card(
         &self,
-        caller: &Caller,
         (id, entity): (EntityId, &Entity),
         group: Group,
     ) -> Result<(), ServiceError> {
-        caller.check_all(Collection::Contacts, "")?;
+        self.caller.check_all(Collection::Contacts, "")?;
         if !entity.is_visible() {
             // Only a stored card can be restored.
             let sent = SentGroup::from_name(&group.name);
@@ -158,30 +155,26 @@ impl CardDav {
                 current_name: Some(group.name),
                 awaited: BTreeSet::new(),
             };
-            self.write_group(caller, &id, write).await?;
+            self.write_group(&id, write).await?;
         }
         let deleted = GroupName {
             text: None,
             since: Timestamp::from_u64(self.store().clock().as_u64() + 1),
         };
-        self.rename_members(caller, id.key(), deleted).await?;
-        let write = Write::new(id, CardCommand::DeleteCard);
-        self.write(caller, Session::default(), write).await?;
+        self.rename_members(id.key(), deleted).await?;
+        self.run(&id, CardCommand::DeleteCard, Preconditions::default())
+            .await?;
         Ok(())
     }
 
     /// Writes the card of a group, and returns its name afterwards.
     async fn write_group(
         &self,
-        caller: &Caller,
         id: &EntityId,
         write: GroupWrite,
     ) -> Result<GroupName, ServiceError> {
-        let write = Write::new(
-            id.clone(),
-            CardCommand::Card(CardOperation::PutGroup(Box::new(write))),
-        );
-        self.write(caller, Session::default(), write).await?;
+        let command = CardCommand::Card(CardOperation::PutGroup(Box::new(write)));
+        self.run(id, command, Preconditions::default()).await?;
         let (_, entity) = self.view_entity(id).await?;
         group_of_card(&entity).ok_or_else(|| {
             let detail = "somebody has just deleted the group; send the card again";
@@ -189,28 +182,22 @@ impl CardDav {
         })
     }
 
-    async fn rename_members(
-        &self,
-        caller: &Caller,
-        group: &str,
-        name: GroupName,
-    ) -> Result<(), ServiceError> {
+    async fn rename_members(&self, group: &str, name: GroupName) -> Result<(), ServiceError> {
         let data = self.view()?;
         let members = data.resolve(|| Ok(outdated_members(&data, group, &name)?));
         let members = members.await?;
         drop(data);
-        self.change_members(caller, group, members, &MembershipChange::Rename(name))
+        self.change_members(group, members, &MembershipChange::Rename(name))
             .await
     }
 
     async fn change_members(
         &self,
-        caller: &Caller,
         group: &str,
         contacts: Vec<String>,
         change: &MembershipChange,
     ) -> Result<(), ServiceError> {
         let writes = membership_writes(group, contacts, change)?;
-        self.write_in_chunks(caller, writes).await
+        self.write_in_chunks(&self.caller, writes).await
     }
 }

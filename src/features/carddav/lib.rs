@@ -1,6 +1,6 @@
 //! `CardDAV`: the address book for phones and mail programs.
 //!
-//! Such a program reads and writes whole cards. [`CardDav`] has the operations on cards, on top of
+//! Such a program reads and writes whole cards. `Client` has the operations on cards, on top of
 //! the address book, `command` has their writes, and [`http`] speaks the protocol.
 //! How the edit of a card merges is a rule of
 //! contacts: see [`grapevine_contacts::cards`].
@@ -13,8 +13,5 @@ pub mod http;
 mod served_card;
 mod service;
 
-pub use card_reading::{CardEvent, Cards, CardsRequest, RenderCard};
-pub use cards::AddressBook;
 pub use command::FEATURE;
-pub use served_card::ServedCard;
-pub use service::{CardDav, CardWritten};
+pub use service::CardDav;

@@ -4,17 +4,17 @@ use std::{borrow::Cow, cell::OnceCell, collections::BTreeSet};
 
 use grapevine_contacts::{
     CardVersion,
-    cards::{CardTag, Group, Program, served_card, uid_of_card},
+    cards::{CardTag, Group, served_card, uid_of_card},
+    commands::contact_id,
+    search::load_group,
 };
 use grapevine_crdt::raw::Entity;
+use grapevine_service::{DataView, ServiceError, Tag};
 
-use grapevine_contacts::{commands::contact_id, search::load_group};
-use grapevine_service::{Caller, DataView, ServiceError, Tag};
-
-use crate::command::header_tag;
+use crate::{command::header_tag, service::Client};
 
 /// The card of a contact or of a group.
-pub struct ServedCard<'a> {
+pub(crate) struct ServedCard<'a> {
     data: &'a DataView,
     id: &'a str,
     entity: Cow<'a, Entity>,
@@ -27,16 +27,17 @@ impl<'a> ServedCard<'a> {
     /// Reads the card `id`; `None` if there is none.
     pub(crate) fn read(
         data: &'a DataView,
-        (caller, viewer): (&Caller, &Program),
+        client: &Client,
         id: &'a str,
         entity: &'a Entity,
     ) -> Result<Option<Self>, ServiceError> {
+        let caller = &client.caller;
         let mut group = load_group(data, id, entity)?;
         if let Some(group) = group.as_mut().filter(|_| caller.limit().is_some()) {
             let may_see = |id: &String| contact_id(id.clone()).is_ok_and(|id| caller.may_see(&id));
             group.members.retain(may_see);
         }
-        let entity = view(data, viewer, entity)?;
+        let entity = client.contact_view(data, entity)?;
         let has_members = group.as_ref().is_some_and(|it| !it.members.is_empty());
         Ok((has_members || entity.is_visible()).then(|| Self {
             data,
@@ -55,14 +56,12 @@ impl<'a> ServedCard<'a> {
     }
 
     /// Returns the tag, which names this version of the card on every node.
-    #[must_use]
-    pub fn tag(&self) -> Tag {
+    pub(crate) fn tag(&self) -> Tag {
         header_tag(self.card_tag())
     }
 
     /// Returns the card as text.
-    #[must_use]
-    pub fn text(&self, version: CardVersion) -> String {
+    pub(crate) fn text(&self, version: CardVersion) -> String {
         let (id, entity, tag) = (self.id, &*self.entity, self.card_tag());
         match &self.group {
             Some(group) => group.card((id, entity), &self.uids(&group.members), tag, version),
@@ -81,13 +80,4 @@ impl<'a> ServedCard<'a> {
         let complete = self.data.read_ahead(members.len(), uids);
         complete.ok().flatten().unwrap_or_else(uids)
     }
-}
-
-/// Returns a contact as the program `viewer` gets it.
-pub(super) fn view<'a>(
-    data: &DataView,
-    viewer: &Program,
-    entity: &'a Entity,
-) -> Result<Cow<'a, Entity>, ServiceError> {
-    viewer.view(entity, |group| Ok(data.entity(&contact_id(group)?)?))
 }

@@ -1,6 +1,6 @@
 //! The cards of one node.
 
-use std::{ops::Deref, sync::Arc};
+use std::{borrow::Cow, ops::Deref, sync::Arc};
 
 use grapevine_contacts::{
     cards::{Group, MAX_CARD_NAME_BYTES, Program, contact_of_card},
@@ -9,18 +9,32 @@ use grapevine_contacts::{
 };
 use grapevine_crdt::raw::Entity;
 use grapevine_model::EntityId;
-use grapevine_service::{Service, ServiceError, Tag};
+use grapevine_service::{
+    Caller, DataView, Preconditions, Reply, Service, ServiceError, Session, Tag, Write,
+};
 
-/// Everything that an address book program can ask of this node.
+use crate::command::CardCommand;
+
+/// The cards of this node.
 pub struct CardDav {
     pub(crate) service: Arc<Service>,
     /// Whether the edit of a program is merged if it had read an earlier version of the card.
     pub(crate) merges_cards: bool,
 }
 
+/// An address book program that was admitted. It has everything that it can ask of this node.
+#[derive(Clone)]
+pub(crate) struct Client {
+    pub(crate) service: Arc<Service>,
+    /// See [`CardDav::new`].
+    pub(crate) merges_cards: bool,
+    pub(crate) caller: Caller,
+    pub(crate) program: Program,
+}
+
 /// The result of the write of a card.
 #[derive(Clone, Debug)]
-pub struct CardWritten {
+pub(crate) struct CardWritten {
     /// True if the card did not exist before.
     pub is_new: bool,
     /// The tag of the stored card, if it says the same as the one that was sent.
@@ -37,15 +51,33 @@ impl CardDav {
             merges_cards,
         }
     }
+}
 
-    /// Returns the program whose view of the contacts `program` gets. Strict preconditions need the
-    /// same tags for everybody.
-    pub(super) fn viewer(&self, program: &Program) -> Program {
-        if self.merges_cards {
-            program.clone()
-        } else {
-            Program::default()
+impl Client {
+    /// Returns a contact as the program gets it.
+    pub(super) fn contact_view<'a>(
+        &self,
+        data: &DataView,
+        entity: &'a Entity,
+    ) -> Result<Cow<'a, Entity>, ServiceError> {
+        if !self.merges_cards {
+            // Strict preconditions need the same tags for everybody.
+            return Ok(Cow::Borrowed(entity));
         }
+        let group_card = |group| Ok(data.entity(&contact_id(group)?)?);
+        self.program.view(entity, group_card)
+    }
+
+    /// Runs `command` on the entity `id`. Programs have no sessions.
+    pub(super) async fn run(
+        &self,
+        id: &EntityId,
+        command: CardCommand,
+        preconditions: Preconditions,
+    ) -> Result<Reply, ServiceError> {
+        let mut write = Write::new(id.clone(), command);
+        write.preconditions = preconditions;
+        Ok(self.write(&self.caller, Session::default(), write).await?.0)
     }
 
     /// Returns the entity `id`, and its group if it stands for one.
@@ -60,7 +92,7 @@ impl CardDav {
     }
 }
 
-impl Deref for CardDav {
+impl Deref for Client {
     type Target = Service;
 
     fn deref(&self) -> &Service {

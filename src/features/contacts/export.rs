@@ -14,11 +14,10 @@ use grapevine_contacts_model::{
 };
 use grapevine_crdt::raw::Entity;
 use grapevine_model::{Collection, EntityId, PartitionSet};
+use grapevine_service::{Caller, ServiceError, Session, ViewSource};
 use grapevine_store::Listing;
 
-use grapevine_service::{Caller, ServiceError, Session, ViewSource};
-
-use crate::Contacts;
+use crate::{Contacts, service::read_query};
 
 /// A chunk ends after the contact with which it reaches this size.
 const CHUNK_BYTES: usize = 256 * 1_024;
@@ -42,18 +41,19 @@ pub struct Export {
 }
 
 impl Contacts {
-    /// Exports all contacts, or those that the search `search` finds, or those of `group`.
+    /// Exports all contacts, or those that the search `search` finds, or those of `group`, or
+    /// those with `ids`.
     pub async fn export_contacts(
         &self,
         caller: &Caller,
         session: &Session,
         format: ExportFormat,
         search: &str,
-        group: Option<&str>,
+        group: Option<String>,
+        ids: Option<BTreeSet<EntityId>>,
     ) -> Result<Export, ServiceError> {
         caller.check_all(Collection::Contacts, "")?;
-        let query = ContactQuery::read(search);
-        let query = query.map_err(|error| ServiceError::malformed("q", error.to_string()))?;
+        let query = read_query(search)?;
         let needs = self
             .begin_reading(caller, session, PartitionSet::USER)
             .await?;
@@ -61,8 +61,8 @@ impl Contacts {
             source: self.view_source(needs),
             format,
             query,
-            group: group.map(str::to_owned),
-            ids: None,
+            group,
+            ids,
             chunk: match format {
                 ExportFormat::VCard3 | ExportFormat::VCard4 => Vec::new(),
                 ExportFormat::Csv => csv_header(),
@@ -74,12 +74,6 @@ impl Contacts {
 }
 
 impl Export {
-    /// Limits the export to the contacts `ids`, if they are given.
-    #[must_use]
-    pub fn only(self, ids: Option<BTreeSet<EntityId>>) -> Self {
-        Self { ids, ..self }
-    }
-
     fn includes(&self, entity: &Entity) -> bool {
         let is_search = !self.query.readings().is_empty();
         if !is_search && self.group.is_none() {
@@ -116,11 +110,7 @@ impl Export {
             return Ok(());
         }
         let after = self.after.take();
-        let listing = Listing {
-            collection: Collection::Contacts,
-            prefix: "",
-            after: after.as_deref(),
-        };
+        let listing = Listing::new(Collection::Contacts, "", after.as_deref());
         let mut scanned = 0;
         self.source.view()?.list(&listing, &mut |id, entity| {
             if self.includes(&entity) {

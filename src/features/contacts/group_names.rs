@@ -6,7 +6,6 @@
 
 use std::{
     convert::Infallible,
-    ops::ControlFlow,
     sync::{
         Arc,
         atomic::{AtomicU64, Ordering},
@@ -20,9 +19,9 @@ use grapevine_service::{
     Service,
     worker::{Worker, blocking},
 };
-use grapevine_store::{Rows, Snapshot, StoreError, Table, WriteError};
+use grapevine_store::{Snapshot, StoreError, WriteError};
 
-use crate::search::renamed_groups;
+use crate::search::{has_rows, renamed_groups};
 
 /// The pause before each search for members with an old name.
 const UPDATE_PERIOD: Duration = Duration::from_millis(500);
@@ -132,13 +131,5 @@ impl Worker for GroupNameWorker {
 
 /// Returns true if this node has the card of a group, or a member of one.
 fn has_groups(snapshot: &Snapshot) -> Result<bool, StoreError> {
-    let mut has_groups = false;
-    for list in [IndexList::GroupNames, IndexList::Memberships] {
-        let start = list.start("", true);
-        snapshot.scan(Table::Search, &start, false, &[], &mut |key, _| {
-            has_groups |= key.starts_with(&start);
-            ControlFlow::Break(())
-        })?;
-    }
-    Ok(has_groups)
+    Ok(has_rows(snapshot, IndexList::GroupNames)? || has_rows(snapshot, IndexList::Memberships)?)
 }

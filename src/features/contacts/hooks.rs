@@ -19,9 +19,9 @@ use uuid::Uuid;
 use crate::{
     commands::{
         COMMAND_TAG, ContactCommand, ContactReply, ContactWriter, assign_groups_at,
-        assign_stale_groups, membership_writes, restore, stamp,
+        assign_stale_groups, membership_writes, stamp,
     },
-    search::{merged_into, read_first_rows, renamed_groups},
+    search::{has_rows, merged_into, renamed_groups},
 };
 
 /// The client of an edit that arrives within this time was online, and knew of earlier renames of
@@ -106,7 +106,7 @@ impl FeatureCollection for Hooks {
     }
 
     fn read_ahead(&self, rows: &dyn Rows) {
-        let _speculative = read_first_rows(rows, IndexList::Merged);
+        let _speculative = has_rows(rows, IndexList::Merged);
     }
 
     fn recover(
@@ -121,7 +121,7 @@ impl FeatureCollection for Hooks {
         };
         ContactWriter::scope(writer, |writer| {
             // The trash may have a newer version. This puts it into the history of the contact.
-            restore(id, writer)?;
+            writer.restore(id)?;
             writer.write(id, |edit| {
                 let mut cells = recovery::recover(edit.entity, &command.backup, stamp(edit, None));
                 assign_stale_groups(edit, &mut cells)?;

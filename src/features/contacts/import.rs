@@ -15,24 +15,22 @@ use grapevine_api::{CardReport, CardStatus, ImportCounts};
 use grapevine_contacts_model::{
     Card, CardReader, Change, Groups, ImportedCards, IndexList, RejectedCard, UnreadableFile,
     csv::{ColumnMap, InvalidCsv, RowReader, check_csv},
+    read_charset,
     vcard::edit::CardOwner,
 };
 use grapevine_crdt::raw::Entity;
-use grapevine_model::{Collection, EntityId, PartitionId, PartitionSet, Role};
-use tokio::{
-    sync::{OwnedSemaphorePermit, mpsc},
-    task::spawn_blocking,
-};
-
+use grapevine_model::{Collection, EntityId, PartitionSet, Role, short_hash};
 use grapevine_service::{
     AuditEntry, Caller, DataView, Reply, RequiredWrites, Service, ServiceError, Session, Write,
     WriteReceipt, Writes,
 };
+use grapevine_store::run_blocking;
+use tokio::sync::{OwnedSemaphorePermit, mpsc};
 
 use crate::{
     ContactCommand, ContactReply, Contacts,
-    commands::ImportedCard,
-    search::{find_card_owner, read_first_rows},
+    commands::{ImportedCard, contact_id},
+    search::{find_card_owner, has_rows},
     service::MAX_IMPORTS,
 };
 
@@ -84,14 +82,10 @@ impl From<io::Error> for ImportError {
 impl ImportFormat {
     /// CSV in the charset `charset`. `map` has the fields of columns, such as
     /// `Nom=name;Tel=phone:home`.
-    pub fn csv(charset: Option<String>, map: &str) -> Result<Self, ImportError> {
-        let known = |label: String| {
-            let encoding = Encoding::for_label(label.as_bytes());
-            encoding.ok_or(UnreadableFile::Charset(label))
-        };
+    pub fn csv(charset: Option<&str>, map: &str) -> Result<Self, ImportError> {
         let map = ColumnMap::read(map)
             .map_err(|error| ServiceError::malformed("map", error.to_string()))?;
-        let charset = charset.map(known).transpose()?;
+        let charset = charset.map(read_charset).transpose()?;
         Ok(Self::Csv { charset, map })
     }
 
@@ -156,8 +150,8 @@ impl Reader {
         let mut bytes = 0;
         while cards.len() < CARDS_AT_ONCE && bytes < BYTES_AT_ONCE {
             let next = match self {
-                Self::Cards(cards) => cards.next(),
-                Self::Rows(rows) => rows.next(),
+                Self::Cards(cards) => cards.next_card(),
+                Self::Rows(rows) => rows.next_card(),
             };
             let Some(card) = next? else {
                 break;
@@ -172,13 +166,6 @@ impl Reader {
             Self::Rows(_) => 0,
         };
         Ok((cards, stray_lines))
-    }
-
-    fn ignored_columns(&self) -> Vec<String> {
-        match self {
-            Self::Cards(_) => Vec::new(),
-            Self::Rows(rows) => rows.ignored_columns().map(str::to_owned).collect(),
-        }
     }
 }
 
@@ -233,18 +220,19 @@ impl Contacts {
         format: ImportFormat,
     ) -> Result<Import, ImportError> {
         // The contacts in the file are not known yet, so every partition must be up to date.
-        let all: BTreeSet<PartitionId> = PartitionId::user_partitions().collect();
-        let needs = self.prepare_writes(&permit.caller, &session, &all).await?;
+        let needs = self
+            .prepare_writes(&permit.caller, &session, PartitionSet::USER)
+            .await?;
         // An import also reads with this session, so the replicas must verify its writes first.
         self.read(&permit.caller, &session).await?;
-        let opened = spawn_blocking(move || format.open(&file)).await;
+        let opened = run_blocking(move || format.open(&file)).await;
         let reader = opened.map_err(ServiceError::internal)??;
-        let counts = ImportCounts {
-            ignored_columns: reader.ignored_columns(),
-            ..ImportCounts::default()
-        };
+        let mut counts = ImportCounts::default();
+        if let Reader::Rows(rows) = &reader {
+            counts.ignored_columns = rows.ignored_columns().map(str::to_owned).collect();
+        }
         let (sender, batches) = mpsc::channel(1);
-        spawn_blocking(move || reader.send(&sender));
+        let _detached = run_blocking(move || reader.send(&sender));
         Ok(Import {
             service: Arc::clone(&self.service),
             session,
@@ -290,15 +278,9 @@ impl Import {
             .map_err(ServiceError::from)?;
         let (cards, stray_lines) = batch?;
         self.counts.stray_lines = stray_lines;
-        let ImportCounts {
-            created,
-            updated,
-            unchanged,
-            groups,
-            rejected,
-            ..
-        } = self.counts;
-        let first = created + updated + unchanged + groups + rejected;
+        let counts = &self.counts;
+        let first =
+            counts.created + counts.updated + counts.unchanged + counts.groups + counts.rejected;
         if first + cards.len() > MAX_CARDS_PER_IMPORT {
             let detail = format!("the file has more than {MAX_CARDS_PER_IMPORT} cards");
             return Err(ServiceError::too_large(Some("body"), detail).into());
@@ -324,29 +306,24 @@ impl Import {
                 ids.clear();
                 found = self.find_card_owner(&data, &card).await?;
             }
-            let (holder, entity) = found;
-            let source = self.source_of(holder.merged.as_ref().unwrap_or(&holder.id));
+            let (owner, entity) = found;
+            let source = self.source_of(owner.merged.as_ref().unwrap_or(&owner.id));
             source.add(&card.identity);
             let source = source.clone();
-            let id = EntityId::new(Collection::Contacts, holder.id.clone());
-            let id = id.map_err(|error| ServiceError::key("id", error))?;
-            let is_known = entity.filter(|entity| holder.has_all(entity, &source));
-            ids.extend([card.identity.id.clone(), holder.id.clone()]);
-            let report = report(index, &holder, &card);
+            let id = contact_id(owner.id.clone())?;
+            let is_known = entity.filter(|entity| owner.has_all(entity, &source));
+            ids.extend([card.identity.id.clone(), owner.id.clone()]);
+            let report = report(index, &owner, &card);
             if let Some(entity) = is_known {
                 self.written.add(&WriteReceipt::nothing(&id, &entity));
                 reports.push(report);
             } else {
-                let owner = holder;
-                pending.push((
-                    id,
-                    ImportedCard {
-                        card,
-                        owner,
-                        source,
-                    },
-                    report,
-                ));
+                let command = ContactCommand::Import(Box::new(ImportedCard {
+                    card,
+                    owner,
+                    source,
+                }));
+                pending.push((Write::new(id, command), report));
             }
         }
         drop(data);
@@ -364,7 +341,7 @@ impl Import {
         cards: &[Result<Card, RejectedCard>],
     ) -> Result<DataView, ServiceError> {
         let data = self.service.view_with(self.needs.clone())?;
-        data.prefetch(1, || read_first_rows(&data, IndexList::Merged))
+        data.prefetch(1, || has_rows(&data, IndexList::Merged))
             .await?;
         let find = |card: &&Card| find_card_owner(&data, card, false).is_ok();
         data.prefetch(4 * cards.len(), || {
@@ -387,27 +364,18 @@ impl Import {
     }
 
     fn source_of(&mut self, id: &str) -> &mut ImportedCards {
-        let hash = blake3::hash(id.as_bytes());
-        let (first, _) = hash
-            .as_bytes()
-            .split_first_chunk()
-            .expect("a hash has 32 bytes");
-        self.sources.entry(u128::from_be_bytes(*first)).or_default()
+        self.sources.entry(short_hash(id.as_bytes())).or_default()
     }
 
     /// Imports cards of different contacts, and returns their ids. They share a commit, unless they
     /// are too large for one.
     async fn write(
         &mut self,
-        cards: Vec<(EntityId, ImportedCard, CardReport)>,
+        cards: Vec<(Write, CardReport)>,
         reports: &mut Vec<CardReport>,
     ) -> Result<Vec<EntityId>, ServiceError> {
-        let (mut ids, mut writes, mut drafts) = (Vec::new(), Vec::new(), Vec::new());
-        for (id, card, report) in cards {
-            ids.push(id.clone());
-            drafts.push(report);
-            writes.push(Write::new(id, ContactCommand::Import(Box::new(card))));
-        }
+        let (writes, drafts): (Vec<_>, Vec<_>) = cards.into_iter().unzip();
+        let ids = writes.iter().map(|write| write.id.clone()).collect();
         let (service, caller) = (&self.service, &self.permit.caller);
         let replies = service.write_in_commits(caller, &self.session, writes, &mut self.written);
         for (report, reply) in drafts.into_iter().zip(replies.await?) {

@@ -14,31 +14,6 @@ use crate::{
 const MAX_PREVIEWED: usize = 100;
 
 impl Contacts {
-    /// Merges the contact `other` into the contact `id`, and deletes it.
-    pub async fn merge_contacts(
-        &self,
-        caller: &Caller,
-        session: Session,
-        ids: [EntityId; 2],
-        preconditions: Preconditions,
-    ) -> Result<(Reply, String), ServiceError> {
-        self.write_both(caller, session, ids, preconditions, ContactCommand::Merge)
-            .await
-    }
-
-    /// Undoes a merge: restores the contact `other`, and removes from the contact `id` the values
-    /// that it got and that nobody has changed since.
-    pub async fn unmerge_contacts(
-        &self,
-        caller: &Caller,
-        session: Session,
-        ids: [EntityId; 2],
-        preconditions: Preconditions,
-    ) -> Result<(Reply, String), ServiceError> {
-        self.write_both(caller, session, ids, preconditions, ContactCommand::Unmerge)
-            .await
-    }
-
     /// Returns the contact `id` as it would be after merging `others` into it. Writes nothing.
     pub async fn preview_merge(
         &self,
@@ -80,7 +55,9 @@ impl Contacts {
         .await
     }
 
-    async fn write_both(
+    /// Merges the contact `other` into the contact `id`, or undoes that. `command` is
+    /// [`ContactCommand::Merge`] or [`ContactCommand::Unmerge`].
+    pub async fn write_both(
         &self,
         caller: &Caller,
         session: Session,
@@ -104,7 +81,6 @@ impl Contacts {
             preconditions,
         };
         let result = self.write(caller, session, write).await;
-        audited.end(&result);
-        result
+        audited.record(result)
     }
 }

@@ -12,28 +12,19 @@ use grapevine_contacts_model::{
 };
 use grapevine_crdt::raw::{Entity, Timestamp};
 use grapevine_model::{Collection, EntityId, rfc3339};
+use grapevine_service::{Caller, Page, PageBuilder, PageRequest, ServiceError, Session, long_read};
 use grapevine_store::read_history;
 use grapevine_util::codec;
 use serde::{Deserialize, Serialize};
-
-use grapevine_service::{Caller, Page, PageBuilder, PageRequest, ServiceError, Session, long_read};
 
 use crate::{
     Contacts,
     commands::{no_contact, no_photo},
     node_names::NodeNames,
+    service::page_item,
 };
 
 impl Contacts {
-    async fn entity(
-        &self,
-        caller: &Caller,
-        session: &Session,
-        id: &EntityId,
-    ) -> Result<Entity, ServiceError> {
-        self.read_entity(caller, session, id).await?.entity(id)
-    }
-
     /// Returns a contact.
     pub async fn contact(
         &self,
@@ -41,7 +32,8 @@ impl Contacts {
         session: &Session,
         id: &EntityId,
     ) -> Result<Contact, ServiceError> {
-        read_contact(id.key(), &self.entity(caller, session, id).await?).ok_or_else(no_contact)
+        let entity = self.read_entity(caller, session, id).await?.entity(id)?;
+        read_contact(id.key(), &entity).ok_or_else(no_contact)
     }
 
     /// Returns the data of a contact's card that no field holds.
@@ -51,7 +43,7 @@ impl Contacts {
         session: &Session,
         id: &EntityId,
     ) -> Result<CardData, ServiceError> {
-        let entity = self.entity(caller, session, id).await?;
+        let entity = self.read_entity(caller, session, id).await?.entity(id)?;
         read_contact(id.key(), &entity).ok_or_else(no_contact)?;
         Ok(card_data::read(&entity))
     }
@@ -63,7 +55,7 @@ impl Contacts {
         session: &Session,
         id: &EntityId,
     ) -> Result<PhotoContent, ServiceError> {
-        let entity = self.entity(caller, session, id).await?;
+        let entity = self.read_entity(caller, session, id).await?.entity(id)?;
         if !entity.is_visible() {
             return Err(no_contact());
         }
@@ -77,7 +69,6 @@ impl Contacts {
         session: &Session,
         contact: Option<EntityId>,
         request: PageRequest,
-        show: impl Fn(&Conflict) -> Result<Vec<u8>, ServiceError> + Send + 'static,
     ) -> Result<Page, ServiceError> {
         let after = request.after.as_deref().map(ConflictCursor::from_text);
         let after = after.transpose()?;
@@ -100,7 +91,7 @@ impl Contacts {
                     }
                     let cursor = ConflictCursor::text(id, Some(conflict.position.clone()));
                     page.take(&cursor, || {
-                        show(&conflict_to_api(id, conflict, &names)).map(Some)
+                        page_item(&conflict_to_api(id, conflict, &names))
                     })?;
                 }
                 // Counts the contact itself as read, also if it has no conflict.
@@ -141,14 +132,10 @@ impl Contacts {
         session: &Session,
         id: EntityId,
         request: PageRequest,
-        show: impl Fn(&ContactChange) -> Result<Vec<u8>, ServiceError> + Send + 'static,
     ) -> Result<Page, ServiceError> {
-        let before = request.after.map(|after| {
-            after
-                .parse()
-                .map_err(|_not_a_time| ServiceError::foreign_cursor())
-        });
-        let before = before.transpose()?.map(Timestamp::from_u64);
+        let before = request.after.as_deref().map(str::parse).transpose();
+        let before = before.map_err(|_not_a_time| ServiceError::foreign_cursor())?;
+        let before = before.map(Timestamp::from_u64);
         let reader = self.read_entity(caller, session, &id).await?;
         let names = NodeNames::read(self).await?;
         let now = Timestamp::from_unix_ms(reader.now_ms);
@@ -168,14 +155,14 @@ impl Contacts {
                 }
                 let change = ContactChange {
                     at: rfc3339(*at),
-                    replica: version.by().to_string(),
-                    node: names.get(version.by()),
-                    author: version.author().map(str::to_owned),
+                    replica: version.by.to_string(),
+                    node: names.get(version.by),
+                    author: version.author.clone(),
                     change: version.kind(),
                     fields,
                 };
                 let cursor = at.as_u64().to_string();
-                if page.take(&cursor, || show(&change).map(Some)).is_break() {
+                if page.take(&cursor, || page_item(&change)).is_break() {
                     break;
                 }
             }

@@ -2,8 +2,9 @@
 
 use std::{ops::Deref, sync::Arc};
 
-use grapevine_contacts_model::SortLocale;
-use grapevine_service::Service;
+use grapevine_contacts_model::{ContactQuery, SortLocale};
+use grapevine_service::{Service, ServiceError};
+use serde::Serialize;
 use tokio::sync::Semaphore;
 
 /// The maximum number of imports that run at once.
@@ -36,4 +37,15 @@ impl Deref for Contacts {
     fn deref(&self) -> &Service {
         &self.service
     }
+}
+
+/// Parses the parameter `q` of a request.
+pub(crate) fn read_query(text: &str) -> Result<ContactQuery, ServiceError> {
+    ContactQuery::read(text).map_err(|error| ServiceError::malformed("q", error.to_string()))
+}
+
+/// Encodes an item of a page.
+pub(crate) fn page_item(item: &impl Serialize) -> Result<Option<Vec<u8>>, ServiceError> {
+    let json = serde_json::to_vec(item);
+    json.map(Some).map_err(ServiceError::internal)
 }

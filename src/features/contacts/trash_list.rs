@@ -7,12 +7,17 @@ use grapevine_contacts_model::{
 };
 use grapevine_crdt::raw::{Entity, Timestamp};
 use grapevine_model::{Collection, EntityId, PartitionSet, Role, rfc3339};
-
 use grapevine_service::{
     Caller, MAX_PAGE_LIMIT, Page, PageBuilder, PageRequest, ServiceError, Session, Write, Writes,
 };
 
-use crate::{ContactCommand, ContactReply, Contacts, node_names::NodeNames, search::list_trash};
+use crate::{
+    ContactCommand, ContactReply, Contacts,
+    commands::contact_id,
+    node_names::NodeNames,
+    search::list_trash,
+    service::{page_item, read_query},
+};
 
 /// The maximum number of contacts and groups that one request restores by the time of deletion.
 const MAX_RESTORED_PER_REQUEST: usize = 500;
@@ -46,28 +51,26 @@ impl Contacts {
         session: &Session,
         (search, since): (&str, Timestamp),
         request: PageRequest,
-        show: impl Fn(&TrashEntry) -> Result<Vec<u8>, ServiceError> + Send + 'static,
     ) -> Result<Page, ServiceError> {
         caller.check_all(Collection::Contacts, "")?;
-        let query = ContactQuery::read(search);
-        let query = query.map_err(|error| ServiceError::malformed("q", error.to_string()))?;
+        let query = read_query(search)?;
         let reader = self.read(caller, session).await?;
         let names = NodeNames::read(self).await?;
-        let item = move |id: &EntityId, entity: &Entity, deletion: Deletion| {
+        let item = move |id: &str, entity: &Entity, deletion: Deletion| {
             let entity = before_deletion(entity);
             if !matches(&query, &entity, &deletion.name) {
                 return Ok(None);
             }
             let entry = TrashEntry {
-                id: id.key().to_owned(),
+                id: id.to_owned(),
                 name: deletion.name,
                 deleted_at: rfc3339(deletion.at),
                 node: names.get(deletion.by),
                 author: deletion.author,
                 merged_into: deletion.merged_into,
-                contact: read_contact(id.key(), &entity),
+                contact: read_contact(id, &entity),
             };
-            show(&entry).map(Some)
+            page_item(&entry)
         };
         reader
             .page(request.limit, move |reader| {
@@ -87,14 +90,13 @@ impl Contacts {
         selection: TrashSelection,
     ) -> Result<(RestoreResult, String), ServiceError> {
         caller.require(Role::Write)?;
-        let since = match selection {
-            TrashSelection::Ids(_) => None,
-            TrashSelection::Since { since, .. } => Some(since),
+        let command = match selection {
+            TrashSelection::Ids(_) => ContactCommand::RestoreDeleted,
+            TrashSelection::Since { since, .. } => ContactCommand::RestoreSince(since),
         };
         // An earlier attempt may have restored what is no longer in the trash.
         self.confirm_later(caller, PartitionSet::USER)?;
         let (ids, next) = self.select_deleted(caller, &session, selection).await?;
-        let command = since.map_or(ContactCommand::RestoreDeleted, ContactCommand::RestoreSince);
         let writes = ids.into_iter().map(|id| Write::new(id, command.clone()));
         let mut written = Writes::default();
         let replies = self
@@ -145,15 +147,13 @@ impl Contacts {
                 }
                 TrashSelection::Since { since, after } => {
                     let page = PageBuilder::new(MAX_RESTORED_PER_REQUEST);
-                    let key = |id: &EntityId, _: &Entity, deletion: Deletion| {
+                    let key = |id: &str, _: &Entity, deletion: Deletion| {
                         let is_selected = deletion.merged_into.is_none();
-                        Ok(is_selected.then(|| id.key().as_bytes().to_vec()))
+                        Ok(is_selected.then(|| id.as_bytes().to_vec()))
                     };
                     let page = list_trash(&reader.view, *since, after.as_deref(), page, &key)?;
-                    let ids = page.items.iter().map(|key| {
-                        let id = EntityId::new(Collection::Contacts, String::from_utf8_lossy(key));
-                        id.map_err(ServiceError::internal)
-                    });
+                    let keys = page.items.iter().map(|key| String::from_utf8_lossy(key));
+                    let ids = keys.map(|key| contact_id(key.into_owned()));
                     Ok((ids.collect::<Result<_, _>>()?, page.next))
                 }
             })

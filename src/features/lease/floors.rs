@@ -20,11 +20,7 @@ const PREFIX: &str = "\tfloor/";
 /// Returns what the data shows of earlier tokens. Blocks.
 pub(crate) fn read(store: &Store) -> Result<Fences, Box<dyn Error + Send + Sync>> {
     let snapshot = store.snapshot();
-    let listing = Listing {
-        collection: Collection::Fences,
-        prefix: "",
-        after: None,
-    };
+    let listing = Listing::new(Collection::Fences, "", None);
     let mut fences = Fences::new(snapshot.state().clock().unix_ms());
     snapshot.list(&listing, &mut |id, entity| {
         let times = entity

@@ -22,11 +22,11 @@ use grapevine_lease_consensus::{
 };
 use grapevine_model::{Origin, PartitionId, PartitionSet, SessionToken};
 use grapevine_service::{Caller, Checkpoints, LeaseHook, Service, ServiceError, Session, behind};
-use grapevine_store::{Store, StoreError};
+use grapevine_store::{Store, StoreError, run_blocking};
 use grapevine_telemetry::metrics::Exposition;
 use grapevine_util::codec;
 use serde::{Deserialize, Serialize};
-use tokio::{task::spawn_blocking, time::timeout};
+use tokio::time::timeout;
 use uuid::Uuid;
 
 use crate::{
@@ -64,7 +64,7 @@ pub(super) struct StoredData {
 impl LocalData for StoredData {
     async fn fences(&self) -> Result<Fences, String> {
         let store = self.store.clone();
-        let fences = spawn_blocking(move || floors::read(&store)).await;
+        let fences = run_blocking(move || floors::read(&store)).await;
         let fences = fences.map_err(|error| error.to_string())?;
         fences.map_err(|error| error.to_string())
     }
@@ -193,12 +193,19 @@ impl LeaseHook for ServiceHook {
         service: &Service,
         caller: &Caller,
         lease: Option<String>,
-        partitions: BTreeSet<PartitionId>,
+        partitions: PartitionSet,
     ) -> Result<(), ServiceError> {
         let leasing = &self.0;
+        let released = Box::pin(async { leasing.last_release(lease?).await });
+        if service.is_sharded() {
+            let earlier = writes_of_earlier_holders(service, caller, released, partitions);
+            let earlier = Box::pin(earlier).await;
+            return service.wait_until(caller, |it| earlier.lacking(it)).await;
+        }
         let handover = Handover { service, leasing };
-        handover
-            .wait_for_earlier_holders(caller, lease, partitions)
+        let earlier = handover.earlier_writes(partitions, released).await.all();
+        service
+            .wait_until(caller, |it| service.lacking_in(&earlier, partitions, it))
             .await
     }
 
@@ -225,15 +232,11 @@ impl Handover<'_> {
         if self.service.is_sharded() {
             let mut token = Box::pin(gather_for_new_holder(self.service, caller, released)).await;
             token.join(&session.unwrap_or_default());
-            return self
-                .covering(token)
-                .await
-                .to_short_text()
-                .ok_or_else(far_behind);
+            return short_text(&self.covering(token).await);
         }
-        let all = PartitionId::user_partitions().collect();
+
         let earlier = self
-            .earlier_writes(&all, Box::pin(async { released }))
+            .earlier_writes(PartitionSet::USER, Box::pin(async { released }))
             .await;
         let mut token = earlier.all();
         let waiting = self
@@ -250,20 +253,13 @@ impl Handover<'_> {
         let mut token = earlier.released;
         token.join(&session);
         for (member, writes) in &earlier.neighbours {
-            if self
-                .service
-                .lacking(writes, &self.service.store().snapshot())
-                > 0
-            {
+            if self.lacks(writes) {
                 let text = ask::<String>(self.leasing, member, &NeighbourQuery::Everything).await;
                 let theirs = text.and_then(|text| SessionToken::from_text(&text).ok());
                 token.join(theirs.as_ref().unwrap_or(writes));
             }
         }
-        self.covering(token)
-            .await
-            .to_short_text()
-            .ok_or_else(far_behind)
+        short_text(&self.covering(token).await)
     }
 
     /// Returns the session token that a release records: `session`, and all that this node holds.
@@ -338,6 +334,12 @@ impl Handover<'_> {
         needs.is_none_or(|needs| needs.lacking_in(&positions.view().state) == 0)
     }
 
+    /// Returns true if this node lacks a write of `token`.
+    fn lacks(&self, token: &SessionToken) -> bool {
+        let snapshot = self.service.store().snapshot();
+        self.service.lacking(token, &snapshot) > 0
+    }
+
     /// Adds all that this node holds to `token`.
     async fn covering(&self, token: SessionToken) -> SessionToken {
         let mut covering = token.clone();
@@ -351,47 +353,17 @@ impl Handover<'_> {
         }
     }
 
-    /// See [`LeaseHook::wait_for_earlier_holders`].
-    async fn wait_for_earlier_holders(
-        &self,
-        caller: &Caller,
-        lease: Option<String>,
-        partitions: BTreeSet<PartitionId>,
-    ) -> Result<(), ServiceError> {
-        let released = Box::pin(async { self.leasing.last_release(lease?).await });
-        if self.service.is_sharded() {
-            let partitions = partitions.into_iter().collect();
-            let earlier = Box::pin(writes_of_earlier_holders(
-                self.service,
-                caller,
-                released,
-                partitions,
-            ))
-            .await;
-            return self
-                .service
-                .wait_until(caller, |it| earlier.lacking(it))
-                .await;
-        }
-        let earlier = self.earlier_writes(&partitions, released).await.all();
-        self.service
-            .wait_until(caller, |it| {
-                self.service.lacking_in(&earlier, &partitions, it)
-            })
-            .await
-    }
-
     /// Asks the neighbours what they have in `partitions`.
     fn earlier_writes<'a>(
         &'a self,
-        partitions: &'a BTreeSet<PartitionId>,
+        partitions: PartitionSet,
         released: BoxFuture<'a, Option<String>>,
     ) -> BoxFuture<'a, EarlierWrites> {
         Box::pin(async move {
             let leasing = self.leasing;
             let (neighbours, connected) = tokio::join!(leasing.neighbours(), leasing.connected());
             let snapshot = self.service.store().snapshot();
-            let hashed = |it: &PartitionId| (*it, hash(&snapshot.state().partition(*it).vector));
+            let hashed = |it: PartitionId| (it, hash(&snapshot.state().partition(it).vector));
             let query = NeighbourQuery::Vectors(partitions.iter().map(hashed).collect());
             drop(snapshot);
             let mut asking = Vec::new();
@@ -424,11 +396,7 @@ impl Handover<'_> {
         mut token: SessionToken,
         silent: &BTreeSet<ReplicaId>,
     ) -> SessionToken {
-        if self
-            .service
-            .lacking(&token, &self.service.store().snapshot())
-            > 0
-        {
+        if self.lacks(&token) {
             let members = self.service.cluster().members().await.into_iter();
             let alive = members.filter(|member| member.alive && !silent.contains(&member.replica));
             let alive: BTreeSet<Origin> = alive.map(|member| member.replica.into()).collect();
@@ -442,8 +410,11 @@ impl Handover<'_> {
     }
 }
 
-fn far_behind() -> ServiceError {
-    behind("this node is far behind the other members; try again, or ask another node".to_owned())
+fn short_text(token: &SessionToken) -> Result<String, ServiceError> {
+    let detail = "this node is far behind the other members; try again, or ask another node";
+    token
+        .to_short_text()
+        .ok_or_else(|| behind(detail.to_owned()))
 }
 
 async fn ask<T: serde::de::DeserializeOwned>(

@@ -4,13 +4,14 @@
 use std::sync::Arc;
 
 use axum::{
-    extract::State,
+    body::Bytes,
     http::{Method, StatusCode},
 };
-use grapevine_api::{AcquireBody, Lease, LeaseState, Page, TokenBody, Voters, VotersBody};
+use futures_util::stream::unfold;
+use grapevine_api::{AcquireBody, Lease, Page, TokenBody, Voters, VotersBody};
 use grapevine_http::{
     FeatureRoutes, PathRules,
-    live::events::{self, Chunk, NextChunk},
+    live::events,
     openapi::{
         DescriptionOptions, OperationTag,
         describe::{IdempotencyKeyHeader, SessionTokenHeader},
@@ -18,11 +19,8 @@ use grapevine_http::{
     operations,
     problem::Problem,
     request::{
-        api_request::{ApiRequest, ApiResult, PathOf},
-        body::{empty, json, page, to_json, with_token},
-        cursor::ListKind,
-        idempotency,
-        query::PrefixQuery,
+        ApiRequest, ApiResult, ListKind, PrefixQuery, empty, idempotency, ok_json, page, to_json,
+        with_token,
     },
 };
 use grapevine_lease_consensus::Token;
@@ -67,7 +65,7 @@ fn path_rules(method: &Method, path: &str) -> Option<PathRules> {
         (status = 409, description = "Nobody has named voters yet")
     )
 )]
-async fn list(State(leases): State<Arc<Leases>>, request: ApiRequest<PrefixQuery>) -> ApiResult {
+async fn list(leases: Arc<Leases>, request: ApiRequest<PrefixQuery>) -> ApiResult {
     let kind = ListKind::Feature(0xf8);
     let page_request = request.query.page(kind)?;
     let held = leases.list(&request.caller, page_request, to_json);
@@ -87,14 +85,10 @@ async fn list(State(leases): State<Arc<Leases>>, request: ApiRequest<PrefixQuery
         (status = 409, description = "Nobody has named voters yet")
     )
 )]
-async fn get(
-    State(leases): State<Arc<Leases>>,
-    PathOf(name): PathOf<String>,
-    request: ApiRequest,
-) -> ApiResult {
+async fn get(leases: Arc<Leases>, name: String, request: ApiRequest) -> ApiResult {
     let lease = leases.find(&request.caller, name).await?;
     let lease = lease.ok_or_else(|| Problem::not_found("nobody holds this lease"))?;
-    json(StatusCode::OK, &lease)
+    ok_json(&lease)
 }
 
 /// Acquire a lease
@@ -120,18 +114,14 @@ async fn get(
         (status = 409, description = "`lease` says who holds it. Or nobody has named voters yet")
     )
 )]
-async fn acquire(
-    State(leases): State<Arc<Leases>>,
-    PathOf(name): PathOf<String>,
-    mut request: ApiRequest,
-) -> ApiResult {
+async fn acquire(leases: Arc<Leases>, name: String, mut request: ApiRequest) -> ApiResult {
     let key = request.idempotency_key()?;
     let id = key.map(|key| idempotency::digest("grapevine 2026 lease request", &[&name, key]));
     let id = id.map_or_else(|| Uuid::now_v7().as_u128(), u128::from_be_bytes);
     let body: AcquireBody = request.json().await?;
     let acquired = leases.acquire(&request.caller, request.session, name, body, id);
     let (lease, session) = acquired.await?;
-    Ok(with_token(json(StatusCode::OK, &lease)?, &session))
+    Ok(with_token(ok_json(&lease)?, &session))
 }
 
 /// Renew a lease
@@ -149,14 +139,10 @@ async fn acquire(
         )
     )
 )]
-async fn renew(
-    State(leases): State<Arc<Leases>>,
-    PathOf(name): PathOf<String>,
-    mut request: ApiRequest,
-) -> ApiResult {
+async fn renew(leases: Arc<Leases>, name: String, mut request: ApiRequest) -> ApiResult {
     let TokenBody { token } = request.json().await?;
     let renewed = leases.renew(&request.caller, name, Token::new(token));
-    json(StatusCode::OK, &renewed.await?)
+    ok_json(&renewed.await?)
 }
 
 /// Release a lease
@@ -172,11 +158,7 @@ async fn renew(
         (status = 409, description = "Nobody has named voters yet")
     )
 )]
-async fn release(
-    State(leases): State<Arc<Leases>>,
-    PathOf(name): PathOf<String>,
-    mut request: ApiRequest,
-) -> ApiResult {
+async fn release(leases: Arc<Leases>, name: String, mut request: ApiRequest) -> ApiResult {
     let TokenBody { token } = request.json().await?;
     let released = leases.release(&request.caller, request.session, name, Token::new(token));
     Ok(with_token(empty(StatusCode::NO_CONTENT), &released.await?))
@@ -195,29 +177,19 @@ async fn release(
         body = String, content_type = "text/event-stream"
     ))
 )]
-async fn stream(
-    State(leases): State<Arc<Leases>>,
-    PathOf(name): PathOf<String>,
-    request: ApiRequest,
-) -> ApiResult {
+async fn stream(leases: Arc<Leases>, name: String, request: ApiRequest) -> ApiResult {
     let listener = leases.watch(request.caller, name)?;
-    Ok(events::stream(next(listener)))
+    Ok(events::stream(unfold(listener, next)))
 }
 
 /// Returns the next bytes of the stream.
-fn next(mut listener: LeaseListener) -> NextChunk {
-    Box::pin(async move {
-        let bytes = match listener.next().await {
-            LeaseEvent::Changed(state) => encode(&state).into(),
-            LeaseEvent::Heartbeat => events::HEARTBEAT,
-            LeaseEvent::End => return Chunk::end(),
-        };
-        Chunk::more(bytes, next(listener))
-    })
-}
-
-fn encode(state: &LeaseState) -> String {
-    format!("event: lease\ndata: {}\n\n", json!(state))
+async fn next(mut listener: LeaseListener) -> Option<(Bytes, LeaseListener)> {
+    let bytes = match listener.next().await {
+        LeaseEvent::Changed(state) => format!("event: lease\ndata: {}\n\n", json!(state)).into(),
+        LeaseEvent::Heartbeat => events::HEARTBEAT,
+        LeaseEvent::End => return None,
+    };
+    Some((bytes, listener))
 }
 
 /// Show the voters
@@ -230,8 +202,8 @@ fn encode(state: &LeaseState) -> String {
         status = 200, description = "The voters. Empty until somebody names them", body = Voters
     ))
 )]
-async fn voters(State(leases): State<Arc<Leases>>, request: ApiRequest) -> ApiResult {
-    json(StatusCode::OK, &leases.voters(&request.caller).await?)
+async fn voters(leases: Arc<Leases>, request: ApiRequest) -> ApiResult {
+    ok_json(&leases.voters(&request.caller).await?)
 }
 
 /// Set the voters
@@ -246,10 +218,10 @@ async fn voters(State(leases): State<Arc<Leases>>, request: ApiRequest) -> ApiRe
         (status = 409, description = "`detail` says what is missing, and whether something was changed")
     )
 )]
-async fn set_voters(State(leases): State<Arc<Leases>>, mut request: ApiRequest) -> ApiResult {
+async fn set_voters(leases: Arc<Leases>, mut request: ApiRequest) -> ApiResult {
     let body: VotersBody = request.json().await?;
     let voters = leases.set_voters(&request.caller, &body).await?;
-    json(StatusCode::OK, &voters)
+    ok_json(&voters)
 }
 
 /// The lease that a path names.

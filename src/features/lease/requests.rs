@@ -107,8 +107,7 @@ impl Leases {
         };
         let acquiring = self.acquire_with_session(caller, session, acquisition, wait, last.token());
         let acquired = self.service.unless_closing(acquiring).await.flatten();
-        audited.end(&acquired);
-        acquired
+        audited.record(acquired)
     }
 
     async fn acquire_with_session(
@@ -160,7 +159,7 @@ impl Leases {
     ) -> Result<Lease, ServiceError> {
         check_lease(caller, Role::Write, &name)?;
         let renewed = self.leasing.renew(name, token).await;
-        self.lease(renewed)
+        Ok(self.lease_to_api(renewed.map_err(|error| self.lease_error(error))?))
     }
 
     /// Ends a lease, if it still has this token. The next holder observes the writes of `session`.
@@ -292,22 +291,11 @@ impl Leases {
         }
     }
 
-    fn lease(&self, active: Result<HeldLease, LeaseError>) -> Result<Lease, ServiceError> {
-        match active {
-            Ok(active) => Ok(self.lease_to_api(active)),
-            Err(error) => Err(self.lease_error(error)),
-        }
-    }
-
     fn lease_to_api(&self, active: HeldLease) -> Lease {
-        let HeldLease {
-            name,
-            lease,
-            left_ms,
-        } = active;
+        let (lease, left_ms) = (active.lease, active.left_ms);
         let time = |ms: u64| rfc3339(Timestamp::from_unix_ms(ms));
         Lease {
-            name,
+            name: active.name,
             holder: lease.holder,
             token: lease.token.get(),
             ttl: lease.ttl_ms / 1_000,

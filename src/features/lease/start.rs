@@ -2,10 +2,7 @@
 
 use std::sync::Arc;
 
-use grapevine_cluster::{
-    MemberList,
-    driver::{Driver, LocalPeer},
-};
+use grapevine_cluster::{MemberList, driver::Driver};
 use grapevine_config::NodeConfig;
 use grapevine_lease_consensus::{LeaseFileError, LeaseOptions, Leasing};
 use grapevine_store::Store;
@@ -17,16 +14,15 @@ const FILE: &str = "lease.redb";
 /// Starts the leases of a node. After an error, the driver is stopped.
 pub async fn start(
     config: &NodeConfig,
-    local: &LocalPeer,
     store: &Store,
     driver: &Driver,
     clock: &Arc<dyn WallClock>,
 ) -> Result<Leasing, LeaseFileError> {
     let options = LeaseOptions {
         file: config.data.join(FILE),
-        name: local.name.clone(),
+        name: config.name.clone(),
         store: store.identity().store_id,
-        peer: local.peer.clone(),
+        peer: driver.local().peer.clone(),
         members: MemberList::new(store.clone()),
         driver: driver.clone(),
         // The operator has said that the seeds have no cluster.

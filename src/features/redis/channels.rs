@@ -13,7 +13,6 @@ use grapevine_service::{Filter, ServiceError};
 use super::{
     client::{Client, unknown_subcommand, wrong_arguments},
     glob::{literal_prefix, matches},
-    keys::count_of,
     pipeline::Plan,
     reply::{RedisError, Reply},
     scan::checked_pattern,
@@ -43,17 +42,10 @@ pub(super) fn publish(client: &Client, arguments: &[Bytes]) -> Result<Plan, Redi
 }
 
 impl Client {
-    /// `SUBSCRIBE channel...` and, if `by_pattern`, `PSUBSCRIBE pattern...`.
-    pub(super) async fn subscribe(
-        &mut self,
-        arguments: &[Bytes],
-        by_pattern: bool,
-    ) -> Result<Reply, RedisError> {
-        let name = if by_pattern {
-            "psubscribe"
-        } else {
-            "subscribe"
-        };
+    /// `SUBSCRIBE channel...` and `PSUBSCRIBE pattern...`.
+    pub(super) async fn subscribe(&mut self, arguments: &[Bytes]) -> Result<Reply, RedisError> {
+        let name = arguments[0].to_ascii_lowercase();
+        let by_pattern = name == b"psubscribe";
         let mut replies = Vec::new();
         for requested in &arguments[1..] {
             let service = Arc::clone(&self.service.service);
@@ -63,10 +55,8 @@ impl Client {
             let (subject, topic) = if by_pattern {
                 (Subject::Pattern(checked_pattern(&requested)?.clone()), None)
             } else {
-                (
-                    Subject::Channel(requested.clone()),
-                    Some(channel(&requested)?.topic()),
-                )
+                let topic = channel(&requested)?.topic();
+                (Subject::Channel(requested.clone()), Some(topic))
             };
             if !self.subscriptions.tasks.contains_key(&subject) {
                 if self.subscriptions.tasks.len() == MAX_SUBSCRIPTIONS {
@@ -84,7 +74,7 @@ impl Client {
                 let guard = self.service.subscribers.add(subject.clone());
                 self.subscriptions.add(subject, listener, guard);
             }
-            replies.push(self.subscribed(name, Reply::Bytes(requested)));
+            replies.push(self.subscribed(&name, Reply::Bytes(requested)));
         }
         Ok(Reply::Several(replies))
     }
@@ -98,10 +88,8 @@ impl Client {
                 .subscribers
                 .count_on_members(&self.service, caller, only)
         };
-        match (
-            arguments[1].to_ascii_lowercase().as_slice(),
-            &arguments[2..],
-        ) {
+        let subcommand = arguments[1].to_ascii_lowercase();
+        match (subcommand.as_slice(), &arguments[2..]) {
             (b"channels", patterns @ ([] | [_])) => {
                 let pattern = patterns.first().map(checked_pattern).transpose()?;
                 let subjects = count(None).await?.into_keys();
@@ -124,9 +112,8 @@ impl Client {
             }
             (b"numpat", []) => {
                 let subjects = count(None).await?.into_keys();
-                Ok(count_of(
-                    subjects.filter(|it| matches!(it, Subject::Pattern(_))),
-                ))
+                let patterns = subjects.filter(|it| matches!(it, Subject::Pattern(_)));
+                Ok(Reply::count(patterns.count()))
             }
             (b"numpat", _) => Err(wrong_arguments("pubsub|numpat")),
             (b"channels", _) => {
@@ -140,21 +127,17 @@ impl Client {
         }
     }
 
-    fn subscribed(&self, name: &'static str, subject: Reply) -> Reply {
+    fn subscribed(&self, name: &[u8], subject: Reply) -> Reply {
         let count = Reply::count(self.subscriptions.tasks.len());
-        Reply::Push(vec![name.into(), subject, count])
+        Reply::Push(vec![name.to_vec().into(), subject, count])
     }
 }
 
 /// `UNSUBSCRIBE [channel...]` and `PUNSUBSCRIBE [pattern...]`. Without arguments, the client leaves
 /// all of them.
 pub(super) fn unsubscribe(client: &mut Client, arguments: &[Bytes]) -> Result<Reply, RedisError> {
-    let by_pattern = arguments[0].eq_ignore_ascii_case(b"punsubscribe");
-    let name = if by_pattern {
-        "punsubscribe"
-    } else {
-        "unsubscribe"
-    };
+    let name = arguments[0].to_ascii_lowercase();
+    let by_pattern = name == b"punsubscribe";
     let subjects: Vec<Subject> = if arguments.len() > 1 {
         let of = if by_pattern {
             Subject::Pattern
@@ -168,12 +151,12 @@ pub(super) fn unsubscribe(client: &mut Client, arguments: &[Bytes]) -> Result<Re
         all.cloned().collect()
     };
     if subjects.is_empty() {
-        return Ok(client.subscribed(name, Reply::Nothing));
+        return Ok(client.subscribed(&name, Reply::Nothing));
     }
     let replies = subjects.into_iter().map(|subject| {
         client.subscriptions.tasks.remove(&subject);
         let (Subject::Channel(left) | Subject::Pattern(left)) = subject;
-        client.subscribed(name, Reply::Bytes(left))
+        client.subscribed(&name, Reply::Bytes(left))
     });
     Ok(Reply::Several(replies.collect()))
 }

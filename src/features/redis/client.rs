@@ -12,7 +12,6 @@ use super::{
     decoder::{CommandLimits, integer},
     reply::{Protocol, RedisError, Reply},
     service::RedisService,
-    shared::Shared,
     subscriptions::Subscriptions,
     transaction::Transaction,
 };
@@ -48,7 +47,6 @@ const BAD_NAME: RedisError =
 /// A client of one connection.
 pub(super) struct Client {
     pub(super) service: Arc<RedisService>,
-    pub(super) shared: Arc<Shared>,
     /// The number of the connection.
     id: u64,
     address: SocketAddr,
@@ -70,16 +68,10 @@ pub(super) struct Client {
 }
 
 impl Client {
-    pub(super) fn new(
-        service: Arc<RedisService>,
-        shared: Arc<Shared>,
-        address: SocketAddr,
-        id: u64,
-    ) -> Self {
+    pub(super) fn new(service: Arc<RedisService>, address: SocketAddr, id: u64) -> Self {
         Self {
             tracker: WriteTracker::new(service.default_write_concern()),
             service,
-            shared,
             id,
             address,
             caller: None,
@@ -109,7 +101,7 @@ impl Client {
     /// Returns what the client may send now.
     pub(super) fn limits(&self) -> CommandLimits {
         match self.caller {
-            Some(_) => self.shared.limits.commands,
+            Some(_) => self.service.command_limits(),
             None => UNKNOWN,
         }
     }
@@ -194,11 +186,11 @@ impl Client {
         }
         self.protocol = protocol;
         self.name = name.unwrap_or_else(|| std::mem::take(&mut self.name));
-        let version = if protocol == Protocol::Resp3 { 3 } else { 2 };
+
         Ok(Reply::Map(vec![
             ("server".into(), "redis".into()),
             ("version".into(), VERSION.into()),
-            ("proto".into(), Reply::Integer(version)),
+            ("proto".into(), Reply::Integer(protocol as i64)),
             ("id".into(), Reply::count(self.id)),
             ("mode".into(), "standalone".into()),
             ("role".into(), "master".into()),
@@ -221,11 +213,7 @@ impl Client {
             (b"setinfo", [_, _]) => Ok(Reply::OK),
             (b"info", []) => {
                 let (id, address, name) = (self.id, self.address, &self.name);
-                let version = if self.protocol == Protocol::Resp3 {
-                    3
-                } else {
-                    2
-                };
+                let version = self.protocol as i64;
                 let text = format!("id={id} addr={address} name={name} db=0 resp={version}\n");
                 Ok(Reply::Text(text))
             }

@@ -69,7 +69,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
             if self.decoder.buffered_bytes() == 0 && !is_large {
                 deadline = None;
             } else if (has_replied && !is_large) || deadline.is_none() {
-                let period = self.client.shared.limits.command_timeout;
+                let period = Duration::from_millis(self.client.service.config.request_timeout_ms);
                 deadline = Some(ArrivalDeadline::new(period, self.client.is_public()));
             }
             if let Some(deadline) = &mut deadline {
@@ -126,7 +126,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
         if buffered <= SMALL_BYTES {
             return;
         }
-        let memory = &self.client.shared.memory;
+        let memory = &self.client.service.memory;
         let (reservation, reserved) = self
             .reserved
             .get_or_insert_with(|| (memory.reservation(self.client.is_public()), 0));
@@ -174,7 +174,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
         self.run(&mut pipeline).await?;
         if has_replied {
             self.reserved = None;
-            self.client.shared.meter.took(began.elapsed());
+            self.client.service.meter.took(began.elapsed());
         }
         Ok(has_replied)
     }
@@ -196,7 +196,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
     }
 
     fn put(&mut self, (index, reply): IndexedReply) {
-        self.client.shared.meter.record_command(index, &reply);
+        self.client.service.meter.record_command(index, &reply);
         reply.encode(self.client.protocol, &mut self.out);
     }
 
@@ -211,8 +211,8 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
         } else {
             let out = std::mem::take(&mut self.out);
             let response_memory = match self.client.caller() {
-                Ok(_) => &self.client.shared.response_memory,
-                Err(_) => &self.client.shared.anonymous_response_memory,
+                Ok(_) => &self.client.service.response_memory,
+                Err(_) => &self.client.service.anonymous_response_memory,
             };
             let pending = response_memory.reserve(out.len(), self.permit.abort_token());
             let pending = pending.await.map_err(io::Error::other)?;

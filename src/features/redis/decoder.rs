@@ -139,10 +139,9 @@ impl Decoder {
             match self.buffer.first() {
                 None => return Ok(None),
                 Some(b'*') => {
-                    let Some((count, next)) = number(&self.buffer, 0) else {
-                        return self.number_arrives(0, ProtocolError::Count);
+                    let Some((count, next)) = number(&self.buffer, 0, ProtocolError::Count)? else {
+                        return Ok(None);
                     };
-                    let count = count.ok_or(ProtocolError::Count)?;
                     let Ok(missing @ 1..) = usize::try_from(count) else {
                         // An empty command is no command.
                         self.buffer.advance(next);
@@ -169,33 +168,17 @@ impl Decoder {
     /// Reads a command that is a line of words.
     fn line(&mut self) -> Result<Option<Vec<Bytes>>, ProtocolError> {
         let rest = &self.buffer[self.searched..];
-        let Some(end) = rest.iter().position(|byte| *byte == b'\n') else {
-            self.searched = self.buffer.len();
-            let is_long = self.searched > MAX_LINE_BYTES;
-            return if is_long {
-                Err(ProtocolError::LongLine)
-            } else {
-                Ok(None)
-            };
-        };
-        if self.searched + end > MAX_LINE_BYTES {
+        let end = rest.iter().position(|byte| *byte == b'\n');
+        self.searched += end.unwrap_or(rest.len());
+        if self.searched > MAX_LINE_BYTES {
             return Err(ProtocolError::LongLine);
         }
-        let line = self.buffer.split_to(self.searched + end + 1);
+        if end.is_none() {
+            return Ok(None);
+        }
+        let line = self.buffer.split_to(self.searched + 1);
         self.searched = 0;
         words(&line).map(Some).ok_or(ProtocolError::Quotes)
-    }
-
-    /// Waits for the rest of the line that announces a number, unless it is too long for one.
-    fn number_arrives(
-        &self,
-        from: usize,
-        error: ProtocolError,
-    ) -> Result<Option<Vec<Bytes>>, ProtocolError> {
-        if self.buffer.len() - from > MAX_NUMBER_LINE_BYTES {
-            return Err(error);
-        }
-        Ok(None)
     }
 }
 
@@ -211,15 +194,10 @@ impl PartialCommand {
                     Some(b'$') => {}
                     Some(other) => return Err(ProtocolError::NoLength(*other)),
                 }
-                let Some((length, next)) = number(buffer, self.next) else {
-                    let is_long = buffer.len() - self.next > MAX_NUMBER_LINE_BYTES;
-                    return if is_long {
-                        Err(ProtocolError::Length)
-                    } else {
-                        Ok(false)
-                    };
+                let Some((length, next)) = number(buffer, self.next, ProtocolError::Length)? else {
+                    return Ok(false);
                 };
-                let length = length.and_then(|length| usize::try_from(length).ok());
+                let length = usize::try_from(length).ok();
                 let length = length.filter(|length| *length <= limits.argument_bytes);
                 let length = length.ok_or(ProtocolError::Length)?;
                 if next + length > limits.command_bytes {
@@ -243,23 +221,32 @@ impl PartialCommand {
     }
 }
 
-/// Reads the number in the line at `from`, after its first character. Returns the number, if it is
-/// one, and the offset after the line. Returns `None` if the line does not end within its limit.
-fn number(buffer: &[u8], from: usize) -> Option<(Option<i64>, usize)> {
+/// Reads the number in the line at `from`, after its first character. Returns it with the offset
+/// after the line, or `None` if the rest of the line may still arrive.
+fn number(
+    buffer: &[u8],
+    from: usize,
+    error: ProtocolError,
+) -> Result<Option<(i64, usize)>, ProtocolError> {
     let line = &buffer[from..buffer.len().min(from + MAX_NUMBER_LINE_BYTES)];
-    let end = line.windows(2).position(|pair| pair == b"\r\n")?;
-    Some((integer(&line[1..end]), from + end + 2))
+    match line.windows(2).position(|pair| pair == b"\r\n") {
+        Some(end) => Ok(Some((integer(&line[1..end]).ok_or(error)?, from + end + 2))),
+        None if buffer.len() - from > MAX_NUMBER_LINE_BYTES => Err(error),
+        None => Ok(None),
+    }
 }
 
 /// Reads a whole number in its usual form: without a plus sign, spaces or needless zeros.
 pub(super) fn integer(text: &[u8]) -> Option<i64> {
-    let digits = text.strip_prefix(b"-").unwrap_or(text);
-    let is_usual = match digits {
-        [b'0'] => text.len() == 1,
-        [b'1'..=b'9', ..] => true,
-        _ => false,
+    let (sign, digits) = match text {
+        [b'0'] | [b'1'..=b'9', ..] => (1, text),
+        [b'-', b'1'..=b'9', ..] => (-1, &text[1..]),
+        _ => return None,
     };
-    is_usual.then(|| str::from_utf8(text).ok()?.parse().ok())?
+    digits.iter().try_fold(0_i64, |number, digit| {
+        let digit = i64::from(char::from(*digit).to_digit(10)?);
+        number.checked_mul(10)?.checked_add(sign * digit)
+    })
 }
 
 /// Splits a line into words. A word may be in quotes: between `"`, a backslash begins an escape
@@ -381,6 +368,16 @@ mod tests {
             bytes.extend_from_slice(b"\r\n");
         }
         bytes
+    }
+
+    #[test]
+    fn only_numbers_in_their_usual_form_are_integers() {
+        for number in [i64::MIN, -10, 0, 7, i64::MAX] {
+            assert_eq!(integer(number.to_string().as_bytes()), Some(number));
+        }
+        for text in ["", "-", "-0", "01", "+1", "1a", "9223372036854775808"] {
+            assert_eq!(integer(text.as_bytes()), None, "{text}");
+        }
     }
 
     proptest! {

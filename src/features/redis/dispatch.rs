@@ -46,7 +46,7 @@ pub(super) fn take(
     let Some(index) = find(&arguments[0]) else {
         fail_transaction(client);
         if !client.is_public() {
-            client.shared.meter.warn_of_unknown(&arguments[0]);
+            client.service.meter.warn_of_unknown(&arguments[0]);
         }
         pipeline.push_reply(None, Reply::Error(unknown(&arguments).into_refusal()));
         return None;
@@ -84,7 +84,7 @@ fn queue(
             return Err(format!("ERR {} cannot be part of a transaction", command.name).into());
         }
     }
-    let max_bytes = client.shared.limits.commands.command_bytes;
+    let max_bytes = client.service.command_limits().command_bytes;
     let transaction = client.transaction.as_mut().ok_or(RedisError::SYNTAX)?;
     transaction.queue(index, arguments, max_bytes)
 }
@@ -111,11 +111,11 @@ pub(super) async fn alone(
     arguments: &[Bytes],
     pipeline: &mut Pipeline,
 ) -> Reply {
-    let shared = Arc::clone(&client.shared);
+    let service = Arc::clone(&client.service);
     let _permit = match COMMANDS[index].run {
         Run::Alone(
             Alone::Keys | Alone::DbSize | Alone::Members | Alone::HashScan | Alone::PubSub,
-        ) => shared.long_replies.acquire().await.ok(),
+        ) => service.long_replies.acquire().await.ok(),
         _ => None,
     };
     let reply = match COMMANDS[index].run {
@@ -131,8 +131,7 @@ pub(super) async fn alone(
         Run::Alone(Alone::PubSub) => client.pubsub(arguments).await,
         Run::Alone(Alone::Exec) => exec(client, pipeline).await,
         Run::Alone(Alone::Wait) => client.wait(arguments).await,
-        Run::Alone(Alone::Subscribe) => client.subscribe(arguments, false).await,
-        Run::Alone(Alone::PatternSubscribe) => client.subscribe(arguments, true).await,
+        Run::Alone(Alone::Subscribe) => client.subscribe(arguments).await,
         Run::Data(_) => Err(RedisError::SYNTAX),
     };
     reply.into()
@@ -142,16 +141,10 @@ pub(super) async fn alone(
 async fn exec(client: &mut Client, pipeline: &mut Pipeline) -> Result<Reply, RedisError> {
     let transaction = client.transaction.take();
     let mut transaction = transaction.ok_or(RedisError::new("ERR EXEC without MULTI"))?;
-    let commands: Vec<_> = transaction.finish()?.into_iter().collect();
-    let is_report = |index: CommandIndex| {
-        matches!(COMMANDS[index].run, Run::Alone(Alone::Info | Alone::PubSub))
-    };
-    if commands
-        .iter()
-        .filter(|(index, _)| is_report(*index))
-        .count()
-        > MAX_REPORTS
-    {
+    let commands = transaction.finish()?;
+    let runs = commands.iter().map(|(index, _)| COMMANDS[*index].run);
+    let reports = runs.filter(|run| matches!(run, Run::Alone(Alone::Info | Alone::PubSub)));
+    if reports.count() > MAX_REPORTS {
         let text = format!("ERR a transaction can have INFO or PUBSUB at most {MAX_REPORTS} times");
         return Err(RedisError::from(text).aborted());
     }

@@ -4,8 +4,9 @@ use bytes::Bytes;
 
 use super::{
     client::Client,
-    keys::{PlanResult, Replies, count, first, one, two, value},
+    keys::{PlanResult, count, first, one, read, two, value},
     keyspace::{ExpiryCondition, KeyOperation, KeyQuery, KeyReply},
+    pipeline::Replies,
     reply::{RedisError, Reply},
 };
 use crate::time_unit::Unit;
@@ -95,7 +96,7 @@ pub(super) fn ttl(_: &Client, arguments: &[Bytes]) -> PlanResult {
     } else {
         seconds
     };
-    one(&arguments[1], KeyOperation::Read(query), render)
+    read(&arguments[1], query, render)
 }
 
 /// The reply with a time in milliseconds: -1 if the key never expires, -2 if there is none.

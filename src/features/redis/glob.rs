@@ -76,10 +76,7 @@ fn in_set(mut set: &[u8], byte: u8) -> (bool, &[u8]) {
 pub(super) fn literal_prefix(pattern: &[u8]) -> &str {
     let end = pattern.iter().position(|byte| b"*?[\\".contains(byte));
     let literal = &pattern[..end.unwrap_or(pattern.len())];
-    match str::from_utf8(literal) {
-        Ok(text) => text,
-        Err(error) => str::from_utf8(&literal[..error.valid_up_to()]).unwrap_or_default(),
-    }
+    literal.utf8_chunks().next().map_or("", |it| it.valid())
 }
 
 #[cfg(test)]

@@ -7,9 +7,9 @@ use super::{
     client::{Client, wrong_arguments},
     decoder::integer,
     field_name::name,
-    keys::{PlanResult, Replies, count_of, first, one, only_item, to_reply},
+    keys::{PlanResult, first, one, only_item, read, to_reply},
     keyspace::{KeyOperation, KeyQuery, KeyReply},
-    pipeline::Plan,
+    pipeline::{Render, Replies},
     reply::{Protocol, RedisError, Reply},
     sets::random_count,
 };
@@ -36,7 +36,7 @@ pub(super) fn hsetnx(_: &Client, arguments: &[Bytes]) -> PlanResult {
     one(&arguments[1], operation, first)
 }
 
-fn set_fields(command: &str, arguments: &[Bytes], render: fn(Replies) -> Reply) -> PlanResult {
+fn set_fields(command: &str, arguments: &[Bytes], render: Render) -> PlanResult {
     let pairs = arguments[2..].chunks_exact(2);
     if !pairs.remainder().is_empty() {
         return Err(wrong_arguments(command));
@@ -63,9 +63,9 @@ pub(super) fn hincrby(_: &Client, arguments: &[Bytes]) -> PlanResult {
     })
 }
 
-fn values(arguments: &[Bytes], render: fn(Replies) -> Reply) -> PlanResult {
+fn values(arguments: &[Bytes], render: Render) -> PlanResult {
     let query = KeyQuery::Values(names(&arguments[2..])?);
-    one(&arguments[1], KeyOperation::Read(query), render)
+    read(&arguments[1], query, render)
 }
 
 pub(super) fn hget(_: &Client, arguments: &[Bytes]) -> PlanResult {
@@ -78,7 +78,7 @@ pub(super) fn hmget(_: &Client, arguments: &[Bytes]) -> PlanResult {
 
 pub(super) fn hexists(_: &Client, arguments: &[Bytes]) -> PlanResult {
     values(arguments, |replies| match first(replies) {
-        Reply::Array(values) => count_of(values.iter().filter(|it| **it != Reply::Nothing)),
+        Reply::Array(values) => Reply::Integer((values != [Reply::Nothing]).into()),
         other => other,
     })
 }
@@ -96,7 +96,7 @@ pub(super) fn hrandfield(client: &Client, arguments: &[Bytes]) -> PlanResult {
         .get(2)
         .map(|count| random_count(count))
         .transpose()?;
-    let render: fn(Replies) -> Reply = match arguments.get(3..) {
+    let render: Render = match arguments.get(3..) {
         None => |replies| only_item(field_names(replies)),
         Some([]) => field_names,
         Some([option]) if option.eq_ignore_ascii_case(b"withvalues") => match client.protocol {
@@ -108,7 +108,7 @@ pub(super) fn hrandfield(client: &Client, arguments: &[Bytes]) -> PlanResult {
         Some(_) => return Err(RedisError::SYNTAX),
     };
     let query = KeyQuery::RandomFields(count.unwrap_or(1));
-    one(&arguments[1], KeyOperation::Read(query), render)
+    read(&arguments[1], query, render)
 }
 
 /// The reply with the items that `items` makes of each field and its value.
@@ -127,12 +127,11 @@ fn field_names(replies: Replies) -> Reply {
 }
 
 pub(super) fn hlen(_: &Client, arguments: &[Bytes]) -> PlanResult {
-    let query = KeyOperation::Read(KeyQuery::FieldCount);
-    one(&arguments[1], query, first)
+    read(&arguments[1], KeyQuery::FieldCount, first)
 }
 
-fn fields(arguments: &[Bytes], render: fn(Replies) -> Reply) -> PlanResult {
-    one(&arguments[1], KeyOperation::Read(KeyQuery::Fields), render)
+fn fields(arguments: &[Bytes], render: Render) -> PlanResult {
+    read(&arguments[1], KeyQuery::Fields, render)
 }
 
 pub(super) fn hgetall(_: &Client, arguments: &[Bytes]) -> PlanResult {
@@ -145,9 +144,4 @@ pub(super) fn hkeys(_: &Client, arguments: &[Bytes]) -> PlanResult {
 
 pub(super) fn hvals(_: &Client, arguments: &[Bytes]) -> PlanResult {
     fields(arguments, |replies| each_field(replies, |_, value| [value]))
-}
-
-/// The plan of `HSCAN`, which reads all fields.
-pub(super) fn all_fields(arguments: &[Bytes]) -> Result<Plan, RedisError> {
-    fields(arguments, first)
 }

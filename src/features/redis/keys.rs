@@ -14,8 +14,8 @@ use super::{
     decoder::integer,
     field_name::name_reply,
     keyspace::{KeyOperation, KeyQuery, KeyReply, KeyType, flush_keys},
-    pipeline::Plan,
-    reply::{RedisError, Reply},
+    pipeline::{Plan, Render, Replies},
+    reply::{RedisError, Reply, to_replies},
     server_info::check_database,
 };
 use crate::time_unit::Unit;
@@ -39,7 +39,6 @@ pub(super) const WRONG_TYPE: RedisError =
 const OVERFLOW: RedisError = RedisError::new("ERR increment or decrement would overflow");
 
 pub(super) type PlanResult = Result<Plan, RedisError>;
-pub(super) type Replies = vec::IntoIter<KeyReply>;
 
 pub(super) fn text(key: &[u8]) -> Result<&str, RedisError> {
     str::from_utf8(key).map_err(|_| RedisError::refusal("ERR a key must be UTF-8"))
@@ -51,27 +50,24 @@ pub(super) fn id(key: &[u8]) -> Result<EntityId, RedisError> {
 }
 
 /// Does one thing with the key.
-pub(super) fn one(key: &[u8], operation: KeyOperation, render: fn(Replies) -> Reply) -> PlanResult {
+pub(super) fn one(key: &[u8], operation: KeyOperation, render: Render) -> PlanResult {
     Plan::from_keys(vec![(id(key)?, operation)], render)
 }
 
+/// Reads something of the key.
+pub(super) fn read(key: &[u8], query: KeyQuery, render: Render) -> PlanResult {
+    one(key, KeyOperation::Read(query), render)
+}
+
 /// Does two things with the key, with nothing in between.
-pub(super) fn two(
-    key: &[u8],
-    operations: [KeyOperation; 2],
-    render: fn(Replies) -> Reply,
-) -> PlanResult {
+pub(super) fn two(key: &[u8], operations: [KeyOperation; 2], render: Render) -> PlanResult {
     let id = id(key)?;
     let operations = operations.map(|operation| (id.clone(), operation));
     Plan::from_keys(operations.into(), render)
 }
 
 /// Does the same with each key.
-fn each(
-    keys: &[Bytes],
-    operation: fn() -> KeyOperation,
-    render: fn(Replies) -> Reply,
-) -> PlanResult {
+fn each(keys: &[Bytes], operation: fn() -> KeyOperation, render: Render) -> PlanResult {
     let operations = keys.iter().map(|key| Ok((id(key)?, operation())));
     Plan::from_keys(operations.collect::<Result<_, RedisError>>()?, render)
 }
@@ -112,7 +108,7 @@ pub(super) fn rename(_: &Client, arguments: &[Bytes]) -> PlanResult {
     const NO_KEY: Reply = Reply::Error(RedisError::new("ERR no such key"));
     let (source, target) = (id(&arguments[1])?, id(&arguments[2])?);
     let replaces = arguments[0].eq_ignore_ascii_case(b"rename");
-    let render: fn(Replies) -> Reply = if replaces {
+    let render: Render = if replaces {
         |replies| copy_count(replies).map_or(NO_KEY, |_| Reply::OK)
     } else {
         |replies| copy_count(replies).unwrap_or(NO_KEY)
@@ -164,7 +160,7 @@ pub(super) fn append(_: &Client, arguments: &[Bytes]) -> PlanResult {
 pub(super) fn getrange(_: &Client, arguments: &[Bytes]) -> PlanResult {
     let [start, end] = [2, 3].map(|at| integer(&arguments[at]).ok_or(RedisError::NO_INTEGER));
     let query = KeyQuery::Range(start?, end?);
-    one(&arguments[1], KeyOperation::Read(query), first)
+    read(&arguments[1], query, first)
 }
 
 /// `SETRANGE key offset value`.
@@ -266,7 +262,7 @@ pub(super) fn set(client: &Client, arguments: &[Bytes]) -> PlanResult {
     }
     let expires_ms = limit.map(|(unit, amount)| unit.limit(amount, client.now_ms(), "set"));
     let expires_ms = expires_ms.transpose()?;
-    if exists == Some(false) && limit.is_some() && !client.shared.limits.allows_set_nx_ttl {
+    if exists == Some(false) && limit.is_some() && !client.service.config.redis_allow_set_nx_ttl {
         return Err(NO_LOCK);
     }
     let operation = if keeps_limit {
@@ -302,10 +298,10 @@ impl Client {
         if arguments.len() > 2 || !arguments[1..].iter().all(is_mode) {
             return Err(RedisError::SYNTAX);
         }
-        if !self.shared.limits.allows_flush {
+        if !self.service.config.redis_allow_flush {
             return Err(NO_FLUSH);
         }
-        flush_keys(&self.service, self.caller()?).await?;
+        Box::pin(flush_keys(&self.service, self.caller()?)).await?;
         self.service.confirm(self.caller()?).await?;
         Ok(Reply::OK)
     }
@@ -329,32 +325,21 @@ pub(super) fn only_item(list: Reply) -> Reply {
     }
 }
 
-/// The reply with the number of items.
-pub(super) fn count_of(items: impl Iterator) -> Reply {
-    Reply::count(items.count())
-}
-
 pub(super) fn to_reply(reply: KeyReply) -> Reply {
     match reply {
         KeyReply::Nothing => Reply::Nothing,
         KeyReply::Done => Reply::OK,
-        KeyReply::Value(value) => Reply::Bytes(value.into()),
+        KeyReply::Value(value) => value.into(),
         KeyReply::Number(number) => Reply::Integer(number),
         KeyReply::Values(values) => {
-            let to_reply = |value: Option<Vec<u8>>| {
-                value.map_or(Reply::Nothing, |value| Reply::Bytes(value.into()))
-            };
+            let to_reply = |value: Option<_>| value.map_or(Reply::Nothing, Reply::from);
             Reply::Array(values.into_iter().map(to_reply).collect())
         }
         KeyReply::Fields(fields) => {
-            let to_reply =
-                |(name, value): (String, Vec<u8>)| (name_reply(name), Reply::Bytes(value.into()));
+            let to_reply = |(name, value)| (name_reply(name), Reply::from(value));
             Reply::Map(fields.into_iter().map(to_reply).collect())
         }
-        KeyReply::Members(members) => {
-            let to_reply = |member: Vec<u8>| Reply::Bytes(member.into());
-            Reply::Set(members.into_iter().map(to_reply).collect())
-        }
+        KeyReply::Members(members) => Reply::Set(to_replies(members)),
         KeyReply::AreMembers(are) => {
             let to_reply = |is_in: bool| Reply::Integer(is_in.into());
             Reply::Array(are.into_iter().map(to_reply).collect())

@@ -18,7 +18,7 @@ use prometheus_client::metrics::{
     histogram::{Histogram, exponential_buckets},
 };
 
-use super::{pipeline::CommandIndex, reply::Reply};
+use super::reply::Reply;
 
 /// The results of a command.
 const OUTCOMES: [&str; 2] = ["ok", "error"];
@@ -46,11 +46,9 @@ pub struct Meter {
 impl Meter {
     /// Creates the metrics for the commands with these names.
     #[must_use]
-    pub fn new(names: Vec<&'static str>) -> Self {
+    pub(super) fn new(names: Vec<&'static str>) -> Self {
         Self {
-            commands: std::iter::repeat_with(Default::default)
-                .take(names.len() + 1)
-                .collect(),
+            commands: (0..=names.len()).map(|_| Default::default()).collect(),
             refusals: (0..=names.len()).map(|_| AtomicU64::default()).collect(),
             unknown_names: Mutex::default(),
             // 14 buckets from 0.1 ms to 15 s, each 2.5 times the one before.
@@ -61,8 +59,8 @@ impl Meter {
         }
     }
 
-    /// Counts an answered command.
-    pub(super) fn record_command(&self, index: Option<CommandIndex>, reply: &Reply) {
+    /// Counts an answered command, by its index in the table.
+    pub(super) fn record_command(&self, index: Option<usize>, reply: &Reply) {
         let index = index.unwrap_or(self.names.len());
         self.commands[index][usize::from(reply.is_error())].fetch_add(1, Ordering::Relaxed);
         if let Reply::Error(error) = reply

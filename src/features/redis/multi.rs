@@ -22,17 +22,15 @@ pub(super) fn multi(client: &mut Client, _arguments: &[Bytes]) -> Result<Reply, 
     if client.transaction.is_some() {
         return Err(RedisError::new("ERR MULTI calls can not be nested"));
     }
-    let memory = client.shared.memory.reservation(client.is_public());
+    let memory = client.service.memory.reservation(client.is_public());
     client.transaction = Some(Transaction::new(memory));
     Ok(Reply::OK)
 }
 
 pub(super) fn discard(client: &mut Client, _arguments: &[Bytes]) -> Result<Reply, RedisError> {
     let transaction = client.transaction.take();
-    transaction.map_or_else(
-        || Err(RedisError::new("ERR DISCARD without MULTI")),
-        |_| Ok(Reply::OK),
-    )
+    transaction.ok_or(RedisError::new("ERR DISCARD without MULTI"))?;
+    Ok(Reply::OK)
 }
 
 pub(super) fn watch(client: &mut Client, _arguments: &[Bytes]) -> Result<Reply, RedisError> {

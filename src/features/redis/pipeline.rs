@@ -23,29 +23,26 @@ pub(super) type CommandIndex = usize;
 pub(super) struct Plan {
     write: Write,
     is_read: bool,
-    render: Render,
+    reply: PendingReply,
 }
 
-/// How the result of a command becomes its reply.
-pub(super) enum Render {
-    /// By the results for its keys.
-    Keys(fn(vec::IntoIter<KeyReply>) -> Reply),
-    /// It is this, if the command succeeds.
-    Fixed(Reply),
-}
+/// The results for the keys of a command.
+pub(super) type Replies = vec::IntoIter<KeyReply>;
+/// Turns them into its reply.
+pub(super) type Render = fn(Replies) -> Reply;
 
 impl Plan {
     /// The plan of a command on keys.
     pub(super) fn from_keys(
         operations: Vec<(EntityId, KeyOperation)>,
-        render: fn(vec::IntoIter<KeyReply>) -> Reply,
+        render: Render,
     ) -> Result<Self, RedisError> {
         let (id, _) = operations.first().ok_or(RedisError::SYNTAX)?;
         let (id, command) = (id.clone(), KeysCommand(operations));
         Ok(Self {
             is_read: command.is_read(),
             write: Write::new(id, command),
-            render: Render::Keys(render),
+            reply: PendingReply::Keys(render),
         })
     }
 
@@ -54,7 +51,7 @@ impl Plan {
         Self {
             write,
             is_read: false,
-            render: Render::Fixed(reply),
+            reply: PendingReply::Fixed(reply),
         }
     }
 }
@@ -65,7 +62,10 @@ pub(super) type IndexedReply = (Option<CommandIndex>, Reply);
 /// The reply to a command, or how it is made of the result.
 enum PendingReply {
     Ready(Reply),
-    Waiting(Render),
+    /// It is made of the results for the keys.
+    Keys(Render),
+    /// It is this, if the write succeeds.
+    Fixed(Reply),
 }
 
 /// The results of some commands, in order.
@@ -93,18 +93,14 @@ impl Pipeline {
         self.steps.push_back((index, PendingReply::Ready(reply)));
     }
 
-    /// Adds a command.
-    pub(super) fn push(&mut self, index: CommandIndex, plan: Plan) {
-        self.has_changes |= !plan.is_read;
-        self.writes.push_back(Ok(plan.write));
-        self.steps
-            .push_back((Some(index), PendingReply::Waiting(plan.render)));
-    }
-
     /// Adds a command, or the error of its arguments.
     pub(super) fn push_result(&mut self, index: CommandIndex, plan: Result<Plan, RedisError>) {
         match plan {
-            Ok(plan) => self.push(index, plan),
+            Ok(plan) => {
+                self.has_changes |= !plan.is_read;
+                self.writes.push_back(Ok(plan.write));
+                self.steps.push_back((Some(index), plan.reply));
+            }
             Err(error) => self.push_reply(Some(index), Reply::Error(error)),
         }
     }
@@ -127,21 +123,18 @@ impl Pipeline {
             let (are_reads, writes) = (self.are_reads(), mem::take(&mut self.writes));
             let writes = writes.into_iter().flatten().collect();
             let replies = service.write_transaction(caller, writes).await;
-            let mut results = replies
-                .map_err(transaction_error)?
-                .into_iter()
-                .map(Ok)
-                .collect();
+            let replies = replies.map_err(transaction_error)?;
+            let mut results = replies.into_iter().map(Ok).collect();
             confirm(service, caller, &mut results, &are_reads).await;
             results
         } else if self.writes.is_empty() {
             Vec::new()
         } else {
-            let results = self.read(service, caller).await?.into_iter();
-            let replies: Vec<_> = results
-                .collect::<Result<_, _>>()
-                .map_err(transaction_error)?;
-            replies.into_iter().map(Ok).collect()
+            let results = self.read(service, caller).await?;
+            if let Some(Err(error)) = results.iter().find(|it| it.is_err()) {
+                return Err(transaction_error(error.clone()));
+            }
+            results
         };
         let mut replies = Vec::with_capacity(self.steps.len());
         for result in results {
@@ -239,14 +232,14 @@ impl Pipeline {
         result: Result<ServiceReply, RedisError>,
     ) {
         self.drain_ready(replies);
-        if let Some((index, PendingReply::Waiting(render))) = self.steps.pop_front() {
-            let reply = match (result, render) {
+        if let Some((index, pending)) = self.steps.pop_front() {
+            let reply = match (result, pending) {
                 (Err(error), _) => Reply::Error(error),
-                (Ok(reply), Render::Keys(render)) => match reply.into_feature() {
+                (Ok(reply), PendingReply::Keys(render)) => match reply.into_feature() {
                     Some(KeysReply::Keys(results)) => render(results.into_iter()),
                     Some(KeysReply::Unfinished(_)) | None => Reply::Nothing,
                 },
-                (Ok(_), Render::Fixed(reply)) => reply,
+                (Ok(_), PendingReply::Fixed(reply) | PendingReply::Ready(reply)) => reply,
             };
             replies.push((index, reply));
         }

@@ -1,6 +1,6 @@
 //! Replies, and how they look in both versions of the protocol.
 
-use std::{borrow::Cow, io::Write as _};
+use std::borrow::Cow;
 
 use bytes::Bytes;
 use grapevine_service::ServiceError;
@@ -10,9 +10,9 @@ use grapevine_service::ServiceError;
 pub(super) enum Protocol {
     /// RESP2, which every client understands.
     #[default]
-    Resp2,
+    Resp2 = 2,
     /// RESP3, which a client asks for with `HELLO 3`.
-    Resp3,
+    Resp3 = 3,
 }
 
 /// An error as Redis writes it: a word in capitals, and a text.
@@ -122,6 +122,17 @@ impl From<String> for Reply {
     }
 }
 
+impl From<Vec<u8>> for Reply {
+    fn from(bytes: Vec<u8>) -> Self {
+        Self::Bytes(bytes.into())
+    }
+}
+
+/// Converts each item to a reply.
+pub(super) fn to_replies(items: impl IntoIterator<Item: Into<Reply>>) -> Vec<Reply> {
+    items.into_iter().map(Into::into).collect()
+}
+
 impl Reply {
     pub(super) const OK: Self = Self::Status("OK");
 
@@ -138,30 +149,30 @@ impl Reply {
     pub(super) fn encode(&self, protocol: Protocol, out: &mut Vec<u8>) {
         use Protocol::{Resp2, Resp3};
         match (self, protocol) {
-            (Self::Status(text), _) => line(out, '+', text),
+            (Self::Status(text), _) => line(out, b'+', text),
             (Self::Error(RedisError { text, .. }), _) => {
-                line(out, '-', text.replace(['\r', '\n'], " "));
+                line(out, b'-', &text.replace(['\r', '\n'], " "));
             }
-            (Self::Integer(number), _) => line(out, ':', number),
+            (Self::Integer(value), _) => number(out, b':', *value),
             (Self::Bytes(bytes), _) => string(out, bytes),
             (Self::Text(text), Resp2) => string(out, text.as_bytes()),
             (Self::Text(text), Resp3) => {
-                line(out, '=', text.len() + 4);
+                number(out, b'=', text.len() + 4);
                 out.extend_from_slice(b"txt:");
                 out.extend_from_slice(text.as_bytes());
                 out.extend_from_slice(b"\r\n");
             }
             (Self::Nothing, Resp2) => out.extend_from_slice(b"$-1\r\n"),
             (Self::Nothing, Resp3) => out.extend_from_slice(b"_\r\n"),
-            (Self::Set(items), Resp3) => list(out, '~', items, protocol),
+            (Self::Set(items), Resp3) => list(out, b'~', items, protocol),
             (Self::Array(items), _) | (Self::Push(items) | Self::Set(items), Resp2) => {
-                list(out, '*', items, protocol);
+                list(out, b'*', items, protocol);
             }
-            (Self::Push(items), Resp3) => list(out, '>', items, protocol),
+            (Self::Push(items), Resp3) => list(out, b'>', items, protocol),
             (Self::Map(pairs), _) => {
                 match protocol {
-                    Resp2 => line(out, '*', pairs.len() * 2),
-                    Resp3 => line(out, '%', pairs.len()),
+                    Resp2 => number(out, b'*', pairs.len() * 2),
+                    Resp3 => number(out, b'%', pairs.len()),
                 }
                 for (key, value) in pairs {
                     key.encode(protocol, out);
@@ -177,21 +188,27 @@ impl Reply {
     }
 }
 
-fn list(out: &mut Vec<u8>, kind: char, items: &[Reply], protocol: Protocol) {
-    line(out, kind, items.len());
+fn list(out: &mut Vec<u8>, kind: u8, items: &[Reply], protocol: Protocol) {
+    number(out, kind, items.len());
     for item in items {
         item.encode(protocol, out);
     }
 }
 
 fn string(out: &mut Vec<u8>, bytes: &[u8]) {
-    line(out, '$', bytes.len());
+    number(out, b'$', bytes.len());
     // Otherwise the line break would double the buffer of a large value.
     out.reserve(bytes.len() + 2);
     out.extend_from_slice(bytes);
     out.extend_from_slice(b"\r\n");
 }
 
-fn line(out: &mut Vec<u8>, kind: char, content: impl std::fmt::Display) {
-    write!(out, "{kind}{content}\r\n").expect("memory takes every byte");
+fn number(out: &mut Vec<u8>, kind: u8, value: impl itoa::Integer) {
+    line(out, kind, itoa::Buffer::new().format(value));
+}
+
+fn line(out: &mut Vec<u8>, kind: u8, text: &str) {
+    out.push(kind);
+    out.extend_from_slice(text.as_bytes());
+    out.extend_from_slice(b"\r\n");
 }

@@ -18,7 +18,7 @@ use super::{
     keys::WRONG_TYPE,
     keyspace::{can_be_set, count_keys, key_names},
     pipeline::Pipeline,
-    reply::{RedisError, Reply},
+    reply::{RedisError, Reply, to_replies},
     sets::set_key,
 };
 
@@ -69,45 +69,39 @@ impl Client {
 
     /// `SCAN cursor [MATCH pattern] [COUNT count] [TYPE type]`.
     pub(super) async fn scan(&self, arguments: &[Bytes]) -> Result<Reply, RedisError> {
-        let ScanOptions {
-            position,
-            pattern,
-            count,
-            collections,
-        } = self.scan_options(&arguments[1..], true)?;
-        let (mut keys, mut next) = (Vec::new(), Some(position));
+        let scan = self.scan_options(&arguments[1..], true)?;
+        let (mut keys, mut next) = (Vec::new(), Some(scan.position));
         while let Some(position) = next {
-            let (more, after) = if collections.contains(&KEY_COLLECTIONS[position.0]) {
-                self.page(&pattern, position, count - keys.len()).await?
+            let (more, after) = if scan.collections.contains(&KEY_COLLECTIONS[position.0]) {
+                let limit = scan.count - keys.len();
+                self.page(&scan.pattern, position, limit).await?
             } else {
                 (Vec::new(), next_collection(position.0))
             };
             keys.extend(more);
             next = after;
             // A page may be short, so that a search takes no longer than its limit.
-            if keys.len() == count || matches!(next, Some((_, Some(_)))) {
+            if keys.len() == scan.count || matches!(next, Some((_, Some(_)))) {
                 break;
             }
         }
-        Ok(self.found(next, array_reply(keys)))
+        Ok(self.found(next, to_replies(keys)))
     }
 
     /// `HSCAN key cursor [MATCH pattern] [COUNT count]`. All fields are in one page.
     pub(super) async fn hscan(&self, arguments: &[Bytes]) -> Result<Reply, RedisError> {
         let scan = self.scan_options(&arguments[2..], false)?;
         let mut pipeline = Pipeline::default();
-        pipeline.push(0, hashes::all_fields(arguments)?);
+        pipeline.push_result(0, hashes::hgetall(self, arguments));
         let mut replies = pipeline.run_some(&self.service, self.caller()).await;
         let Some((_, Reply::Map(fields))) = replies.pop_if(|(_, reply)| !reply.is_error()) else {
             return Ok(replies.pop().map_or(Reply::Nothing, |(_, error)| error));
         };
-        let is_match = |name: &Reply| match name {
-            Reply::Bytes(name) => matches(&scan.pattern, name),
-            _ => false,
-        };
+        let is_match =
+            |name: &Reply| matches!(name, Reply::Bytes(it) if matches(&scan.pattern, it));
         let fields = fields.into_iter().filter(|(name, _)| is_match(name));
         let fields = fields.flat_map(|(name, value)| [name, value]);
-        Ok(self.found(None, Reply::Array(fields.collect())))
+        Ok(self.found(None, fields.collect()))
     }
 
     /// `SSCAN key cursor [MATCH pattern] [COUNT count]`.
@@ -118,7 +112,7 @@ impl Client {
         let next = page.next.map(|last| (0, Some(last)));
         let members = page.items.into_iter();
         let members = members.filter(|member| matches(&scan.pattern, member));
-        Ok(self.found(next, array_reply(members.collect())))
+        Ok(self.found(next, to_replies(members)))
     }
 
     /// `SMEMBERS key`.
@@ -130,8 +124,7 @@ impl Client {
             if bytes > MAX_LIST_BYTES {
                 return Err(RedisError::refusal("ERR the set is too large; use SSCAN"));
             }
-            let items = page.items.into_iter();
-            members.extend(items.map(|member| Reply::Bytes(member.into())));
+            members.extend(to_replies(page.items));
             after = page.next;
             if after.is_none() {
                 return Ok(Reply::Set(members));
@@ -175,7 +168,7 @@ impl Client {
             0 => (0, None),
             cursor => {
                 let unknown = "ERR this cursor is unknown or too old; begin again with 0";
-                self.shared
+                self.service
                     .cursors
                     .get(cursor)
                     .ok_or(RedisError::refusal(unknown))?
@@ -196,10 +189,10 @@ impl Client {
                 b"match" => scan.pattern = checked_pattern(&option[1])?.clone(),
                 b"count" => {
                     let requested = integer(&option[1]).ok_or(RedisError::NO_INTEGER)?;
-                    let requested = usize::try_from(requested)
-                        .ok()
-                        .filter(|requested| *requested > 0);
-                    scan.count = requested.ok_or(RedisError::SYNTAX)?.min(MAX_PAGE_LIMIT);
+                    let Ok(requested @ 1..) = usize::try_from(requested) else {
+                        return Err(RedisError::SYNTAX);
+                    };
+                    scan.count = requested.min(MAX_PAGE_LIMIT);
                 }
                 b"type" if has_type => {
                     scan.collections = match option[1].to_ascii_lowercase().as_slice() {
@@ -216,9 +209,9 @@ impl Client {
     }
 
     /// Returns the reply to a scan: the cursor of the next page, and the items.
-    fn found(&self, next: Option<ScanPosition>, items: Reply) -> Reply {
-        let next = next.map_or(0, |position| self.shared.cursors.remember(position));
-        Reply::Array(vec![next.to_string().into(), items])
+    fn found(&self, next: Option<ScanPosition>, items: Vec<Reply>) -> Reply {
+        let next = next.map_or(0, |position| self.service.cursors.remember(position));
+        Reply::Array(vec![next.to_string().into(), Reply::Array(items)])
     }
 
     /// `KEYS pattern`.
@@ -234,7 +227,7 @@ impl Client {
             keys.extend(more);
             next = after;
         }
-        Ok(array_reply(keys))
+        Ok(Reply::Array(to_replies(keys)))
     }
 
     /// `DBSIZE`. For a limited token it lists the keys, which takes long if there are many.
@@ -268,9 +261,4 @@ pub(super) fn checked_pattern(pattern: &Bytes) -> Result<&Bytes, RedisError> {
 
 fn bytes_of(items: &[Vec<u8>]) -> usize {
     items.iter().map(|item| ITEM_BYTES + item.len()).sum()
-}
-
-fn array_reply(keys: Vec<Vec<u8>>) -> Reply {
-    let keys = keys.into_iter().map(|key| Reply::Bytes(key.into()));
-    Reply::Array(keys.collect())
 }

@@ -2,84 +2,56 @@
 
 use std::sync::Arc;
 
-use grapevine_server::{
-    IncomingConnection, NegotiatedStream, RequestMemory, ResponseMemory, Server, Tls,
-};
-use grapevine_util::future::BoxFuture;
-use tokio::{io::AsyncWriteExt as _, net::TcpListener, sync::Semaphore};
+use grapevine_config::NodeConfig;
+use grapevine_server::{DrainTimes, IncomingConnection, NegotiatedStream, Server, Tls};
+use grapevine_service::Service;
+use tokio::{io::AsyncWriteExt as _, net::TcpListener, runtime::Handle, task::JoinHandle};
 use tokio_util::sync::CancellationToken;
 
 use super::{
     client::Client,
     connection::{Connection, close_gracefully},
-    cursors::Cursors,
-    meter::Meter,
+    meter::{ConnectionGuard, Meter},
     service::RedisService,
-    shared::{RedisLimits, Shared},
+    table::COMMANDS,
 };
 
-/// The maximum number of long replies, such as that of `KEYS`, that are made at a time.
-const MAX_LONG_REPLIES: usize = 4;
-
-/// The service, and what only Redis clients need.
-pub struct RedisState {
-    /// Everything that clients can ask for.
-    pub service: Arc<RedisService>,
-    /// The limits.
-    pub limits: RedisLimits,
-    /// TLS, if the server uses it.
-    pub tls: Option<Arc<Tls>>,
-    /// The metrics.
-    pub meter: Arc<Meter>,
-}
-
-/// Serves Redis clients until `shutdown` is cancelled.
+/// Adds Redis to `service`, which must have the feature [`FEATURE`](crate::FEATURE).
 #[must_use]
-pub fn serve(
-    listener: TcpListener,
-    state: RedisState,
-    shutdown: CancellationToken,
-) -> BoxFuture<'static, ()> {
-    Box::pin(accept_until(listener, state, shutdown))
+pub fn open(service: Arc<Service>, config: &NodeConfig) -> Arc<RedisService> {
+    let meter = Meter::new(COMMANDS.iter().map(|command| command.name).collect());
+    Arc::new(RedisService::new(service, config, meter))
 }
 
-async fn accept_until(listener: TcpListener, state: RedisState, shutdown: CancellationToken) {
-    let RedisState {
-        service,
-        limits,
-        tls,
-        meter,
-    } = state;
+/// Serves Redis clients on `runtime`, until `shutdown` is cancelled.
+pub fn serve(
+    runtime: &Handle,
+    service: Arc<RedisService>,
+    listener: TcpListener,
+    tls: Option<Arc<Tls>>,
+    shutdown: CancellationToken,
+) -> JoinHandle<()> {
+    let config = &service.config;
     let server = Server {
         listener,
         tls,
-        times: limits.drain,
+        times: DrainTimes::from_ms(config.drain_notice_ms, config.drain_timeout_ms),
         draining: CancellationToken::new(),
         closing: service.closing(),
     };
-    let shared = Arc::new(Shared {
-        limits,
-        meter,
-        response_memory: ResponseMemory::default(),
-        anonymous_response_memory: ResponseMemory::for_anonymous(),
-        memory: RequestMemory::default(),
-        cursors: Cursors::default(),
-        long_replies: Semaphore::new(MAX_LONG_REPLIES),
-    });
-    let close = || service.close();
-    let serve = |accepted: IncomingConnection| {
-        let connected = shared.meter.connected();
-        let (service, shared) = (service.clone(), shared.clone());
-        let client = Client::new(service, shared, accepted.client, connected.id);
-        async move {
-            let _connected = connected;
-            connection(accepted, client).await;
-        }
-    };
-    server.run(shutdown.cancelled(), close, serve).await;
+    runtime.spawn(async move {
+        let close = || service.close();
+        let serve = |accepted| connection(accepted, service.clone(), service.meter.connected());
+        server.run(shutdown.cancelled(), close, serve).await;
+    })
 }
 
-async fn connection(accepted: IncomingConnection, client: Client) {
+async fn connection(
+    accepted: IncomingConnection,
+    service: Arc<RedisService>,
+    guard: ConnectionGuard,
+) {
+    let client = Client::new(service, accepted.client, guard.id);
     let (address, closing) = (accepted.client, accepted.closing.clone());
     let permit = accepted.permit.clone();
     let ended = match accepted.open().await {

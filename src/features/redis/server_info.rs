@@ -115,7 +115,7 @@ impl Client {
     }
 
     fn section(&self, name: &str) -> Vec<String> {
-        let (node, meter) = (self.service.node(), &self.shared.meter);
+        let (node, meter) = (self.service.node(), &self.service.meter);
         let (connected, accepted) = meter.connections();
         let fixed = |lines: &[&str]| lines.iter().copied().map(str::to_owned).collect();
         match name {

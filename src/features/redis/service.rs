@@ -3,15 +3,28 @@
 use std::{ops::Deref, sync::Arc};
 
 use bytes::Bytes;
+use grapevine_config::NodeConfig;
+use grapevine_server::{RequestMemory, ResponseMemory};
 use grapevine_service::{
     Call as _, CallKind, Caller, Command, FeatureCalls, Replies, Reply, Service, ServiceError,
     SharedCommits, Write, WriteList,
 };
+use tokio::sync::Semaphore;
 
 use super::{
+    cursors::Cursors,
+    decoder::CommandLimits,
     keyspace::{CountKeys, KeysReply},
+    meter::Meter,
     subscribers::{Subscribers, SubscribersCall},
 };
+
+/// The maximum number of arguments of a command.
+const MAX_ARGUMENTS: usize = 65_536;
+/// What a command may have beside its largest argument.
+const MORE_BYTES: usize = 64 * 1_024;
+/// The maximum number of long replies, such as that of `KEYS`, that are made at a time.
+const MAX_LONG_REPLIES: usize = 4;
 
 /// The service, and the state that Redis adds to a node. A node has it also if it listens for no
 /// Redis clients, because other nodes ask it for its keys and subscribers.
@@ -21,16 +34,46 @@ pub struct RedisService {
     pub(crate) subscribers: Subscribers,
     /// It starts with the first write, on the threads that serve Redis clients.
     commits: SharedCommits,
+    pub(crate) config: NodeConfig,
+    pub(crate) meter: Arc<Meter>,
+    pub(crate) response_memory: ResponseMemory,
+    pub(crate) anonymous_response_memory: ResponseMemory,
+    pub(crate) memory: RequestMemory,
+    pub(crate) cursors: Cursors,
+    /// The long replies that are being made.
+    pub(crate) long_replies: Semaphore,
 }
 
 impl RedisService {
     /// Redis on top of `service`, which must have the feature [`FEATURE`](crate::FEATURE).
     #[must_use]
-    pub fn new(service: Arc<Service>) -> Self {
+    pub(crate) fn new(service: Arc<Service>, config: &NodeConfig, meter: Meter) -> Self {
         Self {
             commits: SharedCommits::new(service.store().clone()).on_own_thread(),
             service,
             subscribers: Subscribers::default(),
+            config: config.clone(),
+            meter: Arc::new(meter),
+            response_memory: ResponseMemory::default(),
+            anonymous_response_memory: ResponseMemory::for_anonymous(),
+            memory: RequestMemory::default(),
+            cursors: Cursors::default(),
+            long_replies: Semaphore::new(MAX_LONG_REPLIES),
+        }
+    }
+
+    /// Returns the metrics of the server.
+    #[must_use]
+    pub fn meter(&self) -> Arc<Meter> {
+        Arc::clone(&self.meter)
+    }
+
+    /// Returns the limits for a client that was let in.
+    pub(crate) const fn command_limits(&self) -> CommandLimits {
+        CommandLimits {
+            arguments: MAX_ARGUMENTS,
+            argument_bytes: self.config.max_body_bytes,
+            command_bytes: self.config.max_body_bytes + MORE_BYTES,
         }
     }
 

@@ -7,7 +7,7 @@ use grapevine_service::ServiceError;
 use super::{
     client::Client,
     decoder::integer,
-    keys::{PlanResult, first, id, one, only_item, text},
+    keys::{PlanResult, first, id, one, only_item, read, text},
     keyspace::{KeyOperation, KeyQuery, SetOperation},
     pipeline::Plan,
     reply::{RedisError, Reply},
@@ -32,7 +32,7 @@ pub(super) fn srem(_: &Client, arguments: &[Bytes]) -> PlanResult {
 
 pub(super) fn smismember(_: &Client, arguments: &[Bytes]) -> PlanResult {
     let query = KeyQuery::AreMembers(arguments[2..].to_vec());
-    one(&arguments[1], KeyOperation::Read(query), first)
+    read(&arguments[1], query, first)
 }
 
 pub(super) fn sismember(_: &Client, arguments: &[Bytes]) -> PlanResult {
@@ -41,8 +41,7 @@ pub(super) fn sismember(_: &Client, arguments: &[Bytes]) -> PlanResult {
 }
 
 pub(super) fn scard(_: &Client, arguments: &[Bytes]) -> PlanResult {
-    let query = KeyOperation::Read(KeyQuery::MemberCount);
-    one(&arguments[1], query, first)
+    read(&arguments[1], KeyQuery::MemberCount, first)
 }
 
 /// `SINTER`, `SUNION` and `SDIFF`, also with `STORE`; and `SMEMBERS` in a transaction.

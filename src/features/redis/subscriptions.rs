@@ -2,7 +2,6 @@
 
 use std::{collections::BTreeMap, future::pending};
 
-use bytes::Bytes;
 use grapevine_api::{Change, Message};
 use grapevine_model::{Channel, MessageDraft};
 use grapevine_service::{ChangeItem, Event, Listener};
@@ -22,11 +21,7 @@ const MAX_WAITING: usize = 1;
 /// What a subscribed client gets.
 #[derive(Debug)]
 enum Delivery {
-    Message {
-        subject: Subject,
-        channel: Bytes,
-        body: Bytes,
-    },
+    Message(Subject, Reply),
     /// The client was too slow, or the node stops.
     End,
 }
@@ -53,20 +48,8 @@ impl Subscriptions {
         loop {
             match deliveries.recv().await? {
                 // Messages from before an `UNSUBSCRIBE` may still wait.
-                Delivery::Message { subject, .. } if !self.tasks.contains_key(&subject) => {}
-                Delivery::Message {
-                    subject,
-                    channel,
-                    body,
-                } => {
-                    let [channel, body] = [channel, body].map(Reply::Bytes);
-                    return Some(Reply::Push(match subject {
-                        Subject::Channel(_) => vec!["message".into(), channel, body],
-                        Subject::Pattern(pattern) => {
-                            vec!["pmessage".into(), Reply::Bytes(pattern), channel, body]
-                        }
-                    }));
-                }
+                Delivery::Message(subject, _) if !self.tasks.contains_key(&subject) => {}
+                Delivery::Message(_, message) => return Some(message),
                 Delivery::End => return None,
             }
         }
@@ -97,12 +80,8 @@ async fn receive(mut listener: Listener, subject: Subject, sender: mpsc::Sender<
             let Ok(permit) = sender.reserve().await else {
                 return;
             };
-            if let Some((channel, body)) = message(&subject, item) {
-                permit.send(Delivery::Message {
-                    subject: subject.clone(),
-                    channel,
-                    body,
-                });
+            if let Some(message) = message(&subject, item) {
+                permit.send(Delivery::Message(subject.clone(), message));
             }
         }
     }
@@ -118,8 +97,8 @@ fn may_be_about(subject: &Subject, item: &ChangeItem) -> bool {
     topic.is_some_and(|topic| Channel::may_differ_from(topic) || matches(pattern, topic.as_bytes()))
 }
 
-/// Returns the channel and the bytes of a change that is a message of the subscription.
-fn message(subject: &Subject, item: &ChangeItem) -> Option<(Bytes, Bytes)> {
+/// Returns the push for a change that is a message of the subscription.
+fn message(subject: &Subject, item: &ChangeItem) -> Option<Reply> {
     let message: Message = match subject {
         Subject::Channel(_) => serde_json::from_slice(&item.json).ok()?,
         Subject::Pattern(_) => {
@@ -134,5 +113,10 @@ fn message(subject: &Subject, item: &ChangeItem) -> Option<(Bytes, Bytes)> {
     };
     let is_base64 = message.encoding.is_some();
     let body = is_subscribed.then(|| MessageDraft::payload(message.body, is_base64))??;
-    Some((channel.into(), body.into()))
+    let mut push = match subject {
+        Subject::Channel(_) => vec!["message".into()],
+        Subject::Pattern(pattern) => vec!["pmessage".into(), Reply::Bytes(pattern.clone())],
+    };
+    push.extend([channel.into(), body.into()].map(Reply::Bytes));
+    Some(Reply::Push(push))
 }

@@ -3,6 +3,7 @@
 use bytes::Bytes;
 
 use super::{
+    channels,
     client::{Client, unknown_subcommand},
     expiry, hashes, keys, multi,
     pipeline::{CommandIndex, Plan},
@@ -39,15 +40,18 @@ pub(super) enum Access {
     Write,
 }
 
+/// Runs a command that needs no data.
+type Handler = fn(&mut Client, &[Bytes]) -> Result<Reply, RedisError>;
+
 /// How a command runs.
 #[derive(Clone, Copy)]
 pub(super) enum Run {
     /// It reads or changes data. All such commands that have arrived share one commit.
     Data(fn(&Client, &[Bytes]) -> Result<Plan, RedisError>),
     /// It needs only what the connection knows.
-    Own(fn(&mut Client, &[Bytes]) -> Result<Reply, RedisError>),
+    Own(Handler),
     /// The same, but the commands before it are answered first.
-    OwnAfterOthers(fn(&mut Client, &[Bytes]) -> Result<Reply, RedisError>),
+    OwnAfterOthers(Handler),
     /// It takes its time. The commands before it are answered first.
     Alone(Alone),
 }
@@ -67,7 +71,6 @@ pub(super) enum Alone {
     Exec,
     Wait,
     Subscribe,
-    PatternSubscribe,
 }
 
 const fn data(
@@ -77,13 +80,8 @@ const fn data(
     keys: [i8; 3],
     plan: fn(&Client, &[Bytes]) -> Result<Plan, RedisError>,
 ) -> CommandSpec {
-    CommandSpec {
-        name,
-        arity,
-        access,
-        keys,
-        run: Run::Data(plan),
-    }
+    let spec = other(name, arity, access, Run::Data(plan));
+    CommandSpec { keys, ..spec }
 }
 
 const fn other(name: &'static str, arity: i8, access: Access, run: Run) -> CommandSpec {
@@ -94,6 +92,15 @@ const fn other(name: &'static str, arity: i8, access: Access, run: Run) -> Comma
         keys: [0; 3],
         run,
     }
+}
+
+const fn own(name: &'static str, arity: i8, handler: Handler) -> CommandSpec {
+    other(name, arity, Access::NoData, Run::Own(handler))
+}
+
+/// A command that can change who the client is.
+const fn login(name: &'static str, arity: i8, handler: Handler) -> CommandSpec {
+    other(name, arity, Access::NoLogin, Run::OwnAfterOthers(handler))
 }
 
 const ONE: [i8; 3] = [1, 1, 1];
@@ -147,7 +154,7 @@ pub(super) static COMMANDS: &[CommandSpec] = &[
     data("scard", 2, Access::Read, ONE, sets::scard),
     other("smembers", 2, Access::Read, Run::Alone(Alone::Members)),
     other("sscan", -3, Access::Read, Run::Alone(Alone::SetScan)),
-    data("publish", 3, Access::Add, NONE, super::channels::publish),
+    data("publish", 3, Access::Add, NONE, channels::publish),
     data("setnx", 3, Access::Write, ONE, keys::msetnx),
     data("msetnx", -3, Access::Write, PAIRS, keys::msetnx),
     data("getset", 3, Access::Write, ONE, keys::getset),
@@ -179,56 +186,26 @@ pub(super) static COMMANDS: &[CommandSpec] = &[
     other("keys", 2, Access::Read, Run::Alone(Alone::Keys)),
     other("dbsize", 1, Access::Read, Run::Alone(Alone::DbSize)),
     other("subscribe", -2, Access::Read, Run::Alone(Alone::Subscribe)),
-    other(
-        "psubscribe",
-        -2,
-        Access::Read,
-        Run::Alone(Alone::PatternSubscribe),
-    ),
-    other(
-        "unsubscribe",
-        -1,
-        Access::NoData,
-        Run::Own(super::channels::unsubscribe),
-    ),
-    other(
-        "punsubscribe",
-        -1,
-        Access::NoData,
-        Run::Own(super::channels::unsubscribe),
-    ),
-    other("multi", 1, Access::NoData, Run::Own(multi::multi)),
+    other("psubscribe", -2, Access::Read, Run::Alone(Alone::Subscribe)),
+    own("unsubscribe", -1, channels::unsubscribe),
+    own("punsubscribe", -1, channels::unsubscribe),
+    own("multi", 1, multi::multi),
     other("exec", 1, Access::NoData, Run::Alone(Alone::Exec)),
     other("wait", 3, Access::NoData, Run::Alone(Alone::Wait)),
-    other("discard", 1, Access::NoData, Run::Own(multi::discard)),
-    other("watch", -2, Access::NoData, Run::Own(multi::watch)),
-    other("unwatch", 1, Access::NoData, Run::Own(multi::unwatch)),
-    other("ping", -1, Access::NoData, Run::Own(server_info::ping)),
-    other("echo", 2, Access::NoData, Run::Own(server_info::echo)),
-    other("select", 2, Access::NoData, Run::Own(server_info::select)),
-    other("time", 1, Access::NoData, Run::Own(server_info::time)),
+    own("discard", 1, multi::discard),
+    own("watch", -2, multi::watch),
+    own("unwatch", 1, multi::unwatch),
+    own("ping", -1, server_info::ping),
+    own("echo", 2, server_info::echo),
+    own("select", 2, server_info::select),
+    own("time", 1, server_info::time),
     other("info", -1, Access::NoData, Run::Alone(Alone::Info)),
-    other("config", -2, Access::NoData, Run::Own(server_info::config)),
-    other("command", -1, Access::NoData, Run::Own(command)),
-    other("client", -2, Access::NoData, Run::Own(Client::client)),
-    other(
-        "auth",
-        -2,
-        Access::NoLogin,
-        Run::OwnAfterOthers(Client::auth),
-    ),
-    other(
-        "hello",
-        -1,
-        Access::NoLogin,
-        Run::OwnAfterOthers(Client::hello),
-    ),
-    other(
-        "reset",
-        1,
-        Access::NoLogin,
-        Run::OwnAfterOthers(Client::reset),
-    ),
+    own("config", -2, server_info::config),
+    own("command", -1, command),
+    own("client", -2, Client::client),
+    login("auth", -2, Client::auth),
+    login("hello", -1, Client::hello),
+    login("reset", 1, Client::reset),
     other("quit", -1, Access::NoLogin, Run::Own(Client::quit)),
     // What a browser sends first when a web page makes it send something here.
     other("post", -1, Access::NoLogin, Run::Own(Client::foreign)),
@@ -266,12 +243,6 @@ impl CommandSpec {
             arguments == expected
         }
     }
-}
-
-/// Returns the names of all commands, by their index.
-#[must_use]
-pub fn command_names() -> Vec<&'static str> {
-    COMMANDS.iter().map(|command| command.name).collect()
 }
 
 /// `COMMAND`, `COMMAND COUNT`, `COMMAND INFO` and `COMMAND DOCS`. There are no texts for the last

@@ -13,10 +13,7 @@ use super::{
 impl Client {
     /// `WAIT replicas timeout`. Returns the number of replicas beside the one that took the writes.
     pub(super) async fn wait(&self, arguments: &[Bytes]) -> Result<Reply, RedisError> {
-        let replicas = integer(&arguments[1]);
-        let replicas = replicas.ok_or(RedisError::new(
-            "ERR value is not an integer or out of range",
-        ))?;
+        let replicas = integer(&arguments[1]).ok_or(RedisError::NO_INTEGER)?;
         let timeout_ms = integer(&arguments[2]);
         let timeout_ms = timeout_ms.ok_or(RedisError::new(
             "ERR timeout is not an integer or out of range",
@@ -24,7 +21,7 @@ impl Client {
         let timeout_ms =
             u64::try_from(timeout_ms).map_err(|_| RedisError::new("ERR timeout is negative"))?;
         // The connection is not read meanwhile, so an endless wait could outlive its client.
-        let max_wait = self.shared.limits.command_timeout;
+        let max_wait = Duration::from_millis(self.service.config.request_timeout_ms);
         let within = match timeout_ms {
             0 => max_wait,
             ms => Duration::from_millis(ms).min(max_wait),

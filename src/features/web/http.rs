@@ -15,13 +15,13 @@ use axum::{
     extract::Path,
     http::{HeaderMap, HeaderValue, Method, header},
     response::Response,
-    routing::{MethodRouter, get},
+    routing::get,
 };
 use flate2::{Compression, write::GzEncoder};
 use grapevine_http::{
-    FeatureRoutes, PathRules,
+    FeatureRoutes, Operation, PathRules,
     problem::Problem,
-    request::{api_request::ApiResult, conditions},
+    request::{ApiResult, RoutedRequest, conditions},
 };
 use grapevine_javascript::ClientFiles;
 use grapevine_service::Tag;
@@ -47,6 +47,7 @@ const SERVICE_WORKER: &str = "page/service-worker.js";
 /// Where the page has its other files. The version of the files follows, so a browser that has them
 /// needs not ask again.
 const FOLDER: &str = "/web/";
+const VERSIONED_FILES: &str = "/web/{version}/{*name}";
 /// Stands for the version in `index.html`.
 const PLACEHOLDER: &str = "/web/VERSION/";
 /// Stands for the links that let a browser load all modules at once, not one after the other as
@@ -75,33 +76,37 @@ const ACCEPT_ENCODING: HeaderValue = HeaderValue::from_static("Accept-Encoding")
 
 /// The routes of the page. They are not part of the API, so its description does not have them.
 pub fn routes() -> FeatureRoutes {
-    let router = files(PAGE)
-        .route("/client.js", file(CLIENT))
-        .route("/service-worker.js", file(SERVICE_WORKER));
-    FeatureRoutes::undescribed(Arc::new(()), router, &[]).with_path_rules(path_rules)
+    let versioned = |mut request: RoutedRequest| {
+        let (version, name) = (request.next_parameter()?, request.next_parameter()?);
+        respond(&name, &request.parts.headers, Some(&version))
+    };
+    let operations = vec![
+        file("/", PAGE),
+        file("/client.js", CLIENT),
+        file("/service-worker.js", SERVICE_WORKER),
+        Operation::undescribed(Some(Method::GET), VERSIONED_FILES, versioned),
+    ];
+    FeatureRoutes::undescribed(Arc::new(()), operations, &[]).with_path_rules(path_rules)
 }
 
 /// The routes of the playground, for the server of `grapevine dev`.
 pub fn playground<S: Clone + Send + Sync + 'static>() -> Router<S> {
-    files("playground/index.html")
-}
-
-/// Serves `index` at `/`, and the files that it loads.
-fn files<S: Clone + Send + Sync + 'static>(index: &'static str) -> Router<S> {
+    let index = async |headers: HeaderMap| respond("playground/index.html", &headers, None);
     let versioned = async |Path((version, name)): Path<(String, String)>, headers: HeaderMap| {
         respond(&name, &headers, Some(&version))
     };
     Router::new()
-        .route("/", file(index))
-        .route("/web/{version}/{*name}", get(versioned))
+        .route("/", get(index))
+        .route(VERSIONED_FILES, get(versioned))
 }
 
-fn file<S: Clone + Send + Sync + 'static>(name: &'static str) -> MethodRouter<S> {
-    get(move |headers: HeaderMap| async move { respond(name, &headers, None) })
+fn file(path: &str, name: &'static str) -> Operation<()> {
+    let handler = move |request: RoutedRequest| respond(name, &request.parts.headers, None);
+    Operation::undescribed(Some(Method::GET), path, handler)
 }
 
 fn path_rules(method: &Method, path: &str) -> Option<PathRules> {
-    let is_own = ["/", "/client.js", "/service-worker.js"].contains(&path);
+    let is_own = matches!(path, "/" | "/client.js" | "/service-worker.js");
     (is_own && method != "PROPFIND" || path.starts_with(FOLDER)).then_some(PathRules::OPEN)
 }
 

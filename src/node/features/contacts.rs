@@ -3,10 +3,8 @@
 use std::sync::Arc;
 
 use grapevine_config::{ConfigError, NodeConfig, Origin};
-use grapevine_contacts::{Contacts, GroupNameWorker, Region, SortLocale};
+use grapevine_contacts::{Contacts, Region, SortLocale};
 use grapevine_service::Service;
-
-use crate::worker::WorkerHandle;
 
 /// Checks the settings that only the address book understands.
 pub(super) fn check_settings(config: &NodeConfig) -> Result<(), ConfigError> {
@@ -42,9 +40,4 @@ pub(super) fn open(config: &NodeConfig, service: &Arc<Service>) -> Arc<Contacts>
         Arc::clone(service),
         locale.unwrap_or_default(),
     ))
-}
-
-/// Starts to update the names of groups in their members.
-pub(super) fn start_worker(service: &Arc<Service>) -> WorkerHandle {
-    WorkerHandle::start(GroupNameWorker::new(Arc::clone(service)))
 }

@@ -2,8 +2,8 @@
 //! this folder depends on Cargo features.
 //!
 //! A node uses the features that were compiled in and that [`NodeConfig::features`] names. `checks`
-//! finds them, `running` starts and stops them, and `routes` adds their HTTP routes. `contacts` and
-//! `redis` have the details of these two.
+//! finds them, `running` starts and stops them, and `routes` adds their HTTP routes. `contacts` has
+//! the details of the address book.
 
 #![cfg_attr(
     not(all(
@@ -29,6 +29,6 @@ mod running;
 
 pub use checks::BUILT_FEATURES;
 pub(crate) use checks::{check_layout, select};
-pub(crate) use routes::{missing_features, routes};
+pub(crate) use routes::missing_features;
 pub use running::schema;
 pub(crate) use running::{RunningFeatures, StartingFeatures};

@@ -9,32 +9,25 @@ use grapevine_service::Service;
 
 use super::running::RunningFeatures;
 
-/// Returns the routes of the features that the node uses.
-pub(crate) fn routes(
-    config: &NodeConfig,
-    service: &Arc<Service>,
-    features: &RunningFeatures,
-) -> Vec<FeatureRoutes> {
-    let mut routes = Vec::new();
-    #[cfg(feature = "contacts")]
-    routes.extend(
-        features
-            .contacts
-            .clone()
-            .map(grapevine_contacts::http::routes),
-    );
-    #[cfg(feature = "carddav")]
-    if config.features.contains(FeatureName::CardDav) {
-        let carddav = grapevine_carddav::CardDav::new(Arc::clone(service), config.merge_cards);
-        routes.push(grapevine_carddav::http::routes(Arc::new(carddav)));
+impl RunningFeatures {
+    /// Returns the routes of the features that the node uses.
+    pub(crate) fn routes(&self, config: &NodeConfig, service: &Arc<Service>) -> Vec<FeatureRoutes> {
+        let mut routes = Vec::new();
+        #[cfg(feature = "contacts")]
+        routes.extend(self.contacts.clone().map(grapevine_contacts::http::routes));
+        #[cfg(feature = "carddav")]
+        if config.features.contains(FeatureName::CardDav) {
+            let carddav = grapevine_carddav::CardDav::new(Arc::clone(service), config.merge_cards);
+            routes.push(grapevine_carddav::http::routes(Arc::new(carddav)));
+        }
+        #[cfg(feature = "lease")]
+        routes.extend(self.leases.clone().map(grapevine_lease::http::routes));
+        #[cfg(feature = "web")]
+        if config.features.contains(FeatureName::Web) {
+            routes.push(grapevine_web::http::routes());
+        }
+        routes
     }
-    #[cfg(feature = "lease")]
-    routes.extend(features.leases.clone().map(grapevine_lease::http::routes));
-    #[cfg(feature = "web")]
-    if config.features.contains(FeatureName::Web) {
-        routes.push(grapevine_web::http::routes());
-    }
-    routes
 }
 
 /// Returns the features that a node with `features` lacks, each with its paths.

@@ -9,7 +9,7 @@ use grapevine_service::{FeatureCalls, Service, ServiceOptions};
 use grapevine_store::Store;
 use grapevine_util::clock::WallClock;
 
-use crate::{NodeError, metrics::ExportMetrics, worker::WorkerHandle};
+use crate::{NodeError, context::NodeContext};
 
 /// Returns the schema of a store on a node with `features`.
 #[must_use]
@@ -25,8 +25,6 @@ pub fn schema(features: FeatureSet) -> &'static Schema {
 pub(crate) struct StartingFeatures {
     #[cfg(feature = "lease")]
     leasing: Option<grapevine_lease::Leasing>,
-    #[cfg(feature = "redis")]
-    redis_meter: Option<Arc<grapevine_redis::Meter>>,
 }
 
 /// The features of a running node. A field is `None` if the node does not use its feature.
@@ -37,11 +35,9 @@ pub(crate) struct RunningFeatures {
     #[cfg(feature = "lease")]
     pub(crate) leases: Option<Arc<grapevine_lease::Leases>>,
     #[cfg(feature = "redis")]
-    redis: Option<super::redis::Redis>,
+    redis: Option<Arc<grapevine_redis::RedisService>>,
     /// They respond to the calls of other nodes.
     pub(crate) calls: Vec<Arc<dyn FeatureCalls>>,
-    /// The background work.
-    pub(crate) workers: Vec<WorkerHandle>,
 }
 
 impl StartingFeatures {
@@ -60,22 +56,11 @@ impl StartingFeatures {
         Ok(Self {
             #[cfg(feature = "lease")]
             leasing: if has_leases {
-                Some(grapevine_lease::start(config, &driver.local(), store, driver, clock).await?)
+                Some(grapevine_lease::start(config, store, driver, clock).await?)
             } else {
                 None
             },
-            #[cfg(feature = "redis")]
-            redis_meter: config.redis.map(|_| super::redis::meter()),
         })
-    }
-
-    /// Returns the function that adds the metrics of the features, if they have any.
-    pub(crate) fn metrics(&self) -> Option<ExportMetrics> {
-        #[cfg(feature = "redis")]
-        if let Some(meter) = self.redis_meter.clone() {
-            return Some(Box::new(move |out| meter.measure(out)));
-        }
-        None
     }
 
     /// Adds the hooks by which the service calls the features.
@@ -99,12 +84,13 @@ impl StartingFeatures {
     }
 
     /// Starts the parts that use the service.
-    pub(crate) fn finish(self, config: &NodeConfig, service: &Arc<Service>) -> RunningFeatures {
+    pub(crate) fn finish(self, node: &NodeContext, service: &Arc<Service>) -> RunningFeatures {
+        let config = &node.config;
         let mut running = RunningFeatures::default();
         #[cfg(feature = "contacts")]
         if config.features.contains(FeatureName::Contacts) {
             running.contacts = Some(super::contacts::open(config, service));
-            running.workers.push(super::contacts::start_worker(service));
+            node.spawn_worker(grapevine_contacts::GroupNameWorker::new(service.clone()));
         }
         #[cfg(feature = "lease")]
         if let Some(leasing) = self.leasing {
@@ -113,8 +99,13 @@ impl StartingFeatures {
         }
         #[cfg(feature = "redis")]
         if config.features.contains(FeatureName::Redis) {
-            let redis = super::redis::Redis::new(service, self.redis_meter);
-            running.calls.push(redis.calls());
+            let redis = grapevine_redis::open(Arc::clone(service), config);
+            if config.redis.is_some() {
+                let meter = redis.meter();
+                let export = Box::new(move |out: &mut _| meter.measure(out));
+                node.feature_metrics.get_or_init(|| export);
+            }
+            running.calls.push(redis.clone());
             running.redis = Some(redis);
         }
         running
@@ -126,13 +117,14 @@ impl RunningFeatures {
     pub(crate) fn serve_redis(
         &self,
         listener: tokio::net::TcpListener,
-        config: &NodeConfig,
         tls: Option<Arc<grapevine_server::Tls>>,
         stopping: tokio_util::sync::CancellationToken,
     ) -> Option<tokio::task::JoinHandle<()>> {
         #[cfg(feature = "redis")]
-        if let Some(redis) = &self.redis {
-            return redis.serve(listener, config, tls, stopping);
+        if let Some(redis) = self.redis.clone() {
+            let runtime = super::redis::runtime();
+            let task = grapevine_redis::serve(&runtime, redis, listener, tls, stopping);
+            return Some(task);
         }
         None
     }

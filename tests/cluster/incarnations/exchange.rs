@@ -87,7 +87,7 @@ impl Side {
         written.expect("rows in memory can be read").expect("never");
     }
 
-    fn change<T>(&mut self, change: impl FnOnce(&mut WriteBatch<'_, MemoryRows>) -> T) -> T {
+    fn change<T>(&mut self, change: impl FnOnce(&mut WriteBatch<'_>) -> T) -> T {
         let mut write_batch = WriteBatch::new(&self.rows, self.view.0.clone(), SCHEMA);
         let result = change(&mut write_batch);
         let (_, changes) = write_batch.finish(1);
@@ -116,18 +116,25 @@ impl Side {
         let readable = "rows in memory can be read";
         match request {
             Request::Page(requested) => {
-                let (partition, cursor) = (requested.partition, requested.cursor);
+                let (partition, cursor) = (requested.id.partition, requested.cursor);
                 let of = state.partition(partition);
                 let page = read_delta(&self.rows, partition, of, &requested.base, cursor, BUDGET);
                 requested.response(clock, of, page.expect(readable))
             }
             Request::State(requested) => {
                 let (vector, cursor) = (requested.vector(), requested.cursor.as_ref());
-                let of = state.partition(requested.partition);
-                let page = read_state(&self.rows, requested.partition, of, vector, cursor, BUDGET);
+                let of = state.partition(requested.id.partition);
+                let page = read_state(
+                    &self.rows,
+                    requested.id.partition,
+                    of,
+                    vector,
+                    cursor,
+                    BUDGET,
+                );
                 requested.response(clock, of, page.expect(readable))
             }
-            Request::List(_) | Request::Cells(_) => panic!("no repair is due"),
+            Request::List(..) | Request::Cells(..) => panic!("no repair is due"),
         }
     }
 

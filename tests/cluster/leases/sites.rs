@@ -5,7 +5,7 @@ use std::{collections::BTreeSet, io, path::PathBuf, sync::Arc, time::Duration};
 use grapevine_client::{Client, ClientOptions};
 use grapevine_cluster::{
     MemberList,
-    transport::{Connection, Connector, MemoryConnector, MemoryNetwork},
+    transport::{Connection, Connector, MemoryNetwork},
 };
 use grapevine_crdt::raw::{Fence, FieldKey};
 use grapevine_http::{HttpLimits, HttpState};
@@ -44,7 +44,7 @@ type Links = [[Link; NAMES.len()]; NAMES.len()];
 
 struct ShapedConnector {
     from: usize,
-    inner: MemoryConnector,
+    inner: MemoryNetwork,
     links: watch::Receiver<Links>,
 }
 
@@ -279,7 +279,7 @@ impl Sites {
         for (from, name) in NAMES.into_iter().take(count).enumerate() {
             let connector = ShapedConnector {
                 from,
-                inner: network.connector(),
+                inner: network.clone(),
                 links: links.subscribe(),
             };
             let data = directory.path().join(name);

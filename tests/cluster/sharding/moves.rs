@@ -41,7 +41,7 @@ fn assert_stored(nodes: &[&Node], copies: usize, value: &[u8]) {
 /// Returns the partitions of user data of which a node has rows.
 fn with_rows(node: &Node) -> PartitionSet {
     let (mut partitions, snapshot) = (PartitionSet::EMPTY, node.store().snapshot());
-    let scanned = snapshot.scan(Table::Entities, &[], false, &[], &mut |key, _| {
+    let scanned = snapshot.scan(Table::Entities.full_range(), &mut |key, _| {
         partitions.insert(PartitionId::new(key[0]));
         ControlFlow::Continue(())
     });

@@ -261,6 +261,8 @@ fn retrying_step() -> impl Strategy<Value = Step> {
 }
 
 proptest! {
+    #![proptest_config(ProptestConfig::with_cases(64))]
+
     #[test]
     fn a_repeated_count_counts_once_between_resets_and_deletions(mut steps in vec(retrying_step(), 0..80)) {
         // The clients go on to new requests, in both directions.

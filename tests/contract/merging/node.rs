@@ -55,7 +55,7 @@ pub(super) enum Protocol {
 
 pub(super) struct Node {
     data_type: DataType,
-    pub(super) batch: WriteBatch<'static, Snapshot>,
+    pub(super) batch: WriteBatch<'static>,
     pub(super) replica: u8,
     /// The events that the node has received.
     pub(super) known: EventSet,

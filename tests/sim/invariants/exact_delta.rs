@@ -22,7 +22,7 @@ pub(crate) fn check(world: &World, observed: &Observation<'_>) -> Result<(), Str
     else {
         return Ok(());
     };
-    let contents = PartitionContents::from_rows(&world.nodes[*node].rows, request.partition);
+    let contents = PartitionContents::from_rows(&world.nodes[*node].rows, request.id.partition);
     let mut sent = BTreeMap::new();
     for entity in &page.entities {
         let mut cells = entity.cells.clone();
@@ -37,7 +37,10 @@ pub(crate) fn check(world: &World, observed: &Observation<'_>) -> Result<(), Str
             "node {node} sends {sent:?} instead of {expected:?}"
         ));
     }
-    let vector = &world.nodes[*node].state.partition(request.partition).vector;
+    let vector = &world.nodes[*node]
+        .state
+        .partition(request.id.partition)
+        .vector;
     if page.vector != *vector {
         return Err(format!("node {node} sends a vector that it does not have"));
     }

@@ -6,7 +6,7 @@
 
 use grapevine_crdt::raw::Seq;
 use grapevine_model::{Claim, Collection, Op, PartitionId, PartitionSet, Transition};
-use grapevine_sync::{Message, engine::EngineCommand};
+use grapevine_sync::{DeltaRequest, Message, engine::EngineCommand};
 
 use super::Observation;
 use crate::{
@@ -41,10 +41,10 @@ fn requested(world: &World, observed: &Observation<'_>) -> Option<(usize, usize,
     else {
         return None;
     };
-    let (Message::Pull { partition, .. } | Message::RejoinPull { partition, .. }) = message else {
+    let (Message::Pull(DeltaRequest { id, .. }) | Message::RejoinPull { id, .. }) = message else {
         return None;
     };
-    (PartitionSet::USER.contains(*partition)).then(|| (*node, world.owners[peer], *partition))
+    (PartitionSet::USER.contains(id.partition)).then(|| (*node, world.owners[peer], id.partition))
 }
 
 /// Returns the transition that an engine has decided.

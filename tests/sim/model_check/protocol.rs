@@ -1,8 +1,6 @@
 //! The actions of the model (writes, pushes, the pages of pulls, reports, garbage collection) and
 //! the properties that must always hold.
 
-use std::collections::BTreeSet;
-
 use stateright::{Model, Property};
 
 use super::state::{Cell, Dot, ENTITIES, FIELDS, Kind, Node, Pull, REPLICAS, Vector};
@@ -223,7 +221,7 @@ impl World {
             gone.extend(collectable(&stored, collector, entity, &stable, broken));
         }
         for cell in &gone {
-            collector.cells.remove(cell);
+            collector.cells.retain(|stored| stored != cell);
             collector.frontier.insert(cell.dot);
             collector.frontier.join(&cell.context);
         }
@@ -422,8 +420,8 @@ impl Model for Protocol {
             Property::always("equal vectors, equal digests", |_, world: &World| {
                 let closed: Vec<&Node> =
                     world.nodes.iter().filter(|node| !node.is_open()).collect();
-                closed.iter().all(|a| {
-                    closed
+                closed.iter().enumerate().all(|(index, a)| {
+                    closed[..index]
                         .iter()
                         .all(|b| a.vector != b.vector || a.digested() == b.digested())
                 })
@@ -440,12 +438,9 @@ impl Model for Protocol {
             Property::always(
                 "every replica covers every GC frontier",
                 |_, world: &World| {
-                    let frontiers: BTreeSet<Vector> =
-                        world.nodes.iter().map(|node| node.frontier).collect();
                     let covers = |node: &Node| {
-                        frontiers
-                            .iter()
-                            .all(|frontier| node.vector.includes(frontier))
+                        let mut others = world.nodes.iter();
+                        others.all(|other| node.vector.includes(&other.frontier))
                     };
                     world.nodes.iter().all(covers)
                 },

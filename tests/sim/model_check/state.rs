@@ -3,7 +3,7 @@
 //!
 //! It shares no code with the product on purpose: it checks the design, not the code.
 
-use std::collections::BTreeSet;
+use std::hash::{Hash, Hasher};
 
 /// The number of replicas.
 pub(crate) const REPLICAS: usize = 3;
@@ -13,8 +13,16 @@ pub(crate) const ENTITIES: u8 = 2;
 pub(crate) const FIELDS: u8 = 2;
 
 /// The highest covered write of each replica: a version vector, or a causal context.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct Vector(pub(crate) [u8; REPLICAS]);
+
+/// Hashes one number, which is much faster than a slice.
+impl Hash for Vector {
+    fn hash<H: Hasher>(&self, hasher: &mut H) {
+        let [first, second, third] = self.0;
+        hasher.write_u32(u32::from_le_bytes([first, second, third, 0]));
+    }
+}
 
 impl Vector {
     pub(crate) fn covers(&self, dot: Dot) -> bool {
@@ -109,7 +117,7 @@ pub(crate) struct Pull {
     pub(crate) from: usize,
     pub(crate) base: Vector,
     /// The vector and the contents at the first page.
-    pub(crate) first: Option<(Vector, BTreeSet<Cell>)>,
+    pub(crate) first: Option<(Vector, Vec<Cell>)>,
     pub(crate) cursor: Option<Dot>,
     pub(crate) clean: bool,
     /// A page that was read and has not arrived: its cells, and whether it is the last page.
@@ -120,7 +128,8 @@ pub(crate) struct Pull {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub(crate) struct Node {
     pub(crate) vector: Vector,
-    pub(crate) cells: BTreeSet<Cell>,
+    /// Sorted, and each once. The search copies a `Vec` much faster than a `BTreeSet`.
+    pub(crate) cells: Vec<Cell>,
     pub(crate) frontier: Vector,
     pub(crate) clock: u8,
     /// The newest report of each replica's vector.
@@ -143,7 +152,9 @@ impl Node {
                 continue;
             }
             self.cells.retain(|stored| !cell.replaces(stored));
-            self.cells.insert(*cell);
+            if let Err(index) = self.cells.binary_search(cell) {
+                self.cells.insert(index, *cell);
+            }
         }
     }
 

@@ -40,7 +40,7 @@ fn world(fault: Option<Fault>) -> World {
 }
 
 fn is_page(packet: &Packet, to: usize, of: PartitionId) -> bool {
-    packet.to == to && matches!(packet.message, Message::Delta { partition, .. } if partition == of)
+    packet.to == to && matches!(packet.message, Message::Delta { id, .. } if id.partition == of)
 }
 
 fn brings_data(packet: &Packet, to: usize, of: PartitionId) -> bool {

@@ -160,28 +160,23 @@ impl World {
         let message = match request {
             Request::Page(request) => self.page(number, &request),
             Request::State(requested) => {
-                let state = node.state.partition(requested.partition);
+                let state = node.state.partition(requested.id.partition);
                 let (vector, cursor) = (requested.vector(), requested.cursor.as_ref());
-                let page = read_state(rows, requested.partition, state, vector, cursor, budget);
+                let page = read_state(rows, requested.id.partition, state, vector, cursor, budget);
                 requested.response(clock, state, page.expect(readable))
             }
-            Request::List(requested) => {
-                let cursor = requested.cursor.as_ref();
-                let listing = read_listing(rows, requested.partition, cursor, budget);
+            Request::List(id, cursor) => {
+                let listing = read_listing(rows, id.partition, cursor.as_ref(), budget);
                 Message::Listing {
-                    pull: requested.pull,
-                    page: requested.page,
-                    partition: requested.partition,
+                    id,
                     listing: listing.expect(readable),
                 }
             }
-            Request::Cells(requested) => {
-                let cells = read_entities(rows, requested.partition, &requested.ids, budget);
+            Request::Cells(id, ids) => {
+                let cells = read_entities(rows, id.partition, &ids, budget);
                 let (handled, entities) = cells.expect(readable);
                 Message::Cells {
-                    pull: requested.pull,
-                    page: requested.page,
-                    partition: requested.partition,
+                    id,
                     clock,
                     handled: u32::try_from(handled).expect("few entities"),
                     entities,
@@ -193,11 +188,11 @@ impl World {
 
     fn page(&mut self, number: usize, request: &PullRequest) -> Message {
         let node = &self.nodes[number];
-        let state = node.state.partition(request.partition);
+        let state = node.state.partition(request.id.partition);
         let clock = node.state.clock();
         let mut page = read_delta(
             &node.rows,
-            request.partition,
+            request.id.partition,
             state,
             &request.base,
             request.cursor,
@@ -219,7 +214,7 @@ impl World {
         if self.fault == Some(Fault::HidesStamps) {
             page.stamp = 0;
         }
-        let state = self.nodes[number].state.partition(request.partition);
+        let state = self.nodes[number].state.partition(request.id.partition);
         request.response(clock, state, page)
     }
 

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::{Generation, OrMap, OrMapWrite, keys::content, part::Content};
+use super::{Generation, OrMap, OrMapWrite, Slot, keys::content, part::Content};
 use crate::raw::{Cell, Dot, Field, FieldCell, FieldKey, Origin, Timestamp, Value, VersionVector};
 
 impl OrMap<'_> {
@@ -123,7 +123,7 @@ impl OrMap<'_> {
             cancelled.contains(&(it.key, it.cell.dot)) || has_ended(it.key, it.generation)
         });
         for stored in &self.slots {
-            let mut slot = stored.slot.clone();
+            let mut slot = Slot::clone(&stored.slot);
             let is_raised = slot.cancel(slot.prefix(|run| has_ended(&stored.key, run.generation)));
             if slot.is_unused() && is_stable(&stored.key) {
                 write.replace(FieldKey::clone(&stored.key), Value::Tombstone);

@@ -71,6 +71,9 @@ impl<'a> LazyOrMap<'a> {
     /// Returns [`OrMap::clean_up_times`] of `entity`.
     #[must_use]
     pub fn clean_up_times(entity: &Entity) -> BTreeMap<u64, usize> {
+        if !entity.may_need_clean_up() {
+            return BTreeMap::new();
+        }
         match MapSummary::of_large(entity) {
             Some(summary) => summary.clean_up_times.clone(),
             None => OrMap::new(entity).clean_up_times(),
@@ -125,6 +128,7 @@ mod tests {
     use super::*;
     use crate::raw::{
         CausalContext, Dot, FieldCell, LARGE_ENTITY_FIELDS, ReplicaId, Seq, Timestamp,
+        cell_index::CellTotals,
     };
 
     const NAMES: [&str; 4] = ["", "1", "10", "new"];
@@ -168,6 +172,10 @@ mod tests {
                 prop_assert_eq!(LazyOrMap::clean_up_times(&entity), whole.clean_up_times());
                 prop_assert_eq!(entity.fields.index(), Some(&CellIndex::new(&entity.fields)));
                 prop_assert_eq!(entity.last_dots(), entity.dots().into_iter().collect::<CausalContext>());
+                prop_assert_eq!(entity.fields.totals(), CellTotals::new(&entity.fields));
+                for dot in entity.last_dots().iter() {
+                    prop_assert_eq!(entity.last_dot(dot.replica), Some(dot));
+                }
                 let cells = write(&whole, kind, name, dot(replica, now_ms), now_ms);
                 if kind < 4 {
                     prop_assert_eq!(&write(&partial, kind, name, dot(replica, now_ms), now_ms), &cells);

@@ -50,7 +50,7 @@ pub struct GenerationId {
 /// Writes that expire together. A write joins the greatest generation that is live.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub(crate) struct Generation {
-    pub(super) deadline: Deadline,
+    pub(crate) deadline: Deadline,
     pub(super) id: GenerationId,
 }
 

@@ -24,6 +24,20 @@ pub(crate) enum Content {
     Corrections(Box<Corrections>),
 }
 
+impl Content {
+    /// Returns false for values and increments without a deadline: only users remove them.
+    pub(crate) fn is_temporary(&self) -> bool {
+        let expires = |generation: Generation| generation.deadline.unix_ms().is_some();
+        match self {
+            Self::Value(generation, _) => expires(*generation),
+            Self::Slot(slot) => {
+                slot.runs.is_empty() || slot.runs.iter().any(|run| expires(run.generation))
+            }
+            Self::Lifetimes(_) | Self::Cancellation(_) | Self::Corrections(_) => true,
+        }
+    }
+}
+
 /// An offline edit that cancels writes which its replica had not received yet.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub(crate) struct Cancellation {

@@ -65,7 +65,7 @@ pub(crate) struct StoredSlot<'a> {
     pub(crate) key: Cow<'a, FieldKey>,
     /// The latest cell.
     pub(crate) cell: &'a Cell,
-    pub(crate) slot: Slot,
+    pub(crate) slot: Cow<'a, Slot>,
     /// True if a [`Cancellation`] has raised the baseline above that of the cells.
     pub(crate) is_dirty: bool,
 }
@@ -115,12 +115,12 @@ impl<'a> OrMap<'a> {
                     });
                 }
                 Some(Content::Slot(slot)) => match map.slots.last_mut() {
-                    Some(stored) if *stored.key == *key => stored.slot.merge(slot),
+                    Some(stored) if *stored.key == *key => stored.slot.to_mut().merge(slot),
                     Some(_) | None => map.slots.push(StoredSlot {
                         name: field_name(key),
                         key: Cow::Borrowed(key),
                         cell,
-                        slot: Slot::clone(slot),
+                        slot: Cow::Borrowed(slot),
                         is_dirty: false,
                     }),
                 },
@@ -151,10 +151,14 @@ impl<'a> OrMap<'a> {
             }
         }
         for stored in &mut map.slots {
-            for run in &mut stored.slot.runs {
+            // A repair of the clock corrects only the time of the cell.
+            let time = stored.cell.rank.time();
+            if map.lifetimes.is_empty() && stored.slot.runs.iter().all(|run| run.time <= time) {
+                continue;
+            }
+            for run in &mut stored.slot.to_mut().runs {
                 run.generation = map.lifetimes.resolve(run.generation);
-                // A repair of the clock corrects only the time of the cell.
-                run.time = run.time.min(stored.cell.rank.time());
+                run.time = run.time.min(time);
             }
         }
         map
@@ -174,7 +178,8 @@ impl<'a> OrMap<'a> {
         });
         for stored in &mut self.slots {
             for observation in observations(stored.name) {
-                stored.is_dirty |= stored.slot.cancel(stored.slot.observed_by(observation));
+                let observed = stored.slot.observed_by(observation);
+                stored.is_dirty |= stored.slot.to_mut().cancel(observed);
             }
         }
     }

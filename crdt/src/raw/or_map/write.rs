@@ -205,7 +205,7 @@ impl<'a> OrMapWrite<'a> {
         let Some(stored) = slots.find(|it| it.slot.owner == owner) else {
             return (slot_key(name, owner), Slot::new(owner));
         };
-        let mut slot = stored.slot.clone();
+        let mut slot = Slot::clone(&stored.slot);
         if self.generation.is_none() || self.map.deadline(self.now_ms).is_none() {
             slot.cancel(slot.end());
         }
@@ -308,7 +308,7 @@ impl<'a> OrMapWrite<'a> {
             cancellation.fields.insert(name.map(str::to_owned));
         }
         for stored in self.map.slots_of(name) {
-            let mut slot = stored.slot.clone();
+            let mut slot = Slot::clone(&stored.slot);
             let prefix = match self.client {
                 Some((observation, _)) if observation.has_read() => slot.observed_by(observation),
                 Some((_, edit)) if slot.runs.iter().any(|run| run.time >= edit.edit_time) => {

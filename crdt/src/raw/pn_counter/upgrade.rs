@@ -25,10 +25,10 @@ pub(super) fn add_legacy_slots(map: &mut OrMap<'_>) {
             name,
             key: Cow::Owned(slot_key(name, owner)),
             cell,
-            slot: Slot::new(owner),
+            slot: Cow::Owned(Slot::new(owner)),
             is_dirty: false,
         });
-        stored.slot.merge(&slot);
+        stored.slot.to_mut().merge(&slot);
     };
     let (removed, mut visible) = (entity.removed(), None);
     for (key, cell) in entity.legacy_cells() {
@@ -48,8 +48,7 @@ pub(super) fn add_legacy_slots(map: &mut OrMap<'_>) {
             | FieldKey::ForgottenRequests
             | FieldKey::Clearing(_) => continue,
         };
-        let is_baseline =
-            !crate::raw::entity::is_content(key) || entity.is_hidden(key, cell, &removed);
+        let is_baseline = !key.is_content() || entity.is_hidden(key, cell, &removed);
         visible = visible.or((!is_baseline).then_some(cell));
         merge(name, owner, cell, total, is_baseline);
     }
@@ -82,7 +81,7 @@ pub(super) fn convert(
     }
     let mut write = map.write(dot, time, now_ms);
     for stored in &map.slots {
-        write.replace_slot(&stored.key, stored.slot.clone());
+        write.replace_slot(&stored.key, Slot::clone(&stored.slot));
     }
     let mut cells = write.finish();
     cells.push(LwwMap::new(map.entity).clearing(&old, dot));

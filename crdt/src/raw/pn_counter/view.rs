@@ -2,7 +2,7 @@
 
 use super::upgrade::add_legacy_slots;
 use crate::raw::{
-    Deadline, Entity, Field, FieldKey, OrMap, Origin,
+    Entity, Field, FieldKey, OrMap, Origin,
     or_map::{Content, Correction, Corrections, Generation, Slot, content},
 };
 
@@ -69,13 +69,16 @@ impl<'a> PnCounter<'a> {
     /// Returns false if the counter was never changed, was deleted, or has expired.
     #[must_use]
     pub fn exists(&self) -> bool {
-        self.map.deadline(self.now_ms).is_some()
+        self.map.generations().any(|it| it.is_live(self.now_ms))
     }
 
     /// Returns when the counter expires, if it exists and has a lifetime.
     #[must_use]
     pub fn expires_ms(&self) -> Option<u64> {
-        self.map.deadline(self.now_ms).and_then(Deadline::unix_ms)
+        // The first count without a lifetime ends the search.
+        let mut generations = self.map.generations();
+        let latest_ms = generations.try_fold(0, |ms, it| Some(it.deadline.unix_ms()?.max(ms)));
+        latest_ms.filter(|ms| *ms > self.now_ms)
     }
 
     /// Returns the external counts, sorted by the names of their writers.
@@ -97,7 +100,7 @@ impl<'a> PnCounter<'a> {
     }
 
     pub(super) fn external_slots(&self) -> impl Iterator<Item = (&'a str, &Slot)> {
-        let slots = self.map.slots.iter().map(|it| (it.name, &it.slot));
+        let slots = self.map.slots.iter().map(|it| (it.name, &*it.slot));
         slots.filter(|(_, slot)| slot.owner == Origin::EXTERNAL)
     }
 

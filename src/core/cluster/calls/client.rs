@@ -7,7 +7,7 @@ use std::{
     collections::BTreeMap,
     fmt,
     sync::{
-        Arc, Mutex, MutexGuard, PoisonError,
+        Arc, Mutex,
         atomic::{AtomicU64, Ordering},
     },
     time::Duration,
@@ -23,6 +23,7 @@ use uuid::Uuid;
 use super::{Channel, envelope::Envelope};
 use crate::{
     driver::Driver,
+    mutex::lock,
     transport::{LinkReceiver, LinkSender},
 };
 
@@ -200,11 +201,8 @@ impl CallClient {
         } else {
             DIAL_TIMEOUT
         };
-        let dialed = timeout(
-            within,
-            self.0.driver.dial_for_calls(&address, self.0.channel),
-        )
-        .await;
+        let dialing = self.0.driver.dial_for_calls(&address, self.0.channel);
+        let dialed = timeout(within, dialing).await;
         let dialed =
             dialed.map_err(|_| CallError::NotRun("connecting took too long".to_owned()))?;
         let (info, opened) = dialed.map_err(CallError::NotRun)?;
@@ -250,6 +248,10 @@ fn has_ended(dialed: &DialState) -> bool {
 }
 
 impl PeerConnection {
+    fn take_waiting(&self, number: u64) -> Option<oneshot::Sender<Option<Bytes>>> {
+        lock(&self.waiting).as_mut()?.remove(&number)
+    }
+
     /// Returns only when the other node has become silent, and ends the connection then.
     async fn probe(&self) -> CallError {
         let mut probes = 0;
@@ -298,12 +300,7 @@ struct PendingCall<'a> {
 impl Drop for PendingCall<'_> {
     fn drop(&mut self) {
         *lock(&self.connection.last_used) = Instant::now();
-        let mut waiting = lock(&self.connection.waiting);
-        let pending = waiting
-            .as_mut()
-            .and_then(|waiting| waiting.remove(&self.number));
-        drop(waiting);
-        if pending.is_some() {
+        if self.connection.take_waiting(self.number).is_some() {
             let _ended = Envelope::Cancel(self.number).send(&self.connection.sender);
         }
     }
@@ -323,19 +320,12 @@ async fn read_responses(connection: Arc<PeerConnection>, mut receiver: LinkRecei
             }
             Some(Envelope::Request(..) | Envelope::Cancel(_) | Envelope::Probe) | None => break,
         };
-        let waiting = lock(&connection.waiting)
-            .as_mut()
-            .and_then(|waiting| waiting.remove(&number));
-        if let Some(waiting) = waiting {
+        if let Some(waiting) = connection.take_waiting(number) {
             let _gave_up = waiting.send(response);
         }
     }
     lock(&connection.waiting).take();
     connection.sender.abort();
-}
-
-pub(super) fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 impl fmt::Debug for CallClient {

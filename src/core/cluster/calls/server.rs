@@ -18,8 +18,11 @@ use tokio::{
 };
 use tokio_util::{sync::CancellationToken, task::TaskTracker};
 
-use super::{client::lock, envelope::Envelope};
-use crate::transport::{Frame, Link, LinkSender};
+use super::envelope::Envelope;
+use crate::{
+    mutex::lock,
+    transport::{Frame, Link, LinkSender},
+};
 
 /// Maximum number of nodes that are connected on one channel.
 pub const MAX_CONNECTIONS: usize = 1_024;

@@ -2,13 +2,9 @@
 
 use std::{sync::Arc, time::Duration};
 
-use tokio::{
-    sync::{Semaphore, watch},
-    time::sleep,
-};
-use tokio_util::task::TaskTracker;
+use tokio::{sync::Semaphore, time::sleep};
 
-use super::{dialer::Addresses, handshake_limit::counted_as, session, shared::Shared};
+use super::{handshake_limit::counted_as, session, shared::Shared};
 use crate::transport::{Listener, Role};
 
 /// Maximum number of accepted connections that are open.
@@ -17,14 +13,8 @@ pub const MAX_LINKS: usize = 1_024;
 /// The pause after a failed accept, for example because the process has too many open files.
 const PAUSED_AFTER_ERROR: Duration = Duration::from_millis(100);
 
-/// Accepts connections until the driver stops. `members` holds the addresses at which members
-/// listen.
-pub(super) async fn run(
-    shared: Arc<Shared>,
-    mut listener: impl Listener,
-    members: watch::Receiver<Arc<Addresses>>,
-    tasks: TaskTracker,
-) {
+/// Accepts connections until the driver stops.
+pub(super) async fn run(shared: Arc<Shared>, mut listener: impl Listener) {
     let permits = Arc::new(Semaphore::new(MAX_LINKS));
     loop {
         let accepted = tokio::select! {
@@ -37,10 +27,10 @@ pub(super) async fn run(
         match accepted {
             (Ok(permit), Ok(connection)) => {
                 let host = counted_as(&connection.remote);
-                let members = Arc::clone(&members.borrow());
+                let members = Arc::clone(&shared.addresses.borrow());
                 let is_of_member = members.iter().any(|member| counted_as(member) == host);
                 let waiting = shared.handshakes.enter(&connection.remote, is_of_member);
-                let shared = Arc::clone(&shared);
+                let (tasks, shared) = (&shared.tasks, Arc::clone(&shared));
                 tasks.spawn(async move {
                     session::run(&shared, connection, Role::Accepted, Some(waiting)).await;
                     drop(permit);

@@ -8,10 +8,13 @@
 
 use std::{
     collections::BTreeMap,
-    sync::{Arc, Mutex, MutexGuard},
+    sync::{Arc, Mutex},
 };
 
-use crate::transport::{Traffic, TrafficTotals};
+use crate::{
+    mutex::lock,
+    transport::{Traffic, TrafficTotals},
+};
 
 /// Maximum number of peers that are counted by name.
 pub const MAX_PEERS_COUNTED: usize = 256;
@@ -41,7 +44,7 @@ impl TrafficStats {
     /// Returns the counters for a new link.
     pub(super) fn open(&self) -> Arc<Traffic> {
         let traffic = Arc::new(Traffic::default());
-        let mut inner = self.inner();
+        let mut inner = lock(&self.0);
         inner.close_ended();
         inner.links.push(LinkTraffic {
             peer: OTHERS.to_owned(),
@@ -52,7 +55,7 @@ impl TrafficStats {
 
     /// Assigns the link with the counters `traffic` to `peer`.
     pub(super) fn name(&self, traffic: &Arc<Traffic>, peer: &str) {
-        let mut inner = self.inner();
+        let mut inner = lock(&self.0);
         let known = inner.closed.contains_key(peer);
         if !known && inner.closed.len() >= MAX_PEERS_COUNTED {
             return;
@@ -66,7 +69,7 @@ impl TrafficStats {
 
     /// Returns the counts by peer. Peers that are not counted by name are under the empty name.
     pub(super) fn by_peer(&self) -> BTreeMap<String, TrafficTotals> {
-        let inner = self.inner();
+        let inner = lock(&self.0);
         let mut sums = inner.closed.clone();
         for link in &inner.links {
             let sum = sums.entry(link.peer.clone()).or_default();
@@ -82,10 +85,6 @@ impl TrafficStats {
             totals += sum;
         }
         totals
-    }
-
-    fn inner(&self) -> MutexGuard<'_, Inner> {
-        self.0.lock().expect("no holder of the lock panics")
     }
 }
 
@@ -134,6 +133,9 @@ mod tests {
         assert_eq!(by_peer["bob"].bytes_in, 36);
         let all = 36 + 1 + 2 * MAX_PEERS_COUNTED as u64;
         assert_eq!(accounts.totals().bytes_in, all);
-        assert!(accounts.inner().links.len() <= 1, "ended links are removed");
+        assert!(
+            lock(&accounts.0).links.len() <= 1,
+            "ended links are removed"
+        );
     }
 }

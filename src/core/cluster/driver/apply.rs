@@ -8,8 +8,8 @@ use grapevine_model::{Op, Outcome};
 use grapevine_store::StoreError;
 use grapevine_sync::engine::{Event, Ticket};
 use grapevine_telemetry::traces::ApplySpans;
+use grapevine_util::future::boxed;
 use tokio::sync::{mpsc, oneshot};
-use tokio_util::task::TaskTracker;
 
 use super::shared::{MemoryPermits, Shared};
 
@@ -39,16 +39,17 @@ struct PendingCommit {
 }
 
 /// Starts two tasks: one queues the operations, the other waits for their results and reports them.
-pub(super) fn start(
-    shared: &Arc<Shared>,
-    tasks: &TaskTracker,
-) -> (mpsc::Sender<PendingOp>, mpsc::Receiver<Event>) {
+pub(super) fn start(shared: &Arc<Shared>, results: mpsc::Sender<Event>) -> mpsc::Sender<PendingOp> {
     let (op_tx, op_rx) = mpsc::channel(MAX_QUEUED_OPS);
     let (commit_tx, commit_rx) = mpsc::channel(MAX_COMMITTING_OPS);
-    let (event_tx, event_rx) = mpsc::channel(MAX_COMMITTING_OPS);
-    tasks.spawn(enqueue(Arc::clone(shared), op_rx, commit_tx));
-    tasks.spawn(report_outcomes(Arc::clone(shared), commit_rx, event_tx));
-    (op_tx, event_rx)
+    let tasks = &shared.tasks;
+    tasks.spawn(boxed(enqueue(Arc::clone(shared), op_rx, commit_tx)));
+    tasks.spawn(boxed(report_outcomes(
+        Arc::clone(shared),
+        commit_rx,
+        results,
+    )));
+    op_tx
 }
 
 async fn enqueue(
@@ -74,30 +75,24 @@ async fn report_outcomes(
     mut commit_rx: mpsc::Receiver<PendingCommit>,
     event_tx: mpsc::Sender<Event>,
 ) {
-    while let Some(PendingCommit {
-        ticket,
-        outcome,
-        memory,
-        spans,
-    }) = commit_rx.recv().await
-    {
-        let outcome = match outcome {
+    while let Some(commit) = commit_rx.recv().await {
+        let outcome = match commit.outcome {
             Ok(outcome) => outcome.await.unwrap_or(Err(StoreError::Closed)),
             Err(error) => Err(error),
         };
-        drop(memory);
+        drop(commit.memory);
         let event = match outcome {
             Ok(outcome) => {
                 shared.counters().steps_applied += 1;
                 if outcome == Outcome::Applied {
-                    spans.applied();
+                    commit.spans.applied();
                 }
-                Event::Applied(ticket, outcome)
+                Event::Applied(commit.ticket, outcome)
             }
             Err(error) => {
                 shared.counters().steps_failed += 1;
                 shared.warn(&format!("cannot store data from a peer: {error}"));
-                Event::ApplyFailed(ticket)
+                Event::ApplyFailed(commit.ticket)
             }
         };
         if event_tx.send(event).await.is_err() {

@@ -11,16 +11,15 @@
 //! Peers are identified by their name and address. A node that restarts often has many
 //! incarnations but one clock, and two nodes behind NAT may have the same private address.
 
-use std::{
-    collections::BTreeMap,
-    sync::{Mutex, MutexGuard, PoisonError},
-};
+use std::{collections::BTreeMap, sync::Mutex};
 
 use grapevine_crdt::raw::ReplicaId;
 use grapevine_sync::{
     PeerInfo,
     engine::{MAX_HELLO_TEXT_BYTES, Now, Refusal},
 };
+
+use crate::mutex::lock;
 
 /// How long a measured clock counts: 3 minutes.
 const HEARD_WITHIN_MS: u64 = 3 * 60 * 1_000;
@@ -97,21 +96,12 @@ impl Clocks {
             return;
         }
         let offset_ms = difference_ms(theirs.unix_ms, now.unix_ms);
-        let mut known = self.known();
+        let mut known = lock(&self.known);
         make_room(&mut known.measured, MAX_CLOCKS, |of| of.until_ms);
         make_room(&mut known.refused, MAX_REFUSED, |of| of.heard_ms);
-        let is_of_a_clock = match refusal {
-            None | Some(Refusal::WallClock { .. } | Refusal::LogicalClock { .. }) => true,
-            // A peer of another cluster, or this node itself: its clock does not matter.
-            Some(
-                Refusal::Version { .. }
-                | Refusal::Cluster { .. }
-                | Refusal::Ourselves
-                | Refusal::TooLong(_),
-            ) => false,
-        };
         let key = key(theirs);
-        if is_of_a_clock {
+        // The clock of a peer of another cluster, or of this node itself, does not matter.
+        if refusal.is_none_or(Refusal::is_about_clock) {
             let measured = ClockSample {
                 offset_ms,
                 base_ms: base_ms(now),
@@ -148,7 +138,7 @@ impl Clocks {
     /// Shortens the life of earlier measurements after our clock was changed.
     pub(super) fn moved(&self, now: Now) {
         let until_ms = now.monotonic_ms.saturating_add(COUNTS_AFTER_MOVE_MS);
-        for measured in self.known().measured.values_mut() {
+        for measured in lock(&self.known).measured.values_mut() {
             if base_ms(now).abs_diff(measured.base_ms) > self.max_skew_ms {
                 measured.until_ms = measured.until_ms.min(until_ms);
             }
@@ -157,7 +147,7 @@ impl Clocks {
 
     /// Returns how far the clock of a peer is ahead of ours now.
     pub(super) fn offset_ms(&self, peer: &PeerInfo, now: Now) -> Option<i64> {
-        let known = self.known();
+        let known = lock(&self.known);
         known
             .measured
             .get(&key(peer))
@@ -166,7 +156,7 @@ impl Clocks {
 
     /// Returns the peers that were refused in the last minutes.
     pub(super) fn refused(&self, now: Now) -> Vec<RefusedStatus> {
-        let known = self.known();
+        let known = lock(&self.known);
         let recent = known
             .refused
             .values()
@@ -176,33 +166,24 @@ impl Clocks {
 
     /// Returns true if a peer's clock was measured in the last minutes.
     pub(super) fn are_known(&self, now: Now) -> bool {
-        let known = self.known();
+        let known = lock(&self.known);
         let mut measured = known.measured.values();
         measured.any(|measured| measured.until_ms > now.monotonic_ms)
     }
 
     /// Returns why this node must not write now, if its own clock is wrong.
     pub(super) fn fault(&self, now: Now) -> Option<String> {
-        let known = self.known();
-        let mut counting = known
-            .measured
-            .values()
-            .filter(|measured| measured.until_ms > now.monotonic_ms);
-        let agrees =
-            |measured: &ClockSample| measured.offset_now_ms(now).unsigned_abs() <= self.max_skew_ms;
-        let (mut agreeing, mut disagreeing, mut nearest) = (0_usize, 0_usize, None);
-        for measured in &mut counting {
-            if agrees(measured) {
-                agreeing += 1;
-            } else {
-                disagreeing += 1;
-                let offset_ms = measured.offset_now_ms(now);
-                nearest = nearest
-                    .into_iter()
-                    .chain([offset_ms])
-                    .min_by_key(|offset| offset.unsigned_abs());
+        let known = lock(&self.known);
+        let (mut agreeing, mut far_offsets) = (0, Vec::new());
+        let samples = known.measured.values();
+        for sample in samples.filter(|sample| sample.until_ms > now.monotonic_ms) {
+            match sample.offset_now_ms(now) {
+                offset_ms if offset_ms.unsigned_abs() <= self.max_skew_ms => agreeing += 1,
+                offset_ms => far_offsets.push(offset_ms),
             }
         }
+        let disagreeing = far_offsets.len();
+        let nearest = far_offsets.into_iter().min_by_key(|it| it.unsigned_abs());
         let offset_ms = nearest.filter(|_| disagreeing > agreeing + 1)?;
         let side = if offset_ms > 0 { "behind" } else { "ahead of" };
         Some(format!(
@@ -211,10 +192,6 @@ impl Clocks {
             offset_ms.unsigned_abs(),
             self.max_skew_ms
         ))
-    }
-
-    fn known(&self) -> MutexGuard<'_, PeerClocks> {
-        self.known.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
@@ -348,7 +325,7 @@ mod tests {
         for peer in 0..10 * MAX_CLOCKS {
             record_handshake(&clocks, peer, 3_600_000, at(30, 0));
         }
-        let known = clocks.known();
+        let known = lock(&clocks.known);
         assert!(known.measured.len() <= MAX_CLOCKS);
         assert!(known.refused.len() <= MAX_REFUSED);
     }

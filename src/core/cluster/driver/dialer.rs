@@ -8,17 +8,16 @@ use std::{
 
 use grapevine_crdt::raw::ReplicaId;
 use tokio::{
-    sync::{mpsc, watch},
+    sync::mpsc,
     time::{Instant, sleep_until, timeout},
 };
-use tokio_util::task::TaskTracker;
 
 use super::{
     DriverConfig,
     session::{self, GOOD_AFTER, SessionEnd},
-    shared::{Shared, UpPeers},
+    shared::{Addresses, Shared, UpPeers},
 };
-use crate::transport::{Connector, Role};
+use crate::transport::Role;
 
 /// Maximum number of addresses that are tried. If there are more, the first ones in sorted order
 /// are tried.
@@ -29,21 +28,6 @@ const MAX_ATTEMPTS: usize = 64;
 
 /// If an address turns out to be this node itself, it is tried again after this time.
 const OURSELVES_RETRIED_AFTER: Duration = Duration::from_secs(60);
-
-/// The addresses (`host:port`) at which peers may be.
-#[derive(Debug, Default, PartialEq, Eq)]
-pub(super) struct Addresses {
-    /// In the order of the settings.
-    pub(super) seeds: Vec<String>,
-    /// Those that are no seeds.
-    pub(super) members: BTreeSet<String>,
-}
-
-impl Addresses {
-    pub(super) fn iter(&self) -> impl Iterator<Item = &String> {
-        self.seeds.iter().chain(&self.members)
-    }
-}
 
 /// The state of one address.
 #[derive(Debug)]
@@ -60,19 +44,9 @@ struct Candidate {
     known_as: Option<ReplicaId>,
 }
 
-/// The result of an attempt.
-pub(super) enum Attempt {
-    Unreachable,
-    Ended(SessionEnd),
-}
-
-/// Dials until the driver stops. `addresses` can change at any time.
-pub(super) async fn run(
-    shared: Arc<Shared>,
-    connector: Arc<dyn Connector>,
-    mut addresses: watch::Receiver<Arc<Addresses>>,
-    tasks: TaskTracker,
-) {
+/// Dials until the driver stops. The addresses can change at any time.
+pub(super) async fn run(shared: Arc<Shared>) {
+    let mut addresses = shared.addresses.clone();
     let (ended_sender, mut ended) = mpsc::channel(MAX_ATTEMPTS);
     let mut up = shared.up.subscribe();
     let mut candidates = BTreeMap::new();
@@ -82,10 +56,9 @@ pub(super) async fn run(
         let connected = Arc::clone(&up.borrow_and_update());
         let now = Instant::now();
         for (address, number) in due(&mut candidates, &connected, now) {
-            let (shared, connector) = (Arc::clone(&shared), Arc::clone(&connector));
-            let ended = ended_sender.clone();
+            let (tasks, shared, ended) = (&shared.tasks, Arc::clone(&shared), ended_sender.clone());
             tasks.spawn(async move {
-                let attempt = attempt(&shared, &*connector, &address, number).await;
+                let attempt = attempt(&shared, &address, number).await;
                 let _stopping = ended.send((address, attempt)).await;
             });
         }
@@ -103,44 +76,25 @@ pub(super) async fn run(
                     candidate.record(&attempt, &shared.config);
                 }
             }
-            () = wait_until(next) => {}
+            () = sleep_until(next.unwrap_or(now)), if next.is_some() => {}
         }
-    }
-}
-
-async fn wait_until(due: Option<Instant>) {
-    match due {
-        Some(due) => sleep_until(due).await,
-        None => std::future::pending().await,
     }
 }
 
 /// Dials `address`, and runs the connection until it ends. `number` counts the refused attempts.
-pub(super) async fn attempt(
-    shared: &Shared,
-    connector: &dyn Connector,
-    address: &str,
-    number: usize,
-) -> Attempt {
-    let connecting = timeout(shared.config.connect_timeout, connector.connect(address));
-    let connected = tokio::select! {
-        () = shared.stopping.cancelled() => return Attempt::Unreachable,
-        connected = connecting => connected,
-    };
-    match connected {
-        Ok(Ok(connection)) => {
+pub(super) async fn attempt(shared: &Shared, address: &str, number: usize) -> SessionEnd {
+    let connecting = shared.connector.connect(address);
+    let connecting = timeout(shared.config.connect_timeout, connecting);
+    match shared.stopping.run_until_cancelled(connecting).await {
+        Some(Ok(Ok(connection))) => {
             let role = Role::Dialled { attempt: number };
-            Attempt::Ended(session::run(shared, connection, role, None).await)
+            return session::run(shared, connection, role, None).await;
         }
-        Ok(Err(error)) => {
-            tracing::debug!(address, %error, "cannot connect to a peer");
-            Attempt::Unreachable
-        }
-        Err(_late) => {
-            tracing::debug!(address, "connecting to a peer took too long");
-            Attempt::Unreachable
-        }
+        Some(Ok(Err(error))) => tracing::debug!(address, %error, "cannot connect to a peer"),
+        Some(Err(_late)) => tracing::debug!(address, "connecting to a peer took too long"),
+        None => {}
     }
+    SessionEnd::Unreachable
 }
 
 /// Adds new addresses and removes those that are no longer wanted. Their open links stay.
@@ -208,10 +162,10 @@ impl Candidate {
             .is_some_and(|replica| connected.contains_key(&replica))
     }
 
-    fn record(&mut self, attempt: &Attempt, config: &DriverConfig) {
+    fn record(&mut self, attempt: &SessionEnd, config: &DriverConfig) {
         self.busy = false;
         let wait = match attempt {
-            Attempt::Ended(SessionEnd::Closed { peer, lasted }) => {
+            SessionEnd::Closed { peer, lasted } => {
                 self.known_as = Some(*peer);
                 self.refused = 0;
                 if *lasted >= GOOD_AFTER {
@@ -219,12 +173,12 @@ impl Candidate {
                 }
                 self.next_wait(config)
             }
-            Attempt::Ended(SessionEnd::Refused) => {
+            SessionEnd::Refused => {
                 self.refused = self.refused.wrapping_add(1);
                 self.next_wait(config)
             }
-            Attempt::Unreachable => self.next_wait(config),
-            Attempt::Ended(SessionEnd::Ourselves) => OURSELVES_RETRIED_AFTER,
+            SessionEnd::Unreachable => self.next_wait(config),
+            SessionEnd::Ourselves => OURSELVES_RETRIED_AFTER,
         };
         self.due = Instant::now() + wait;
     }

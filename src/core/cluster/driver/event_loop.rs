@@ -1,41 +1,36 @@
 //! The event loop: the one task that owns the engine.
 
 use std::{
-    collections::{BTreeSet, VecDeque},
+    collections::VecDeque,
     pin::pin,
-    sync::{Arc, atomic::Ordering},
+    sync::Arc,
     time::{Duration, Instant},
 };
 
 use grapevine_crdt::raw::{ReplicaId, Timestamp};
-use grapevine_model::{
-    CommitRecord, Condition, Inventory, PartitionId, PartitionState, PartitionSummary, Root,
-    StoredLayout,
-};
-use grapevine_store::{Snapshot, Store};
+use grapevine_model::{CommitRecord, Condition};
 use grapevine_sync::{
     Message,
-    engine::{Activity, Engine, EngineCommand, Event, View},
+    engine::{Engine, EngineCommand, EngineConfig, Event, PeerStatus},
 };
-use rand::rngs::StdRng;
+use rand::{SeedableRng, rngs::StdRng};
 use tokio::{
-    sync::{mpsc, watch},
+    sync::mpsc,
     time::{self, sleep},
 };
 
 use super::{
     PeerReport,
-    apply::PendingOp,
-    clocks::base_ms,
+    apply::{self, PendingOp},
     conditions::DiskMonitor,
-    control::{Control, MemberListRead},
-    peers::{Closed, Peers},
-    serve::PageRequest,
+    peers::Peers,
+    serve::{self, PageRequest},
     shards::ShardMapSource,
     shared::{Inbound, MemoryPermits, Shared},
-    tasks::{Task, TaskQueue},
+    store_view::StoreView,
+    tasks::{self, Task, TaskQueue},
 };
-use crate::transport::{Frame, FrameError};
+use crate::transport::Frame;
 
 /// The time between two tick events for the engine.
 const TICK_PERIOD: Duration = Duration::from_millis(50);
@@ -47,48 +42,32 @@ const IDLE_TICK_PERIOD: Duration = Duration::from_secs(2);
 /// time still handles the messages that end its differences with its peers.
 const TICK_PAUSE_FACTOR: u32 = 9;
 
-/// The time between two checks for members whose sync has stalled.
-const STALL_CHECK_PERIOD: Duration = Duration::from_secs(10);
+/// Maximum number of results of operations and of background tasks that wait for the event loop.
+const MAX_RESULTS_WAITING: usize = 1_024;
 
-/// Clocks are measured again only if ours moved by at least this much, in milliseconds.
-const LEAST_MOVE_MS: u64 = 1_000;
-
-/// The approximate size of a frame of pushes. A larger group commit is split.
-const PUSH_FRAME_BYTES: usize = 256 * 1024;
-
-/// Maximum number of local commits that wait to be pushed, each of at most about 4 MiB. Peers get
-/// the others by pulls.
-const MAX_COMMITS_WAITING: usize = 512;
-
-/// The channels from which the event loop receives its events.
-#[derive(Debug)]
-pub(super) struct Sources {
-    pub(super) control: mpsc::Receiver<Control>,
-    pub(super) inbound: mpsc::Receiver<Inbound>,
-    pub(super) applied: mpsc::Receiver<Event>,
-    pub(super) done: mpsc::Receiver<Event>,
-}
+/// A request from the layers above.
+pub(super) type Control = Box<dyn FnOnce(&mut EventLoop) + Send>;
 
 pub(super) struct EventLoop {
     pub(super) shared: Arc<Shared>,
     pub(super) engine: Engine,
-    pub(super) rng: StdRng,
+    rng: StdRng,
     pub(super) peers: Peers,
     /// The local commits, while a peer is up. Without peers, a commit need not wake this task.
     pub(super) commits: Option<mpsc::Receiver<Arc<[CommitRecord]>>>,
-    pub(super) steps: mpsc::Sender<PendingOp>,
+    steps: mpsc::Sender<PendingOp>,
     /// Operations that did not fit into `steps`. While there are any, no messages are read from the
-    /// links, so this holds at most the operations of one event.
-    pub(super) backlog: VecDeque<PendingOp>,
-    pub(super) requests: mpsc::Sender<PageRequest>,
+    /// links, so this holds at most the operations of one message and of the running pulls.
+    backlog: VecDeque<PendingOp>,
+    requests: mpsc::Sender<PageRequest>,
     /// The background tasks of the engine that read the store.
     pub(super) tasks: TaskQueue,
     pub(super) stalls_checked: Instant,
     /// The time of the last event that was not a tick.
-    pub(super) last_event: Instant,
-    /// Increases with every change in the state of peers.
-    pub(super) changes: watch::Sender<u64>,
-    pub(super) commands: Vec<EngineCommand>,
+    last_event: Instant,
+    /// The results of operations and of background tasks.
+    results: mpsc::Receiver<Event>,
+    commands: Vec<EngineCommand>,
     /// True if the log says that our clock is wrong.
     pub(super) clock_is_off: bool,
     pub(super) shard_map: ShardMapSource,
@@ -97,55 +76,45 @@ pub(super) struct EventLoop {
     pub(super) condition: Condition,
 }
 
-/// The view of the local store that the engine gets.
-struct StoreView {
-    store: Store,
-    is_importing: bool,
-    snapshot: Arc<Snapshot>,
-    replica: Option<ReplicaId>,
-}
-
-impl View for StoreView {
-    fn root(&self) -> Root {
-        self.snapshot.state().root()
-    }
-
-    fn summary(&self, partition: PartitionId) -> PartitionSummary {
-        self.snapshot.state().partition(partition).summary()
-    }
-
-    fn partition(&self, partition: PartitionId) -> Arc<PartitionState> {
-        Arc::clone(self.snapshot.state().partition(partition))
-    }
-
-    fn replica(&self) -> Option<ReplicaId> {
-        self.replica
-    }
-
-    fn is_importing(&self) -> bool {
-        self.is_importing
-    }
-
-    fn layout(&self) -> Option<&Arc<StoredLayout>> {
-        self.snapshot.state().layout()
-    }
-
-    fn inventory(&self) -> Inventory {
-        self.snapshot.state().inventory()
-    }
-
-    fn has_space(&self) -> bool {
-        self.store.write_fault().is_none()
-    }
-}
-
 impl EventLoop {
+    /// Starts the tasks that execute the commands of the engine.
+    pub(super) fn new(shared: &Arc<Shared>) -> Self {
+        let (result_sender, results) = mpsc::channel(MAX_RESULTS_WAITING);
+        Self {
+            shared: Arc::clone(shared),
+            engine: Engine::new(EngineConfig {
+                store: shared.store.identity().store_id,
+                ..shared.config.engine.clone()
+            }),
+            rng: StdRng::from_rng(&mut rand::rng()),
+            peers: Peers::default(),
+            commits: None,
+            steps: apply::start(shared, result_sender.clone()),
+            backlog: VecDeque::new(),
+            requests: serve::start(shared),
+            tasks: tasks::start(shared, result_sender),
+            stalls_checked: Instant::now(),
+            last_event: Instant::now(),
+            results,
+            commands: Vec::new(),
+            clock_is_off: false,
+            shard_map: ShardMapSource::new(shared),
+            disk: DiskMonitor::default(),
+            condition: Condition::CatchingUp,
+        }
+    }
+
     /// Runs until the driver stops. Then it pushes what is already committed, and every link sends
     /// its queue.
-    pub(super) async fn run(mut self, mut sources: Sources) {
+    pub(super) async fn run(
+        mut self,
+        mut controls: mpsc::Receiver<Control>,
+        mut inbound: mpsc::Receiver<Inbound>,
+    ) {
         let (mut next_tick, mut is_idle) = (pin!(sleep(Duration::ZERO)), false);
         let shared = Arc::clone(&self.shared);
         let (steps, mut phase) = (self.steps.clone(), shared.phase.subscribe());
+        let mut results = Vec::new();
         self.publish_conditions();
         loop {
             if self.peers.is_empty() {
@@ -168,24 +137,27 @@ impl EventLoop {
                     next_tick.as_mut().reset(time::Instant::now() + pause);
                 }
                 Ok(()) = phase.changed() => self.update_condition(),
-                Some(control) = sources.control.recv() => self.control(control),
-                Some(event) = sources.applied.recv() => self.step(event, None),
-                Some(event) = sources.done.recv() => self.step(event, None),
-                Some(records) = committed => self.step(Event::Committed(records), None),
+                Some(control) = controls.recv() => control(&mut self),
+                1.. = self.results.recv_many(&mut results, MAX_RESULTS_WAITING) => {
+                    self.step_all(results.drain(..), None);
+                }
+                Some(records) = committed => self.step(Event::Committed(records)),
                 Ok(permit) = steps.reserve(), if !self.backlog.is_empty() => {
                     if let Some(step) = self.backlog.pop_front() {
                         permit.send(step);
                     }
                 }
-                Some(inbound) = sources.inbound.recv(), if self.backlog.is_empty() => {
+                Some(inbound) = inbound.recv(), if self.backlog.is_empty() => {
                     self.inbound(inbound);
                 }
             }
         }
         while let Some(Ok(records)) = self.commits.as_mut().map(mpsc::Receiver::try_recv) {
-            self.step(Event::Committed(records), None);
+            self.step(Event::Committed(records));
         }
-        self.peers.finish();
+        for link in self.peers.links() {
+            link.sender.finish();
+        }
         self.shared.stopped.cancel();
     }
 
@@ -193,275 +165,51 @@ impl EventLoop {
         self.peers.is_empty() && self.last_event.elapsed() > IDLE_TICK_PERIOD
     }
 
-    fn tick(&mut self) {
-        if let Some(replica) = self.shared.store.replica() {
-            self.peers.break_off_outdated(replica);
-        }
-        self.peers.break_off_unaccepted(&self.shared.config.keyring);
-        self.watch_clock();
-        self.update_condition();
-        for event in self.tasks.take_deferred() {
-            self.step(event, None);
-        }
-        for (replica, activity, is_behind) in self.peers.take_activity() {
-            if activity != Activity::default() {
-                self.step(Event::Activity(replica, activity), None);
-            }
-            if is_behind {
-                self.step(Event::PushesDropped(replica), None);
-            }
-        }
-        if self.shared.polls.any() {
-            let number = self.shared.last_poll.load(Ordering::SeqCst);
-            self.step(Event::Poll(number), None);
-        }
-        self.step(Event::Tick, None);
-        if let Some(stable) = self.engine.take_stable() {
-            self.shared.stable.send_replace(stable);
-        }
-        if self.stalls_checked.elapsed() >= STALL_CHECK_PERIOD {
-            self.stalls_checked = Instant::now();
-            self.warn_of_stalls();
-        }
-    }
-
-    /// Tells the peers if the condition of this node has changed.
-    fn update_condition(&mut self) {
-        // A peer whose own disk hangs may never respond.
-        let has_caught_up = || {
-            let mut sources = self.peers.infos().filter(|(_, it)| it.can_commit());
-            sources.all(|(info, _)| self.engine.has_caught_up_with(info.replica))
-        };
-        if self.disk.update(&self.shared.store, has_caught_up) {
-            self.step(Event::DiskRecovered, None);
-        }
-        let condition = self.disk.condition(*self.shared.phase.borrow());
-        if std::mem::replace(&mut self.condition, condition) == condition {
-            return;
-        }
-        if condition == Condition::DiskStalled {
-            self.shared
-                .warn("the disk takes seconds for a write, or does not respond");
-        }
-        for (info, _) in self.peers.infos() {
-            self.send(info.replica, &Message::Condition(condition));
-        }
-        self.publish_conditions();
-    }
-
-    fn publish_conditions(&mut self) {
-        let peers = self
-            .peers
-            .infos()
-            .map(|(info, condition)| (info.store, condition));
-        let ours = (self.shared.store.identity().store_id, self.condition);
-        self.shared
-            .conditions
-            .store(Arc::new(peers.chain([ours]).collect()));
-        self.shard_map.invalidate();
-        let snapshot = self.shared.store.snapshot();
-        self.shard_map
-            .update(&self.shared, &self.engine, snapshot.state());
-    }
-
-    fn warn_of_stalls(&self) {
-        for PeerReport { info, status, .. } in self.reports() {
-            let replica = status.replica;
-            if status.is_stalled && self.shared.warnings.is_due(&format!("stalled {replica}")) {
-                let (peer, backlog) = (info.map(|info| info.name), status.backlog);
-                tracing::warn!(peer, %replica, ?backlog, "sync with a member has stalled");
-            }
-        }
-    }
-
-    /// Measures the clocks of peers again if ours was changed after the links came up.
-    fn watch_clock(&mut self) {
-        self.shared.store.watch_clock();
+    pub(super) fn reports(&self) -> Vec<PeerReport> {
         let now = self.shared.now();
-        let tolerated_ms = (self.shared.config.max_clock_skew_ms / 6).max(LEAST_MOVE_MS);
-        let base_ms = base_ms(now);
-        if self.peers.break_off_measured(base_ms, tolerated_ms) {
-            self.shared.warn(
-                "the clock of this node was changed; peers will be asked for their time again",
-            );
-            self.shared.clocks.moved(now);
-        }
-        let fault = self.shared.clocks.fault(now);
-        if fault.is_some() != self.clock_is_off {
-            self.clock_is_off = fault.is_some();
-            match fault {
-                Some(fault) => tracing::error!("{fault}; client writes are refused"),
-                None => {
-                    tracing::info!(
-                        "the clock of this node is right again; client writes are accepted"
-                    );
-                }
-            }
-        }
-    }
-
-    fn control(&mut self, control: Control) {
-        match control {
-            Control::Peers(reply) => {
-                let _receiver_gone = reply.send(self.reports());
-            }
-            Control::MemberList(member_list) => {
-                let MemberListRead {
-                    members,
-                    evicted,
-                    read,
-                    alone,
-                } = member_list;
-                if !evicted.contains_key(&self.shared.store.identity().store_id) {
-                    self.shared.returned.send_replace(BTreeSet::new());
-                }
-                let event = Event::MemberList {
-                    members,
-                    evicted,
-                    read,
-                    alone,
-                };
-                self.step(event, None);
-            }
-            Control::Health(reply) => {
-                let (view, now) = (self.view(), self.shared.now());
-                let collection = self.engine.gc_status(&view, now);
-                let _receiver_gone = reply.send((collection, self.engine.divergences(now)));
-            }
-            Control::Reachable(reply) => {
-                let _receiver_gone = reply.send(self.engine.reachable().collect());
-            }
-            Control::HorizonAdvanced => self.step(Event::HorizonAdvanced, None),
-            Control::SendGossip(to, message) => self.send_gossip(to, message),
-            Control::ProbeAll => self.step(Event::ProbeAll, None),
-            Control::ExportReports(reply) => {
-                let (view, now) = (self.view(), self.shared.now());
-                let _receiver_gone = reply.send(self.engine.export_reports(now, &view));
-            }
-            Control::ImportReports(reports) => self.step(Event::Reports(reports), None),
-        }
-    }
-
-    fn reports(&self) -> Vec<PeerReport> {
-        let peers = self.engine.peers(&self.view(), self.shared.now());
-        peers
-            .into_iter()
-            .map(|status| PeerReport {
-                info: self.peers.info(status.replica).cloned(),
-                clock_offset_ms: self
-                    .peers
-                    .info(status.replica)
-                    .and_then(|info| self.shared.clocks.offset_ms(info, self.shared.now())),
+        let report = |status: PeerStatus| {
+            let info = self.peers.info(status.replica);
+            PeerReport {
+                info: info.cloned(),
+                clock_offset_ms: info.and_then(|info| self.shared.clocks.offset_ms(info, now)),
                 waiting_bytes: self.peers.waiting_bytes(status.replica),
                 status,
-            })
-            .collect()
+            }
+        };
+        let peers = self.engine.peers(&StoreView::new(&self.shared), now);
+        peers.into_iter().map(report).collect()
     }
 
-    fn inbound(&mut self, inbound: Inbound) {
-        match inbound {
-            Inbound::Up {
-                link,
-                ours,
-                base_ms,
-                sealed_with,
-                info,
-                sender,
-            } => {
-                let event = Event::PeerUp(info.clone());
-                let (name, replica, protocol) = (info.name.clone(), info.replica, info.version);
-                for replaced in self.peers.replaced_by(&info) {
-                    self.peers.disconnect(replaced);
-                    self.step(Event::PeerDown(replaced), None);
-                }
-                if self
-                    .peers
-                    .open(link, ours, base_ms, sealed_with, info, sender)
-                {
-                    // The engine reads the store after this, so the peer hears of every commit.
-                    self.commits
-                        .get_or_insert_with(|| self.shared.store.subscribe(MAX_COMMITS_WAITING));
-                    tracing::info!(peer = name, %replica, protocol, "a peer is connected");
-                    self.step(event, None);
-                    // It follows our report, so that the peer knows our partitions when it trusts us.
-                    self.send(replica, &Message::Condition(self.condition));
-                    self.peers_changed();
-                }
-            }
-            Inbound::Message {
-                link,
-                message,
-                memory,
-            } => {
-                let Some(replica) = self.peers.peer_of(link) else {
-                    return;
-                };
-                if let Message::Gossip { message } = message {
-                    if let Some(info) = self.peers.info(replica) {
-                        self.receive_gossip(&info.peer, message);
-                    }
-                    return;
-                }
-                if let Message::Condition(condition) = message {
-                    self.peers.set_condition(replica, condition);
-                    return self.publish_conditions();
-                }
-                if matches!(message, Message::Pull { .. } | Message::InSync { .. })
-                    && let Some(sender) = self.peers.sender(replica)
-                {
-                    sender.resume_pushes();
-                }
-                let reported = matches!(message, Message::Reports(_));
-                self.step(Event::Received(replica, message), Some(&memory));
-                if reported {
-                    self.changes.send_modify(|number| *number += 1);
-                }
-            }
-            Inbound::Down(link) => match self.peers.close(link) {
-                Some(Closed::LastLink(replica, name)) => {
-                    tracing::info!(peer = name, %replica, "a peer is disconnected");
-                    self.step(Event::PeerDown(replica), None);
-                    self.peers_changed();
-                }
-                Some(Closed::SendingLink(replica)) => {
-                    self.step(Event::MessagesLost(replica), None);
-                    self.send(replica, &Message::Condition(self.condition));
-                }
-                None => {}
-            },
-        }
-    }
-
-    fn peers_changed(&mut self) {
+    pub(super) fn peers_changed(&mut self) {
         self.publish_conditions();
         self.shared.up.send_replace(self.peers.up());
-        self.changes.send_modify(|number| *number += 1);
-    }
-
-    fn view(&self) -> StoreView {
-        StoreView {
-            store: self.shared.store.clone(),
-            // An import that ends before the snapshot is in it.
-            is_importing: self.shared.imports.any(),
-            snapshot: self.shared.store.snapshot(),
-            replica: self.shared.store.replica(),
-        }
+        self.shared.changes.send_modify(|number| *number += 1);
     }
 
     /// Passes an event to the engine and executes its commands.
-    fn step(&mut self, event: Event, memory: Option<&MemoryPermits>) {
-        if self.peers.is_empty() && !matches!(event, Event::Tick) {
-            self.last_event = Instant::now();
-        }
-        let view = self.view();
+    pub(super) fn step(&mut self, event: Event) {
+        self.step_all([event], None);
+    }
+
+    /// The same for several events, such as the results of one commit. They share one snapshot.
+    pub(super) fn step_all(
+        &mut self,
+        events: impl IntoIterator<Item = Event>,
+        memory: Option<&MemoryPermits>,
+    ) {
+        let (view, now) = (StoreView::new(&self.shared), self.shared.now());
         let mut commands = std::mem::take(&mut self.commands);
-        let now = self.shared.now();
-        self.engine
-            .step(now, event, &view, &mut self.rng, &mut commands);
-        self.shard_map
-            .update(&self.shared, &self.engine, view.snapshot.state());
+        for event in events {
+            if self.peers.is_empty() && !matches!(event, Event::Tick) {
+                self.last_event = Instant::now();
+            }
+            self.engine
+                .step(now, event, &view, &mut self.rng, &mut commands);
+        }
+        let (state, clock) = (view.snapshot.state(), view.snapshot.state().clock());
+        self.shard_map.update(&self.shared, &self.engine, state);
         for command in commands.drain(..) {
-            self.execute(command, &view, memory);
+            self.execute(command, clock, memory);
         }
         self.commands = commands;
     }
@@ -469,23 +217,18 @@ impl EventLoop {
     fn execute(
         &mut self,
         command: EngineCommand,
-        view: &StoreView,
+        clock: Timestamp,
         memory: Option<&MemoryPermits>,
     ) {
         match command {
             EngineCommand::Send(replica, message) => self.send(replica, &message),
-            EngineCommand::Push(replicas, records) => {
-                self.push(&replicas, view.snapshot.state().clock(), &records);
-            }
+            EngineCommand::Push(replicas, records) => self.push(&replicas, clock, &records),
             EngineCommand::Serve(replica, request) => {
                 let Some(sender) = self.peers.sender(replica).cloned() else {
                     return;
                 };
-                if self
-                    .requests
-                    .try_send(PageRequest { request, sender })
-                    .is_err()
-                {
+                let request = PageRequest { request, sender };
+                if self.requests.try_send(request).is_err() {
                     self.shared.counters().pages_dropped += 1;
                 }
             }
@@ -528,7 +271,7 @@ impl EventLoop {
         }
     }
 
-    fn send(&self, replica: ReplicaId, message: &Message) {
+    pub(super) fn send(&self, replica: ReplicaId, message: &Message) {
         let Some(sender) = self.peers.sender(replica) else {
             return;
         };
@@ -545,19 +288,6 @@ impl EventLoop {
         }
     }
 
-    /// Sends records to several peers. Encodes them only once.
-    fn push(&self, replicas: &[ReplicaId], clock: Timestamp, records: &[CommitRecord]) {
-        let mut frames = Vec::new();
-        if let Err(error) = push_frames(clock, records, &mut frames) {
-            self.shared.warn(&format!("cannot send a push: {error}"));
-        }
-        for sender in replicas.iter().filter_map(|peer| self.peers.sender(*peer)) {
-            for frame in &frames {
-                sender.push(frame.clone());
-            }
-        }
-    }
-
     /// Passes work to the background task. Its queue is full only if many repairs were abandoned.
     fn submit(&mut self, task: Task) {
         if !self.tasks.submit(task) {
@@ -570,16 +300,12 @@ impl EventLoop {
     /// Passes an operation to the store. It waits behind those in the backlog, so the order is
     /// kept.
     fn apply(&mut self, step: PendingOp) {
-        if !self.backlog.is_empty() {
+        if self.backlog.is_empty()
+            && let Ok(permit) = self.steps.try_reserve()
+        {
+            permit.send(step);
+        } else {
             self.backlog.push_back(step);
-            return;
-        }
-        match self.steps.try_send(step) {
-            Ok(()) => {}
-            Err(mpsc::error::TrySendError::Full(step)) => self.backlog.push_back(step),
-            Err(mpsc::error::TrySendError::Closed(_)) => {
-                debug_assert!(false, "the task that applies operations outlives the loop");
-            }
         }
     }
 
@@ -592,71 +318,5 @@ impl EventLoop {
         ));
         self.peers.disconnect(replica);
         self.peers_changed();
-    }
-}
-
-/// Splits `records` into frames, in order. A frame exceeds [`PUSH_FRAME_BYTES`] only if it has a
-/// single record.
-fn push_frames(
-    clock: Timestamp,
-    records: &[CommitRecord],
-    frames: &mut Vec<Frame>,
-) -> Result<(), FrameError> {
-    let encoded = Frame::encode(&Message::Push {
-        clock,
-        records: records.to_vec(),
-    });
-    let splits = match &encoded {
-        Ok(frame) => frame.bytes().len() > PUSH_FRAME_BYTES,
-        Err(_) => true,
-    };
-    if splits && records.len() > 1 {
-        let (first, second) = records.split_at(records.len() / 2);
-        push_frames(clock, first, frames)?;
-        return push_frames(clock, second, frames);
-    }
-    frames.push(encoded?);
-    Ok(())
-}
-
-#[cfg(test)]
-mod tests {
-    use grapevine_crdt::raw::{CausalContext, Seq};
-    use grapevine_model::{Collection, EntityCells, EntityId};
-
-    use super::*;
-
-    fn record(seq: u64, key: usize) -> CommitRecord {
-        let id = EntityId::new(Collection::Kv, "k".repeat(key)).expect("a valid key");
-        CommitRecord {
-            partition: id.partition(),
-            replica: ReplicaId::from_bytes([1; 16]),
-            after: Seq::new(seq),
-            upto: Seq::new(seq + 1),
-            needs: CausalContext::default(),
-            entities: vec![EntityCells {
-                id,
-                fence: None,
-                cells: Vec::new(),
-            }],
-        }
-    }
-
-    #[test]
-    fn a_large_group_commit_is_pushed_in_small_frames_in_order() {
-        let records: Vec<_> = (0..1_000).map(|seq| record(seq, 1_000)).collect();
-        let mut frames = Vec::new();
-        push_frames(Timestamp::ZERO, &records, &mut frames).expect("the records fit");
-        let mut pushed = Vec::new();
-        for frame in &frames {
-            assert!(frame.bytes().len() <= PUSH_FRAME_BYTES);
-            let message = grapevine_util::codec::decode(&frame.bytes()[4..]).expect("a message");
-            let Message::Push { records, .. } = message else {
-                panic!("expected a push, got {message:?}");
-            };
-            pushed.extend(records);
-        }
-        assert!(frames.len() > 3);
-        assert_eq!(pushed, records);
     }
 }

@@ -1,11 +1,10 @@
 //! The driver's handle for the layers above.
 
 use std::{
-    collections::{BTreeMap, BTreeSet, VecDeque},
-    convert::Infallible,
+    collections::{BTreeMap, BTreeSet},
     net::SocketAddr,
     sync::{
-        Arc, Mutex, PoisonError,
+        Arc, Mutex,
         atomic::{AtomicU64, Ordering},
     },
     time::Instant,
@@ -14,14 +13,13 @@ use std::{
 use arc_swap::ArcSwap;
 use bytes::Bytes;
 use grapevine_crdt::raw::{ReplicaId, VersionVector};
-use grapevine_model::{Collection, Condition, EntityId, Horizon, PartitionId};
-use grapevine_store::{Edit, Store};
+use grapevine_model::{Condition, Horizon, PartitionId};
+use grapevine_store::Store;
 use grapevine_sync::{
     Channel, PeerInfo, Report,
-    engine::{Engine, EngineConfig, EvictionId, MAX_CLOCK_AHEAD_MS, Refusal},
+    engine::{Event, EvictionId, MAX_CLOCK_AHEAD_MS, MemberListRead, Refusal},
 };
-use grapevine_util::{clock::WallClock, warnings::Warnings};
-use rand::{SeedableRng, rngs::StdRng};
+use grapevine_util::{clock::WallClock, future::boxed, warnings::Warnings};
 use tokio::{
     sync::{Semaphore, mpsc, oneshot, watch},
     time::timeout,
@@ -30,30 +28,28 @@ use tokio_util::{sync::CancellationToken, task::TaskTracker};
 use uuid::Uuid;
 
 use super::{
-    Alarms, DriverConfig, DriverTotals, Guard, Health, LocalPeer, MAX_FALLBACK_BYTES, accept,
+    Alarms, DriverConfig, DriverTotals, Guard, Health, LocalPeer, MAX_FALLBACK_BYTES, PeerReport,
+    accept,
     accounts::TrafficStats,
-    apply,
     call_links::{MAX_CALL_LINKS_WAITING, guard},
     clocks::Clocks,
-    conditions::DiskMonitor,
-    control::{Control, MemberListRead, PeerReport},
-    dialer::{self, Addresses},
-    event_loop::{EventLoop, Sources},
+    dialer,
+    event_loop::{Control, EventLoop},
     guards::Guards,
     handshake::{Handshake, HandshakeError, Purpose, establish},
     partials::PartialPages,
-    peers::Peers,
-    scrub, serve,
+    scrub,
     session::MAX_ROOM_OF_ALL_BYTES,
-    shards::ShardMapSource,
-    shared::{Shared, UpPeers},
+    shared::{Addresses, Shared, UpPeers},
+    store_view::StoreView,
     strangers::Strangers,
-    tasks,
     tcp_fallback::MAX_FALLBACK_WAITING,
     uplink,
 };
 use crate::{
     MemberList, RefusedStatus, ShardMap,
+    entries::{entry_id, write_entry},
+    mutex::lock,
     transport::{Connector, Link, Listener, Role, TrafficTotals},
 };
 
@@ -69,14 +65,11 @@ type FallbackReceiver = mpsc::Receiver<(SocketAddr, Bytes)>;
 /// A running driver. Cheap to clone; all clones share one driver.
 #[derive(Clone)]
 pub struct Driver {
-    pub(super) shared: Arc<Shared>,
-    pub(super) connector: Arc<dyn Connector>,
+    shared: Arc<Shared>,
     control: mpsc::Sender<Control>,
     addresses: watch::Sender<Arc<Addresses>>,
-    changes: watch::Receiver<u64>,
-    gossip_receiver: Arc<Mutex<Option<FallbackReceiver>>>,
+    gossip_receiver: Arc<tokio::sync::Mutex<FallbackReceiver>>,
     call_links: Arc<Mutex<[Option<mpsc::Receiver<Link>>; 2]>>,
-    pub(super) tasks: TaskTracker,
 }
 
 impl Driver {
@@ -94,15 +87,9 @@ impl Driver {
         let (inbound_sender, inbound) = mpsc::channel(MAX_INBOUND_WAITING);
         let (control_sender, control) = mpsc::channel(MAX_CONTROL_WAITING);
         let (addresses, targets) = watch::channel(Arc::default());
-        let (changes_sender, changes) = watch::channel(0);
         let (gossip_sender, gossip_receiver) = mpsc::channel(MAX_FALLBACK_WAITING);
         let (lease_sender, lease_links) = mpsc::channel(MAX_CALL_LINKS_WAITING);
         let (replica_sender, replica_links) = mpsc::channel(MAX_CALL_LINKS_WAITING);
-        let connector: Arc<dyn Connector> = Arc::new(connector);
-        let engine = Engine::new(EngineConfig {
-            store: store.identity().store_id,
-            ..config.engine.clone()
-        });
         let clocks = Clocks::new(config.max_clock_skew_ms);
         let shared = Arc::new(Shared {
             local: ArcSwap::from_pointee(config.local.clone()),
@@ -133,57 +120,26 @@ impl Driver {
             imports: Guards::default(),
             stopping: CancellationToken::new(),
             stopped: CancellationToken::new(),
+            tasks: TaskTracker::new(),
+            addresses: targets,
+            connector: Box::new(connector),
+            changes: watch::Sender::default(),
         });
-        let tasks = TaskTracker::new();
-        let (steps, applied) = apply::start(&shared, &tasks);
-        let (work, done) = tasks::start(&shared, &tasks);
-        let event_loop = EventLoop {
-            shared: Arc::clone(&shared),
-            engine,
-            rng: StdRng::from_rng(&mut rand::rng()),
-            peers: Peers::default(),
-            steps,
-            backlog: VecDeque::new(),
-            requests: serve::start(&shared, &tasks),
-            tasks: work,
-            last_event: std::time::Instant::now(),
-            stalls_checked: Instant::now(),
-            changes: changes_sender,
-            commands: Vec::new(),
-            clock_is_off: false,
-            shard_map: ShardMapSource::new(&shared),
-            commits: None,
-            disk: DiskMonitor::default(),
-            condition: Condition::CatchingUp,
-        };
-        tasks.spawn(event_loop.run(Sources {
-            control,
-            inbound,
-            applied,
-            done,
-        }));
-        tasks.spawn(scrub::run(Arc::clone(&shared)));
-        tasks.spawn(accept::run(
-            Arc::clone(&shared),
-            listener,
-            targets.clone(),
-            tasks.clone(),
-        ));
-        let dialing = (Arc::clone(&shared), Arc::clone(&connector));
+        let tasks = &shared.tasks;
+        tasks.spawn(boxed(EventLoop::new(&shared).run(control, inbound)));
+        tasks.spawn(boxed(scrub::run(Arc::clone(&shared))));
+        tasks.spawn(boxed(accept::run(Arc::clone(&shared), listener)));
         if shared.config.local.metered {
-            tasks.spawn(uplink::run(dialing.0, dialing.1, targets));
+            tasks.spawn(boxed(uplink::run(Arc::clone(&shared))));
         } else {
-            tasks.spawn(dialer::run(dialing.0, dialing.1, targets, tasks.clone()));
+            tasks.spawn(boxed(dialer::run(Arc::clone(&shared))));
         }
         Self {
             shared,
-            connector,
             control: control_sender,
             addresses,
-            changes,
-            gossip_receiver: Arc::new(Mutex::new(Some(gossip_receiver))),
+            gossip_receiver: Arc::new(gossip_receiver.into()),
             call_links: Arc::new(Mutex::new([Some(lease_links), Some(replica_links)])),
-            tasks,
         }
     }
 
@@ -211,12 +167,15 @@ impl Driver {
     /// Returns a new report of this node and the newest ones of the other members, for a bundle.
     /// Empty once the driver has stopped.
     pub async fn export_reports(&self) -> Vec<Report> {
-        self.request(Control::ExportReports).await
+        self.request(|EventLoop { engine, shared, .. }| {
+            engine.export_reports(shared.now(), &StoreView::new(shared))
+        })
+        .await
     }
 
     /// Takes the reports of an imported bundle.
     pub async fn import_reports(&self, reports: Vec<Report>) {
-        let _stopped = self.control.send(Control::ImportReports(reports)).await;
+        self.submit(|it| it.step(Event::Reports(reports))).await;
     }
 
     /// Says that a bundle is being imported, until the guard is dropped. The import must check for
@@ -233,12 +192,8 @@ impl Driver {
 
     /// Sets the addresses with which this node introduces itself from now on.
     pub fn advertise(&self, http: String, peer: String) {
-        let local = LocalPeer::clone(&self.local());
-        let local = LocalPeer {
-            http,
-            peer,
-            ..local
-        };
+        let mut local = LocalPeer::clone(&self.local());
+        (local.http, local.peer) = (http, peer);
         self.shared.local.store(Arc::new(local));
     }
 
@@ -250,27 +205,23 @@ impl Driver {
         if message.len() > MAX_FALLBACK_BYTES {
             return false;
         }
-        let _busy = self.control.try_send(Control::SendGossip(to, message));
+        let send: Control = Box::new(move |it| it.send_gossip(to, message));
+        let _busy = self.control.try_send(send);
         true
     }
 
-    /// Returns the channel of gossip messages that arrive over links, each with the address at
-    /// which its sender listens for peers. Returns `None` after the first call.
-    #[must_use]
-    pub fn take_gossip_receiver(&self) -> Option<FallbackReceiver> {
-        let mut gossip_receiver = self
-            .gossip_receiver
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner);
-        gossip_receiver.take()
+    /// Returns the next gossip message that arrives over a link, with the address at which its
+    /// sender listens for peers. Cancel safe.
+    pub(crate) async fn receive_gossip(&self) -> (SocketAddr, Bytes) {
+        let received = self.gossip_receiver.lock().await.recv().await;
+        received.expect("the driver holds the sender")
     }
 
     /// Returns the connections that other nodes open for the calls of `channel`. Returns `None`
     /// after the first call.
     #[must_use]
     pub fn call_links(&self, channel: Channel) -> Option<mpsc::Receiver<Link>> {
-        let links = self.call_links.lock();
-        links.unwrap_or_else(PoisonError::into_inner)[channel as usize].take()
+        lock(&self.call_links)[channel as usize].take()
     }
 
     /// Returns the shard map, which is `None` until the cluster has a layout.
@@ -301,24 +252,32 @@ impl Driver {
 
     /// Sends a probe to every peer that is up. Dropped if the driver is busy.
     pub fn probe_all(&self) {
-        let _busy = self.control.try_send(Control::ProbeAll);
+        let probe: Control = Box::new(|it| it.step(Event::ProbeAll));
+        let _busy = self.control.try_send(probe);
     }
 
     /// Returns the state of all nodes that were up since the start or have reported. Empty once the
     /// driver has stopped.
     pub async fn peers(&self) -> Vec<PeerReport> {
-        self.request(Control::Peers).await
+        self.request(|event_loop| event_loop.reports()).await
     }
 
     /// Returns the nodes to which links lead, directly or through others.
     pub async fn reachable(&self) -> BTreeSet<ReplicaId> {
-        self.request(Control::Reachable).await
+        self.request(|it| it.engine.reachable().collect()).await
     }
 
     /// Sets the content of the member list. Nothing is garbage-collected before the first call.
     /// Waits for the driver, because this update must not be lost.
     pub async fn set_member_list(&self, member_list: MemberListRead) {
-        let _stopped = self.control.send(Control::MemberList(member_list)).await;
+        let us = self.shared.store.identity().store_id;
+        self.submit(move |event_loop| {
+            if !member_list.evicted.contains_key(&us) {
+                event_loop.shared.returned.send_replace(BTreeSet::new());
+            }
+            event_loop.step(Event::MemberList(member_list));
+        })
+        .await;
     }
 
     /// Sets the horizon: deletions by users that it covers can be garbage-collected once every
@@ -326,7 +285,7 @@ impl Driver {
     pub async fn set_horizon(&self, horizon: Arc<Horizon>) {
         if !Arc::ptr_eq(&self.shared.horizon.load(), &horizon) {
             self.shared.horizon.store(horizon);
-            let _stopped = self.control.send(Control::HorizonAdvanced).await;
+            self.submit(|it| it.step(Event::HorizonAdvanced)).await;
         }
     }
 
@@ -346,7 +305,11 @@ impl Driver {
 
     /// Returns the state of the partitions. A stopped driver reports only the alarms.
     pub async fn health(&self) -> Health {
-        let (collection, divergences) = self.request(Control::Health).await;
+        let status = self.request(|EventLoop { engine, shared, .. }| {
+            let (view, now) = (StoreView::new(shared), shared.now());
+            (engine.gc_status(&view, now), engine.divergences(now))
+        });
+        let (collection, divergences) = status.await;
         let totals = *self.shared.counters();
         Health {
             collection,
@@ -395,7 +358,7 @@ impl Driver {
     /// Returns a counter that changes whenever a peer connects, disconnects, or sends reports.
     #[must_use]
     pub fn changes(&self) -> watch::Receiver<u64> {
-        self.changes.clone()
+        self.shared.changes.subscribe()
     }
 
     /// Returns a channel that changes whenever a peer connects or disconnects.
@@ -426,16 +389,19 @@ impl Driver {
     pub async fn shutdown(&self) {
         self.settle().await;
         self.shared.stopping.cancel();
-        self.tasks.close();
-        self.tasks.wait().await;
+        self.shared.tasks.close();
+        self.shared.tasks.wait().await;
     }
-}
 
-impl Driver {
+    /// Passes work to the event loop, unless it has stopped. Does not wait for the work.
+    async fn submit(&self, work: impl FnOnce(&mut EventLoop) + Send + 'static) {
+        let _stopped = self.control.send(Box::new(work)).await;
+    }
+
     /// Asks the event loop. Returns the default once it has stopped.
-    async fn request<T: Default>(&self, request: fn(oneshot::Sender<T>) -> Control) -> T {
+    async fn request<T: Default + Send + 'static>(&self, request: fn(&mut EventLoop) -> T) -> T {
         let (sender, response) = oneshot::channel();
-        drop(self.control.send(request(sender)).await);
+        self.submit(move |it| drop(sender.send(request(it)))).await;
         response.await.unwrap_or_default()
     }
 
@@ -443,25 +409,12 @@ impl Driver {
     /// acknowledges a write, then passes it to the loop, and only then takes the next one. So an
     /// empty write is answered after all earlier ones were passed on.
     async fn settle(&self) {
-        let Ok(nothing) = EntityId::new(Collection::Members, "nothing") else {
-            return;
-        };
-        let write = |_: Edit<'_>| Ok::<_, Infallible>((Vec::new(), ()));
-        if let Err(error) = self.shared.store.write(nothing, write).await {
+        let write = write_entry(&self.shared.store, entry_id("nothing"), |_| Vec::new());
+        if let Err(error) = write.await {
             tracing::debug!(%error, "the store accepts no more writes");
         }
     }
-}
 
-impl std::fmt::Debug for Driver {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("Driver")
-            .field("local", &self.shared.config.local)
-            .finish_non_exhaustive()
-    }
-}
-
-impl Driver {
     /// Opens a connection for calls to the node that listens at `address`.
     pub async fn dial_for_calls(
         &self,
@@ -470,14 +423,18 @@ impl Driver {
     ) -> Result<(PeerInfo, Link), String> {
         let handshake = self.dial(address, channel).await?;
         let handshake = handshake.ok_or_else(|| Refusal::Ourselves.to_string())?;
-        Ok(self.guarded(handshake, channel))
+        let (shared, sealed_with) = (Arc::clone(&self.shared), handshake.sealed_with);
+        let sender = handshake.link.sender.clone();
+        let guarding = async move { guard(&shared, sealed_with, &sender).await };
+        self.shared.tasks.spawn(guarding);
+        Ok(handshake.into_link(channel))
     }
 
     /// Returns the incarnation that listens at `address`; `None` if it is this node itself.
     pub async fn identify(&self, address: &str) -> Result<Option<ReplicaId>, String> {
         let handshake = self.dial(address, Channel::Replicas).await?;
         Ok(handshake.map(|handshake| {
-            handshake.sender.finish();
+            handshake.link.sender.finish();
             handshake.theirs.replica
         }))
     }
@@ -489,7 +446,7 @@ impl Driver {
         // While the secrets of the cluster are being changed, the other node may not accept our
         // first one yet.
         for attempt in 0..2 {
-            let connecting = self.connector.connect(address);
+            let connecting = shared.connector.connect(address);
             let connected = timeout(shared.config.connect_timeout, connecting).await;
             let connected = connected.map_err(|_| "connecting took too long".to_owned())?;
             let connection = connected.map_err(|error| error.to_string())?;
@@ -502,13 +459,12 @@ impl Driver {
         }
         Err(refused)
     }
+}
 
-    fn guarded(&self, handshake: Handshake, channel: Channel) -> (PeerInfo, Link) {
-        let (shared, sealed_with) = (Arc::clone(&self.shared), handshake.sealed_with);
-        let (info, link) = handshake.into_link(channel);
-        let sender = link.sender.clone();
-        self.tasks
-            .spawn(async move { guard(&shared, sealed_with, &sender).await });
-        (info, link)
+impl std::fmt::Debug for Driver {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("Driver")
+            .field("local", &self.shared.config.local)
+            .finish_non_exhaustive()
     }
 }

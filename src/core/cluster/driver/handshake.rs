@@ -8,14 +8,13 @@ use std::{
 use grapevine_secret::Fingerprint;
 use grapevine_sync::{
     Channel, Message, PeerInfo,
-    engine::{MAX_HELLO_TEXT_BYTES, Refusal, check_hello},
+    engine::{MAX_HELLO_TEXT_BYTES, Now, Refusal, check_hello},
 };
 use tokio::time::timeout;
 
 use super::{clocks::base_ms, shared::Shared};
 use crate::transport::{
-    AdmissionError, Connection, Frame, FrameError, Link, LinkReceiver, LinkSender, Received, Role,
-    admit,
+    AdmissionError, Connection, Frame, FrameError, Link, LinkReceiver, Received, Role, admit,
 };
 
 /// What a connection is for.
@@ -52,24 +51,17 @@ pub(super) struct Handshake {
     pub(super) purpose: Purpose,
     pub(super) base_ms: i64,
     pub(super) sealed_with: Option<Fingerprint>,
-    pub(super) sender: LinkSender,
-    pub(super) receiver: LinkReceiver,
-    pub(super) remote: String,
+    pub(super) link: Link,
 }
 
 impl Handshake {
     /// Returns the link for calls, with the introduction of the peer.
     pub(super) fn into_link(mut self, channel: Channel) -> (PeerInfo, Link) {
-        self.receiver.trust();
+        self.link.receiver.trust();
         let (keep_alive_period, silent_after) = timing(channel);
-        self.sender.set_keep_alive_period(keep_alive_period);
-        self.receiver.end_after(silent_after);
-        let link = Link {
-            sender: self.sender,
-            receiver: self.receiver,
-            remote: self.remote,
-        };
-        (self.theirs, link)
+        self.link.sender.set_keep_alive_period(keep_alive_period);
+        self.link.receiver.end_after(silent_after);
+        (self.theirs, self.link)
     }
 }
 
@@ -82,55 +74,21 @@ pub(super) async fn establish(
     purpose: Purpose,
 ) -> Result<Handshake, HandshakeError> {
     let (config, began) = (&shared.config, Instant::now());
-    let admission = admit(
-        connection,
-        role,
-        &config.keyring,
-        &config.local.cluster,
-        config.versions,
-    );
+    let (keyring, cluster) = (&config.keyring, &config.local.cluster);
+    let admission = admit(connection, role, keyring, cluster, config.versions);
     let admitted = timeout(config.handshake_timeout, admission)
         .await
         .map_err(|_| HandshakeError::Silent)??;
     let (version, sealed_with) = (admitted.version, admitted.sealed_with);
     let traffic = shared.accounts.open();
-    let link = Link::open(admitted.connection, &config.link, Arc::clone(&traffic));
-    let Link {
-        sender,
-        mut receiver,
-        remote,
-    } = link;
-    let introductions =
-        exchange_hello(shared, &sender, &mut receiver, version, purpose, began).await?;
-    let (ours, theirs, purpose, base_ms) = introductions;
-    shared.accounts.name(&traffic, &theirs.name);
-    Ok(Handshake {
-        ours,
-        theirs,
-        purpose,
-        base_ms,
-        sealed_with,
-        sender,
-        receiver,
-        remote,
-    })
-}
-
-async fn exchange_hello(
-    shared: &Shared,
-    sender: &LinkSender,
-    receiver: &mut LinkReceiver,
-    version: u8,
-    purpose: Purpose,
-    began: Instant,
-) -> Result<(PeerInfo, PeerInfo, Purpose, i64), HandshakeError> {
+    let mut link = Link::open(admitted.connection, &config.link, Arc::clone(&traffic));
     let local_hello = shared.hello(version).ok_or(HandshakeError::NotReady)?;
     let hello = match purpose {
         Purpose::Data => Message::Hello(local_hello.clone()),
         Purpose::Calls(channel) => Message::CallHello(local_hello.clone(), channel),
     };
-    sender.send_control(Frame::encode(&hello)?);
-    let first = timeout(shared.config.handshake_timeout, receiver.receive())
+    link.sender.send_control(Frame::encode(&hello)?);
+    let first = timeout(config.handshake_timeout, link.receiver.receive())
         .await
         .map_err(|_| HandshakeError::Silent)??;
     let Received { message, .. } = first.ok_or(HandshakeError::Closed)?;
@@ -148,33 +106,40 @@ async fn exchange_hello(
         unix_ms: now.unix_ms,
         ..local_hello
     };
-    let checked = check_hello(&ours, &theirs, shared.config.max_clock_skew_ms);
-    if let Purpose::Calls(channel) = purpose {
-        match checked {
-            Ok(()) => {}
-            Err(Refusal::WallClock { .. } | Refusal::LogicalClock { .. })
-                if channel == Channel::Leases => {}
-            Err(refusal) => return Err(refuse(sender, receiver, refusal).await),
-        }
-        return Ok((ours, theirs, purpose, base_ms(now)));
+    if let Err(refusal) = check(shared, &ours, &theirs, purpose, now) {
+        // The link ends after our introduction is sent, because that tells the peer the reason.
+        link.sender.finish();
+        let _already_refused = linger(&mut link.receiver).await;
+        return Err(refusal.into());
     }
-    shared.clocks.heard(&theirs, checked.as_ref().err(), now);
-    if let Err(refusal) = checked {
-        log_refusal(shared, &theirs, &refusal);
-        return Err(refuse(sender, receiver, refusal).await);
-    }
-    Ok((ours, theirs, purpose, base_ms(now)))
+    shared.accounts.name(&traffic, &theirs.name);
+    Ok(Handshake {
+        ours,
+        theirs,
+        purpose,
+        base_ms: base_ms(now),
+        sealed_with,
+        link,
+    })
 }
 
-/// Ends the link after our introduction is sent, because that tells the peer the reason.
-async fn refuse(
-    sender: &LinkSender,
-    receiver: &mut LinkReceiver,
-    refusal: Refusal,
-) -> HandshakeError {
-    sender.finish();
-    let _already_refused = linger(receiver).await;
-    refusal.into()
+/// Checks the introduction of a peer. On a connection for data, it also records the result.
+fn check(
+    shared: &Shared,
+    ours: &PeerInfo,
+    theirs: &PeerInfo,
+    purpose: Purpose,
+    now: Now,
+) -> Result<(), Refusal> {
+    let checked = check_hello(ours, theirs, shared.config.max_clock_skew_ms);
+    match (purpose, checked) {
+        (Purpose::Calls(Channel::Leases), Err(refusal)) if refusal.is_about_clock() => Ok(()),
+        (Purpose::Calls(_), checked) => checked,
+        (Purpose::Data, checked) => {
+            shared.clocks.heard(theirs, checked.as_ref().err(), now);
+            checked.inspect_err(|refusal| log_refusal(shared, theirs, refusal))
+        }
+    }
 }
 
 /// Logs a refused peer. Warnings are rate-limited for each peer and kind.

@@ -10,11 +10,13 @@
 use std::{
     collections::BTreeMap,
     net::{IpAddr, SocketAddr},
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
+    sync::{Arc, Mutex},
 };
 
 use grapevine_util::network::client_prefix;
 use tokio_util::sync::CancellationToken;
+
+use crate::mutex::lock;
 
 /// Maximum number of accepted connections that have not passed the handshake. As many again may
 /// come from hosts of members.
@@ -48,7 +50,7 @@ impl Handshakes {
     /// permit left.
     pub(super) fn enter(self: &Arc<Self>, remote: &str, is_of_member: bool) -> HandshakePermit {
         let host = counted_as(remote);
-        let mut entries = self.entries();
+        let mut entries = lock(&self.0);
         let oldest = |entries: &BTreeMap<u64, Entry>, limit: usize, of: &dyn Fn(&Entry) -> bool| {
             let mut matching = entries.iter().filter(|(_, entry)| of(entry));
             let oldest = matching.next().map(|(number, _)| *number);
@@ -77,10 +79,6 @@ impl Handshakes {
             displaced,
         }
     }
-
-    fn entries(&self) -> MutexGuard<'_, BTreeMap<u64, Entry>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
-    }
 }
 
 impl HandshakePermit {
@@ -94,7 +92,7 @@ impl Drop for HandshakePermit {
     fn drop(&mut self) {
         // A displaced connection is already removed, and a new one may have its number now.
         if !self.displaced.is_cancelled() {
-            self.handshakes.entries().remove(&self.number);
+            lock(&self.handshakes.0).remove(&self.number);
         }
     }
 }
@@ -130,6 +128,6 @@ mod tests {
         assert_eq!(remaining.count(), MAX_HANDSHAKES);
         assert!(!member.displaced.is_cancelled());
         drop((first, others, member));
-        assert!(handshakes.entries().is_empty());
+        assert!(lock(&handshakes.0).is_empty());
     }
 }

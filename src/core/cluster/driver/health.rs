@@ -1,6 +1,9 @@
-//! The state of the partitions, and the alarms.
+//! The state of the partitions and of the peers, and the alarms.
 
-use grapevine_sync::engine::{Divergence, GcProgress};
+use grapevine_sync::{
+    PeerInfo,
+    engine::{Divergence, GcProgress, PeerStatus},
+};
 
 /// Counts of events that must never happen, since the node started. A number above 0 is an alarm,
 /// even if the damage was repaired.
@@ -23,4 +26,18 @@ pub struct Health {
     pub divergences: Vec<Divergence>,
     /// The alarms since the start.
     pub alarms: Alarms,
+}
+
+/// The state of a peer.
+#[derive(Clone, Debug)]
+pub struct PeerReport {
+    /// Its introduction; `None` while it is down.
+    pub info: Option<PeerInfo>,
+    /// How far its clock is ahead of ours (negative: behind), in milliseconds; `None` while it is
+    /// down.
+    pub clock_offset_ms: Option<i64>,
+    /// The number of bytes that wait to be sent to it.
+    pub waiting_bytes: usize,
+    /// What the engine knows of it.
+    pub status: PeerStatus,
 }

@@ -9,6 +9,8 @@
 //! store in order. When that task falls behind, the loop stops reading from the links, so TCP slows
 //! down a peer that sends faster than this node can store.
 //!
+//! The event loop handles the events of links in `inbound`, and does its periodic work in `tick`.
+//!
 //! The layers above set the addresses to connect to, and `dialer` keeps trying them. Both sides may
 //! dial, so two links to one peer are allowed. One of them is used for sending. A metered node
 //! keeps only one link instead (`uplink`).
@@ -31,7 +33,6 @@ mod call_links;
 mod clocks;
 mod conditions;
 mod config;
-mod control;
 mod counters;
 mod dialer;
 mod event_loop;
@@ -40,28 +41,32 @@ mod handle;
 mod handshake;
 mod handshake_limit;
 mod health;
+mod inbound;
 mod partials;
 mod peers;
+mod pushes;
 mod scrub;
 mod serve;
 mod session;
 mod shards;
 mod shared;
+mod store_view;
 mod strangers;
 mod tasks;
 mod tcp_fallback;
+mod tick;
 mod uplink;
 
 pub use accept::MAX_LINKS;
 pub use accounts::MAX_PEERS_COUNTED;
 pub use clocks::{MAX_REFUSED, RefusedStatus};
 pub use config::{DriverConfig, LocalPeer};
-pub use control::{MemberListRead, PeerReport};
 pub use counters::DriverTotals;
+pub use grapevine_sync::engine::MemberListRead;
 pub use guards::Guard;
 pub use handle::Driver;
 pub use handshake_limit::{MAX_HANDSHAKES, MAX_HANDSHAKES_OF_ONE};
-pub use health::{Alarms, Health};
+pub use health::{Alarms, Health, PeerReport};
 pub use scrub::MAX_SCRUBBED_A_STEP;
 pub use session::{MAX_ROOM_BYTES, MAX_ROOM_OF_ALL_BYTES};
 pub use tasks::MAX_IDS_A_STEP;

@@ -7,11 +7,10 @@
 
 use std::sync::Arc;
 
-use grapevine_crdt::raw::Timestamp;
 use grapevine_model::{Claim, EntityCells, EntityId, Op, PartitionId};
 use grapevine_store::{ScrubPage, StoreError, scrub};
 use rand::RngExt;
-use tokio::{task::spawn_blocking, time::sleep};
+use tokio::time::sleep;
 
 use super::shared::Shared;
 
@@ -30,13 +29,8 @@ pub(super) async fn run(shared: Arc<Shared>) {
         let partition = PartitionId::new(next);
         next = next.wrapping_add(1);
         // The partitions of the system are always present, so the loop reaches its pause.
-        if !shared
-            .store
-            .snapshot()
-            .state()
-            .present()
-            .contains(partition)
-        {
+        let present = shared.store.snapshot().state().present();
+        if !present.contains(partition) {
             continue;
         }
         tokio::select! {
@@ -52,13 +46,11 @@ pub(super) async fn run(shared: Arc<Shared>) {
 async fn scrub_partition(shared: &Arc<Shared>, partition: PartitionId) -> Result<(), StoreError> {
     let mut after: Option<EntityId> = None;
     while !shared.stopping.is_cancelled() {
-        let store = shared.store.clone();
-        let read = spawn_blocking(move || {
-            let snapshot = store.snapshot();
+        let read = shared.read(move |snapshot| {
             snapshot.require_present(partition)?;
-            scrub(&*snapshot, partition, after.as_ref(), MAX_SCRUBBED_A_STEP)
+            scrub(snapshot, partition, after.as_ref(), MAX_SCRUBBED_A_STEP)
         });
-        let ScrubPage { damaged, next } = match read.await.unwrap_or(Err(StoreError::Closed)) {
+        let ScrubPage { damaged, next } = match read.await {
             // The partition was released meanwhile, and its rows are being deleted.
             Err(StoreError::NotReplica(_)) => return Ok(()),
             page => page?,
@@ -98,7 +90,5 @@ pub(super) async fn recount(
         entities: entities.collect(),
         claim: Claim::Recount,
     };
-    let outcome = shared.store.enqueue(op, Timestamp::ZERO).await?;
-    outcome.await.unwrap_or(Err(StoreError::Closed))?;
-    Ok(())
+    shared.store.apply_all(vec![op]).await
 }

@@ -3,16 +3,16 @@
 use std::sync::Arc;
 
 use grapevine_model::{EntityId, PartitionId};
-use grapevine_store::{DeltaBudget, Snapshot, StoreError, read_entities, read_listing, read_state};
+use grapevine_store::{DeltaBudget, StoreError, read_entities, read_listing, read_state};
 use grapevine_sync::{
     Message,
     engine::{MAX_ENTRIES_LISTED, Request},
 };
+use grapevine_util::future::boxed;
 use tokio::{
     runtime::Handle,
     sync::{Semaphore, mpsc},
 };
-use tokio_util::task::TaskTracker;
 
 use super::{scrub, shared::Shared};
 use crate::transport::{Frame, LinkSender};
@@ -44,19 +44,21 @@ pub(super) struct PageRequest {
 }
 
 /// Starts the task that answers requests.
-pub(super) fn start(shared: &Arc<Shared>, tasks: &TaskTracker) -> mpsc::Sender<PageRequest> {
+pub(super) fn start(shared: &Arc<Shared>) -> mpsc::Sender<PageRequest> {
     let (requests, waiting) = mpsc::channel(MAX_REQUESTS_WAITING);
-    tasks.spawn(serve(Arc::clone(shared), waiting, tasks.clone()));
+    shared
+        .tasks
+        .spawn(boxed(serve(Arc::clone(shared), waiting)));
     requests
 }
 
-async fn serve(shared: Arc<Shared>, mut waiting: mpsc::Receiver<PageRequest>, tasks: TaskTracker) {
+async fn serve(shared: Arc<Shared>, mut waiting: mpsc::Receiver<PageRequest>) {
     let readers = Arc::new(Semaphore::new(MAX_READERS));
     while let Some(request) = waiting.recv().await {
         let Ok(reader) = Arc::clone(&readers).acquire_owned().await else {
             return;
         };
-        let shared = Arc::clone(&shared);
+        let (tasks, shared) = (&shared.tasks, Arc::clone(&shared));
         tasks.spawn_blocking(move || {
             let damaged = respond(&shared, request);
             drop(reader);
@@ -95,53 +97,34 @@ fn read_page(
     request: Request,
     damaged: &mut Vec<EntityId>,
 ) -> anyhow::Result<Frame> {
-    let snapshot = shared.store.snapshot();
-    snapshot.require_present(request.partition())?;
-    let message = read(&snapshot, request, damaged)?;
-    Ok(Frame::encode(&message)?)
-}
-
-fn read(
-    snapshot: &Snapshot,
-    request: Request,
-    damaged: &mut Vec<EntityId>,
-) -> anyhow::Result<Message> {
+    let (snapshot, partition) = (&*shared.store.snapshot(), request.partition());
+    snapshot.require_present(partition)?;
     let clock = snapshot.state().clock();
-    Ok(match request {
+    let state = snapshot.state().partition(partition);
+    let message = match request {
         Request::Page(request) => {
-            let state = snapshot.state().partition(request.partition);
-            let (partition, cursor) = (request.partition, request.cursor);
-            let page =
-                snapshot.sound_delta(partition, &request.base, cursor, PAGE_BUDGET, damaged)?;
+            let (base, cursor) = (&request.base, request.cursor);
+            let page = snapshot.sound_delta(partition, base, cursor, PAGE_BUDGET, damaged)?;
             request.response(clock, state, page)
         }
         Request::State(request) => {
-            let state = snapshot.state().partition(request.partition);
-            let cursor = request.cursor.as_ref();
-            let (partition, vector) = (request.partition, request.vector());
+            let (vector, cursor) = (request.vector(), request.cursor.as_ref());
             let page = read_state(snapshot, partition, state, vector, cursor, LIST_BUDGET)?;
             request.response(clock, state, page)
         }
-        Request::List(request) => {
-            let cursor = request.cursor.as_ref();
-            Message::Listing {
-                pull: request.pull,
-                page: request.page,
-                partition: request.partition,
-                listing: read_listing(snapshot, request.partition, cursor, LIST_BUDGET)?,
-            }
+        Request::List(id, cursor) => {
+            let listing = read_listing(snapshot, partition, cursor.as_ref(), LIST_BUDGET)?;
+            Message::Listing { listing, id }
         }
-        Request::Cells(request) => {
-            let (handled, entities) =
-                read_entities(snapshot, request.partition, &request.ids, PAGE_BUDGET)?;
+        Request::Cells(id, ids) => {
+            let (handled, entities) = read_entities(snapshot, partition, &ids, PAGE_BUDGET)?;
             Message::Cells {
-                pull: request.pull,
-                page: request.page,
-                partition: request.partition,
+                entities,
+                id,
                 clock,
                 handled: u32::try_from(handled)?,
-                entities,
             }
         }
-    })
+    };
+    Ok(Frame::encode(&message)?)
 }

@@ -18,7 +18,7 @@ use super::{
     call_links,
     handshake::{Handshake, HandshakeError, Purpose, establish, linger},
     handshake_limit::HandshakePermit,
-    shared::{Inbound, LinkId, Shared},
+    shared::{Inbound, LinkId, OpenLink, Shared},
     strangers::host,
 };
 use crate::transport::{AdmissionError, Connection, FrameError, LinkReceiver, Received, Role};
@@ -35,6 +35,8 @@ static NEXT_LINK: AtomicU64 = AtomicU64::new(1);
 /// How a session ended.
 #[derive(Debug)]
 pub(super) enum SessionEnd {
+    /// There was no connection.
+    Unreachable,
     /// The other side is this node itself.
     Ourselves,
     /// The handshake failed, or the peer was refused.
@@ -78,30 +80,31 @@ pub(super) async fn run(
             return SessionEnd::Refused;
         }
     };
-    if let Purpose::Calls(channel) = handshake.purpose {
-        drop(waiting);
-        let (peer, since) = (handshake.theirs.replica, Instant::now());
-        call_links::hand_over(shared, handshake, channel).await;
-        return SessionEnd::Closed {
-            peer,
-            lasted: since.elapsed(),
-        };
-    }
-    let Handshake {
-        ours,
-        theirs,
-        base_ms,
-        sealed_with,
-        sender,
-        mut receiver,
-        ..
-    } = handshake;
-    match role {
-        Role::Dialled { .. } => shared.strangers.forget(address),
-        // There may be other peers on the same host.
-        Role::Accepted => {}
-    }
     drop(waiting);
+    let (peer, since) = (handshake.theirs.replica, Instant::now());
+    let mut least = Duration::ZERO;
+    if let Purpose::Calls(channel) = handshake.purpose {
+        call_links::hand_over(shared, handshake, channel).await;
+    } else {
+        // The host of an accepted connection may have other peers.
+        if role != Role::Accepted {
+            shared.strangers.forget(address);
+        }
+        let sealed_with = handshake.sealed_with;
+        run_data_link(shared, handshake).await;
+        // A link that a change of the secret has ended was good, however short: no backoff.
+        if !shared.config.keyring.accepts(sealed_with) {
+            least = GOOD_AFTER;
+        }
+    }
+    let lasted = since.elapsed().max(least);
+    SessionEnd::Closed { peer, lasted }
+}
+
+/// Gives a link to the event loop, and returns when it has ended.
+async fn run_data_link(shared: &Shared, handshake: Handshake) {
+    let (ours, theirs, remote) = (handshake.ours, handshake.theirs, handshake.link.remote);
+    let (sender, mut receiver) = (handshake.link.sender, handshake.link.receiver);
     shared.counters().handshakes += 1;
     receiver.trust();
     if ours.metered || theirs.metered {
@@ -109,20 +112,17 @@ pub(super) async fn run(
         sender.set_keep_alive_period(period);
         receiver.end_after(3 * period);
     }
-    let store = theirs.store;
-    let since = Instant::now();
-    let peer = theirs.replica;
-    let name = theirs.name.clone();
-    let link = LinkId(NEXT_LINK.fetch_add(1, Ordering::Relaxed));
-    let up = Inbound::Up {
-        link,
+    let (peer, store, name) = (theirs.replica, theirs.store, theirs.name.clone());
+    let number = NEXT_LINK.fetch_add(1, Ordering::Relaxed);
+    let link = LinkId { peer, number };
+    let open = OpenLink {
+        id: link,
         ours: ours.replica,
-        base_ms,
-        sealed_with,
-        info: theirs,
+        base_ms: handshake.base_ms,
+        sealed_with: handshake.sealed_with,
         sender: sender.clone(),
     };
-    if shared.inbound.send(up).await.is_ok() {
+    if shared.inbound.send(Inbound::Up(open, theirs)).await.is_ok() {
         let result = forward(shared, link, store, &mut receiver).await;
         let _stopping = shared.inbound.send(Inbound::Down(link)).await;
         if let Err(error) = result {
@@ -141,14 +141,6 @@ pub(super) async fn run(
     if let Some(partial) = receiver.into_partial() {
         shared.partials.insert(store, partial);
     }
-    // A link that a change of the secret has ended was good, however short, and needs no backoff.
-    let is_rekeyed = !shared.config.keyring.accepts(sealed_with);
-    let lasted = since.elapsed().max(if is_rekeyed {
-        GOOD_AFTER
-    } else {
-        Duration::ZERO
-    });
-    SessionEnd::Closed { peer, lasted }
 }
 
 /// Counts and logs a refused connection. A peer that introduced itself was already logged by name.
@@ -239,11 +231,7 @@ async fn forward(
         let Ok(of_all) = Arc::clone(&shared.memory).acquire_many_owned(permits).await else {
             return Ok(());
         };
-        let inbound = Inbound::Message {
-            link,
-            message,
-            memory: Arc::new([of_link, of_all]),
-        };
+        let inbound = Inbound::Message(link, message, Arc::new([of_link, of_all]));
         if shared.inbound.send(inbound).await.is_err() {
             return linger(receiver).await;
         }

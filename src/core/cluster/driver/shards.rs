@@ -29,12 +29,7 @@ impl ShardMapSource {
             source.read_members(shared, state);
             let ours = ShardStatus::new(stored.id, state.inventory(), PartitionSet::EMPTY);
             let statuses = BTreeMap::from([(shared.store.identity().store_id, ours)]);
-            publish(
-                shared,
-                state,
-                &source.members,
-                source.nodes(shared, &statuses),
-            );
+            source.publish(shared, state, &statuses);
         }
         source
     }
@@ -106,8 +101,27 @@ impl ShardMapSource {
         self.version = version;
         let mut statuses = engine.shard_statuses();
         statuses.insert(shared.store.identity().store_id, ours);
-        let nodes = self.nodes(shared, &statuses);
-        publish(shared, state, &self.members, nodes);
+        self.publish(shared, state, &statuses);
+    }
+
+    fn publish(&self, shared: &Shared, state: &State, statuses: &BTreeMap<Uuid, ShardStatus>) {
+        let nodes = self.nodes(shared, statuses);
+        let map = state.layout().map(|stored| {
+            Arc::new(ShardMap {
+                id: stored.id,
+                layout: Arc::clone(&stored.layout),
+                local: shared.store.identity().store_id,
+                replica_features: replica_features(&stored.layout, &self.members, &nodes),
+                nodes,
+            })
+        });
+        shared.shards.send_if_modified(|current| {
+            let is_new = *current != map;
+            if is_new {
+                *current = map;
+            }
+            is_new
+        });
     }
 }
 
@@ -127,28 +141,4 @@ fn replica_features(
         .chain(former.map(|(store, _)| store));
     let features = replicas.filter_map(|store| features.get(store).copied());
     features.fold(FeatureSet::ALL, FeatureSet::intersection)
-}
-
-fn publish(
-    shared: &Shared,
-    state: &State,
-    members: &MemberListSnapshot,
-    nodes: BTreeMap<Uuid, ShardNode>,
-) {
-    let map = state.layout().map(|stored| {
-        Arc::new(ShardMap {
-            id: stored.id,
-            layout: Arc::clone(&stored.layout),
-            local: shared.store.identity().store_id,
-            replica_features: replica_features(&stored.layout, members, &nodes),
-            nodes,
-        })
-    });
-    shared.shards.send_if_modified(|current| {
-        let is_new = *current != map;
-        if is_new {
-            *current = map;
-        }
-        is_new
-    });
 }

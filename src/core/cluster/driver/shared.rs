@@ -3,7 +3,7 @@
 use std::{
     collections::{BTreeMap, BTreeSet},
     net::SocketAddr,
-    sync::{Arc, Mutex, MutexGuard, PoisonError, atomic::AtomicU64},
+    sync::{Arc, Mutex, MutexGuard, atomic::AtomicU64},
     time::Instant,
 };
 
@@ -12,14 +12,14 @@ use bytes::Bytes;
 use grapevine_crdt::raw::{ReplicaId, VersionVector};
 use grapevine_model::{Condition, Horizon, PartitionId};
 use grapevine_secret::Fingerprint;
-use grapevine_store::Store;
+use grapevine_store::{Snapshot, Store, StoreError, run_blocking};
 use grapevine_sync::{
     Message, PeerInfo,
     engine::{EvictionId, Now},
 };
 use grapevine_util::{clock::WallClock, warnings::Warnings};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc, watch};
-use tokio_util::sync::CancellationToken;
+use tokio_util::{sync::CancellationToken, task::TaskTracker};
 use uuid::Uuid;
 
 use super::{
@@ -28,12 +28,29 @@ use super::{
 };
 use crate::{
     ShardMap,
-    transport::{Link, LinkSender},
+    mutex::lock,
+    transport::{Connector, Link, LinkSender},
 };
 
 /// Identifies a link while the driver runs.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) struct LinkId(pub(super) u64);
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) struct LinkId {
+    pub(super) peer: ReplicaId,
+    pub(super) number: u64,
+}
+
+/// A link that has passed the handshake.
+#[derive(Debug)]
+pub(super) struct OpenLink {
+    pub(super) id: LinkId,
+    /// The incarnation with which this node introduced itself.
+    pub(super) ours: ReplicaId,
+    /// How far our wall clock was ahead of the monotonic one during the handshake.
+    pub(super) base_ms: i64,
+    /// The secret that seals the link.
+    pub(super) sealed_with: Option<Fingerprint>,
+    pub(super) sender: LinkSender,
+}
 
 /// The memory reserved for a received message until it is stored. One permit counts toward the
 /// limit of its link, the other toward the limit of all links.
@@ -43,29 +60,30 @@ pub(super) type MemoryPermits = Arc<[OwnedSemaphorePermit; 2]>;
 #[derive(Debug)]
 pub(super) enum Inbound {
     /// A peer passed the handshake on this link.
-    Up {
-        link: LinkId,
-        /// The incarnation with which this node introduced itself.
-        ours: ReplicaId,
-        /// How far our wall clock was ahead of the monotonic one during the handshake.
-        base_ms: i64,
-        /// The secret that seals the link.
-        sealed_with: Option<Fingerprint>,
-        info: PeerInfo,
-        sender: LinkSender,
-    },
+    Up(OpenLink, PeerInfo),
     /// A message arrived.
-    Message {
-        link: LinkId,
-        message: Message,
-        memory: MemoryPermits,
-    },
+    Message(LinkId, Message, MemoryPermits),
     /// The link has ended.
     Down(LinkId),
 }
 
 /// The peers that are up, with the addresses at which they listen. A metered peer has none.
 pub(super) type UpPeers = BTreeMap<ReplicaId, Option<String>>;
+
+/// The addresses (`host:port`) at which peers may be.
+#[derive(Debug, Default, PartialEq, Eq)]
+pub(super) struct Addresses {
+    /// In the order of the settings.
+    pub(super) seeds: Vec<String>,
+    /// Those that are no seeds.
+    pub(super) members: BTreeSet<String>,
+}
+
+impl Addresses {
+    pub(super) fn iter(&self) -> impl Iterator<Item = &String> {
+        self.seeds.iter().chain(&self.members)
+    }
+}
 
 /// The state that all tasks share.
 pub(super) struct Shared {
@@ -112,6 +130,13 @@ pub(super) struct Shared {
     pub(super) stopping: CancellationToken,
     /// Cancelled when the event loop has sent its last message.
     pub(super) stopped: CancellationToken,
+    /// All tasks of the driver.
+    pub(super) tasks: TaskTracker,
+    /// The addresses at which peers may be.
+    pub(super) addresses: watch::Receiver<Arc<Addresses>>,
+    pub(super) connector: Box<dyn Connector>,
+    /// Increases with every change in the state of peers.
+    pub(super) changes: watch::Sender<u64>,
 }
 
 impl Shared {
@@ -135,7 +160,17 @@ impl Shared {
     }
 
     pub(super) fn counters(&self) -> MutexGuard<'_, DriverTotals> {
-        self.counters.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.counters)
+    }
+
+    /// Reads from a new snapshot, on a thread that may block.
+    pub(super) async fn read<T: Send + 'static>(
+        &self,
+        read: impl FnOnce(&Snapshot) -> Result<T, StoreError> + Send + 'static,
+    ) -> Result<T, StoreError> {
+        let store = self.store.clone();
+        let read = run_blocking(move || read(&store.snapshot()));
+        read.await.unwrap_or(Err(StoreError::Closed))
     }
 
     /// Logs a warning, unless the same one was logged recently.

@@ -2,15 +2,12 @@
 //!
 //! Invariant: at most [`MAX_STRANGERS`] of them are remembered.
 
-use std::{
-    collections::BTreeMap,
-    sync::{Mutex, MutexGuard, PoisonError},
-};
+use std::{collections::BTreeMap, sync::Mutex};
 
 use grapevine_sync::engine::Now;
 
 use super::clocks::make_room;
-use crate::RefusedStatus;
+use crate::{RefusedStatus, mutex::lock};
 
 /// Maximum number of addresses that are remembered.
 const MAX_STRANGERS: usize = 64;
@@ -32,7 +29,7 @@ pub(super) struct Strangers(Mutex<BTreeMap<String, Stranger>>);
 impl Strangers {
     /// Records a refused connection.
     pub(super) fn record_refusal(&self, addr: &str, reason: String, now: Now) {
-        let mut known = self.known();
+        let mut known = lock(&self.0);
         let before = known.remove(addr);
         make_room(&mut known, MAX_STRANGERS, |stranger| stranger.heard_ms);
         let stranger = Stranger {
@@ -47,12 +44,12 @@ impl Strangers {
 
     /// Removes an address at which a peer has passed the handshake.
     pub(super) fn forget(&self, addr: &str) {
-        self.known().remove(addr);
+        lock(&self.0).remove(addr);
     }
 
     /// Returns the refusals of the last minutes.
     pub(super) fn recent(&self, now: Now) -> Vec<RefusedStatus> {
-        let known = self.known();
+        let known = lock(&self.0);
         let recent = known.iter().filter(|(_, stranger)| stranger.is_recent(now));
         recent
             .map(|(addr, stranger)| RefusedStatus {
@@ -64,10 +61,6 @@ impl Strangers {
                 since_unix_ms: stranger.since_unix_ms,
             })
             .collect()
-    }
-
-    fn known(&self) -> MutexGuard<'_, BTreeMap<String, Stranger>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

@@ -8,11 +8,11 @@
 use std::{collections::BTreeMap, sync::Arc};
 
 use grapevine_crdt::raw::VersionVector;
-use grapevine_model::{Claim, Op, Outcome, PartitionId};
+use grapevine_model::{Claim, EntityId, Op, Outcome, PartitionId};
 use grapevine_store::{StoreError, Table, compare_listing, indexed};
 use grapevine_sync::engine::{Comparison, Event};
-use tokio::{sync::mpsc, task::spawn_blocking};
-use tokio_util::task::TaskTracker;
+use grapevine_util::future::boxed;
+use tokio::sync::mpsc;
 
 use super::shared::Shared;
 
@@ -61,40 +61,27 @@ impl TaskQueue {
 }
 
 /// Starts the task that does the work.
-pub(super) fn start(
-    shared: &Arc<Shared>,
-    tracker: &TaskTracker,
-) -> (TaskQueue, mpsc::Receiver<Event>) {
+pub(super) fn start(shared: &Arc<Shared>, results: mpsc::Sender<Event>) -> TaskQueue {
     let (tasks, waiting) = mpsc::channel(MAX_TASKS_WAITING);
-    let (done, results) = mpsc::channel(MAX_TASKS_WAITING);
-    tracker.spawn(run(Arc::clone(shared), waiting, done));
+    shared
+        .tasks
+        .spawn(boxed(run(Arc::clone(shared), waiting, results)));
     let deferred = Vec::new();
-    (TaskQueue { tasks, deferred }, results)
+    TaskQueue { tasks, deferred }
 }
 
 async fn run(shared: Arc<Shared>, mut waiting: mpsc::Receiver<Task>, done: mpsc::Sender<Event>) {
     let mut collected_to = BTreeMap::new();
-    loop {
-        let task = tokio::select! {
-            () = shared.stopping.cancelled() => return,
-            task = waiting.recv() => task,
-        };
+    while let Some(Some(task)) = shared.stopping.run_until_cancelled(waiting.recv()).await {
         let result = match task {
-            None => return,
-            Some(Task::Collect { partition, stable }) => {
+            Task::Collect { partition, stable } => {
                 let collected = collect(&shared, partition, &stable, &mut collected_to).await;
                 if let Err(error) = &collected {
                     shared.warn(&format!("cannot collect partition {partition}: {error}"));
                 }
                 Event::Collected(partition, collected.is_ok())
             }
-            Some(Task::Compare(comparison)) => match compare(&shared, comparison).await {
-                Ok(done) => done,
-                Err((repair, error)) => {
-                    shared.warn(&format!("cannot repair a partition: {error}"));
-                    Event::Compared(repair, Vec::new())
-                }
-            },
+            Task::Compare(comparison) => compare(&shared, comparison).await,
         };
         if done.send(result).await.is_err() {
             return;
@@ -134,33 +121,18 @@ async fn collect_from(
     stable: &VersionVector,
     table: Table,
 ) -> Result<(), StoreError> {
-    let mut after = None;
+    let mut after: Option<EntityId> = None;
     while !shared.stopping.is_cancelled() {
-        let store = shared.store.clone();
-        let cursor = after.clone();
-        let read = spawn_blocking(move || {
-            let snapshot = store.snapshot();
-            indexed(
-                &*snapshot,
-                table,
-                partition,
-                cursor.as_ref(),
-                MAX_IDS_A_STEP,
-            )
+        let read = shared.read(move |snapshot| {
+            indexed(snapshot, table, partition, after.as_ref(), MAX_IDS_A_STEP)
         });
-        let ids = read.await.unwrap_or(Err(StoreError::Closed))?;
+        let ids = read.await?;
         let Some(last) = ids.last().cloned() else {
             return Ok(());
         };
         after = Some(last);
-        let op = Op {
-            partition,
-            entities: Vec::new(),
-            claim: Claim::Collect {
-                stable: stable.clone(),
-                ids,
-            },
-        };
+        let stable = stable.clone();
+        let op = Op::from_claim(partition, Claim::Collect { stable, ids });
         // The operation has no timestamp that is later than those in the store.
         let announced = shared.store.snapshot().state().clock();
         let outcome = shared.store.enqueue(op, announced).await?;
@@ -172,24 +144,14 @@ async fn collect_from(
     Ok(())
 }
 
-async fn compare(shared: &Arc<Shared>, comparison: Comparison) -> Result<Event, (u64, StoreError)> {
-    let store = shared.store.clone();
-    let repair = comparison.repair;
-    let compared = spawn_blocking(move || {
-        let snapshot = store.snapshot();
+async fn compare(shared: &Shared, comparison: Comparison) -> Event {
+    let (repair, partition) = (comparison.repair, comparison.partition);
+    let compared = shared.read(move |snapshot| {
         let (after, upto) = (comparison.after.as_ref(), comparison.upto.as_ref());
-        compare_listing(
-            &*snapshot,
-            comparison.partition,
-            after,
-            upto,
-            &comparison.theirs,
-        )
+        compare_listing(snapshot, partition, after, upto, &comparison.theirs)
     });
-    match compared.await.unwrap_or(Err(StoreError::Closed)) {
-        Ok(ids) => Ok(Event::Compared(repair, ids)),
-        Err(error) => Err((repair, error)),
-    }
+    let warn = |error: &StoreError| shared.warn(&format!("cannot repair a partition: {error}"));
+    Event::Compared(repair, compared.await.inspect_err(warn).unwrap_or_default())
 }
 
 #[cfg(test)]

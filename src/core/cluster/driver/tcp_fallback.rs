@@ -8,8 +8,8 @@
 use std::net::SocketAddr;
 
 use bytes::Bytes;
+use grapevine_crdt::raw::ReplicaId;
 use grapevine_sync::Message;
-use tokio::sync::mpsc;
 
 use super::event_loop::EventLoop;
 use crate::transport::Frame;
@@ -40,8 +40,8 @@ impl EventLoop {
     }
 
     /// Passes a gossip message from a peer to gossip.
-    pub(super) fn receive_gossip(&self, from: &str, message: Bytes) {
-        let Ok(from) = from.parse() else {
+    pub(super) fn receive_gossip(&self, peer: ReplicaId, message: Bytes) {
+        let Some(Ok(from)) = self.peers.info(peer).map(|info| info.peer.parse()) else {
             return;
         };
         if message.len() > MAX_FALLBACK_BYTES {
@@ -51,11 +51,8 @@ impl EventLoop {
             ));
             return;
         }
-        match self.shared.gossip_sender.try_send((from, message)) {
-            Ok(()) => {}
-            Err(mpsc::error::TrySendError::Full(_) | mpsc::error::TrySendError::Closed(_)) => {
-                tracing::debug!(%from, "dropped a large gossip message: too many wait");
-            }
+        if self.shared.gossip_sender.try_send((from, message)).is_err() {
+            tracing::debug!(%from, "dropped a large gossip message: too many wait");
         }
     }
 }

@@ -8,17 +8,13 @@
 
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
-use tokio::{
-    sync::watch,
-    time::{Instant, sleep_until},
-};
+use tokio::time::{Instant, sleep_until};
 
 use super::{
-    dialer::{self, Addresses, Attempt},
+    dialer,
     session::{GOOD_AFTER, SessionEnd},
-    shared::Shared,
+    shared::{Addresses, Shared},
 };
-use crate::transport::Connector;
 
 /// The least and the greatest time between the beginnings of two attempts.
 const MIN_PAUSE: Duration = Duration::from_secs(1);
@@ -67,12 +63,9 @@ fn pause(outage: Duration) -> Duration {
     (outage / OUTAGE_PER_PAUSE).clamp(MIN_PAUSE, MAX_PAUSE)
 }
 
-/// Keeps one connection until the driver stops. `addresses` can change at any time.
-pub(super) async fn run(
-    shared: Arc<Shared>,
-    connector: Arc<dyn Connector>,
-    mut addresses: watch::Receiver<Arc<Addresses>>,
-) {
+/// Keeps one connection until the driver stops. The addresses can change at any time.
+pub(super) async fn run(shared: Arc<Shared>) {
+    let mut addresses = shared.addresses.clone();
     let mut rotation = Rotation::default();
     let mut outage_began = Instant::now();
     // For each address, the attempts that were refused at the handshake. They choose the secret.
@@ -89,8 +82,8 @@ pub(super) async fn run(
         refusals.retain(|address, _| known.iter().any(|known| known == address));
         let refused = refusals.entry(address.clone()).or_default();
         let began = Instant::now();
-        match dialer::attempt(&shared, &*connector, address, *refused).await {
-            Attempt::Ended(SessionEnd::Closed { lasted, .. }) => {
+        match dialer::attempt(&shared, address, *refused).await {
+            SessionEnd::Closed { lasted, .. } => {
                 *refused = 0;
                 if lasted >= GOOD_AFTER {
                     rotation = Rotation {
@@ -100,8 +93,8 @@ pub(super) async fn run(
                     outage_began = Instant::now();
                 }
             }
-            Attempt::Ended(SessionEnd::Refused) => *refused = refused.wrapping_add(1),
-            Attempt::Ended(SessionEnd::Ourselves) | Attempt::Unreachable => {}
+            SessionEnd::Refused => *refused = refused.wrapping_add(1),
+            SessionEnd::Ourselves | SessionEnd::Unreachable => {}
         }
         // The random part keeps the attempts from always missing a link that is up periodically.
         let pause = pause(outage_began.elapsed()).mul_f64(rand::random_range(0.6..=1.0));

@@ -2,6 +2,7 @@
 
 use std::{convert::Infallible, sync::Arc};
 
+use grapevine_model::EntityId;
 use grapevine_store::StoreOptions;
 use grapevine_util::clock::SystemClock;
 use tempfile::TempDir;

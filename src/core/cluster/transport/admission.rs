@@ -95,13 +95,13 @@ pub enum AdmissionError {
     Io(io::Error),
     /// The handshake failed on this side: a bug, or no random numbers.
     #[error("the handshake failed: {0}")]
-    Handshake(String),
+    Handshake(#[from] snow::Error),
 }
 
 /// Does the admission of `connection` for a node that speaks `versions`. The caller limits its
 /// time.
 pub async fn admit(
-    mut connection: Connection,
+    connection: Connection,
     role: Role,
     keyring: &Keyring,
     cluster: &str,
@@ -114,25 +114,7 @@ pub async fn admit(
             let keys = keys.get(index).and_then(Option::as_ref);
             dial(connection, keys, cluster, versions).await
         }
-        Role::Accepted => {
-            let theirs = read_preface(&mut connection).await?;
-            let accepts_kind = keys.iter().any(|keys| keys.is_some() == theirs.sealed);
-            let ours = Preface::new(versions, theirs.sealed == accepts_kind, Reply::Accepted);
-            let version = match negotiate(ours, theirs) {
-                Ok(version) => version,
-                Err(error) => {
-                    let refusal = Preface::new(versions, ours.sealed, Reply::Incompatible);
-                    send(&mut connection, &refusal.encode()).await?;
-                    return Err(error);
-                }
-            };
-            if ours.sealed {
-                respond(connection, &keys, cluster, ours, theirs, version).await
-            } else {
-                send(&mut connection, &ours.encode()).await?;
-                Ok(open(connection, version))
-            }
-        }
+        Role::Accepted => accept(connection, &keys, cluster, versions).await,
     }
 }
 
@@ -169,7 +151,7 @@ async fn dial(
     let mut outgoing = ours.encode().to_vec();
     let mut noise = None;
     if let Some(keys) = keys {
-        let mut state = handshake(&keys.peer, cluster, true)?;
+        let mut state = handshake(&keys.peer, cluster)?.build_initiator()?;
         outgoing.extend(encrypt_preface(&mut state, ours)?);
         noise = Some((state, keys.fingerprint));
     }
@@ -189,19 +171,32 @@ async fn dial(
     seal(connection, state, fingerprint, version)
 }
 
-/// Answers only after the other side has proved that it has one of our secrets.
-async fn respond(
+/// With a secret, accepts only after the other side has proved that it has one of ours.
+async fn accept(
     mut connection: Connection,
     keys: &[Option<SecretKeys>],
     cluster: &str,
-    ours: Preface,
-    theirs: Preface,
-    version: u8,
+    versions: VersionRange,
 ) -> Result<AdmittedConnection, AdmissionError> {
+    let theirs = read_preface(&mut connection).await?;
+    let accepts_kind = keys.iter().any(|keys| keys.is_some() == theirs.sealed);
+    let ours = Preface::new(versions, theirs.sealed == accepts_kind, Reply::Accepted);
+    let version = match negotiate(ours, theirs) {
+        Ok(version) => version,
+        Err(error) => {
+            let refusal = Preface::new(versions, ours.sealed, Reply::Incompatible);
+            send(&mut connection, &refusal.encode()).await?;
+            return Err(error);
+        }
+    };
+    if !ours.sealed {
+        send(&mut connection, &ours.encode()).await?;
+        return Ok(open(connection, version));
+    }
     let mut message = [0; HANDSHAKE_MESSAGE_BYTES];
     read(&mut connection, &mut message).await?;
     for keys in keys.iter().flatten() {
-        let mut state = handshake(&keys.peer, cluster, false)?;
+        let mut state = handshake(&keys.peer, cluster)?.build_responder()?;
         match verify_preface(&mut state, &message, theirs) {
             Err(AdmissionError::Stranger) => continue,
             verified => verified?,
@@ -231,8 +226,8 @@ fn encrypt_preface(
     ours: Preface,
 ) -> Result<[u8; HANDSHAKE_MESSAGE_BYTES], AdmissionError> {
     let mut message = [0; HANDSHAKE_MESSAGE_BYTES];
-    let written = state.write_message(&ours.encode(), &mut message);
-    written.map(|_| message).map_err(failed)
+    state.write_message(&ours.encode(), &mut message)?;
+    Ok(message)
 }
 
 /// Reads the handshake message of the other side, and compares its copy with the open preface.
@@ -257,7 +252,7 @@ fn seal(
     fingerprint: Fingerprint,
     version: u8,
 ) -> Result<AdmittedConnection, AdmissionError> {
-    let state = state.into_stateless_transport_mode().map_err(failed)?;
+    let state = state.into_stateless_transport_mode()?;
     Ok(AdmittedConnection {
         connection: sealed::wrap(connection, state),
         version,
@@ -265,26 +260,9 @@ fn seal(
     })
 }
 
-fn handshake(key: &Key, cluster: &str, initiator: bool) -> Result<HandshakeState, AdmissionError> {
-    let parameters = PATTERN.parse().map_err(failed)?;
-    let builder = Builder::new(parameters)
-        .psk(0, key.bytes())
-        .and_then(|builder| builder.prologue(cluster.as_bytes()))
-        .map_err(failed)?;
-    let state = if initiator {
-        builder.build_initiator()
-    } else {
-        builder.build_responder()
-    };
-    state.map_err(failed)
-}
-
-#[expect(
-    clippy::needless_pass_by_value,
-    reason = "it is what `map_err` hands over"
-)]
-fn failed(error: snow::Error) -> AdmissionError {
-    AdmissionError::Handshake(error.to_string())
+fn handshake<'a>(key: &'a Key, cluster: &'a str) -> Result<Builder<'a>, snow::Error> {
+    let builder = Builder::new(PATTERN.parse()?).psk(0, key.bytes())?;
+    builder.prologue(cluster.as_bytes())
 }
 
 async fn read(connection: &mut Connection, bytes: &mut [u8]) -> Result<(), AdmissionError> {

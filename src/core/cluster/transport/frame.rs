@@ -3,6 +3,8 @@
 use std::{io, time::Duration};
 
 use bytes::Bytes;
+use grapevine_crdt::raw::Timestamp;
+use grapevine_model::CommitRecord;
 use grapevine_sync::{MAX_FRAME_BYTES, Message};
 use grapevine_util::codec::{self, CodecError};
 
@@ -50,6 +52,28 @@ impl Frame {
     pub fn encode(message: &Message) -> Result<Self, FrameError> {
         let mut bytes = vec![0; LENGTH_BYTES];
         codec::encode_into(message, &mut bytes)?;
+        Self::with_length(bytes)
+    }
+
+    /// Encodes a [`Message::Push`] without a clone of the records.
+    pub(crate) fn encode_push(
+        clock: Timestamp,
+        records: &[CommitRecord],
+    ) -> Result<Self, FrameError> {
+        let mut bytes = vec![0; LENGTH_BYTES];
+        let empty = Message::Push {
+            clock,
+            records: Vec::new(),
+        };
+        codec::encode_into(&empty, &mut bytes)?;
+        // The last byte is the empty list. The real list replaces it.
+        bytes.pop();
+        codec::encode_into(&records, &mut bytes)?;
+        Self::with_length(bytes)
+    }
+
+    /// Writes the length into the first bytes, which are reserved for it.
+    fn with_length(mut bytes: Vec<u8>) -> Result<Self, FrameError> {
         let body = bytes.len() - LENGTH_BYTES;
         let length = u32::try_from(body)
             .ok()
@@ -86,9 +110,4 @@ pub(super) fn announced(received: &[u8]) -> Result<Option<usize>, FrameError> {
         return Err(FrameError::TooLarge { bytes, limit });
     }
     Ok(Some(bytes))
-}
-
-/// Decodes the message in a frame.
-pub(super) fn decode(body: &[u8]) -> Result<Message, FrameError> {
-    Ok(codec::decode(body)?)
 }

@@ -12,6 +12,7 @@ use super::{
     Connection, Frame, LinkReceiver, Traffic, chunk::Lane, config::LinkConfig,
     link_state::LinkState, outbox::Outbox, writer,
 };
+use crate::mutex::lock;
 
 /// A connection that carries frames.
 #[derive(Debug)]
@@ -91,7 +92,7 @@ impl LinkSender {
     /// Returns what the link has done since the last call.
     pub fn take_activity(&self) -> Activity {
         let is_waiting = self.waiting_bytes() > 0;
-        let mut current = self.0.activity();
+        let mut current = lock(&self.0.activity);
         let activity = *current;
         (current.page, current.sending) = (false, false);
         Activity {

@@ -1,7 +1,7 @@
 //! What the sender, the receiver and the writing task of a link share.
 
 use std::{
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
+    sync::{Arc, Mutex},
     time::Duration,
 };
 
@@ -19,10 +19,4 @@ pub(super) struct LinkState {
     pub(super) stalled_after: Duration,
     pub(super) compression: bool,
     pub(super) activity: Mutex<Activity>,
-}
-
-impl LinkState {
-    pub(super) fn activity(&self) -> MutexGuard<'_, Activity> {
-        self.activity.lock().unwrap_or_else(PoisonError::into_inner)
-    }
 }

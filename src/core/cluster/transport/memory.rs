@@ -3,12 +3,13 @@
 use std::{
     collections::BTreeMap,
     io,
-    sync::{Arc, Mutex, MutexGuard},
+    sync::{Arc, Mutex},
 };
 
 use tokio::{io::DuplexStream, sync::mpsc};
 
 use super::{Connection, Connector, Listener};
+use crate::mutex::lock;
 
 /// How many bytes each direction holds before the writer has to wait.
 const PIPE_BYTES: usize = 64 * 1024;
@@ -18,16 +19,10 @@ const MAX_BACKLOG: usize = 64;
 
 type Listeners = BTreeMap<String, mpsc::Sender<Connection>>;
 
-/// A network in memory. Its connectors reach all its listeners.
+/// A network in memory. As a [`Connector`], it reaches all its listeners.
 #[derive(Clone, Debug, Default)]
 pub struct MemoryNetwork {
     listening: Arc<Mutex<Listeners>>,
-}
-
-/// Connects inside a [`MemoryNetwork`].
-#[derive(Clone, Debug)]
-pub struct MemoryConnector {
-    network: MemoryNetwork,
 }
 
 /// Listens inside a [`MemoryNetwork`] until it is dropped.
@@ -42,7 +37,7 @@ impl MemoryNetwork {
     /// Listens at `address`: any text that no other listener uses.
     pub fn listen(&self, address: impl Into<String>) -> io::Result<MemoryListener> {
         let address = address.into();
-        let mut listening = self.listening();
+        let mut listening = lock(&self.listening);
         if listening.contains_key(&address) {
             return Err(io::ErrorKind::AddrInUse.into());
         }
@@ -54,24 +49,12 @@ impl MemoryNetwork {
             incoming,
         })
     }
-
-    /// Returns a connector for this network.
-    #[must_use]
-    pub fn connector(&self) -> MemoryConnector {
-        MemoryConnector {
-            network: self.clone(),
-        }
-    }
-
-    fn listening(&self) -> MutexGuard<'_, Listeners> {
-        self.listening.lock().expect("no holder of the lock panics")
-    }
 }
 
 #[async_trait::async_trait]
-impl Connector for MemoryConnector {
+impl Connector for MemoryNetwork {
     async fn connect(&self, address: &str) -> io::Result<Connection> {
-        let incoming = self.network.listening().get(address).cloned();
+        let incoming = lock(&self.listening).get(address).cloned();
         let incoming = incoming.ok_or(io::ErrorKind::ConnectionRefused)?;
         let (ours, theirs) = tokio::io::duplex(PIPE_BYTES);
         incoming
@@ -87,15 +70,11 @@ impl Listener for MemoryListener {
         let connection = self.incoming.recv().await;
         connection.ok_or_else(|| io::ErrorKind::NotConnected.into())
     }
-
-    fn address(&self) -> String {
-        self.address.clone()
-    }
 }
 
 impl Drop for MemoryListener {
     fn drop(&mut self) {
-        self.network.listening().remove(&self.address);
+        lock(&self.network.listening).remove(&self.address);
     }
 }
 

@@ -1,7 +1,7 @@
 //! The transport: carries ordered frames of bounded size in both directions over any byte stream.
 //!
 //! A [`Connector`] and a [`Listener`] return [`Connection`]s, which are two byte streams: over TCP
-//! for nodes ([`TcpConnector`], [`TcpTransport`]), in memory for tests ([`MemoryNetwork`]). The
+//! for nodes ([`TcpConnector`], tokio's listener), in memory for tests ([`MemoryNetwork`]). The
 //! layers above are the same for both. [`Link::open`] returns a [`LinkSender`] and a
 //! [`LinkReceiver`]. The sender has three bounded lanes (`outbox`): for control messages, for
 //! pushes and for pages. A task (`writer`) sends them in turns, in compressed chunks (`chunk`,
@@ -50,12 +50,12 @@ pub use chunk::MAX_CHUNK_BYTES;
 pub use config::LinkConfig;
 pub use frame::{Frame, FrameError, LENGTH_BYTES};
 pub use link::{Link, LinkSender};
-pub use memory::{MemoryConnector, MemoryListener, MemoryNetwork};
+pub use memory::{MemoryListener, MemoryNetwork};
 pub use partial::{MAX_PARTIAL_BYTES, PartialPage};
 pub use preface::PREFACE_BYTES;
 pub use receiver::{LinkReceiver, Received};
 pub use sealed::MAX_PLAIN_BYTES;
 pub use stream::{Connection, Connector, Listener, ReadHalf, WriteHalf};
 pub use switch::{NetworkSwitch, Switched};
-pub use tcp::{TcpConnector, TcpTransport};
+pub use tcp::TcpConnector;
 pub use traffic::{Traffic, TrafficTotals};

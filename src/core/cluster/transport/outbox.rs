@@ -4,11 +4,7 @@
 //! A full queue refuses frames, so nothing waits for a peer. Losing a frame is allowed: anti-entropy
 //! finds the writes of a lost push, and a lost reply is requested again.
 
-use std::{
-    collections::VecDeque,
-    sync::{Mutex, MutexGuard},
-    time::Duration,
-};
+use std::{collections::VecDeque, sync::Mutex, time::Duration};
 
 use grapevine_sync::LARGE_FRAME_BYTES;
 use tokio::{sync::Notify, time::Instant};
@@ -19,6 +15,7 @@ use super::{
     partial::Prefix,
     window::{ACK_AFTER_BYTES, SendWindow},
 };
+use crate::mutex::lock;
 
 /// If pushes wait this long and fill more than the send window, the link is too slow for them. They
 /// are dropped, so that newer writes need not wait, and the peer pulls them.
@@ -194,7 +191,7 @@ impl Outbox {
     /// Notes that the peer has asked for what it lacks, or has the same data. If it has received
     /// all queued pushes, it is no longer behind.
     pub(super) fn resume_pushes(&self) {
-        let mut state = self.state();
+        let mut state = lock(&self.state);
         if state.queues[Lane::Push as usize].frames.is_empty() {
             state.pushes = Pushes::Sent;
         }
@@ -202,7 +199,7 @@ impl Outbox {
 
     /// Returns true once each time the peer has fallen behind, when the queued pushes are sent.
     pub(super) fn take_lagged(&self) -> bool {
-        let mut state = self.state();
+        let mut state = lock(&self.state);
         let is_due =
             state.pushes == Pushes::Behind && state.queues[Lane::Push as usize].frames.is_empty();
         if is_due {
@@ -213,11 +210,15 @@ impl Outbox {
 
     /// Returns the number of bytes in all queues.
     pub(super) fn bytes(&self) -> usize {
-        self.state().queues.iter().map(|queue| queue.bytes).sum()
+        lock(&self.state)
+            .queues
+            .iter()
+            .map(|queue| queue.bytes)
+            .sum()
     }
 
     pub(super) fn is_congested(&self) -> bool {
-        self.state().queues[Lane::Control as usize].bytes > CONGESTED_BYTES
+        lock(&self.state).queues[Lane::Control as usize].bytes > CONGESTED_BYTES
     }
 
     /// Accepts no more frames. The queued ones are still sent.
@@ -226,7 +227,7 @@ impl Outbox {
     }
 
     pub(super) fn keep_alive_period(&self) -> Duration {
-        self.state().keep_alive_period
+        lock(&self.state).keep_alive_period
     }
 
     pub(super) fn set_keep_alive_period(&self, period: Duration) {
@@ -235,7 +236,7 @@ impl Outbox {
 
     /// Records that a data chunk of the peer has arrived.
     pub(super) fn record_received(&self, bytes: usize) {
-        let mut state = self.state();
+        let mut state = lock(&self.state);
         state.unacknowledged += bytes;
         if state.unacknowledged >= ACK_AFTER_BYTES {
             self.changed.notify_one();
@@ -244,7 +245,7 @@ impl Outbox {
 
     /// Records a data chunk for the peer. Returns the size of the send window.
     pub(super) fn record_sent(&self, bytes: usize) -> usize {
-        let (window, now) = (&mut self.state().window, Instant::now());
+        let (window, now) = (&mut lock(&self.state).window, Instant::now());
         window.record_sent(bytes, now);
         window.bytes(now)
     }
@@ -258,23 +259,19 @@ impl Outbox {
     }
 
     pub(super) fn record_offer(&self, prefix: Prefix) {
-        self.state().their_offer = Some(prefix);
+        lock(&self.state).their_offer = Some(prefix);
     }
 
     /// Decides the next chunk, and puts its payload into `plain`, not compressed.
     pub(super) fn next(&self, plain: &mut Vec<u8>, traffic: &Traffic) -> Next {
         plain.clear();
-        self.state().next(plain, traffic)
+        lock(&self.state).next(plain, traffic)
     }
 
     fn change<T>(&self, change: impl FnOnce(&mut State) -> T) -> T {
-        let result = change(&mut self.state());
+        let result = change(&mut lock(&self.state));
         self.changed.notify_one();
         result
-    }
-
-    fn state(&self) -> MutexGuard<'_, State> {
-        self.state.lock().expect("no holder of the lock panics")
     }
 }
 

@@ -27,11 +27,11 @@ pub(super) struct Preface {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Reply {
     /// The connection may go on.
-    Accepted,
+    Accepted = 0,
     /// Refused: there is no common version, or the sealing differs.
-    Incompatible,
+    Incompatible = 1,
     /// Refused: the handshake message could not be decrypted.
-    Undecryptable,
+    Undecryptable = 2,
 }
 
 impl Preface {
@@ -47,12 +47,7 @@ impl Preface {
         let [one, two, three, four] = MAGIC;
         let VersionRange { min, max } = self.versions;
         let sealed = if self.sealed { SEALED } else { PLAINTEXT };
-        let reply = match self.reply {
-            Reply::Accepted => 0,
-            Reply::Incompatible => 1,
-            Reply::Undecryptable => 2,
-        };
-        [one, two, three, four, min, max, sealed, reply]
+        [one, two, three, four, min, max, sealed, self.reply as u8]
     }
 
     /// Returns `None` if the bytes are not a preface.

@@ -4,6 +4,7 @@ use std::{sync::Arc, time::Duration};
 
 use bytes::{Buf, BytesMut};
 use grapevine_sync::{LARGE_FRAME_BYTES, Message};
+use grapevine_util::codec::decode;
 use tokio::{
     io::AsyncReadExt,
     sync::{OwnedSemaphorePermit, Semaphore},
@@ -14,10 +15,11 @@ use super::{
     FrameError, LENGTH_BYTES, LinkConfig, PartialPage, ReadHalf,
     chunk::{self, HEADER_BYTES, Kind, Lane, MAX_CHUNK_BYTES},
     compression::Decompressor,
-    frame::{announced, decode},
+    frame::announced,
     link_state::LinkState,
     partial::Prefix,
 };
+use crate::mutex::lock;
 
 /// A message and its size.
 #[derive(Debug)]
@@ -141,7 +143,7 @@ impl LinkReceiver {
             !self.lanes[lane as usize].is_empty()
                 || kind.is_some_and(|(kind, _)| kind == Kind::Data(lane))
         };
-        let mut activity = self.link.activity();
+        let mut activity = lock(&self.link.activity);
         activity.page |=
             is_arriving(Lane::Page) || is_arriving(Lane::Control) || self.large.is_some();
         activity.push = is_arriving(Lane::Push);
@@ -153,7 +155,10 @@ impl LinkReceiver {
         let payload = &chunk[HEADER_BYTES..];
         match kind {
             Kind::Plain if bytes == 0 => {}
-            Kind::Plain => return decode(payload).map(|message| Some(Received { message, bytes })),
+            Kind::Plain => {
+                let message = decode(payload)?;
+                return Ok(Some(Received { message, bytes }));
+            }
             _ if !self.is_trusted => return Err(FrameError::Chunk("it comes before the hello")),
             Kind::Data(lane) => {
                 let decompressor = match &mut self.decompressor {

@@ -34,14 +34,9 @@ const CHUNK_BYTES: usize = LENGTH_BYTES + MAX_PLAIN_BYTES + TAG_BYTES;
 /// Encrypts both directions of `connection`.
 pub(super) fn wrap(connection: Connection, state: StatelessTransportState) -> Connection {
     let state = Arc::new(state);
-    let Connection {
-        reading,
-        writing,
-        remote,
-    } = connection;
     Connection {
         reading: Box::new(SealedReader {
-            inner: reading,
+            inner: connection.reading,
             state: Arc::clone(&state),
             number: 0,
             raw: BytesMut::new(),
@@ -49,13 +44,13 @@ pub(super) fn wrap(connection: Connection, state: StatelessTransportState) -> Co
             taken: 0,
         }),
         writing: Box::new(SealedWriter {
-            inner: writing,
+            inner: connection.writing,
             state,
             number: 0,
             raw: Vec::new(),
             sent: 0,
         }),
-        remote,
+        remote: connection.remote,
     }
 }
 

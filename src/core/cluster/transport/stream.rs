@@ -42,9 +42,6 @@ pub trait Listener: Send + 'static {
     ///
     /// Cancel safe.
     async fn accept(&mut self) -> io::Result<Connection>;
-
-    /// Returns the address at which it listens (`host:port`).
-    fn address(&self) -> String;
 }
 
 /// `None` accepts no connection.
@@ -55,9 +52,5 @@ impl<L: Listener> Listener for Option<L> {
             Some(listener) => listener.accept().await,
             None => std::future::pending().await,
         }
-    }
-
-    fn address(&self) -> String {
-        self.as_ref().map(L::address).unwrap_or_default()
     }
 }

@@ -71,8 +71,4 @@ impl<L: Listener> Listener for Switched<L> {
     async fn accept(&mut self) -> io::Result<Connection> {
         Ok(self.1.relay(self.0.accept().await?))
     }
-
-    fn address(&self) -> String {
-        self.0.address()
-    }
 }

@@ -10,21 +10,6 @@ use super::{Connection, Connector, Listener};
 #[derive(Clone, Copy, Debug, Default)]
 pub struct TcpConnector;
 
-/// Listens on a TCP port.
-#[derive(Debug)]
-pub struct TcpTransport {
-    listener: TcpListener,
-    address: String,
-}
-
-impl TcpTransport {
-    /// Listens with a socket that is already bound.
-    pub fn new(listener: TcpListener) -> io::Result<Self> {
-        let address = listener.local_addr()?.to_string();
-        Ok(Self { listener, address })
-    }
-}
-
 #[async_trait::async_trait]
 impl Connector for TcpConnector {
     async fn connect(&self, address: &str) -> io::Result<Connection> {
@@ -33,14 +18,10 @@ impl Connector for TcpConnector {
 }
 
 #[async_trait::async_trait]
-impl Listener for TcpTransport {
+impl Listener for TcpListener {
     async fn accept(&mut self) -> io::Result<Connection> {
-        let (stream, remote) = self.listener.accept().await?;
+        let (stream, remote) = Self::accept(self).await?;
         connection(stream, remote.to_string())
-    }
-
-    fn address(&self) -> String {
-        self.address.clone()
     }
 }
 

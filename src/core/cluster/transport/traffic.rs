@@ -2,10 +2,12 @@
 
 use std::{
     ops::AddAssign,
-    sync::{Mutex, MutexGuard, PoisonError},
+    sync::{Mutex, MutexGuard},
 };
 
 use grapevine_telemetry::counters;
+
+use crate::mutex::lock;
 
 /// Counts of what links sent and received, since the start of the node.
 #[derive(Debug, Default)]
@@ -56,6 +58,6 @@ impl Traffic {
     }
 
     pub(super) fn counts(&self) -> MutexGuard<'_, TrafficTotals> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.0)
     }
 }

@@ -14,6 +14,7 @@ use super::{
     link_state::LinkState,
     outbox::Next,
 };
+use crate::mutex::lock;
 
 /// A chunk is written in parts of this share of the send window. The peer can decrypt only a whole
 /// part, and on a very slow link a whole chunk would look like silence.
@@ -66,7 +67,7 @@ async fn write_chunks(writing: &mut WriteHalf, link: &LinkState) -> Result<(), F
             };
             chunk::encode(kind, compressor.compress(&plain)?, &mut chunk);
             part_bytes = link.outbox.record_sent(chunk.len()) / PARTS_OF_WINDOW;
-            link.activity().sending = true;
+            lock(&link.activity).sending = true;
         } else {
             chunk::encode(kind, &plain, &mut chunk);
         }

@@ -3,17 +3,14 @@
 //! A process that is not live should be restarted. A process that is not ready should get no
 //! requests until it is.
 
-use std::sync::Arc;
-
-use axum::{extract::State, http::StatusCode, response::Response};
+use axum::http::{HeaderValue, StatusCode};
 use grapevine_api::{Check, Health};
 use grapevine_service::HealthCheck;
 use serde_json::json;
 
 use crate::{
     problem::{Problem, ProblemKind},
-    request::body::json,
-    state::HttpState,
+    request::{ApiResult, RoutedRequest, content, ok_json},
 };
 
 /// Check whether the process answers
@@ -24,9 +21,10 @@ use crate::{
         content_type = "text/plain; charset=utf-8"
     ))
 )]
-#[allow(clippy::unused_async, reason = "handlers are async")]
-pub(crate) async fn ping() -> &'static str {
-    "pong"
+#[allow(clippy::unnecessary_wraps, reason = "all handlers return this type")]
+pub(crate) fn ping(_: RoutedRequest) -> ApiResult {
+    let text = const { HeaderValue::from_static("text/plain; charset=utf-8") };
+    Ok(content(StatusCode::OK, text, "pong".into()))
 }
 
 /// Check whether the process is live
@@ -39,8 +37,7 @@ pub(crate) async fn ping() -> &'static str {
         example = json!({"status": "ok", "checks": {"store": {"ok": true, "reason": null}}})
     ))
 )]
-#[allow(clippy::unused_async, reason = "handlers are async")]
-pub(crate) async fn live(State(state): State<Arc<HttpState>>) -> Result<Response, Problem> {
+pub(crate) fn live(RoutedRequest { state, .. }: RoutedRequest) -> ApiResult {
     respond(["ok", "failed"], state.liveness())
 }
 
@@ -55,8 +52,7 @@ pub(crate) async fn live(State(state): State<Arc<HttpState>>) -> Result<Response
         example = json!({"status": "ready", "checks": {"clock": {"ok": true, "reason": null}}})
     ))
 )]
-#[allow(clippy::unused_async, reason = "handlers are async")]
-pub(crate) async fn ready(State(state): State<Arc<HttpState>>) -> Result<Response, Problem> {
+pub(crate) fn ready(RoutedRequest { state, .. }: RoutedRequest) -> ApiResult {
     let is_stopping = state.draining.is_cancelled();
     let draining = is_stopping.then(|| "this node is stopping".to_owned());
     let checks = [("draining", draining)];
@@ -67,10 +63,7 @@ pub(crate) async fn ready(State(state): State<Arc<HttpState>>) -> Result<Respons
 }
 
 /// Answers 200 if all checks are good, else 503; both list the checks.
-fn respond(
-    [good, bad]: [&str; 2],
-    checks: impl IntoIterator<Item = HealthCheck>,
-) -> Result<Response, Problem> {
+fn respond([good, bad]: [&str; 2], checks: impl IntoIterator<Item = HealthCheck>) -> ApiResult {
     let mut reasons = Vec::new();
     let checks = checks.into_iter().map(|(name, reason)| {
         reasons.extend(reason.as_ref().map(|reason| format!("{name}: {reason}")));
@@ -82,7 +75,7 @@ fn respond(
         status: good.to_owned(),
     };
     if reasons.is_empty() {
-        return json(StatusCode::OK, &health);
+        return ok_json(&health);
     }
     let detail = format!("{bad}: {}", reasons.join("; "));
     let problem = Problem::new(ProblemKind::Unavailable, detail);

@@ -6,12 +6,7 @@ use uuid::Uuid;
 
 use crate::{
     problem::Problem,
-    request::{
-        api_request::{ApiRequest, ApiResult, PathOf},
-        body::{empty, page, to_json},
-        cursor::ListKind,
-        query::PageQuery,
-    },
+    request::{ApiRequest, ApiResult, ListKind, PageQuery, empty, page},
 };
 
 /// List the hints of this node
@@ -25,7 +20,7 @@ use crate::{
 )]
 pub(crate) async fn list(request: ApiRequest<PageQuery>) -> ApiResult {
     let page_request = request.query.page(ListKind::Hints)?;
-    let hints = request.state.hints(&request.caller, page_request, to_json);
+    let hints = request.state.hints(&request.caller, page_request);
     page(ListKind::Hints, hints.await?)
 }
 
@@ -44,7 +39,7 @@ pub(crate) async fn list(request: ApiRequest<PageQuery>) -> ApiResult {
         (status = 404, description = "This node has no such hint")
     )
 )]
-pub(crate) async fn delete(PathOf(id): PathOf<String>, request: ApiRequest) -> ApiResult {
+pub(crate) async fn delete(id: String, request: ApiRequest) -> ApiResult {
     let id = Uuid::parse_str(&id).map_err(|_| {
         let detail = format!("{id:?} is not the id of a hint; `GET /v1/cluster/hints` lists them");
         Problem::malformed("id", detail)

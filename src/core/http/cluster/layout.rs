@@ -1,14 +1,10 @@
 //! `/v1/cluster/layout`, `locate` and `rebalance`: the owners of the partitions.
 
-use axum::http::StatusCode;
 use grapevine_api::{ClusterLayout, KeyLocation, RebalanceBody, RebalancePlan};
 use serde::Deserialize;
 use utoipa::IntoParams;
 
-use crate::request::{
-    api_request::{ApiRequest, ApiResult},
-    body::json,
-};
+use crate::request::{ApiRequest, ApiResult, ok_json};
 
 /// Show the partitions of each member
 ///
@@ -19,7 +15,7 @@ use crate::request::{
 )]
 pub(crate) async fn get(request: ApiRequest) -> ApiResult {
     let layout = grapevine_rebalance::cluster_layout(&request.state, &request.caller).await?;
-    json(StatusCode::OK, &layout)
+    ok_json(&layout)
 }
 
 #[derive(Deserialize, IntoParams)]
@@ -39,7 +35,7 @@ pub(crate) struct LocateQuery {
 )]
 pub(crate) async fn locate(request: ApiRequest<LocateQuery>) -> ApiResult {
     let location = grapevine_rebalance::locate(&request.state, &request.caller, &request.query.key);
-    json(StatusCode::OK, &location.await?)
+    ok_json(&location.await?)
 }
 
 /// Spread the partitions over the members
@@ -59,5 +55,5 @@ pub(crate) async fn locate(request: ApiRequest<LocateQuery>) -> ApiResult {
 pub(crate) async fn rebalance(mut request: ApiRequest) -> ApiResult {
     let body: RebalanceBody = request.json().await?;
     let plan = grapevine_rebalance::rebalance(&request.state, &request.caller, &body).await?;
-    json(StatusCode::OK, &plan)
+    ok_json(&plan)
 }

@@ -1,12 +1,8 @@
 //! `/v1/admin/log-level`: reads and changes the log level until the next restart.
 
-use axum::http::StatusCode;
 use grapevine_api::LogLevel;
 
-use crate::request::{
-    api_request::{ApiRequest, ApiResult},
-    body::json,
-};
+use crate::request::{ApiRequest, ApiResult, ok_json};
 
 /// Get the log level
 #[utoipa::path(
@@ -17,7 +13,7 @@ use crate::request::{
     )
 )]
 pub(crate) async fn get(request: ApiRequest) -> ApiResult {
-    json(StatusCode::OK, &request.state.log_level(&request.caller)?)
+    ok_json(&request.state.log_level(&request.caller)?)
 }
 
 /// Set the log level
@@ -35,5 +31,5 @@ pub(crate) async fn get(request: ApiRequest) -> ApiResult {
 pub(crate) async fn put(mut request: ApiRequest) -> ApiResult {
     let level: LogLevel = request.json().await?;
     let level = request.state.set_log_level(&request.caller, &level)?;
-    json(StatusCode::OK, &level)
+    ok_json(&level)
 }

@@ -14,9 +14,8 @@ use uuid::Uuid;
 use crate::{
     problem::{Problem, ProblemKind},
     request::{
-        api_request::{ApiRequest, ApiResult, PathOf},
-        body::{empty, json},
-        query::Wait,
+        ApiRequest, ApiResult, empty, ok_json,
+        query::{Wait, flag},
     },
 };
 
@@ -36,10 +35,7 @@ const DEFAULT_LEAVE_WAIT: Duration = Duration::from_secs(10);
     ))
 )]
 pub(crate) async fn get(request: ApiRequest) -> ApiResult {
-    json(
-        StatusCode::OK,
-        &request.state.cluster_status(&request.caller).await?,
-    )
+    ok_json(&request.state.cluster_status(&request.caller).await?)
 }
 
 #[derive(Deserialize, IntoParams)]
@@ -77,22 +73,17 @@ pub(crate) struct ConvergenceQuery {
 pub(crate) async fn convergence(request: ApiRequest<ConvergenceQuery>) -> ApiResult {
     let wait = request.query.wait.at_most(MAX_CONVERGENCE_WAIT)?;
     let wait = wait.unwrap_or_default();
-    let only_live = request.query.live.as_deref().map_or(Ok(false), str::parse);
-    let only_live =
-        only_live.map_err(|_| Problem::malformed("live", "live must be true or false"))?;
+    let only_live = flag("live", request.query.live.as_deref())?;
     let convergence = request.state.convergence(&request.caller, wait, only_live);
     let Convergence {
         disagreeing,
         uncompared,
     } = convergence.await?;
     if disagreeing.is_empty() && (only_live || uncompared.is_empty()) {
-        return json(
-            StatusCode::OK,
-            &Converged {
-                converged: true,
-                uncompared,
-            },
-        );
+        return ok_json(&Converged {
+            converged: true,
+            uncompared,
+        });
     }
     let reasons = [
         ("these members do not agree with this node", &disagreeing),
@@ -129,7 +120,7 @@ pub(crate) async fn convergence(request: ApiRequest<ConvergenceQuery>) -> ApiRes
         (status = 409, description = "The member is alive")
     )
 )]
-pub(crate) async fn forget(PathOf(id): PathOf<String>, request: ApiRequest) -> ApiResult {
+pub(crate) async fn forget(id: String, request: ApiRequest) -> ApiResult {
     let replica = Uuid::parse_str(&id).map_err(|_| {
         let detail = format!("{id:?} is not a replica id; `GET /v1/cluster` lists the members");
         Problem::malformed("id", detail)
@@ -186,5 +177,5 @@ pub(crate) async fn leave(mut request: ApiRequest<LeaveQuery>) -> ApiResult {
     let Nothing {} = request.json_or_default().await?;
     let wait = wait.unwrap_or(DEFAULT_LEAVE_WAIT);
     grapevine_rebalance::leave_cluster(&request.state, &request.caller, wait).await?;
-    json(StatusCode::OK, &LeaveResult { left: true })
+    ok_json(&LeaveResult { left: true })
 }

@@ -1,15 +1,11 @@
 //! `/metrics`: the metrics of this node, for Prometheus.
 
-use axum::{
-    body::Body,
-    http::{HeaderValue, header},
-    response::Response,
-};
+use axum::http::{HeaderValue, StatusCode};
 use grapevine_telemetry::metrics::{Exposition, METRICS_CONTENT_TYPE, measure_process, to_f64};
 
 use crate::{
     problem::Problem,
-    request::api_request::{ApiRequest, ApiResult},
+    request::{ApiRequest, ApiResult, content},
 };
 
 /// Get the metrics of this node
@@ -21,35 +17,28 @@ use crate::{
     ))
 )]
 pub(crate) async fn get(request: ApiRequest) -> ApiResult {
+    let state = &request.state;
     let mut out = Exposition::default();
     let version = vec![("version", env!("CARGO_PKG_VERSION").to_owned())];
     let help = "The version of this node, as a label; the value is always 1";
     out.gauges("grapevine_build_info", help, [(version, 1.0)]);
-    request.state.meter.measure(&mut out);
+    state.meter.measure(&mut out);
     out.gauge(
         "grapevine_http_listeners",
         "Clients that are subscribed to topics or to all changes",
-        to_f64(request.state.feed().listeners()),
+        to_f64(state.feed().listeners()),
     );
     let help = "1 while this node is shutting down";
-    out.flag(
-        "grapevine_draining",
-        help,
-        request.state.draining.is_cancelled(),
-    );
+    out.flag("grapevine_draining", help, state.draining.is_cancelled());
     let name = "grapevine_tls_certificate_expiry_timestamp_seconds";
     let help = "The time at which the TLS certificate in use expires";
-    match &request.state.tls {
+    match &state.tls {
         Some(tls) => out.gauge(name, help, to_f64(tls.expiry_s())),
         None => out.gauges(name, help, []),
     }
-    request.state.measure(&request.caller, &mut out).await?;
+    state.measure(&request.caller, &mut out).await?;
     measure_process(&mut out);
     let text = out.text().map_err(|error| Problem::internal(&error))?;
-    let mut response = Response::new(Body::from(text));
-    response.headers_mut().insert(
-        header::CONTENT_TYPE,
-        HeaderValue::from_static(METRICS_CONTENT_TYPE),
-    );
-    Ok(response)
+    let content_type = HeaderValue::from_static(METRICS_CONTENT_TYPE);
+    Ok(content(StatusCode::OK, content_type, text.into()))
 }

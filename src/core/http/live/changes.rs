@@ -1,7 +1,6 @@
 //! `/v1/changes`: the changes that a client has not seen, from any node, with a token to continue
 //! from.
 
-use axum::http::StatusCode;
 use grapevine_api::ChangesPage;
 use serde::Deserialize;
 use utoipa::IntoParams;
@@ -9,11 +8,7 @@ use utoipa::IntoParams;
 use super::watch::{read_filter, read_position};
 use crate::{
     openapi::describe::SessionTokenHeader,
-    request::{
-        api_request::{ApiRequest, ApiResult},
-        body::json,
-        query::Limit,
-    },
+    request::{ApiRequest, ApiResult, Limit, ok_json},
 };
 
 #[derive(Deserialize, IntoParams)]
@@ -60,5 +55,5 @@ pub(crate) async fn get(request: ApiRequest<ChangesQuery>) -> ApiResult {
     let changes = request
         .state
         .changes(&request.caller, &request.session, filter, since, limit);
-    json(StatusCode::OK, &changes.await?)
+    ok_json(&changes.await?)
 }

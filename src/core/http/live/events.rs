@@ -1,20 +1,15 @@
 //! Responses of server-sent events (the HTML standard, section 9.2). The body goes on until the
 //! listener ends.
 
-use std::{
-    future::Future,
-    pin::Pin,
-    sync::Arc,
-    task::{Context, Poll},
-};
+use std::{convert::Infallible, iter::once, sync::Arc};
 
 use axum::{
-    body::{Body, Bytes, HttpBody},
+    body::{Body, Bytes},
     http::{HeaderMap, HeaderName, HeaderValue, StatusCode, header},
     response::Response,
 };
+use futures_util::{Stream, StreamExt as _, stream};
 use grapevine_service::{Changes, Event, Listener};
-use hyper::body::Frame;
 
 const EVENT_STREAM: HeaderValue = HeaderValue::from_static("text/event-stream");
 const HEADERS: [(HeaderName, HeaderValue); 3] = [
@@ -51,27 +46,23 @@ pub(crate) fn turn_into_reconnect(response: &mut Response) {
     let headers = response.headers_mut();
     headers.remove(header::CONTENT_LENGTH);
     headers.remove(header::RETRY_AFTER);
-    set_headers(headers);
+    for (name, value) in HEADERS {
+        headers.insert(name, value);
+    }
 }
 
 /// Builds the response that sends the events of `listener`. Each change is an event with the name
 /// `name`.
 pub(super) fn respond(listener: Listener, name: &'static str) -> Response {
-    stream(next(listener, name))
+    let events = stream::unfold(Some(listener), move |listener| next(listener, name));
+    stream(events.flat_map(stream::iter))
 }
 
-/// Builds the response that sends the bytes of `first`, and of each chunk after it.
-#[must_use]
-pub fn stream(first: NextChunk) -> Response {
-    let mut response = Response::new(Body::new(EventStreamBody(Some(first))));
-    set_headers(response.headers_mut());
+/// Builds the response that sends `events`, which are encoded already.
+pub fn stream(events: impl Stream<Item = Bytes> + Send + 'static) -> Response {
+    let mut response = Response::new(Body::from_stream(events.fuse().map(Ok::<_, Infallible>)));
+    response.headers_mut().extend(HEADERS);
     response
-}
-
-fn set_headers(headers: &mut HeaderMap) {
-    for (name, value) in HEADERS {
-        headers.insert(name, value);
-    }
 }
 
 /// Returns true for a response of server-sent events. Such a response checks the access token and
@@ -80,68 +71,31 @@ pub(crate) fn is_live(response: &Response) -> bool {
     response.headers().get(header::CONTENT_TYPE) == Some(&EVENT_STREAM)
 }
 
-/// Waits for the next bytes of a stream.
-pub type NextChunk = Pin<Box<dyn Future<Output = Chunk> + Send>>;
-
-/// The next bytes of a stream, and what comes after them.
-pub struct Chunk {
-    bytes: Bytes,
-    next: Option<NextChunk>,
-}
-
-impl Chunk {
-    /// `bytes`, and then those of `next`.
-    #[must_use]
-    pub const fn more(bytes: Bytes, next: NextChunk) -> Self {
-        Self {
-            bytes,
-            next: Some(next),
-        }
-    }
-
-    /// The end, without further bytes.
-    #[must_use]
-    pub const fn end() -> Self {
-        Self::last(Bytes::new())
-    }
-
-    const fn last(bytes: Bytes) -> Self {
-        Self { bytes, next: None }
-    }
-}
-
 /// It keeps the connection open.
 pub const HEARTBEAT: Bytes = Bytes::from_static(b":\n\n");
 
-struct EventStreamBody(Option<NextChunk>);
+/// The bytes of one event.
+type Pieces = Box<dyn Iterator<Item = Bytes> + Send>;
 
-fn next(mut listener: Listener, name: &'static str) -> NextChunk {
-    Box::pin(async move {
-        let bytes = match listener.next().await {
-            Event::Changes(changes) if changes.are_large() => {
-                return send_each(pieces(changes, name), next(listener, name)).await;
-            }
-            Event::Changes(changes) => changes.encoded(|| {
-                let pieces: Vec<_> = pieces(changes.clone(), name).collect();
-                pieces.concat().into()
-            }),
-            Event::Heartbeat => HEARTBEAT,
-            Event::Overflow => return Chunk::last(Bytes::from_static(OVERFLOW)),
-            Event::End => return Chunk::end(),
-        };
-        Chunk::more(bytes, next(listener, name))
-    })
-}
-
-/// Sends the pieces one by one, and goes on with `then`.
-fn send_each(
-    mut pieces: impl Iterator<Item = Bytes> + Send + 'static,
-    then: NextChunk,
-) -> NextChunk {
-    match pieces.next() {
-        Some(piece) => Box::pin(async move { Chunk::more(piece, send_each(pieces, then)) }),
-        None => then,
-    }
+/// Waits for the next event. Returns the listener too, unless the event is its last.
+async fn next(
+    listener: Option<Listener>,
+    name: &'static str,
+) -> Option<(Pieces, Option<Listener>)> {
+    let mut listener = listener?;
+    let bytes = match listener.next().await {
+        Event::Changes(changes) if changes.are_large() => {
+            return Some((Box::new(pieces(changes, name)), Some(listener)));
+        }
+        Event::Changes(changes) => changes.encoded(|| {
+            let pieces: Vec<_> = pieces(changes.clone(), name).collect();
+            pieces.concat().into()
+        }),
+        Event::Heartbeat => HEARTBEAT,
+        Event::Overflow => return Some((Box::new(once(OVERFLOW.into())), None)),
+        Event::End => return None,
+    };
+    Some((Box::new(once(bytes)), Some(listener)))
 }
 
 /// Encodes changes as events, without a copy of their JSON.
@@ -165,24 +119,17 @@ fn pieces(changes: Arc<Changes>, name: &'static str) -> impl Iterator<Item = Byt
     events.chain([end.into()])
 }
 
-impl HttpBody for EventStreamBody {
-    type Data = Bytes;
-    type Error = std::convert::Infallible;
+#[cfg(test)]
+mod tests {
+    use axum::response::IntoResponse as _;
 
-    fn poll_frame(
-        mut self: Pin<&mut Self>,
-        context: &mut Context<'_>,
-    ) -> Poll<Option<Result<Frame<Bytes>, Self::Error>>> {
-        let Some(waiting) = &mut self.0 else {
-            return Poll::Ready(None);
-        };
-        let Poll::Ready(Chunk { bytes, next }) = waiting.as_mut().poll(context) else {
-            return Poll::Pending;
-        };
-        self.0 = next;
-        if bytes.is_empty() {
-            return Poll::Ready(None);
-        }
-        Poll::Ready(Some(Ok(Frame::data(bytes))))
+    use super::*;
+    use crate::problem::{Problem, ProblemKind};
+
+    #[test]
+    fn a_reconnect_does_not_keep_the_content_type_of_the_refusal() {
+        let mut response = Problem::new(ProblemKind::Overloaded, "try again").into_response();
+        turn_into_reconnect(&mut response);
+        assert!(is_live(&response));
     }
 }

@@ -8,9 +8,9 @@ use std::sync::Arc;
 
 use axum::{
     body::Bytes,
-    extract::ws::{
-        CloseFrame, Message, Utf8Bytes, WebSocket, WebSocketUpgrade, close_code,
-        rejection::WebSocketUpgradeRejection,
+    extract::{
+        FromRequestParts as _,
+        ws::{CloseFrame, Message, Utf8Bytes, WebSocket, WebSocketUpgrade, close_code},
     },
     http::{HeaderMap, header},
 };
@@ -24,7 +24,7 @@ use super::events;
 use crate::{
     openapi::describe::TopicPath,
     problem::Problem,
-    request::api_request::{ApiRequest, ApiResult, PathOf},
+    request::{ApiRequest, ApiResult},
     topics::read_time,
 };
 
@@ -60,10 +60,7 @@ pub(crate) struct StreamQuery {
         body = String, content_type = "text/event-stream"
     ))
 )]
-pub(crate) async fn stream(
-    PathOf(topic): PathOf<String>,
-    request: ApiRequest<StreamQuery>,
-) -> ApiResult {
+pub(crate) async fn stream(topic: String, request: ApiRequest<StreamQuery>) -> ApiResult {
     let topic = Topic::new(topic)?;
     let query = &request.query;
     let (from, since) = match (last_event(request.headers())?, query.since.as_deref()) {
@@ -114,21 +111,15 @@ pub(crate) struct WatchQuery {
         (status = 410, description = "")
     )
 )]
-pub(crate) async fn watch(
-    upgrade: Result<WebSocketUpgrade, WebSocketUpgradeRejection>,
-    request: ApiRequest<WatchQuery>,
-) -> ApiResult {
+pub(crate) async fn watch(mut request: ApiRequest<WatchQuery>) -> ApiResult {
     let query = &request.query;
     let filter = read_filter(query.collection.as_deref(), &query.prefix)?;
     let since = match last_event(request.headers())? {
         Some(since) => Some(since),
         None => read_position("since", query.since.as_deref())?,
     };
-    let permit = request
-        .parts()
-        .extensions
-        .get::<Arc<ConnectionPermit>>()
-        .cloned();
+    let permit = request.parts.extensions.remove::<Arc<ConnectionPermit>>();
+    let upgrade = WebSocketUpgrade::from_request_parts(&mut request.parts, &()).await;
     let is_upgrade = request.headers().contains_key(header::UPGRADE);
     let upgrade = is_upgrade.then_some(upgrade).transpose();
     let upgrade =

@@ -91,9 +91,6 @@ pub(crate) struct MapPath {
 #[derive(IntoParams)]
 #[into_params(parameter_in = Path)]
 pub(crate) struct FieldPath {
-    /// The key of the map: 1 to 1,024 bytes.
-    #[param(example = "settings-ada", min_length = 1, max_length = 1024)]
-    map: String,
     /// The name of the field: at most 1,024 bytes.
     #[param(example = "theme", min_length = 1, max_length = 1024)]
     field: String,
@@ -103,9 +100,6 @@ pub(crate) struct FieldPath {
 #[derive(IntoParams)]
 #[into_params(parameter_in = Path)]
 pub(crate) struct NumberFieldPath {
-    /// The key of the map: 1 to 1,024 bytes.
-    #[param(example = "settings-ada", min_length = 1, max_length = 1024)]
-    map: String,
     /// The name of the field: at most 1,024 bytes.
     #[param(example = "visits", min_length = 1, max_length = 1024)]
     field: String,
@@ -124,9 +118,6 @@ pub(crate) struct SetPath {
 #[derive(IntoParams)]
 #[into_params(parameter_in = Path)]
 pub(crate) struct MemberPath {
-    /// The key of the set: 1 to 512 bytes.
-    #[param(example = "online", min_length = 1, max_length = 512)]
-    set: String,
     /// The member.
     #[param(example = "ada", min_length = 1)]
     member: String,

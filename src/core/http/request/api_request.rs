@@ -1,30 +1,50 @@
 //! The request that the handlers of the API get.
 
-use std::{borrow::Borrow, sync::Arc};
+use std::{sync::Arc, vec};
 
 use axum::{
     body::{Body, Bytes},
-    extract::{
-        FromRequest, FromRequestParts, Path, Request, path::ErrorKind, rejection::PathRejection,
-    },
     http::{HeaderMap, request::Parts},
     response::Response,
 };
 use grapevine_model::EntityId;
-use grapevine_service::{
-    Caller, Command, Preconditions, Reader, RequestSource, ServiceError, Session, Write,
-};
+use grapevine_service::{Caller, Command, Preconditions, Reader, ServiceError, Session, Write};
 use serde::de::DeserializeOwned;
 use serde_json::Value;
 
 use super::{
-    body, conditions, idempotency, json,
+    body, conditions, header_lookup, idempotency, json,
     query::{self, NoQuery},
 };
-use crate::{problem::Problem, server::authorization::refused, state::HttpState};
+use crate::{problem::Problem, state::HttpState};
 
 /// What a handler returns.
 pub type ApiResult = Result<Response, Problem>;
+
+/// The decoded parameters of a path. An error has the name of one that is not UTF-8.
+pub(crate) type PathParameters = vec::IntoIter<Result<String, String>>;
+
+/// A request on its way to its handler.
+pub struct RoutedRequest {
+    /// The service, and the settings of the server.
+    pub state: Arc<HttpState>,
+    /// The method, the URI and the headers. The box keeps the futures of handlers small.
+    pub parts: Box<Parts>,
+    /// `None` if the path needs no access token.
+    pub(crate) caller: Option<Caller>,
+    pub(crate) parameters: PathParameters,
+    pub(crate) body: Body,
+}
+
+impl RoutedRequest {
+    /// Takes the next parameter of the path, from left to right.
+    pub fn next_parameter(&mut self) -> Result<String, Problem> {
+        let missing = || Problem::internal(&"a handler takes more parameters than its path has");
+        self.parameters.next().ok_or_else(missing)?.map_err(|name| {
+            Problem::malformed(&name, format!("Invalid URL: Invalid UTF-8 in `{name}`"))
+        })
+    }
+}
 
 /// A request whose client was admitted. `Q` has all query parameters that it may have.
 pub struct ApiRequest<Q = NoQuery> {
@@ -36,41 +56,33 @@ pub struct ApiRequest<Q = NoQuery> {
     pub session: Session,
     /// The query parameters.
     pub query: Q,
-    parts: Parts,
+    pub(crate) parts: Box<Parts>,
     body: Body,
 }
 
-impl<Q: DeserializeOwned, S: Borrow<Arc<HttpState>> + Sync> FromRequest<S> for ApiRequest<Q> {
-    type Rejection = Problem;
-
-    async fn from_request(request: Request, state: &S) -> Result<Self, Problem> {
-        let state: &Arc<HttpState> = state.borrow();
-        let (parts, body) = request.into_parts();
-        let caller = if let Some(caller) = parts.extensions.get::<Caller>() {
-            caller.clone()
-        } else {
-            // The request did not come through the server, which admits clients.
-            let principal = state.admit(None, RequestSource::local());
-            principal.map_err(refused)?
-        };
+impl<Q: DeserializeOwned> ApiRequest<Q> {
+    pub(crate) fn new(request: RoutedRequest) -> Result<Self, Problem> {
+        let no_caller = || Problem::internal(&"the handler of an open path needs a client");
         Ok(Self {
-            state: Arc::clone(state),
-            caller,
-            session: Session::parse(session_token(&parts.headers)?)?,
-            query: query::parse(&parts.uri)?,
-            parts,
-            body,
+            state: request.state,
+            caller: request.caller.ok_or_else(no_caller)?,
+            session: session(&request.parts.headers)?,
+            query: query::parse(&request.parts.uri)?,
+            parts: request.parts,
+            body: request.body,
         })
     }
 }
 
 impl<Q> ApiRequest<Q> {
     /// Returns the headers.
+    #[must_use]
     pub const fn headers(&self) -> &HeaderMap {
         &self.parts.headers
     }
 
     /// Returns the method, the URI and the headers.
+    #[must_use]
     pub const fn parts(&self) -> &Parts {
         &self.parts
     }
@@ -131,8 +143,7 @@ impl<Q> ApiRequest<Q> {
 
     /// Reads the body as JSON.
     pub async fn json<T: DeserializeOwned>(&mut self) -> Result<T, Problem> {
-        let body = self.optional_json().await?;
-        body.ok_or_else(no_body)
+        self.optional_json().await?.ok_or_else(no_body)
     }
 
     /// Reads the body as JSON, or returns the default if it is empty.
@@ -160,38 +171,9 @@ fn no_body() -> Problem {
     Problem::malformed("body", "this request needs a JSON body")
 }
 
-/// Returns the session token, if there is one.
-fn session_token(headers: &HeaderMap) -> Result<Option<&str>, Problem> {
-    let mut values = headers.get_all(body::SESSION_TOKEN).iter();
-    let value = values
-        .next()
-        .map(|value| value.to_str().unwrap_or_default());
-    if values.next().is_some() {
-        return Err(Problem::malformed(
-            "Grapevine-Token",
-            "the header is given twice",
-        ));
-    }
-    Ok(value)
-}
-
-/// The decoded parameters of the path.
-pub struct PathOf<T>(pub T);
-
-impl<T: DeserializeOwned + Send, S: Send + Sync> FromRequestParts<S> for PathOf<T> {
-    type Rejection = Problem;
-
-    async fn from_request_parts(parts: &mut Parts, state: &S) -> Result<Self, Problem> {
-        let path = Path::<T>::from_request_parts(parts, state).await;
-        path.map(|Path(path)| Self(path)).map_err(|rejection| {
-            let field = match &rejection {
-                PathRejection::FailedToDeserializePathParams(error) => match error.kind() {
-                    ErrorKind::InvalidUtf8InPathParam { key } => key.clone(),
-                    _ => "path".to_owned(),
-                },
-                _ => "path".to_owned(),
-            };
-            Problem::malformed(&field, rejection.body_text())
-        })
-    }
+/// Reads the session token. Without one, a new session begins.
+fn session(headers: &HeaderMap) -> Result<Session, Problem> {
+    let token = header_lookup::single(headers, &body::SESSION_TOKEN)
+        .map_err(|_| Problem::malformed("Grapevine-Token", "the header is given twice"))?;
+    Ok(Session::parse(token)?)
 }

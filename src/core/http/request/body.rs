@@ -80,30 +80,22 @@ pub(crate) async fn drain(body: &mut Body) {
 
 /// Returns the next bytes of a body, or `None` at its end.
 pub(crate) async fn next(body: &mut Body) -> Result<Option<Bytes>, Problem> {
-    loop {
-        let frame = poll_fn(|context| Pin::new(&mut *body).poll_frame(context)).await;
-        match frame {
-            None => return Ok(None),
-            Some(Err(error)) => {
-                let error = error.into_inner();
-                if let Some(out_of_memory) = error.downcast_ref::<OutOfRequestMemory>() {
-                    let detail = out_of_memory.to_string();
-                    return Err(Problem::new(ProblemKind::Overloaded, detail));
-                }
-                if let Some(ended) = error.downcast_ref::<AccessEnded>() {
-                    return Err(Problem::new(ProblemKind::Unauthorized, ended.to_string()));
-                }
-                return Err(Problem::malformed(
-                    "body",
-                    format!("the body ended early: {error}"),
-                ));
-            }
-            Some(Ok(frame)) => {
-                if let Ok(data) = frame.into_data() {
-                    return Ok(Some(data));
-                }
-            }
+    while let Some(frame) = poll_fn(|context| Pin::new(&mut *body).poll_frame(context)).await {
+        if let Ok(data) = frame.map_err(read_failed)?.into_data() {
+            return Ok(Some(data));
         }
+    }
+    Ok(None)
+}
+
+fn read_failed(error: axum::Error) -> Problem {
+    let error = error.into_inner();
+    if error.is::<OutOfRequestMemory>() {
+        Problem::new(ProblemKind::Overloaded, error.to_string())
+    } else if error.is::<AccessEnded>() {
+        Problem::new(ProblemKind::Unauthorized, error.to_string())
+    } else {
+        Problem::malformed("body", format!("the body ended early: {error}"))
     }
 }
 
@@ -157,9 +149,11 @@ pub(crate) fn parse<T: DeserializeOwned>(
 
 /// Refuses a body whose media type is not JSON.
 pub(super) fn check_is_json(headers: &HeaderMap) -> Result<(), Problem> {
-    let Some(media_type) = media_type(headers)? else {
+    let content_type = headers.get(header::CONTENT_TYPE);
+    if content_type.is_none_or(|it| it == JSON) {
         return Ok(());
-    };
+    }
+    let media_type = media_type(headers)?.unwrap_or_default();
     let is_json = media_type == "application/json"
         || (media_type.starts_with("application/")
             && media_type.ends_with("+json")
@@ -172,23 +166,39 @@ pub(super) fn check_is_json(headers: &HeaderMap) -> Result<(), Problem> {
     Err(Problem::new(ProblemKind::UnsupportedMediaType, detail).about("Content-Type"))
 }
 
+/// The first capacity of a buffer for JSON, so that it need not grow for a small entity.
+const INITIAL_JSON_BYTES: usize = 512;
+
 /// Encodes `value` as JSON.
 pub fn to_json<T: Serialize>(value: &T) -> Result<Vec<u8>, ServiceError> {
-    serde_json::to_vec(value).map_err(ServiceError::internal)
+    let mut bytes = Vec::with_capacity(INITIAL_JSON_BYTES);
+    serde_json::to_writer(&mut bytes, value).map_err(ServiceError::internal)?;
+    Ok(bytes)
 }
 
 /// Builds a JSON response from encoded bytes.
 #[must_use]
 pub fn json_bytes(status: StatusCode, bytes: Vec<u8>) -> Response {
+    content(status, JSON, bytes.into())
+}
+
+/// Builds a response with a body.
+pub(crate) fn content(status: StatusCode, content_type: HeaderValue, body: Body) -> Response {
     let mut response = empty(status);
-    *response.body_mut() = Body::from(bytes);
-    response.headers_mut().insert(header::CONTENT_TYPE, JSON);
+    *response.body_mut() = body;
+    let headers = response.headers_mut();
+    headers.insert(header::CONTENT_TYPE, content_type);
     response
 }
 
 /// Builds a JSON response.
 pub fn json<T: Serialize>(status: StatusCode, value: &T) -> Result<Response, Problem> {
     Ok(json_bytes(status, to_json(value)?))
+}
+
+/// Answers with status 200 and `value` as JSON.
+pub fn ok_json<T: Serialize>(value: &T) -> Result<Response, Problem> {
+    json(StatusCode::OK, value)
 }
 
 /// Answers with a page of a list.

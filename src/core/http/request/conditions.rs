@@ -9,7 +9,10 @@ use grapevine_service::{ListedTag, Preconditions, ServiceError, Tag, Tags};
 use percent_encoding::percent_decode_str;
 use serde::Serialize;
 
-use super::body::{empty, json_bytes, to_json};
+use super::{
+    body::{empty, json_bytes, to_json},
+    header_lookup,
+};
 use crate::problem::Problem;
 
 /// The lease under which a request writes.
@@ -21,10 +24,11 @@ const MAX_TAGS: usize = 64;
 /// Reads the preconditions of a request.
 pub fn read(headers: &HeaderMap) -> Result<Preconditions, ServiceError> {
     let text = |name: HeaderName| {
+        header_lookup::first(headers, &name)?;
         let values = headers.get_all(name).iter();
         // A value that is not ASCII becomes `?`, which is refused as a list of tags.
         let texts: Vec<&str> = values.map(|value| value.to_str().unwrap_or("?")).collect();
-        (!texts.is_empty()).then(|| texts.join(","))
+        Some(texts.join(","))
     };
     read_texts(text(header::IF_MATCH), text(header::IF_NONE_MATCH))
 }
@@ -44,23 +48,23 @@ pub(crate) fn read_texts(
 
 /// Reads the lease under which a request writes, if it names one.
 pub(crate) fn lease(headers: &HeaderMap) -> Result<Option<Fence>, ServiceError> {
-    let text = |name: &HeaderName| headers.get(name).map(|value| value.to_str().unwrap_or(""));
-    let (lease, token) = (text(&LEASE), text(&FENCING_TOKEN));
+    let text =
+        |name: HeaderName| Some(header_lookup::first(headers, &name)?.to_str().unwrap_or(""));
+    let (lease, token) = (text(LEASE), text(FENCING_TOKEN));
     if lease.is_none() && token.is_none() {
         return Ok(None);
     }
-    let malformed = |name, detail| ServiceError::malformed(name, detail);
+
     let name = lease.map(|name| percent_decode_str(name).decode_utf8());
     let Some(Ok(name)) = name else {
         let detail = "must be the name of the lease, with %XX for each byte that is no visible ASCII character";
-        return Err(malformed("Grapevine-Lease", detail));
+        return Err(ServiceError::malformed("Grapevine-Lease", detail));
     };
     let Some(token) = token.and_then(|token| token.parse().ok()) else {
         let detail = "must be the fencing token that the holder of the lease got";
-        return Err(malformed("Grapevine-Fencing-Token", detail));
+        return Err(ServiceError::malformed("Grapevine-Fencing-Token", detail));
     };
-    let lease = name.into_owned();
-    Ok(Some(Fence::new(lease, token)))
+    Ok(Some(Fence::new(name.into_owned(), token)))
 }
 
 fn read_tags(name: &HeaderName, text: &str) -> Result<Tags, ServiceError> {
@@ -112,7 +116,7 @@ pub fn tagged_response(
     tag: &Tag,
     full: impl FnOnce() -> Response,
 ) -> Result<Response, Problem> {
-    preconditions.check_match(Some(tag.clone()))?;
+    preconditions.check_match(Some(tag))?;
     let mut response = if preconditions.is_unchanged(Some(tag)) {
         empty(StatusCode::NOT_MODIFIED)
     } else {
@@ -124,7 +128,8 @@ pub fn tagged_response(
 
 /// Sets the header `ETag`.
 pub(crate) fn set_tag(response: &mut Response, tag: &Tag) {
-    if let Ok(value) = HeaderValue::try_from(["\"", tag.text(), "\""].concat()) {
+    let quoted = String::with_capacity(tag.text().len() + 2) + "\"" + tag.text() + "\"";
+    if let Ok(value) = HeaderValue::try_from(quoted) {
         response.headers_mut().insert(header::ETAG, value);
     }
 }

@@ -3,13 +3,14 @@
 //! The id of a new entity is a hash of its collection and the key. So a retry through another node
 //! creates the same entity. A request that counts gets a name that is a hash of the key.
 
-use axum::http::HeaderMap;
+use axum::http::{HeaderMap, HeaderName};
 use grapevine_model::{Collection, CountKey};
 use uuid::Uuid;
 
+use super::header_lookup;
 use crate::problem::Problem;
 
-const HEADER: &str = "idempotency-key";
+const HEADER: HeaderName = HeaderName::from_static("idempotency-key");
 /// The name of the header in problems.
 pub(crate) const FIELD: &str = "Idempotency-Key";
 /// What a client is told that sends a key with a count of a number.
@@ -19,21 +20,12 @@ const MAX_IDEMPOTENCY_KEY_CHARS: usize = 255;
 
 /// The key of a request, if it has one.
 pub(crate) fn key(headers: &HeaderMap) -> Result<Option<&str>, Problem> {
-    let mut values = headers.get_all(HEADER).iter();
-    let Some(value) = values.next() else {
-        return Ok(None);
-    };
-    value
-        .to_str()
-        .ok()
-        .filter(|key| (1..=MAX_IDEMPOTENCY_KEY_CHARS).contains(&key.len()))
-        .filter(|_| values.next().is_none())
-        .map(Some)
-        .ok_or_else(|| {
-            let detail =
-                format!("send the header `{FIELD}` once, with 1 to {MAX_IDEMPOTENCY_KEY_CHARS} visible ASCII characters");
-            Problem::malformed(FIELD, detail)
-        })
+    let is_valid = |key: &str| (1..=MAX_IDEMPOTENCY_KEY_CHARS).contains(&key.len());
+    let key = header_lookup::single(headers, &HEADER).ok();
+    key.filter(|key| key.is_none_or(is_valid)).ok_or_else(|| {
+        let detail = format!("send the header `{FIELD}` once, with 1 to {MAX_IDEMPOTENCY_KEY_CHARS} visible ASCII characters");
+        Problem::malformed(FIELD, detail)
+    })
 }
 
 /// Refuses an idempotency key for an operation that does not support one. A client that sends a key

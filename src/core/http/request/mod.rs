@@ -1,11 +1,19 @@
 //! Reads requests and writes responses: what every resource of the API shares.
 
-pub mod api_request;
+pub(crate) mod api_request;
 pub mod body;
 pub mod conditions;
 pub mod cursor;
+pub(super) mod header_lookup;
 pub mod idempotency;
 pub(super) mod json;
 pub mod outcome;
 pub mod query;
 pub mod streamed;
+
+pub use api_request::{ApiRequest, ApiResult, RoutedRequest};
+pub(crate) use body::content;
+pub use body::{empty, json, json_bytes, ok_json, page, to_json, with_location, with_token};
+pub use conditions::{read_response, tagged_response};
+pub use cursor::ListKind;
+pub use query::{Cursor, Limit, PageQuery, PrefixQuery};

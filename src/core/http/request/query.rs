@@ -7,7 +7,10 @@ use std::time::Duration;
 
 use axum::{extract::Query, http::Uri};
 use grapevine_service::{MAX_PAGE_LIMIT, PageRequest, ServiceError};
-use serde::{Deserialize, de::DeserializeOwned};
+use serde::{
+    Deserialize,
+    de::{DeserializeOwned, value::MapDeserializer},
+};
 use serde_json::{Map, Value};
 use utoipa::IntoParams;
 
@@ -26,7 +29,8 @@ const DEFAULT_PAGE_LIMIT: usize = 100;
 
 /// Parses the query of `uri`. Every field of `Q` is deserialized from a string.
 pub(super) fn parse<Q: DeserializeOwned>(uri: &Uri) -> Result<Q, Problem> {
-    serde_path_to_error::deserialize(Value::Object(decode(uri)?)).map_err(|error| {
+    let parameters = MapDeserializer::new(decode(uri)?.into_iter());
+    serde_path_to_error::deserialize(parameters).map_err(|error| {
         let detail = error.inner().to_string();
         let detail = detail.replacen("unknown field", "unknown parameter", 1);
         let detail = detail.replace("there are no fields", "this operation has none");
@@ -34,14 +38,14 @@ pub(super) fn parse<Q: DeserializeOwned>(uri: &Uri) -> Result<Q, Problem> {
     })
 }
 
-fn decode(uri: &Uri) -> Result<Map<String, Value>, Problem> {
-    let mut parameters = Map::new();
+fn decode(uri: &Uri) -> Result<Vec<(String, Value)>, Problem> {
     let Some(raw) = uri.query().map(str::to_ascii_uppercase) else {
-        return Ok(parameters);
+        return Ok(Vec::new());
     };
     let Query(pairs) = Query::<Vec<(String, String)>>::try_from_uri(uri)
         .map_err(|rejection| Problem::malformed("query", rejection.body_text()))?;
     let is_literal = raw.contains(REPLACEMENT_ESCAPED) || raw.contains(REPLACEMENT);
+    let mut parameters = Map::new();
     for (name, value) in pairs {
         if value.contains(REPLACEMENT) && !is_literal {
             return Err(Problem::malformed(&name, "the value is not valid UTF-8"));
@@ -51,7 +55,7 @@ fn decode(uri: &Uri) -> Result<Map<String, Value>, Problem> {
         }
         parameters.insert(name, value.into());
     }
-    Ok(parameters)
+    Ok(parameters.into_iter().collect())
 }
 
 /// The query of an operation without parameters.
@@ -175,6 +179,12 @@ impl Wait {
             )),
         }
     }
+}
+
+/// Parses a parameter that is `true` or `false`. The default is false.
+pub(crate) fn flag(name: &str, text: Option<&str>) -> Result<bool, Problem> {
+    let parsed = text.map_or(Ok(false), str::parse);
+    parsed.map_err(|_| Problem::malformed(name, format!("{name} must be true or false")))
 }
 
 #[cfg(test)]

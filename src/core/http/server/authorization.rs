@@ -3,14 +3,15 @@
 //! It reads the access token, lets the service admit the client, and protects a node without tokens
 //! from web pages. What a client may do is decided by the service, in each of its operations.
 
-use std::{net::SocketAddr, sync::Arc};
+use std::net::SocketAddr;
 
 use axum::http::{
-    HeaderMap, HeaderValue, Method, Request,
+    HeaderMap, HeaderValue, Method, Uri,
     header::{
         ACCEPT_ENCODING, AUTHORIZATION, CONTENT_ENCODING, HOST, ORIGIN, RETRY_AFTER, UPGRADE,
         WWW_AUTHENTICATE,
     },
+    request::Parts,
 };
 use base64::{Engine as _, prelude::BASE64_STANDARD};
 use grapevine_model::Role;
@@ -19,10 +20,10 @@ use grapevine_service::{
     access::{Principal, Refusal},
 };
 
-use super::request_id::RequestIds;
 use crate::{
     path_rules::PathRules,
     problem::{Problem, ProblemKind},
+    request::header_lookup,
     state::HttpState,
 };
 
@@ -42,41 +43,22 @@ const IDENTITY: HeaderValue = HeaderValue::from_static("identity");
 const BEARER: &str = "bearer ";
 const BASIC: &str = "basic ";
 
-/// Decides which requests are let in.
-pub(crate) struct Authorization {
-    pub(crate) state: Arc<HttpState>,
-    ids: RequestIds,
-}
-
-impl Authorization {
-    pub(crate) fn new(state: Arc<HttpState>) -> Self {
-        Self {
-            state,
-            ids: RequestIds::default(),
-        }
-    }
-
-    /// Returns the id of a request.
-    pub(crate) fn id<B>(&self, request: &Request<B>) -> RequestId {
-        self.ids.for_request(request.headers())
-    }
-
-    /// Checks a request from `peer`. Returns the client, if the path needs one, and adds it to the
-    /// request.
-    pub(crate) fn pass<B>(
+impl HttpState {
+    /// Checks a request from `peer`. Returns the client, if the path needs one.
+    pub(super) fn authorize(
         &self,
-        request: &mut Request<B>,
+        request: &Parts,
         rules: PathRules,
         id: &RequestId,
         peer: SocketAddr,
     ) -> Result<Option<Caller>, Problem> {
-        let (method, headers) = (request.method(), request.headers());
+        let (method, headers) = (&request.method, &request.headers);
         check_encoding(headers)?;
         if rules.is_open {
             return Ok(None);
         }
         let source = RequestSource {
-            client: self.state.proxies.client(peer, headers),
+            client: self.proxies.client(peer, headers),
             id: id.clone(),
         };
         let password = if rules.accepts_password {
@@ -84,9 +66,9 @@ impl Authorization {
         } else {
             None
         };
-        let principal = match (bearer_token(headers)?, ticket(request)) {
-            (None, Some(ticket)) => self.state.admit_ticket(ticket, source),
-            (token, _) => self.state.admit(token.or(password.as_deref()), source),
+        let principal = match (bearer_token(headers)?, ticket(&request.uri)) {
+            (None, Some(ticket)) => self.admit_ticket(ticket, source),
+            (token, _) => self.admit(token.or(password.as_deref()), source),
         };
         let caller = principal.map_err(|refusal| {
             let needs_login = rules.accepts_password && !matches!(refusal, Refusal::TooMany { .. });
@@ -105,23 +87,20 @@ impl Authorization {
         // The service checks this too, but only after the body was read.
         caller.require(rules.role)?;
         if let Some(feature) = rules.owner_feature {
-            self.state.require_on_owners(feature)?;
+            self.require_on_owners(feature)?;
         }
-        let caller = if rules.role == Role::Read {
-            caller
-        } else {
-            let concern = super::write_concern::read(headers)?;
-            caller.with_tracker(self.state.write_tracker(concern))
-        };
-        request.extensions_mut().insert(caller.clone());
-        Ok(Some(caller))
+        if rules.role == Role::Read {
+            return Ok(Some(caller));
+        }
+        let concern = super::write_concern::read(headers)?;
+        Ok(Some(caller.with_tracker(self.write_tracker(concern))))
     }
 
     /// Protects a node without tokens from web pages. With access tokens this is not needed: a
     /// browser adds no token by itself.
     fn check_page(&self, method: &Method, headers: &HeaderMap) -> Result<(), Problem> {
         // Over TLS a foreign name that points here does not match the certificate.
-        if self.state.tls.is_none() && !self.state.cors.knows_host(headers) {
+        if self.tls.is_none() && !self.cors.knows_host(headers) {
             let detail = "the `Host` header must be the IP address of this node, a name without a dot such as \
                           localhost, or the host of an origin in `cors_origins`; any name is accepted once \
                           access tokens are needed";
@@ -142,12 +121,12 @@ impl Authorization {
         let Some(encoded) = encoded else {
             return Ok(None);
         };
-        let client = self.state.proxies.client(peer, headers);
-        let is_private = self.state.tls.is_some()
+        let client = self.proxies.client(peer, headers);
+        let is_private = self.tls.is_some()
             || [peer.ip(), client.ip()]
                 .iter()
                 .all(|ip| ip.to_canonical().is_loopback())
-            || self.state.proxies.received_by_tls(peer, headers);
+            || self.proxies.received_by_tls(peer, headers);
         if !is_private {
             let detail = "passwords are accepted only over https://, because anyone on the network could read them";
             return Err(Problem::new(ProblemKind::Forbidden, detail).about("Authorization"));
@@ -163,7 +142,7 @@ impl Authorization {
     /// Returns true for a request of a web page from a foreign origin that could change something
     /// or opens a WebSocket. Browsers let any page do both.
     fn is_of_foreign_page(&self, method: &Method, headers: &HeaderMap) -> bool {
-        let Some(origin) = headers.get(ORIGIN) else {
+        let Some(origin) = header_lookup::first(headers, &ORIGIN) else {
             return false;
         };
         if method.is_safe() && !headers.contains_key(UPGRADE) {
@@ -175,32 +154,25 @@ impl Authorization {
             .ok()
             .and_then(|origin| origin.split_once("://"));
         let is_own = origin_host.is_some_and(|(_, own)| host == Some(own.as_bytes()));
-        !is_own && self.state.cors.allowed(headers).is_none()
+        !is_own && self.cors.allowed(headers).is_none()
     }
 }
 
 /// Returns the ticket in the URL of a live stream. It has no characters that a URL escapes.
-fn ticket<B>(request: &Request<B>) -> Option<&str> {
-    let path = request.uri().path();
+fn ticket(uri: &Uri) -> Option<&str> {
+    let (mut parameters, path) = (uri.query()?.split('&'), uri.path());
     let is_live = path == WATCH || path.starts_with(TOPICS) && path.ends_with(STREAM);
-    let mut parameters = request.uri().query().filter(|_| is_live)?.split('&');
-    parameters.find_map(|parameter| parameter.strip_prefix("ticket="))
+    let ticket = parameters.find_map(|parameter| parameter.strip_prefix("ticket="));
+    ticket.filter(|_| is_live)
 }
 
 /// Returns the access token of a request, if it has one (RFC 6750, section 2.1).
 fn bearer_token(headers: &HeaderMap) -> Result<Option<&str>, Problem> {
-    let mut values = headers.get_all(AUTHORIZATION).iter();
-    let Some(value) = values.next() else {
-        return Ok(None);
-    };
-    if values.next().is_some() {
-        return Err(Problem::malformed(
-            "Authorization",
-            "the header `Authorization` must not be repeated",
-        ));
-    }
+    let detail = "the header `Authorization` must not be repeated";
+    let value = header_lookup::single(headers, &AUTHORIZATION)
+        .map_err(|_| Problem::malformed("Authorization", detail))?;
     // Another scheme counts as no token.
-    Ok(after_scheme(value.to_str().unwrap_or_default(), BEARER))
+    Ok(value.and_then(|value| after_scheme(value, BEARER)))
 }
 
 /// Returns the credentials in `value`, if it has this scheme.
@@ -216,7 +188,7 @@ fn foreign_page() -> Problem {
 }
 
 /// Returns the problem for a refused request.
-pub(crate) fn refused(refusal: Refusal) -> Problem {
+fn refused(refusal: Refusal) -> Problem {
     let unauthorized = |detail: &str, challenge| {
         let problem = Problem::new(ProblemKind::Unauthorized, detail);
         problem
@@ -248,11 +220,11 @@ pub(crate) fn refused(refusal: Refusal) -> Problem {
 
 /// Refuses compressed bodies: a small one could unpack to a giant one.
 fn check_encoding(headers: &HeaderMap) -> Result<(), Problem> {
-    let coded = headers.get_all(CONTENT_ENCODING).iter().any(|coding| {
-        let coding = coding.as_bytes();
-        !coding.is_empty() && !coding.eq_ignore_ascii_case(b"identity")
-    });
-    if !coded {
+    let is_plain =
+        |it: &HeaderValue| it.is_empty() || it.as_bytes().eq_ignore_ascii_case(b"identity");
+    if !header_lookup::contains(headers, &CONTENT_ENCODING)
+        || headers.get_all(CONTENT_ENCODING).iter().all(is_plain)
+    {
         return Ok(());
     }
     let detail = "compressed bodies are not supported; send the body without `Content-Encoding`";

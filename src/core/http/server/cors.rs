@@ -9,16 +9,17 @@ use std::net::IpAddr;
 use axum::{
     body::Body,
     http::{
-        HeaderMap, HeaderName, HeaderValue, Method, StatusCode,
+        HeaderMap, HeaderValue, Method, StatusCode,
         header::{
             ACCESS_CONTROL_ALLOW_HEADERS, ACCESS_CONTROL_ALLOW_METHODS,
             ACCESS_CONTROL_ALLOW_ORIGIN, ACCESS_CONTROL_EXPOSE_HEADERS, ACCESS_CONTROL_MAX_AGE,
             ACCESS_CONTROL_REQUEST_METHOD, HOST, ORIGIN, VARY,
         },
-        uri::Authority,
     },
     response::Response,
 };
+
+use crate::request::header_lookup;
 
 /// Any origin.
 const ANY: &str = "*";
@@ -47,7 +48,7 @@ impl Cors {
     /// Returns the value of `Access-Control-Allow-Origin`, or `None` if the origin is not allowed
     /// or the request has none.
     pub(crate) fn allowed(&self, headers: &HeaderMap) -> Option<HeaderValue> {
-        let origin = headers.get(ORIGIN)?;
+        let origin = header_lookup::first(headers, &ORIGIN)?;
         if self.origins.iter().any(|allowed| allowed == ANY) {
             return Some(HeaderValue::from_static(ANY));
         }
@@ -66,45 +67,38 @@ impl Cors {
             return true;
         };
         // A `Host` header has no user name.
-        let host = Some(host.as_bytes()).filter(|host| !host.contains(&b'@'));
-        let Some(Ok(authority)) = host.map(Authority::try_from) else {
-            return false;
+        let host = match host.to_str() {
+            Ok(host) if !host.is_empty() && !host.contains('@') => without_port(host),
+            _ => return false,
         };
-        let host = authority.host();
-        let bare = host.trim_start_matches('[').trim_end_matches(']');
         let is_of = |origin: &String| {
-            let named = origin.split_once("://").map(|(_, named)| named);
-            let named = named.and_then(|named| named.parse::<Authority>().ok());
-            origin == ANY || named.is_some_and(|named| named.host().eq_ignore_ascii_case(host))
+            origin == ANY || origin_host(origin).is_some_and(|it| it.eq_ignore_ascii_case(host))
         };
         let is_plain = |byte: u8| byte.is_ascii_alphanumeric() || matches!(byte, b'-' | b'_');
         (!host.is_empty() && host.bytes().all(is_plain))
-            || bare.parse::<IpAddr>().is_ok()
+            || ip_address(host).is_some()
             || self.origins.iter().any(is_of)
     }
 
     /// Returns the response to a preflight request, or `None` if the request is not one.
     pub(crate) fn preflight(&self, method: &Method, headers: &HeaderMap) -> Option<Response> {
-        let is_preflight =
-            method == Method::OPTIONS && headers.contains_key(ACCESS_CONTROL_REQUEST_METHOD);
+        if method != Method::OPTIONS || !headers.contains_key(ACCESS_CONTROL_REQUEST_METHOD) {
+            return None;
+        }
         let allowed = self.allowed(headers);
-        if !is_preflight || (self.origins.is_empty() && allowed.is_none()) {
+        if self.origins.is_empty() && allowed.is_none() {
             return None;
         }
         let mut response = Response::new(Body::empty());
         *response.status_mut() = StatusCode::NO_CONTENT;
+        let headers = response.headers_mut();
         if let Some(allowed) = allowed {
-            let headers_to_add: [(HeaderName, HeaderValue); 4] = [
-                (ACCESS_CONTROL_ALLOW_ORIGIN, allowed),
-                (ACCESS_CONTROL_ALLOW_METHODS, METHODS),
-                (ACCESS_CONTROL_ALLOW_HEADERS, REQUEST_HEADERS),
-                (ACCESS_CONTROL_MAX_AGE, MAX_AGE_S),
-            ];
-            response.headers_mut().extend(headers_to_add);
+            headers.insert(ACCESS_CONTROL_ALLOW_ORIGIN, allowed);
+            headers.insert(ACCESS_CONTROL_ALLOW_METHODS, METHODS);
+            headers.insert(ACCESS_CONTROL_ALLOW_HEADERS, REQUEST_HEADERS);
+            headers.insert(ACCESS_CONTROL_MAX_AGE, MAX_AGE_S);
         }
-        response
-            .headers_mut()
-            .append(VARY, HeaderValue::from_static("Origin"));
+        headers.append(VARY, HeaderValue::from_static("Origin"));
         Some(response)
     }
 
@@ -125,25 +119,26 @@ impl Cors {
 /// page of another node, or one that somebody is developing. Browsers do not let a page choose
 /// `Origin` and `Host`.
 fn is_on_this_machine(headers: &HeaderMap) -> bool {
-    let text = |name| {
-        headers
-            .get(name)
-            .and_then(|value: &HeaderValue| value.to_str().ok())
-    };
-    let origin = text(ORIGIN).and_then(|origin| origin.split_once("://"));
-    [origin.map(|(_, host)| host), text(HOST)]
-        .into_iter()
-        .all(|host| {
-            let authority = host.and_then(|host| host.parse::<Authority>().ok());
-            authority.is_some_and(|authority| {
-                let host = authority
-                    .host()
-                    .trim_start_matches('[')
-                    .trim_end_matches(']');
-                let address = host.parse::<IpAddr>();
-                host == "localhost" || address.is_ok_and(|address| address.is_loopback())
-            })
-        })
+    let text = |name| headers.get(name)?.to_str().ok();
+    let is_local =
+        |host| host == "localhost" || ip_address(host).is_some_and(|it| it.is_loopback());
+    text(ORIGIN).and_then(origin_host).is_some_and(is_local)
+        && text(HOST).map(without_port).is_some_and(is_local)
+}
+
+fn origin_host(origin: &str) -> Option<&str> {
+    Some(without_port(origin.split_once("://")?.1))
+}
+
+fn without_port(authority: &str) -> &str {
+    let before_digits = authority.trim_end_matches(|it: char| it.is_ascii_digit());
+    before_digits.strip_suffix(':').unwrap_or(authority)
+}
+
+/// Parses a host that is an IP address. One of version 6 is in brackets.
+fn ip_address(host: &str) -> Option<IpAddr> {
+    let bracketed = host.strip_prefix('[').and_then(|it| it.strip_suffix(']'));
+    bracketed.unwrap_or(host).parse().ok()
 }
 
 #[cfg(test)]

@@ -12,6 +12,8 @@ use axum::http::{
     },
 };
 
+use crate::request::header_lookup;
+
 /// The maximum size in bytes of the request line and headers together. hyper also allows at most
 /// 100 headers.
 pub(super) const MAX_HEADER_BYTES: usize = 32 * 1_024;
@@ -35,14 +37,9 @@ pub(crate) fn add_security_headers(headers: &mut HeaderMap, tls: bool) {
     headers.insert(X_CONTENT_TYPE_OPTIONS, NOSNIFF);
     headers.insert(RESOURCE_POLICY, SAME_ORIGIN);
     headers.entry(CONTENT_SECURITY_POLICY).or_insert(NOTHING);
-    if !headers.contains_key(CACHE_CONTROL) {
-        let cache = if headers.contains_key(ETAG) {
-            REVALIDATE
-        } else {
-            NO_STORE
-        };
-        headers.insert(CACHE_CONTROL, cache);
-    }
+    let has_tag = header_lookup::contains(headers, &ETAG);
+    let cache = if has_tag { REVALIDATE } else { NO_STORE };
+    headers.entry(CACHE_CONTROL).or_insert(cache);
     if tls {
         headers.insert(STRICT_TRANSPORT_SECURITY, TLS_ONLY);
     }

@@ -3,43 +3,42 @@
 use std::sync::Arc;
 
 use axum::{
-    Router,
+    BoxError,
     body::{Body, Bytes, HttpBody},
     http::{Request, Response},
     response::IntoResponse as _,
 };
 use grapevine_model::Role;
-use tower::Service as _;
 
 use super::write_concern;
 use crate::{
-    path_rules::PathRules, problem::Problem, router::assemble, routes::FeatureRoutes,
-    state::HttpState,
+    path_rules::PathRules, problem::Problem, request::RoutedRequest, route_table::RouteTable,
+    router::assemble, routes::FeatureRoutes, state::HttpState,
 };
 
 /// The whole API, with all rights: the program owns the files anyway.
 pub struct InProcessApi {
     state: Arc<HttpState>,
-    router: Router,
+    routes: RouteTable,
 }
 
 impl InProcessApi {
     /// Joins the routes of the core with those of `features`.
     #[must_use]
     pub fn new(state: HttpState, features: Vec<FeatureRoutes>) -> Self {
-        let (state, router) = assemble(state, features);
-        Self { state, router }
+        let (state, routes) = assemble(state, features);
+        Self { state, routes }
     }
 
     /// Returns the response to one request.
     pub async fn respond(
         &self,
-        request: Request<impl HttpBody<Data = Bytes, Error = std::io::Error> + Send + 'static>,
+        request: Request<impl HttpBody<Data = Bytes, Error: Into<BoxError>> + Send + 'static>,
     ) -> Response<Body> {
         self.route(request.map(Body::new)).await.into_response()
     }
 
-    async fn route(&self, mut request: Request<Body>) -> Result<Response<Body>, Problem> {
+    async fn route(&self, request: Request<Body>) -> Result<Response<Body>, Problem> {
         let state = &self.state;
         let rules = PathRules::find(&state.path_rules, request.method(), request.uri().path());
         if let Some(feature) = rules.owner_feature {
@@ -49,8 +48,15 @@ impl InProcessApi {
         let caller = state
             .admit_owner()
             .with_tracker(tracker.filter(|_| rules.role != Role::Read));
-        request.extensions_mut().insert(caller.clone());
-        let Ok(response) = self.router.clone().call(request).await;
-        Ok(write_concern::confirmed(state, &caller, response).await)
+        let (parts, body) = request.into_parts();
+        let (routes, parameters) = self.routes.find(parts.uri.path());
+        let response = routes.call(RoutedRequest {
+            state: Arc::clone(state),
+            parts: Box::new(parts),
+            caller: Some(caller.clone()),
+            parameters,
+            body,
+        });
+        Ok(write_concern::confirmed(state, &caller, response.await).await)
     }
 }

@@ -3,10 +3,7 @@
 //! Invariant: the number of series is bounded. Labels are path patterns, known
 //! methods and status classes; one value stands for everything else.
 
-use std::{
-    sync::{Arc, OnceLock},
-    time::Instant,
-};
+use std::{sync::OnceLock, time::Instant};
 
 use axum::http::{Method, StatusCode};
 use grapevine_telemetry::metrics::{Exposition, Labels};
@@ -55,7 +52,6 @@ struct RouteMetrics {
 /// The request metrics of a server.
 #[derive(Debug)]
 pub(crate) struct HttpMetrics {
-    routes: matchit::Router<usize>,
     pub(crate) patterns: Vec<String>,
     /// By route, then by method. The last entry is for [`NO_ROUTE`].
     slots: Vec<[OnceLock<RouteMetrics>; METHODS.len()]>,
@@ -69,14 +65,7 @@ pub(crate) struct HttpMetrics {
 impl HttpMetrics {
     /// Counts requests by these distinct path patterns.
     pub(crate) fn new(patterns: Vec<String>) -> Self {
-        let mut routes = matchit::Router::new();
-        for (index, route) in patterns.iter().enumerate() {
-            routes
-                .insert(route, index)
-                .expect("the patterns are valid and distinct, as the router takes them too");
-        }
         Self {
-            routes,
             slots: std::iter::repeat_with(Default::default)
                 .take(patterns.len() + 1)
                 .collect(),
@@ -89,26 +78,22 @@ impl HttpMetrics {
         }
     }
 
-    /// Starts to time a request.
-    pub(crate) fn begin(self: &Arc<Self>, method: &Method, path: &str) -> RequestTimer {
+    /// Starts to time a request. `route` is the index of its path pattern, if it has one.
+    pub(crate) fn begin(&self, method: &Method, route: Option<usize>) -> RequestTimer<'_> {
         self.under_way.inc();
-        let route = self
-            .routes
-            .at(path)
-            .map_or(self.patterns.len(), |found| *found.value);
         RequestTimer {
-            meter: Arc::clone(self),
-            route,
+            meter: self,
+            route: route.unwrap_or(self.patterns.len()),
             method: method_index(method),
             began: Instant::now(),
         }
     }
 
     /// Counts an accepted connection. It counts as open until the returned value is dropped.
-    pub(crate) fn connected(self: &Arc<Self>) -> ConnectionGuard {
+    pub(crate) fn connected(&self) -> ConnectionGuard {
         self.accepted.inc();
         self.connections.inc();
-        ConnectionGuard(Arc::clone(self))
+        ConnectionGuard(self.connections.clone())
     }
 
     /// Writes the metrics to `out`.
@@ -170,14 +155,14 @@ fn method_index(method: &Method) -> usize {
 
 /// A request in progress. If it is dropped before [`Self::end`], the client has disconnected and
 /// the request is not counted.
-pub(crate) struct RequestTimer {
-    meter: Arc<HttpMetrics>,
+pub(crate) struct RequestTimer<'a> {
+    meter: &'a HttpMetrics,
     route: usize,
     method: usize,
     began: Instant,
 }
 
-impl RequestTimer {
+impl RequestTimer<'_> {
     /// The method, or `other`.
     pub(crate) fn method(&self) -> &'static str {
         METHODS[self.method]
@@ -197,18 +182,18 @@ impl RequestTimer {
     }
 }
 
-impl Drop for RequestTimer {
+impl Drop for RequestTimer<'_> {
     fn drop(&mut self) {
         self.meter.under_way.dec();
     }
 }
 
 /// An open connection.
-pub(crate) struct ConnectionGuard(Arc<HttpMetrics>);
+pub(crate) struct ConnectionGuard(Gauge);
 
 impl Drop for ConnectionGuard {
     fn drop(&mut self) {
-        self.0.connections.dec();
+        self.0.dec();
     }
 }
 
@@ -218,19 +203,16 @@ mod tests {
 
     #[test]
     fn requests_for_unknown_paths_and_methods_create_no_new_series() {
-        let meter = Arc::new(HttpMetrics::new(vec![
-            "/v1/kv/{*key}".into(),
-            "/ping".into(),
-        ]));
+        let meter = HttpMetrics::new(vec!["/v1/kv/{*key}".into(), "/ping".into()]);
         for number in 0..1_000 {
             let method =
                 Method::from_bytes(format!("M{number}").as_bytes()).expect("a valid method name");
-            let timing = meter.begin(&method, &format!("/{number}/x"));
+            let timing = meter.begin(&method, None);
             timing.end(StatusCode::NOT_FOUND);
-            let timing = meter.begin(&Method::GET, &format!("/v1/kv/a/{number}"));
+            let timing = meter.begin(&Method::GET, Some(0));
             timing.end(StatusCode::OK);
         }
-        drop(meter.begin(&Method::GET, "/ping"));
+        drop(meter.begin(&Method::GET, Some(1)));
         let mut out = Exposition::default();
         meter.measure(&mut out);
         let text = out.text().expect("the metrics can be encoded");

@@ -1,117 +1,132 @@
-//! A request body that takes memory from the budget as it arrives, and gives it back when the
-//! request is answered.
+//! The limits of memory and time for a request with a body.
 //!
-//! A write that timed out keeps its memory until the store has decided it.
+//! The body takes memory from the budget as it arrives, and gives it back when the request is
+//! answered. A write that timed out keeps its memory until the store has decided it.
+//!
+//! While the body arrives, the time limit counts silence. The time for the response begins when the
+//! body has ended.
 
 use std::{
     pin::Pin,
     sync::{
-        Arc,
+        Arc, Mutex, MutexGuard, PoisonError,
         atomic::{AtomicBool, Ordering},
     },
-    task::{Context, Poll},
+    task::{Context, Poll, ready},
+    time::Duration,
 };
 
-use axum::body::{Bytes, HttpBody};
-use grapevine_server::{AcquireFuture, Reservation};
-use hyper::body::Frame;
+use axum::{
+    BoxError,
+    body::{Bytes, HttpBody},
+};
+use grapevine_server::{AcquireFuture, ArrivalDeadline, Reservation};
+use hyper::body::{Frame, SizeHint};
+use tokio::time::Instant;
 
-/// Returns `body`, which now reserves memory as it arrives, and the reservation. The memory is free
-/// again when all clones of the reservation are dropped.
-pub(crate) fn meter<B>(memory: Reservation, body: B) -> (MeteredBody<B>, Arc<BodyReservation>) {
-    let reservation = Arc::new(BodyReservation {
-        memory,
-        abandoned: AtomicBool::new(false),
-    });
-    let body = MeteredBody {
-        inner: body,
-        reservation: reservation.clone(),
-        waiting: None,
-    };
-    (body, reservation)
-}
-
-/// The memory that the body of one request has reserved.
-#[derive(Debug)]
-pub(crate) struct BodyReservation {
-    memory: Reservation,
+/// What a body shares with the server. The memory is free again when both have dropped it.
+pub(super) struct BodyLimits {
+    /// `None` if the handler writes the body to a file.
+    pub(super) memory: Option<Reservation>,
+    deadline: Mutex<Instant>,
     abandoned: AtomicBool,
 }
 
-/// The request has timed out.
-#[derive(Clone, Copy, Debug, thiserror::Error)]
-#[error("the request took too long")]
-struct Abandoned;
+impl BodyLimits {
+    /// The deadline of the request, which the body moves.
+    pub(super) fn deadline(&self) -> MutexGuard<'_, Instant> {
+        self.deadline.lock().unwrap_or_else(PoisonError::into_inner)
+    }
 
-impl BodyReservation {
     /// Makes the body fail the next time it is polled.
-    pub(crate) fn abandon(&self) {
+    pub(super) fn abandon(&self) {
         self.abandoned.store(true, Ordering::Release);
     }
 }
 
-/// A body that reserves memory as it arrives.
-pub(crate) struct MeteredBody<B> {
+/// A body that reserves memory, and moves the deadline of its request, as it arrives.
+pub(super) struct MeteredBody<B> {
     inner: B,
-    reservation: Arc<BodyReservation>,
+    pub(super) limits: Arc<BodyLimits>,
+    bytes: u64,
+    arrival: ArrivalDeadline,
+    respond_within: Duration,
     /// Data that has arrived and waits for memory.
     waiting: Option<(Bytes, AcquireFuture)>,
 }
 
-impl<B> HttpBody for MeteredBody<B>
-where
-    B: HttpBody<Data = Bytes> + Unpin,
-    B::Error: Into<axum::BoxError>,
-{
+impl<B> MeteredBody<B> {
+    pub(super) fn new(
+        inner: B,
+        memory: Option<Reservation>,
+        arrival: ArrivalDeadline,
+        respond_within: Duration,
+    ) -> Self {
+        Self {
+            inner,
+            limits: Arc::new(BodyLimits {
+                memory,
+                deadline: Mutex::new(arrival.at()),
+                abandoned: AtomicBool::new(false),
+            }),
+            bytes: 0,
+            arrival,
+            respond_within,
+            waiting: None,
+        }
+    }
+}
+
+/// A handler drops the body when it has read what it needs.
+impl<B> Drop for MeteredBody<B> {
+    fn drop(&mut self) {
+        *self.limits.deadline() = Instant::now() + self.respond_within;
+    }
+}
+
+impl<B: HttpBody<Data = Bytes, Error = BoxError> + Unpin> HttpBody for MeteredBody<B> {
     type Data = Bytes;
-    type Error = axum::BoxError;
+    type Error = BoxError;
 
     fn poll_frame(
         mut self: Pin<&mut Self>,
         context: &mut Context<'_>,
-    ) -> Poll<Option<Result<Frame<Bytes>, Self::Error>>> {
+    ) -> Poll<Option<Result<Frame<Bytes>, BoxError>>> {
         let this = &mut *self;
-        if this.reservation.abandoned.load(Ordering::Acquire) {
-            return Poll::Ready(Some(Err(Abandoned.into())));
+        if this.limits.abandoned.load(Ordering::Acquire) {
+            return Poll::Ready(Some(Err("the request took too long".into())));
         }
         if this.waiting.is_none() {
-            let frame = match Pin::new(&mut this.inner).poll_frame(context) {
-                Poll::Pending => return Poll::Pending,
-                Poll::Ready(None) => return Poll::Ready(None),
-                Poll::Ready(Some(Err(error))) => return Poll::Ready(Some(Err(error.into()))),
-                Poll::Ready(Some(Ok(frame))) => frame,
+            let frame = ready!(Pin::new(&mut this.inner).poll_frame(context)?);
+            let Some(data) = frame.as_ref().and_then(Frame::data_ref) else {
+                return Poll::Ready(frame.map(Ok));
             };
-            let data = match frame.into_data() {
-                Ok(data) => data,
-                Err(trailers) => return Poll::Ready(Some(Ok(trailers))),
-            };
+            this.bytes += data.len() as u64;
+            this.arrival.note_size(this.bytes);
+            *this.limits.deadline() = this.arrival.at();
             let bytes = u32::try_from(data.len()).unwrap_or(u32::MAX);
-            if this.reservation.memory.try_take(bytes) {
-                return Poll::Ready(Some(Ok(Frame::data(data))));
-            }
-            this.waiting = Some((data, this.reservation.memory.wait(bytes)));
+            this.waiting = match &this.limits.memory {
+                Some(memory) if !memory.try_take(bytes) => Some((data.clone(), memory.wait(bytes))),
+                _ => return Poll::Ready(frame.map(Ok)),
+            };
         }
-        let Some((data, mut waiting)) = this.waiting.take() else {
-            return Poll::Ready(None);
-        };
-        match waiting.as_mut().poll(context) {
-            Poll::Pending => {
-                this.waiting = Some((data, waiting));
-                Poll::Pending
+        if let (Some((_, more)), Some(memory)) = (&mut this.waiting, &this.limits.memory) {
+            match ready!(more.as_mut().poll(context)) {
+                Ok(more) => memory.keep(more),
+                Err(error) => {
+                    this.waiting = None;
+                    return Poll::Ready(Some(Err(error.into())));
+                }
             }
-            Poll::Ready(Ok(more)) => {
-                this.reservation.memory.keep(more);
-                Poll::Ready(Some(Ok(Frame::data(data))))
-            }
-            Poll::Ready(Err(error)) => Poll::Ready(Some(Err(error.into()))),
         }
+        Poll::Ready(this.waiting.take().map(|(data, _)| Ok(Frame::data(data))))
     }
 
     fn is_end_stream(&self) -> bool {
         self.waiting.is_none() && self.inner.is_end_stream()
     }
 
-    fn size_hint(&self) -> hyper::body::SizeHint {
+    fn size_hint(&self) -> SizeHint {
         // The data in `waiting` has left the inner body, but callers use only the lower bound.
         self.inner.size_hint()
     }
@@ -123,7 +138,19 @@ mod tests {
     use grapevine_server::RequestMemory;
 
     use super::*;
-    use crate::request::body;
+    use crate::{request::body, server::authorized_body::AuthorizedBody};
+
+    fn meter(
+        memory: Reservation,
+        body: Body,
+    ) -> (MeteredBody<AuthorizedBody<Body>>, Arc<BodyLimits>) {
+        let period = Duration::from_secs(60);
+        let arrival = ArrivalDeadline::new(period, false);
+        let body = AuthorizedBody::new(body, None);
+        let body = MeteredBody::new(body, Some(memory), arrival, period);
+        let limits = Arc::clone(&body.limits);
+        (body, limits)
+    }
 
     #[tokio::test]
     async fn bodies_wait_for_memory_and_are_refused_without_it() {

@@ -9,6 +9,8 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use axum::http::{HeaderMap, HeaderName, HeaderValue};
 use grapevine_service::RequestId;
 
+use crate::request::header_lookup;
+
 /// The header that carries the id.
 pub(crate) const REQUEST_ID: HeaderName = HeaderName::from_static("x-request-id");
 /// The maximum number of characters of an id that a client sends.
@@ -22,38 +24,15 @@ tokio::task_local! {
     pub(crate) static CURRENT: RequestId;
 }
 
-/// How a request id travels over HTTP.
-pub(crate) trait RequestIdExt: Sized {
-    /// Returns the id of the request that this task answers, if there is one.
-    fn current() -> Option<Self>;
-
-    /// The same as [`Self::current`], as text for a log line.
-    fn current_text() -> Option<String>;
-
-    /// Returns true if the client sent the id.
-    fn is_given(&self) -> bool;
-
-    /// Adds the id to the headers of a response.
-    fn put(&self, headers: &mut HeaderMap);
+/// Returns the id of the request that this task answers, if there is one.
+pub(crate) fn current() -> Option<String> {
+    CURRENT.try_with(ToString::to_string).ok()
 }
 
-impl RequestIdExt for RequestId {
-    fn current() -> Option<Self> {
-        CURRENT.try_with(Clone::clone).ok()
-    }
-
-    fn current_text() -> Option<String> {
-        Self::current().map(|id| id.to_string())
-    }
-
-    fn is_given(&self) -> bool {
-        matches!(self, Self::Given(_))
-    }
-
-    fn put(&self, headers: &mut HeaderMap) {
-        if let Ok(value) = HeaderValue::try_from(self.to_string()) {
-            headers.insert(REQUEST_ID, value);
-        }
+/// Adds an id to the headers of a response.
+pub(crate) fn put(id: &str, headers: &mut HeaderMap) {
+    if let Ok(value) = HeaderValue::try_from(id) {
+        headers.insert(REQUEST_ID, value);
     }
 }
 
@@ -71,7 +50,7 @@ impl Default for RequestIds {
 impl RequestIds {
     /// Returns the id of a request with these headers.
     pub(crate) fn for_request(&self, headers: &HeaderMap) -> RequestId {
-        match headers.get(REQUEST_ID).map(HeaderValue::to_str) {
+        match header_lookup::first(headers, &REQUEST_ID).map(HeaderValue::to_str) {
             Some(Ok(id)) if is_plain(id.as_bytes()) => RequestId::Given(id.into()),
             Some(_) | None => RequestId::Generated(self.0.fetch_add(STEP, Ordering::Relaxed)),
         }
@@ -107,7 +86,7 @@ mod tests {
             &[b'x'; 65],
         ] {
             let id = for_request(bad);
-            assert!(!id.is_given(), "{bad:?}");
+            assert!(matches!(id, RequestId::Generated(_)), "{bad:?}");
             assert_eq!(id.to_string().len(), 16);
         }
         assert_ne!(for_request(b" "), for_request(b" "));

@@ -11,7 +11,10 @@ use serde_json::{Value, json};
 
 use crate::{
     problem::Problem,
-    request::body::{JSON_LINES, SESSION_TOKEN},
+    request::{
+        body::{JSON_LINES, SESSION_TOKEN},
+        header_lookup,
+    },
 };
 
 const WRITE_CONCERN: HeaderName = HeaderName::from_static("grapevine-write-concern");
@@ -21,17 +24,10 @@ const MAX_BODY_BYTES: usize = 16 * 1_024 * 1_024;
 /// Reads the write concern of a request, if it names one.
 pub(super) fn read(headers: &HeaderMap) -> Result<Option<WriteConcern>, Problem> {
     let malformed = |detail: String| Problem::malformed(WriteConcern::HEADER, detail);
-    let mut values = headers.get_all(WRITE_CONCERN).iter();
-    let Some(value) = values.next() else {
-        return Ok(None);
-    };
-    if values.next().is_some() {
-        return Err(malformed("the header is given twice".to_owned()));
-    }
-    let concern = value.to_str().unwrap_or_default().parse();
-    concern
-        .map(Some)
-        .map_err(|error: InvalidWriteConcern| malformed(error.to_string()))
+    let text = header_lookup::single(headers, &WRITE_CONCERN)
+        .map_err(|_| malformed("the header is given twice".to_owned()))?;
+    let concern = text.map(str::parse).transpose();
+    concern.map_err(|error: InvalidWriteConcern| malformed(error.to_string()))
 }
 
 /// Returns `response` once the writes of its request meet their concern. Otherwise returns a

@@ -13,17 +13,14 @@
 
 use std::collections::BTreeMap;
 
-use grapevine_crdt::raw::{Dot, Entity, FieldCell, ReplicaId, Seq, Timestamp};
+use grapevine_crdt::raw::{Dot, Entity, FieldCell, ReplicaId, Seq, Timestamp, VersionVector};
 use serde::{Deserialize, Serialize};
 
 use crate::{
     Collection, Cut, EntityId, Moment, Origin, PartitionId, register::Register, short_hash,
 };
 
-const REGISTER: Register = Register {
-    name: "held",
-    format: 1,
-};
+const REGISTER: Register = Register::new("held");
 /// The mark before the incarnation in the key of a horizon. It sorts after all hexadecimal digits.
 const HORIZON_MARK: char = '~';
 
@@ -93,14 +90,12 @@ impl StoredWrites {
             let ours = self.cut.vector(partition);
             let entries = differing.iter().map(|(replica, (writes, count))| {
                 let seq = Seq::new(writes.get(partition.index()).copied().unwrap_or(0));
-                (
-                    *replica,
-                    if *count < total {
-                        seq.min(ours.get(*replica))
-                    } else {
-                        seq
-                    },
-                )
+                let limit = if *count < total {
+                    ours.get(*replica)
+                } else {
+                    seq
+                };
+                (*replica, seq.min(limit))
             });
             cut.set(partition, ours.with(entries));
         }
@@ -247,12 +242,8 @@ impl Horizon {
     pub fn part(&self, replica: ReplicaId) -> Self {
         let (mut cut, time) = (Cut::default(), self.time);
         for id in PartitionId::user_partitions() {
-            cut.set(
-                id,
-                [(replica, self.cut.vector(id).get(replica))]
-                    .into_iter()
-                    .collect(),
-            );
+            let seq = self.cut.vector(id).get(replica);
+            cut.set(id, VersionVector::from_iter([(replica, seq)]));
         }
         Self { cut, time }
     }
@@ -260,11 +251,8 @@ impl Horizon {
     /// Returns the entity in which the incarnation `writer` stores the part of `replica`.
     #[must_use]
     pub fn id(replica: ReplicaId, writer: ReplicaId) -> EntityId {
-        id(&format!(
-            "{}{}",
-            Self::keys_of(replica)[0],
-            Origin::from(writer)
-        ))
+        let [prefix, _] = Self::keys_of(replica);
+        id(&format!("{prefix}{}", Origin::from(writer)))
     }
 
     /// Returns the bounds of the keys of the parts of `replica`.

@@ -35,6 +35,14 @@ pub struct Position {
     pub own_checkpoints: u64,
 }
 
+impl Position {
+    /// Returns the text that [`Since::from_text`] reads.
+    #[must_use]
+    pub fn to_text(self) -> String {
+        Since::Position(self).to_text()
+    }
+}
+
 /// A cursor in the log of a partition: directly after one write.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct LogCursor {

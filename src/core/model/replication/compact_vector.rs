@@ -221,14 +221,9 @@ impl CompactVector {
         for replica in replicas.iter().filter(|replica| !spanned(replica)) {
             named.insert(*replica, vector.vector.get(*replica));
         }
-        let rest = named.iter().fold(vector.hash, |rest, (replica, seq)| {
-            rest.wrapping_sub(vector_term(*replica, *seq))
-        });
-        Self {
-            rest,
-            spans,
-            named: named.into_iter().collect(),
-        }
+        let named: Vec<_> = named.into_iter().collect();
+        let rest = vector.hash.wrapping_sub(sum(named.iter().copied()));
+        Self { rest, spans, named }
     }
 
     /// Returns the number of named entries.
@@ -248,11 +243,8 @@ impl CompactVector {
             .is_sorted_by(|before, next| before.upto < next.from);
         let valid = self.spans.iter().all(|span| span.from <= span.upto);
         let written = |(replica, seq): &(ReplicaId, Seq)| *seq > Seq::ZERO || !self.spans(*replica);
-        if sorted && disjoint && valid && self.named.iter().all(written) {
-            Ok(())
-        } else {
-            Err(InvalidCompactVector::Order)
-        }
+        let is_ordered = sorted && disjoint && valid && self.named.iter().all(written);
+        is_ordered.then_some(()).ok_or(InvalidCompactVector::Order)
     }
 
     /// Returns true if `replica` is within a span.
@@ -354,11 +346,7 @@ impl Table {
         }
         let sorted = self.ranges.is_sorted_by(|before, next| before.0 < next.0)
             && self.likely.is_sorted_by(|before, next| before < next);
-        if sorted {
-            Ok(())
-        } else {
-            Err(InvalidCompactVector::Order)
-        }
+        sorted.then_some(()).ok_or(InvalidCompactVector::Order)
     }
 }
 

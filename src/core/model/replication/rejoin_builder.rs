@@ -109,10 +109,6 @@ impl RejoinBuilder {
             returning: self.cause != RejoinCause::Frontier,
             issue: None,
         };
-        Op {
-            partition,
-            entities: Vec::new(),
-            claim: Claim::Rejoin(Box::new(rejoin)),
-        }
+        Op::from_claim(partition, Claim::Rejoin(Box::new(rejoin)))
     }
 }

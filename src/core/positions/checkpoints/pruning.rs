@@ -6,8 +6,7 @@ use grapevine_cluster::MemberList;
 use grapevine_model::{
     Checkpoint, CheckpointRetention, EntityId, Horizon, Origin, remove_checkpoint,
 };
-use grapevine_store::{Edit, Snapshot, State, StoreError};
-use tokio::task::spawn_blocking;
+use grapevine_store::{Edit, Snapshot, State, StoreError, run_blocking};
 
 use super::{Checkpoints, store_error};
 use crate::{CutView, PrunePlan, TombstoneRetention, checkpoint_rows::stored_ids};
@@ -41,7 +40,7 @@ impl Checkpoints {
             );
         }
         let (positions, rows) = (Arc::clone(&self.positions), Arc::clone(&snapshot));
-        let planned = spawn_blocking(move || {
+        let planned = run_blocking(move || {
             let (before, ours) = (
                 positions.horizon(&rows)?,
                 positions.reader().writes(&state).clone(),

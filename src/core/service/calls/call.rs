@@ -6,10 +6,13 @@
 use std::{sync::Arc, time::Duration};
 
 use bytes::Bytes;
-use grapevine_cluster::calls::{CallError, MAX_CLOCK_AHEAD_MS};
+use grapevine_cluster::calls::MAX_CLOCK_AHEAD_MS;
 use grapevine_crdt::raw::Timestamp;
 use grapevine_model::PartitionSet;
-use serde::{Serialize, de::DeserializeOwned};
+use serde::{
+    Serialize,
+    de::{DeserializeOwned, IgnoredAny},
+};
 use tokio::time::Instant;
 use uuid::Uuid;
 
@@ -66,7 +69,7 @@ impl Service {
             if store == self.store.identity().store_id {
                 return Ok(Box::pin(self.respond::<C>(&request[1..])).await);
             }
-            self.send(store, request, within).await
+            self.router.send(store, request, within).await
         })
         .await
     }
@@ -79,8 +82,8 @@ impl Service {
         call: &(dyn erased_serde::Serialize + Sync),
         within: Duration,
     ) -> Result<T, CallFailure> {
-        self.encode_and_send(kind, call, |request| self.send(store, request, within))
-            .await
+        let send = |request| self.router.send(store, request, within);
+        self.encode_and_send(kind, call, send).await
     }
 
     /// Sends a call with compact vectors, and if the replica cannot resolve them, with whole ones.
@@ -110,19 +113,6 @@ impl Service {
         self.read_response(&send(request()?).await?)
     }
 
-    async fn send(
-        &self,
-        store: Uuid,
-        request: Bytes,
-        within: Duration,
-    ) -> Result<Bytes, CallFailure> {
-        let response = self.router.send(store, request, within).await;
-        response.map_err(|(name, error)| match error {
-            CallError::NotRun(why) => CallFailure::NotRun(format!("{name}: {why}")),
-            CallError::NoResponse(why) => CallFailure::NoResponse(format!("{name}: {why}")),
-        })
-    }
-
     /// Runs the call that `for_partitions` returns once for each partition of users: here, or with
     /// a layout on some replicas. Returns all responses.
     pub async fn call_for_all_partitions<C: Call>(
@@ -146,7 +136,7 @@ impl Service {
         while !left.is_empty() {
             let (routes, unreachable) = attempts.plan(left).await;
             if let Some(partition) = unreachable.iter().next() {
-                return Err(attempts.no_replica(partition));
+                return Err(self.router.no_replica(partition));
             }
             for (store, partitions) in routes {
                 let (began, call) = (Instant::now(), for_partitions(partitions));
@@ -166,12 +156,22 @@ impl Service {
     }
 
     fn read_response<T: DeserializeOwned>(&self, response: &[u8]) -> Result<T, CallFailure> {
+        let result: Result<T, IgnoredAny> = self.decode_response(response)?;
+        result.or_else(|_| Err(self.read_error(response)?.into()))
+    }
+
+    /// Decodes a response that is an error. Not generic, so the large decoder is compiled once.
+    fn read_error(&self, response: &[u8]) -> Result<ServiceError, CallFailure> {
+        let result: Result<(), ServiceError> = self.decode_response(response)?;
+        Ok(result.expect_err("the response is an error"))
+    }
+
+    fn decode_response<T: DeserializeOwned>(&self, response: &[u8]) -> Result<T, CallFailure> {
         let decoded = self.features.decode(response);
-        let (time, response): (_, Result<_, ServiceError>) =
-            decoded.map_err(|error| CallFailure::NoResponse(error.to_string()))?;
+        let (time, result) = decoded.map_err(|error| CallFailure::NoResponse(error.to_string()))?;
         // The call has run, so its result counts also if the clock of the replica is wrong.
         let _too_far_ahead = self.observe_time(time);
-        Ok(response?)
+        Ok(result)
     }
 
     /// Returns the time after which a coordinator gives up a read or a write.
@@ -213,6 +213,13 @@ impl Service {
             run(call).await
         };
         let response = response.await;
+        self.encode_response(response.as_ref().map(|value| value as _))
+    }
+
+    fn encode_response(
+        &self,
+        response: Result<&dyn erased_serde::Serialize, &ServiceError>,
+    ) -> Bytes {
         let mut bytes = Vec::new();
         // The caller cannot decode an incomplete response, and reports that.
         let _incomplete = encode(&(self.store.clock(), response), &mut bytes);

@@ -10,6 +10,7 @@ use grapevine_cluster::{
 };
 use grapevine_model::{PartitionId, PartitionSet};
 use grapevine_positions::KnownCut;
+use grapevine_util::future::BoxFuture;
 use tokio::sync::watch;
 use uuid::Uuid;
 
@@ -17,7 +18,7 @@ use super::{
     counts::CallCounts,
     suspects::{MapChange, Suspects},
 };
-use crate::ServiceError;
+use crate::{CallFailure, ServiceError};
 
 /// The replicas that serve the partitions of a request, each with its partitions.
 pub(crate) type Routes = BTreeMap<Uuid, PartitionSet>;
@@ -79,16 +80,11 @@ impl Router {
         replicas
     }
 
-    /// Chooses one replica for each of `partitions`, but none of `failed`.
-    pub(crate) fn route(
-        &self,
-        partitions: PartitionSet,
-        failed: &[Uuid],
-    ) -> Result<Routes, ServiceError> {
+    /// Chooses one replica for each of `partitions`.
+    pub(crate) fn route(&self, partitions: PartitionSet) -> Result<Routes, ServiceError> {
         let mut routes = Routes::new();
         for partition in partitions.iter() {
-            let mut candidates = self.candidates(partition).into_iter();
-            let replica = candidates.find(|replica| !failed.contains(replica));
+            let replica = self.candidates(partition).into_iter().next();
             let replica = replica.ok_or_else(|| self.no_replica(partition))?;
             routes.entry(replica).or_default().insert(partition);
         }
@@ -124,27 +120,29 @@ impl Router {
         ))
     }
 
-    /// Sends an encoded request. An error comes with the name of the node.
-    pub(crate) async fn send(
+    /// Sends an encoded request. An error begins with the name of the node.
+    pub(crate) fn send(
         &self,
         store: Uuid,
         request: Bytes,
         within: Duration,
-    ) -> Result<Bytes, (String, CallError)> {
-        let map = self.map();
-        let node = map.as_ref().and_then(|map| map.nodes.get(&store));
-        let name = node.map_or("a member", |node| &node.name);
-        let peer = node.map_or("", |node| &node.peer);
-        let response = match &self.client {
-            Some(client) => {
-                client
-                    .call(Callee { name, store, peer }, request, within)
-                    .await
-            }
-            None => Err(CallError::NotRun("this node has no peers".to_owned())),
-        };
-        self.counts.sent.add(1);
-        self.counts.failed.add(response.is_err().into());
-        response.map_err(|error| (name.to_owned(), error))
+    ) -> BoxFuture<'_, Result<Bytes, CallFailure>> {
+        Box::pin(async move {
+            let map = self.map();
+            let node = map.as_ref().and_then(|map| map.nodes.get(&store));
+            let name = node.map_or("a member", |node| &node.name);
+            let peer = node.map_or("", |node| &node.peer);
+            let callee = Callee { name, store, peer };
+            let response = match &self.client {
+                Some(client) => client.call(callee, request, within).await,
+                None => Err(CallError::NotRun("this node has no peers".to_owned())),
+            };
+            self.counts.sent.inc();
+            self.counts.failed.inc_by(response.is_err().into());
+            response.map_err(|error| match error {
+                CallError::NotRun(why) => CallFailure::NotRun(format!("{name}: {why}")),
+                CallError::NoResponse(why) => CallFailure::NoResponse(format!("{name}: {why}")),
+            })
+        })
     }
 }

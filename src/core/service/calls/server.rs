@@ -62,17 +62,10 @@ impl Service {
             let known_cut =
                 stopping.run_until_cancelled(Box::pin(coordinator.maintain_known_cut()));
             let service = Arc::clone(&self);
-            let calls = serve(
-                incoming,
-                Arc::new(Server { service, features }),
-                stopping.clone(),
-            );
-            tokio::join!(
-                calls,
-                close_idle,
-                known_cut,
-                deliver_hints(&self, &stopping)
-            );
+            let server = Arc::new(Server { service, features });
+            let calls = serve(incoming, server, stopping.clone());
+            let hints = deliver_hints(&self, &stopping);
+            tokio::join!(calls, close_idle, known_cut, hints);
         }
     }
 }

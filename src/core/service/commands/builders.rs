@@ -25,7 +25,7 @@ impl Service {
             let detail = format!("ttl must be a whole number of seconds from 1 to {MAX_TTL_S}");
             return Err(ServiceError::invalid("ttl", detail));
         }
-        let now_ms = self.clock.unix_ms();
+        let now_ms = self.now_ms();
         Ok(ttl_s.map(|seconds| now_ms.saturating_add(seconds.saturating_mul(1_000))))
     }
 
@@ -38,15 +38,13 @@ impl Service {
         request: Option<[u8; 16]>,
     ) -> Result<Write, ServiceError> {
         let draft = message_draft(topic, message)?;
-        Ok(Write {
-            id: self.next_message_id(topic)?,
-            command: Command::Topic(TopicCommand::Post {
-                draft,
-                request,
-                is_transient: false,
-            }),
-            preconditions: Preconditions::default(),
-        })
+        let post = TopicCommand::Post {
+            draft,
+            request,
+            is_transient: false,
+        };
+        let id = self.next_message_id(topic)?;
+        Ok(Write::new(id, Command::Topic(post)))
     }
 
     /// Returns the write that posts any bytes to the topic of `channel`.
@@ -57,15 +55,13 @@ impl Service {
         payload: &[u8],
     ) -> Result<Write, ServiceError> {
         let draft = MessageDraft::published(author, channel, payload)?;
-        Ok(Write {
-            id: self.next_message_id(&channel.topic())?,
-            command: Command::Topic(TopicCommand::Post {
-                draft,
-                request: None,
-                is_transient: true,
-            }),
-            preconditions: Preconditions::default(),
-        })
+        let post = TopicCommand::Post {
+            draft,
+            request: None,
+            is_transient: true,
+        };
+        let id = self.next_message_id(&channel.topic())?;
+        Ok(Write::new(id, Command::Topic(post)))
     }
 
     /// Gives a post a new id, so that it sorts after the messages that its session has waited for.
@@ -87,7 +83,7 @@ impl Service {
         let heard = self.store.snapshot().state().clock();
         let mut times = self.message_times.lock().expect("no holder panics");
         times.observe(heard);
-        let time = times.tick(self.clock.unix_ms());
+        let time = times.tick(self.now_ms());
         let id = MessageId::new(time.map_err(ServiceError::internal)?, rand::random());
         Ok(topic.message_id(&id))
     }
@@ -100,10 +96,7 @@ impl Service {
         body: RetentionBody,
         preconditions: Preconditions,
     ) -> Result<Write, ServiceError> {
-        let RetentionBody {
-            retain_count: count,
-            retain_seconds: seconds,
-        } = body;
+        let (count, seconds) = (body.retain_count, body.retain_seconds);
         for (field, value, max) in [
             ("retain_count", count, self.settings.retention.count),
             ("retain_seconds", seconds, self.settings.retention.seconds),

@@ -4,9 +4,10 @@
 //! the writer thread of this node runs the writes. With one, `sharding::forward` sends them to
 //! their replicas.
 
-use std::collections::{BTreeSet, VecDeque};
+use std::collections::VecDeque;
 
-use grapevine_model::{EditOutcome, PartitionId, PartitionSet, Role};
+use grapevine_model::{EditOutcome, PartitionSet, Role};
+use grapevine_store::CommitThread;
 
 use super::{
     CommitContext, CommitResult, Outcome, Replies, Reply, RequestContext, SharedCommits, Write,
@@ -41,13 +42,13 @@ impl Service {
         &self,
         caller: &Caller,
         session: Session,
-        writes: WriteList,
+        mut writes: WriteList,
     ) -> Result<(Replies, String), ServiceError> {
         caller.require(Role::Add)?;
         let _writing = self.begin_writing()?;
-        let mut writes: WriteList = writes.into_iter().map(|it| authorize(it, caller)).collect();
+        authorize(&mut writes, caller);
         let partitions = writes.iter().flatten().flat_map(Write::partitions);
-        let partitions: BTreeSet<PartitionId> = partitions.collect();
+        let partitions: PartitionSet = partitions.collect();
         if partitions.is_empty() {
             let refused = writes.into_iter().filter_map(Result::err).map(Err);
             return Ok((
@@ -55,7 +56,7 @@ impl Service {
                 self.token_after(session, Writes::default()),
             ));
         }
-        let needs = self.prepare_writes(caller, &session, &partitions).await?;
+        let needs = self.prepare_writes(caller, &session, partitions).await?;
         let mut hints = Vec::new();
         if needs.is_some() {
             hints = self.prepare_hints(caller, &writes);
@@ -91,9 +92,10 @@ impl Service {
     ) -> Result<Replies, ServiceError> {
         let _writing = self.begin_writing()?;
         let partitions = writes.iter().map(|write| write.id.partition()).collect();
-        let needs = self.prepare_writes(caller, session, &partitions).await?;
-        let writes = writes.into_iter().map(|it| authorize(Ok(it), caller));
-        let (writes, mut replies): (WriteList, _) = (writes.collect(), Vec::new());
+        let needs = self.prepare_writes(caller, session, partitions).await?;
+        let mut writes: WriteList = writes.into_iter().map(Ok).collect();
+        authorize(&mut writes, caller);
+        let mut replies = Vec::new();
         if needs.is_none() {
             self.prepare_fenced(caller, &writes).await?;
         }
@@ -142,12 +144,12 @@ impl Service {
     pub async fn write_some(
         &self,
         caller: &Caller,
-        writes: WriteList,
+        mut writes: WriteList,
         shared: &SharedCommits,
     ) -> Result<CommitResult, ServiceError> {
         caller.require(Role::Add)?;
         let _writing = self.begin_writing()?;
-        let writes = writes.into_iter().map(|it| authorize(it, caller)).collect();
+        authorize(&mut writes, caller);
         let needs = self.without_session();
         self.commit_with(caller, needs.as_ref(), writes, Commits::Many, Some(shared))
             .await
@@ -164,8 +166,9 @@ impl Service {
         let (mut replies, mut bytes) = (Vec::with_capacity(reads.len()), 0);
         if let Some(needs) = self.without_session() {
             caller.require(Role::Read)?;
-            let all = reads.iter().map(|read| authorize(read.clone(), caller));
-            let outcomes = self.forward(caller, &needs, all.collect(), Commits::None);
+            let mut all: WriteList = reads.clone().into();
+            authorize(&mut all, caller);
+            let outcomes = self.forward(caller, &needs, all, Commits::None);
             for outcome in outcomes.await.into_iter().map_while(|outcome| outcome) {
                 bytes += outcome.as_ref().map_or(0, |(reply, _)| reply.bytes());
                 replies.push(outcome.map(|(reply, _)| reply));
@@ -203,11 +206,10 @@ impl Service {
         &self,
         caller: &Caller,
         session: &Session,
-        partitions: &BTreeSet<PartitionId>,
+        partitions: PartitionSet,
     ) -> Result<Option<RequiredWrites>, ServiceError> {
         if self.is_sharded() {
             self.observe_session(caller, session);
-            let partitions = partitions.iter().copied().collect();
             return Box::pin(Coordinator::new(self).required_writes(caller, session, partitions))
                 .await
                 .map(Some);
@@ -223,18 +225,17 @@ impl Service {
 
     /// Makes authorized writes in one durable commit, until it is full. With `needs`, it sends all
     /// of them to their replicas, which make `commits`.
-    pub(crate) async fn commit(
+    pub(crate) fn commit(
         &self,
         caller: &Caller,
         needs: Option<&RequiredWrites>,
         writes: WriteList,
         commits: Commits,
-    ) -> Result<CommitResult, ServiceError> {
+    ) -> impl Future<Output = Result<CommitResult, ServiceError>> {
         // Gathering requests takes time, so only those that can share a write wait for others.
         let can_share = matches!(&writes[..], [Ok(write)] if write.can_share());
         let shared = can_share.then_some(&self.shared_commits);
         self.commit_with(caller, needs, writes, commits, shared)
-            .await
     }
 
     async fn commit_with(
@@ -260,11 +261,13 @@ impl Service {
             if let Some(shared) = shared {
                 shared.commit(writes, context).await?
             } else {
-                let result = self.store.write_batch(move |batch| {
-                    run_all(writes, batch, usize::MAX, |_, write, batch, read_bytes| {
-                        write.run(&context, batch, read_bytes)
-                    })
-                });
+                let result = self
+                    .store
+                    .write_batch_on(CommitThread::Writer, move |batch| {
+                        run_all(writes, batch, usize::MAX, |_, write, batch, read_bytes| {
+                            write.run(&context, batch, read_bytes)
+                        })
+                    });
                 result.await?
             }
         };
@@ -306,9 +309,15 @@ impl Service {
     }
 }
 
-/// Replaces a write that the access token does not allow by the refusal.
-fn authorize(write: Result<Write, ServiceError>, caller: &Caller) -> Result<Write, ServiceError> {
-    write.and_then(|write| write.authorize(caller).map(|()| write))
+/// Replaces each write that the access token does not allow by the refusal.
+fn authorize(writes: &mut WriteList, caller: &Caller) {
+    for entry in writes {
+        if let Ok(write) = entry
+            && let Err(refusal) = write.authorize(caller)
+        {
+            *entry = Err(refusal);
+        }
+    }
 }
 
 /// Returns the replies, and adds to `all_written` what the next session token must name.

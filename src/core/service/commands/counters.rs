@@ -1,7 +1,7 @@
 //! Changes of counters.
 
-use grapevine_crdt::raw::{CounterError, Entity, FieldCell, OrMap, PnCounter};
-use grapevine_model::{CountKey, Direction, EntityId, merged};
+use grapevine_crdt::raw::{CounterError, Entity, FieldCell, OrMap, PnCounter, Timestamp};
+use grapevine_model::{CountKey, Direction, EntityId, merged, rfc3339};
 use grapevine_store::Edit;
 use serde::{Deserialize, Serialize};
 
@@ -122,10 +122,10 @@ impl CounterCommand {
                 let cells = cells(&PnCounter::new(edit.entity, now_ms), edit)?;
                 let after = merged(edit.entity, &cells);
                 let counter = to_api::counter(id.key(), &PnCounter::new(&after, now_ms));
-                Ok((cells, (Reply::Counter(counter), edit.dot)))
+                Ok((cells, Reply::Counter(counter)))
             })
         };
-        let (reply, _) = match self {
+        match self {
             Self::Count {
                 direction,
                 by,
@@ -136,19 +136,31 @@ impl CounterCommand {
                 let begin = |key| KeyedCount::begin(id, (key, KeyScope::Token), by, writer);
                 let keyed = key.map(begin).transpose()?.flatten();
                 if key.is_some() && keyed.is_none() {
-                    return Ok(change(writer, &|_, _| Ok(Vec::new()))?.0);
+                    return change(writer, &|_, _| Ok(Vec::new()));
                 }
-                let (reply, dot) = change(writer, &|counter, edit| {
-                    Ok(counter.add(by, expires_ms, edit.dot, edit.time)?)
+                let (after, dot) = writer.write(id, |edit| {
+                    check(edit.entity)?;
+                    let counter = PnCounter::new(edit.entity, now_ms);
+                    let cells = counter.add(by, expires_ms, edit.dot, edit.time)?;
+                    // A merge of the cells would copy all slots.
+                    let mut after = to_api::counter(id.key(), &counter);
+                    after.value = after.value.saturating_add(by);
+                    let deadline = expires_ms.map(Timestamp::from_unix_ms);
+                    after.expires_at = deadline.map(rfc3339).or(after.expires_at);
+                    // The deadline may have passed while the request waited.
+                    if expires_ms.is_some_and(|ms| ms <= now_ms) {
+                        (after.value, after.expires_at) = (0, None);
+                    }
+                    Ok((cells, (after, edit.dot)))
                 })?;
                 keyed.map(|it| it.finish(dot, writer)).transpose()?;
-                return Ok(reply);
+                Ok(Reply::Counter(after))
             }
-            Self::Reset => change(writer, &|it, edit| Ok(it.reset(edit.dot, edit.time)))?,
+            Self::Reset => change(writer, &|it, edit| Ok(it.reset(edit.dot, edit.time))),
             Self::Expire(expires_ms) => change(writer, &|counter, edit| {
                 let cells = counter.expire(expires_ms.into(), edit.dot, edit.time);
                 counter.exists().then_some(cells).ok_or_else(no_counter)
-            })?,
+            }),
             Self::Delete => {
                 writer.not_found = writer.write(id, |edit| {
                     check(edit.entity)?;
@@ -156,7 +168,7 @@ impl CounterCommand {
                     let not_found = (!counter.exists()).then(no_counter);
                     Ok((counter.delete(edit.dot, edit.time), not_found))
                 })?;
-                return Ok(Reply::Deleted);
+                Ok(Reply::Deleted)
             }
             Self::Purge => {
                 writer.replace(id, now_ms, &mut |edit| {
@@ -164,14 +176,13 @@ impl CounterCommand {
                     let map = OrMap::new(edit.entity);
                     Ok(map.write(edit.dot, edit.time, now_ms).touch().finish())
                 })?;
-                return Ok(Reply::Deleted);
+                Ok(Reply::Deleted)
             }
             Self::RaiseTally {
                 writer: name,
                 value,
-            } => return raise_tally(id, (&name, value), preconditions, writer),
-        };
-        Ok(reply)
+            } => raise_tally(id, (&name, value), preconditions, writer),
+        }
     }
 }
 

@@ -24,7 +24,8 @@ type CommandIndex = (usize, usize);
 /// The keys that were changed since the last command that cannot share a write.
 #[derive(Default)]
 pub(super) struct HotKeys {
-    keys: BTreeMap<EntityId, HotKey>,
+    /// Boxed, because each new key moves its neighbours.
+    keys: BTreeMap<EntityId, Box<HotKey>>,
     /// The outcome of each shared write, with its commands.
     outcomes: Vec<(Outcome, Vec<CommandIndex>)>,
 }
@@ -72,7 +73,7 @@ impl HotKeys {
             pending: None,
             commands: Vec::new(),
         };
-        self.keys.insert(id, key);
+        self.keys.insert(id, Box::new(key));
         Ok((reply, receipts))
     }
 

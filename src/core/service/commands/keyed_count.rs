@@ -39,11 +39,8 @@ impl<'a> KeyedCount<'a> {
                 let grant = context.grant.as_deref();
                 let public = grant.filter(|grant| grant.role() == Role::Add);
                 let pool = public.map_or(RecordPool::REQUESTS, |it| RecordPool::public(it.id()));
-                (
-                    grant,
-                    pool,
-                    context.now_ms + context.idempotency.lifetime_ms,
-                )
+                let expires_ms = context.now_ms + context.idempotency.lifetime_ms;
+                (grant, pool, expires_ms)
             }
             KeyScope::Offline(until_ms) => (None, RecordPool::OFFLINE, until_ms),
         };

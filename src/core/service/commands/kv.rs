@@ -1,14 +1,13 @@
 //! Changes of key-values.
 
 use grapevine_api::Number;
-use grapevine_crdt::raw::{Dot, Entity};
+use grapevine_crdt::raw::Entity;
 use grapevine_model::{
     EntityId,
     kv::{self, EncodedValue, KeyValue},
     merged,
 };
 use serde::{Deserialize, Serialize};
-use uuid::Uuid;
 
 use super::{Reply, Writer};
 use crate::{Preconditions, ServiceError, Tag};
@@ -54,7 +53,7 @@ impl KvCommand {
                     let cells = kv::put(edit.entity, encoded, edit.dot, edit.time);
                     Ok((cells, edit.dot))
                 })?;
-                let tag = stored_tag(dot);
+                let tag = Tag::from_dot(dot);
                 Ok(Reply::Stored { tag, expires_ms })
             }
             Self::Delete => {
@@ -110,13 +109,7 @@ pub fn delete(
 #[must_use]
 pub fn value_tag(value: &KeyValue<'_>) -> Tag {
     match value.counted {
-        0 => stored_tag(value.dot),
-        counted => Tag::new(format!("{}{counted:+}", stored_tag(value.dot).text())),
+        0 => Tag::from_dot(value.dot),
+        counted => Tag::new(format!("{}{counted:+}", Tag::from_dot(value.dot).text())),
     }
-}
-
-/// Returns the tag of the value that the write `dot` stored.
-fn stored_tag(dot: Dot) -> Tag {
-    let replica = Uuid::from_bytes(*dot.replica.as_bytes()).simple();
-    Tag::new(format!("{replica}-{}", dot.seq.get()))
 }

@@ -69,22 +69,20 @@ impl MapCommand {
         let mut not_found = None;
         let reply = writer.write(id, |edit| {
             let write = map_edit(edit, now_ms);
-            let of_map = || {
-                Map::read(edit.entity, now_ms)
-                    .map(|map| Tag::from_json(&map.to_json()))
-                    .transpose()
-            };
-            let of_field = |name: &str| {
-                let value = write.get(name);
-                value
-                    .map(|value| Tag::from_json(&value.to_json()))
-                    .transpose()
-            };
+            preconditions.check_write(|| match &self {
+                Self::PutField(name, _) | Self::DeleteField(name) | Self::Add(name, _) => {
+                    let value = write.get(name);
+                    value.map(|it| Tag::from_json(&it.to_json())).transpose()
+                }
+                Self::Put { .. } | Self::Patch { .. } | Self::PutFields(_) | Self::Delete => {
+                    let map = Map::read(edit.entity, now_ms);
+                    map.map(|it| Tag::from_json(&it.to_json())).transpose()
+                }
+            })?;
             let is_new = !write.exists();
             let written = |cells| Ok(reply(edit.entity, cells, now_ms, is_new));
             match self {
                 Self::Put { fields, expires_ms } => {
-                    preconditions.check_write(of_map)?;
                     let fields = values(fields)?;
                     if fields.is_empty() {
                         let detail = "a map has at least one field; to remove it, delete it";
@@ -93,7 +91,6 @@ impl MapCommand {
                     written(write.put(&fields, expires_ms))
                 }
                 Self::Patch { patch, expires_ms } => {
-                    preconditions.check_write(of_map)?;
                     let mut cells = write.change(&write.changes(patch)?);
                     if expires_ms.is_some() {
                         let after = merged(edit.entity, &cells);
@@ -104,14 +101,12 @@ impl MapCommand {
                     written(cells)
                 }
                 Self::PutFields(fields) => {
-                    preconditions.check_write(of_map)?;
                     let (deleted, set) = fields.into_iter().partition(|(_, value)| value.is_null());
                     let mut changes = write.changes(deleted)?;
                     changes.extend(values(set)?);
                     written(write.change(&changes))
                 }
                 Self::PutField(name, value) => {
-                    preconditions.check_write(|| of_field(&name))?;
                     map::check_field(&name)?;
                     let is_new = write.get(&name).is_none();
                     let value = FieldValue::from_json(value)?;
@@ -120,7 +115,6 @@ impl MapCommand {
                     Ok((cells, Reply::Field { json, is_new }))
                 }
                 Self::DeleteField(name) => {
-                    preconditions.check_write(|| of_field(&name))?;
                     not_found = write.get(&name).is_none().then(no_field);
                     let cells = write.change(&[(name, None)].into());
                     if cells.is_empty() {
@@ -129,7 +123,6 @@ impl MapCommand {
                     Ok((cells, Reply::Deleted))
                 }
                 Self::Add(name, by) => {
-                    preconditions.check_write(|| of_field(&name))?;
                     map::check_field(&name)?;
                     let (cells, value) = write.add(&name, by)?;
                     let number = FieldNumber {
@@ -140,7 +133,6 @@ impl MapCommand {
                     Ok((cells, Reply::FieldNumber(number)))
                 }
                 Self::Delete => {
-                    preconditions.check_write(of_map)?;
                     // An earlier holder of the lease may have written a map that has not arrived
                     // here yet.
                     let holder = preconditions.lease.as_ref();

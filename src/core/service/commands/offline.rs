@@ -11,7 +11,7 @@ use grapevine_model::{
     set::{self, SetKey},
 };
 use grapevine_store::Edit;
-use serde::{Deserialize, Serialize};
+use serde::{Deserialize, Serialize, Serializer};
 use serde_json::Value;
 
 use super::{
@@ -24,9 +24,9 @@ use crate::ServiceError;
 /// An edit that merges as if a replica had made it at the time `requested_time`. [`MergeContext`]
 /// explains the times.
 #[derive(Clone, Debug, Serialize)]
-#[serde(into = "EncodedOfflineCommand")]
 pub struct OfflineCommand {
     /// The edit.
+    #[serde(skip)]
     pub edit: OfflineEdit,
     /// The same edit, for another node.
     pub source: EditSource,
@@ -38,6 +38,7 @@ pub struct OfflineCommand {
     pub until: Timestamp,
     /// The writes of the earlier edits of this request to the same entity. The client had seen
     /// them.
+    #[serde(serialize_with = "serialize_dots")]
     pub own: Arc<Mutex<BTreeSet<Dot>>>,
 }
 
@@ -50,8 +51,8 @@ pub enum EditSource {
     Hint(HintEdit),
 }
 
-/// A command as it is sent to a replica.
-#[derive(Serialize, Deserialize)]
+/// A command as a replica receives it. The edit is read from its source again.
+#[derive(Deserialize)]
 pub(crate) struct EncodedOfflineCommand {
     pub(crate) source: EditSource,
     requested_time: Timestamp,
@@ -60,17 +61,8 @@ pub(crate) struct EncodedOfflineCommand {
     own: BTreeSet<Dot>,
 }
 
-impl From<OfflineCommand> for EncodedOfflineCommand {
-    fn from(command: OfflineCommand) -> Self {
-        let own = command.own().clone();
-        Self {
-            source: command.source,
-            requested_time: command.requested_time,
-            forgotten: command.forgotten,
-            until: command.until,
-            own,
-        }
-    }
+fn serialize_dots<S: Serializer>(dots: &Mutex<BTreeSet<Dot>>, out: S) -> Result<S::Ok, S::Error> {
+    out.collect_seq(&*dots.lock().unwrap_or_else(PoisonError::into_inner))
 }
 
 impl EncodedOfflineCommand {

@@ -79,10 +79,8 @@ impl RecoverCommand {
             };
         }
         writer.write(id, |edit| {
-            Ok((
-                self.cells(id.collection(), edit, now_ms)?,
-                Reply::Recovered(outcome),
-            ))
+            let cells = self.cells(id.collection(), edit, now_ms)?;
+            Ok((cells, Reply::Recovered(outcome)))
         })
     }
 
@@ -107,10 +105,8 @@ impl RecoverCommand {
         // A count of 0 is written too, because it makes a deleted counter exist.
         let dot = writer.write(id, |edit| {
             let counter = PnCounter::new(edit.entity, now_ms);
-            Ok((
-                counter.add(by, backup.expires_ms(), edit.dot, edit.time)?,
-                edit.dot,
-            ))
+            let cells = counter.add(by, backup.expires_ms(), edit.dot, edit.time)?;
+            Ok((cells, edit.dot))
         })?;
         keyed.map_or(Ok(()), |keyed| keyed.finish(dot, writer))
     }

@@ -140,12 +140,8 @@ pub fn clear(set: &SetKey, state: &SetState, writer: &mut Writer<'_, '_>) -> Res
         }
         stored => writer.cleared_members += stored,
     }
-    let members = first_members(
-        writer.batch.rows(),
-        (set, None),
-        None,
-        limit(state.stored()),
-    )?;
+    let stored = limit(state.stored());
+    let members = first_members(writer.batch.rows(), (set, None), None, stored)?;
     for some in members.chunks(MEMBERS_PER_CHECK) {
         if members.len() > 1 && writer.read_bytes >= MAX_CLEARED_BYTES {
             writer.large_sets.insert(set.clone(), state.size());

@@ -59,6 +59,13 @@ impl SharedCommits {
         self
     }
 
+    /// Starts the task, and returns its queue.
+    fn start(&self) -> mpsc::Sender<(Request, Client)> {
+        let (sender, queue) = mpsc::channel(MAX_REQUESTS);
+        tokio::spawn(keep_committing(self.store.clone(), self.thread, queue));
+        sender
+    }
+
     /// Makes as many writes as fit in one commit, and returns when they are durable.
     pub(crate) async fn commit(
         &self,
@@ -66,11 +73,7 @@ impl SharedCommits {
         context: CommitContext,
     ) -> Result<CommitResult, ServiceError> {
         let (client, receiver) = oneshot::channel();
-        let queue = self.queue.get_or_init(|| {
-            let (sender, queue) = mpsc::channel(MAX_REQUESTS);
-            tokio::spawn(keep_committing(self.store.clone(), self.thread, queue));
-            sender
-        });
+        let queue = self.queue.get_or_init(|| self.start());
         let sent = queue.send((Request { writes, context }, client)).await;
         sent.map_err(|_ended| StoreError::Closed)?;
         receiver.await.map_err(|_ended| StoreError::Closed)?

@@ -59,19 +59,12 @@ impl TopicCommand {
             Self::Delete => delete(id, preconditions, writer),
             Self::SetRetention(retention) => {
                 let (topic, _settings) = read_topic_key(id.key()).ok_or_else(no_message)?;
+                let settings = |retention| to_api::topic_settings(retention, &topic);
                 writer.write(id, |edit| {
-                    preconditions.check_write(|| {
-                        Tag::from_json(&to_api::topic_settings(
-                            Retention::read(edit.entity),
-                            &topic,
-                        ))
-                        .map(Some)
-                    })?;
+                    let current = || Tag::from_json(&settings(Retention::read(edit.entity)));
+                    preconditions.check_write(|| current().map(Some))?;
                     let cell = retention.put(edit.dot, edit.time);
-                    Ok((
-                        vec![cell],
-                        Reply::Topic(to_api::topic_settings(retention, &topic)),
-                    ))
+                    Ok((vec![cell], Reply::Topic(settings(retention))))
                 })
             }
         }

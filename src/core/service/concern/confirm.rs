@@ -46,7 +46,7 @@ impl Call for ConfirmCall {
                 changed = commits.changed() => changed.map_err(|_| ServiceError::closing())?,
                 _ = probes.tick() => match service.store.disk_fault() {
                     None if service.closing.is_cancelled() => return Err(ServiceError::closing()),
-                    None => service.limits.sessions.request_sync(&*service.cluster, None),
+                    None => service.limits.request_sync(&*service.cluster, None),
                     // What a probe finds could not be stored.
                     Some(_) => {}
                 },
@@ -70,13 +70,10 @@ impl Service {
         let vectors = partitions.iter().map(|id| {
             let vector = &snapshot.state().partition(id).vector;
             match stable.as_ref().and_then(|stable| stable.get(&id)) {
-                Some(stable) if vector.len() > MAX_WHOLE_ENTRIES => (
-                    id,
-                    vector
-                        .raised_above(stable)
-                        .chain(vector.iter().take(1))
-                        .collect(),
-                ),
+                Some(stable) if vector.len() > MAX_WHOLE_ENTRIES => {
+                    let unstable = vector.raised_above(stable);
+                    (id, unstable.chain(vector.iter().take(1)).collect())
+                }
                 Some(_) | None => (id, vector.clone()),
             }
         });

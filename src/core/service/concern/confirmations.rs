@@ -1,13 +1,13 @@
 //! The settings of write concern, and its metrics.
 
-use std::{
-    sync::atomic::{AtomicU64, Ordering},
-    time::Duration,
-};
+use std::time::Duration;
 
 use grapevine_api::WriteConcern;
 use grapevine_telemetry::metrics::Exposition;
-use prometheus_client::metrics::histogram::{Histogram, exponential_buckets};
+use prometheus_client::{
+    metrics::counter::Counter,
+    metrics::histogram::{Histogram, exponential_buckets},
+};
 
 use super::replicas::ReplicaCache;
 
@@ -18,8 +18,8 @@ pub(crate) struct Confirmations {
     pub(super) timeout: Duration,
     pub(super) replicas: ReplicaCache,
     pub(super) seconds: Histogram,
-    pub(super) unconfirmed: AtomicU64,
-    pub(super) refused: AtomicU64,
+    pub(super) unconfirmed: Counter,
+    pub(super) refused: Counter,
 }
 
 impl Confirmations {
@@ -30,8 +30,8 @@ impl Confirmations {
             replicas: ReplicaCache::default(),
             // 14 buckets from 0.1 ms to 15 s, each 2.5 times the one before.
             seconds: Histogram::new(exponential_buckets(0.000_1, 2.5, 14)),
-            unconfirmed: AtomicU64::default(),
-            refused: AtomicU64::default(),
+            unconfirmed: Counter::default(),
+            refused: Counter::default(),
         }
     }
 
@@ -39,10 +39,10 @@ impl Confirmations {
         let help = "Time that requests waited for replicas to confirm their writes";
         out.histogram("grapevine_write_concern_wait_seconds", help, &self.seconds);
         let help = "Requests whose writes too few replicas confirmed in time";
-        let unconfirmed = self.unconfirmed.load(Ordering::Relaxed);
+        let unconfirmed = self.unconfirmed.get();
         out.count("grapevine_write_concern_unconfirmed", help, unconfirmed);
         let help = "Requests that were refused, because the cluster has too few replicas for them";
-        let refused = self.refused.load(Ordering::Relaxed);
+        let refused = self.refused.get();
         out.count("grapevine_write_concern_refused", help, refused);
     }
 }

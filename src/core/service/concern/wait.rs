@@ -2,7 +2,6 @@
 
 use std::{
     collections::{BTreeMap, BTreeSet},
-    sync::atomic::Ordering,
     time::Duration,
 };
 
@@ -36,10 +35,8 @@ impl Service {
     /// to the caller, and call [`Self::confirm`] before the response.
     #[must_use]
     pub fn write_tracker(&self, concern: Option<WriteConcern>) -> Option<WriteTracker> {
-        let (is_explicit, concern) = (
-            concern.is_some(),
-            concern.unwrap_or(self.confirmations.default),
-        );
+        let is_explicit = concern.is_some();
+        let concern = concern.unwrap_or(self.confirmations.default);
         let mut tracker = (concern != WriteConcern::ONE).then(|| WriteTracker::new(concern))?;
         tracker.is_explicit = is_explicit;
         Some(tracker)
@@ -70,7 +67,7 @@ impl Service {
         }
         let required = tracker.concern().required(copies);
         if required > copies {
-            self.confirmations.refused.fetch_add(1, Ordering::Relaxed);
+            self.confirmations.refused.inc();
             return Err(ServiceError::TooFewReplicas { required, copies });
         }
         Ok(())
@@ -97,7 +94,7 @@ impl Service {
                 .ok()
                 .and_then(|it| it.partitions().find(is_short));
             if let Some(partition) = short {
-                self.confirmations.refused.fetch_add(1, Ordering::Relaxed);
+                self.confirmations.refused.inc();
                 *write = Err(ServiceError::NoReplica(format!(
                     "the write concern needs {required} replicas, but the owners of partition \
                      {partition} are {}; this attempt wrote nothing",
@@ -167,7 +164,7 @@ impl Service {
         tracker.put_back(&writes, confirmed);
         state.seconds.observe(began.elapsed().as_secs_f64());
         if confirmed < required {
-            state.unconfirmed.fetch_add(1, Ordering::Relaxed);
+            state.unconfirmed.inc();
             return Err(ServiceError::Unconfirmed {
                 required,
                 confirmed,
@@ -215,19 +212,10 @@ impl Service {
         if !self.is_sharded() && others.iter().any(|member| member.lag == Some(0)) {
             return true;
         }
-        let stored = self
-            .store
-            .snapshot()
-            .state()
-            .present()
-            .intersection(PartitionSet::USER);
+        let stored = PartitionSet::USER.intersection(self.store.snapshot().state().present());
         let tracker = WriteTracker::new(WriteConcern::ONE);
         tracker.add_partitions(stored);
-        stored.is_empty()
-            || self
-                .wait_for_stores(&tracker, 2, within)
-                .await
-                .is_ok_and(|it| it >= 2)
+        stored.is_empty() || matches!(self.wait_for_stores(&tracker, 2, within).await, Ok(2..))
     }
 
     /// Asks the replicas until `required` stores have confirmed each partition of `writes`. Returns
@@ -292,7 +280,7 @@ impl Service {
         writes.needs.join(&self.writes_to_confirm(&snapshot, local));
         drop(snapshot);
         if self.is_sharded() || local != writes.unread {
-            let routes = self.router.route(writes.unread, &[])?;
+            let routes = self.router.route(writes.unread)?;
             let calls = routes.into_iter().map(|(store, read)| async move {
                 let needs = RequiredWrites::default();
                 let within = deadline.saturating_duration_since(Instant::now());
@@ -351,8 +339,7 @@ impl ConfirmationCount {
     }
 
     fn confirmed_by(&self, store: Uuid) -> PartitionSet {
-        let confirmed = self.confirmed.get(&store).copied();
-        confirmed.unwrap_or(PartitionSet::EMPTY)
+        self.confirmed.get(&store).copied().unwrap_or_default()
     }
 
     fn stores(&self, partition: PartitionId) -> usize {

@@ -1,10 +1,8 @@
 //! Prepares the first writes of a new holder: verifies its fencing token, and waits for the writes
 //! of earlier holders.
 
-use std::collections::BTreeSet;
-
 use grapevine_crdt::raw::Fence;
-use grapevine_model::{FeatureName, HolderRecord};
+use grapevine_model::{FeatureName, HolderRecord, PartitionSet};
 use grapevine_store::BatchWriter;
 
 use super::checks::{holder_id, read_holder};
@@ -27,7 +25,7 @@ impl Service {
             // The commit refuses each of the writes.
             return Ok(());
         }
-        let mut partitions = BTreeSet::new();
+        let mut partitions = PartitionSet::EMPTY;
         for write in writes() {
             let is_new_fence = match holder {
                 Some(holder) => {
@@ -36,7 +34,9 @@ impl Service {
                 }
                 None => matches!(write.command, Command::Unbind(_)),
             };
-            partitions.extend(is_new_fence.then(|| write.id.partition()));
+            if is_new_fence {
+                partitions.insert(write.id.partition());
+            }
         }
         let Some(hook) = self.lease_hook.as_ref().filter(|_| !partitions.is_empty()) else {
             return Ok(());

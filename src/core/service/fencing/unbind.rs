@@ -7,6 +7,7 @@ use grapevine_api::{BoundKey, UnbindBody, UnbindReport};
 use grapevine_crdt::raw::Fence;
 use grapevine_model::{Collection, EntityId, HolderRecord, PartitionId, Role, UnbindRules};
 use grapevine_store::BatchWriter;
+use grapevine_util::future::BoxFuture;
 
 use super::checks::{check_lease, holder_id, read_holder};
 use crate::{
@@ -33,48 +34,46 @@ struct UnbindJob<'a> {
 impl Service {
     /// Unbinds keys. Returns the report and the new session token. After an error, some keys may be
     /// unbound, and the request can be repeated.
-    pub async fn unbind(
-        &self,
-        caller: &Caller,
+    pub fn unbind<'a>(
+        &'a self,
+        caller: &'a Caller,
         session: Session,
         body: UnbindBody,
-    ) -> Result<(UnbindReport, String), ServiceError> {
-        caller.require(Role::Admin)?;
-        let (operation, subject) = match (&body.key, &body.prefix, &body.reset) {
-            (Some(key), None, None) => ("leases unbind", entity_id(Collection::Fences, key)?),
-            (None, Some(prefix), None) => {
-                let pattern = entity_id(Collection::Fences, &format!("{prefix}*"))?;
-                ("leases unbind prefix", pattern)
+    ) -> BoxFuture<'a, Result<(UnbindReport, String), ServiceError>> {
+        Box::pin(async move {
+            caller.require(Role::Admin)?;
+            let (operation, subject) = match (&body.key, &body.prefix, &body.reset) {
+                (Some(key), None, None) => ("leases unbind", entity_id(Collection::Fences, key)?),
+                (None, Some(prefix), None) => {
+                    let pattern = entity_id(Collection::Fences, &format!("{prefix}*"))?;
+                    ("leases unbind prefix", pattern)
+                }
+                (None, None, Some(lease)) => {
+                    check_lease(caller, Role::Admin, lease)?;
+                    ("leases reset", holder_id(lease)?)
+                }
+                _ => {
+                    let detail = "give one of key, prefix and reset";
+                    return Err(ServiceError::invalid("body", detail));
+                }
+            };
+            let audited =
+                (!body.dry_run).then(|| caller.begin(Role::Admin, operation).with_entity(&subject));
+            let mut job = UnbindJob {
+                service: self,
+                caller,
+                session: &session,
+                epoch: None,
+                report: UnbindReport::default(),
+                written: Writes::default(),
+            };
+            let result = Box::pin(job.run(body)).await;
+            if let Some(audited) = audited {
+                audited.end(&result);
             }
-            (None, None, Some(lease)) => {
-                check_lease(caller, Role::Admin, lease)?;
-                ("leases reset", holder_id(lease)?)
-            }
-            _ => {
-                return Err(ServiceError::invalid(
-                    "body",
-                    "give one of key, prefix and reset",
-                ));
-            }
-        };
-        let audited =
-            (!body.dry_run).then(|| caller.begin(Role::Admin, operation).with_entity(&subject));
-        let mut job = UnbindJob {
-            service: self,
-            caller,
-            session: &session,
-            epoch: None,
-            report: UnbindReport::default(),
-            written: Writes::default(),
-        };
-        let result = Box::pin(job.run(body)).await;
-        if let Some(audited) = audited {
-            audited.end(&result);
-        }
-        let UnbindJob {
-            report, written, ..
-        } = job;
-        result.map(|()| (report, self.token_after(session, written)))
+            let (report, written) = (job.report, job.written);
+            result.map(|()| (report, self.token_after(session, written)))
+        })
     }
 }
 
@@ -142,18 +141,12 @@ impl UnbindJob<'_> {
             limit: MAX_PAGE_LIMIT,
         };
         loop {
-            let (reader, lease) = (
-                self.service.read(self.caller, self.session).await?,
-                body.reset.clone(),
-            );
+            let reader = self.service.read(self.caller, self.session).await?;
+            let lease = body.reset.clone();
             let page = reader.list(collection, request.clone(), move |_, id, entity| {
                 let matches = |it: &&Fence| lease.as_ref().is_none_or(|lease| it.lease == *lease);
-                let Some(fence) = entity.binding().filter(matches) else {
-                    return Ok(None);
-                };
-                let mut item = Vec::new();
-                cbor::encode(&(id, Some(fence)), &mut item)?;
-                Ok(Some(item))
+                let fence = entity.binding().filter(matches);
+                fence.map(|it| cbor::to_vec(&(id, Some(it)))).transpose()
             });
             let page = page.await?;
             let keys = page.items.iter().map(|item| cbor::decode(item));
@@ -206,12 +199,8 @@ fn begin_epoch(
     // With the time, it is also later than the earlier epochs of absent nodes.
     let mut epoch = UnbindRules(batch.entity(&id)?).next_epoch().max(now_ms);
     if let Some(lease) = &body.reset {
-        epoch = epoch.max(
-            read_holder(batch.rows(), lease)?
-                .0
-                .epoch()
-                .saturating_add(1),
-        );
+        let holder = read_holder(batch.rows(), lease)?;
+        epoch = epoch.max(holder.0.epoch().saturating_add(1));
         batch.write_under(Some(&Fence::unbound(epoch)), &holder_id(lease)?, |edit| {
             Ok::<_, ServiceError>((vec![HolderRecord::cell(false, edit.dot, edit.time)], ()))
         })?;

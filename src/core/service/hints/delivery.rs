@@ -1,13 +1,9 @@
 //! Sends hints to replicas, which merge them as offline edits.
 
-use std::{
-    collections::BTreeMap,
-    sync::{Arc, atomic::Ordering},
-    time::Duration,
-};
+use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use grapevine_crdt::raw::Timestamp;
-use grapevine_model::{EditOutcome, PartitionSet};
+use grapevine_model::EditOutcome;
 use tokio::time::sleep;
 use tokio_util::sync::CancellationToken;
 
@@ -79,14 +75,7 @@ async fn keep_delivering(service: &Service) {
 
 /// Sends each hint whose partition has a replica once.
 async fn deliver_all(service: &Service) -> Result<(), ServiceError> {
-    let mut partitions: PartitionSet = service
-        .hints
-        .totals
-        .borrow()
-        .counts
-        .keys()
-        .copied()
-        .collect();
+    let mut partitions = service.hints.totals.borrow().partitions();
     let mut after = None;
     loop {
         let reachable = partitions
@@ -196,10 +185,7 @@ async fn record_deliveries(
         let update = service
             .hints
             .with_file(move |file| file.update(&done, &refused));
-        service
-            .hints
-            .delivered
-            .fetch_add(update.await?, Ordering::Relaxed);
+        service.hints.delivered.inc_by(update.await?);
     }
     Ok(())
 }

@@ -48,6 +48,11 @@ pub(super) struct Totals {
 }
 
 impl Totals {
+    /// Returns the partitions that have hints.
+    pub(super) fn partitions(&self) -> PartitionSet {
+        self.counts.keys().copied().collect()
+    }
+
     fn add(&mut self, partition: PartitionId, bytes: u64) {
         *self.counts.entry(partition).or_default() += 1;
         self.bytes += bytes;
@@ -85,7 +90,6 @@ impl HintFile {
         let database = Database::builder()
             .set_cache_size(CACHE_BYTES)
             .create(path)?;
-        #[cfg(unix)]
         if let Some(directory) = path.parent() {
             File::open(directory)?.sync_all()?;
         }

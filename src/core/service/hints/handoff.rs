@@ -1,15 +1,19 @@
 //! Accepts writes as hints, and shows them to the operator.
 
-use std::{sync::atomic::Ordering, time::Duration};
+use std::time::Duration;
 
 use grapevine_api::{Hint, Hinted, WriteConcern};
 use grapevine_crdt::raw::Timestamp;
 use grapevine_model::{PartitionSet, Role, rfc3339};
+use grapevine_util::future::BoxFuture;
 use tokio::time::{Instant, sleep_until, timeout_at};
 use uuid::Uuid;
 
 use super::{HintedWrite, file::StoredHint, id::HintId};
-use crate::{Caller, Page, PageRequest, Replies, Reply, Service, ServiceError, Write, cbor};
+use crate::{
+    Caller, Page, PageRequest, Replies, Reply, Service, ServiceError, Write, WriteTracker, cbor,
+    to_api,
+};
 
 /// The longest wait for the time of a new hint to pass.
 const MAX_CLOCK_WAIT: Duration = Duration::from_secs(2);
@@ -25,18 +29,13 @@ impl Service {
         caller: &Caller,
         writes: &[Result<Write, ServiceError>],
     ) -> HintCandidates {
-        let allows_hints = caller
-            .tracker()
-            .is_some_and(|it| it.concern() == WriteConcern::Any);
-        if !allows_hints {
+        if caller.tracker().map(WriteTracker::concern) != Some(WriteConcern::Any) {
             return Vec::new();
         }
         let origin = self.origin(caller);
         let hinted = writes.iter().enumerate().filter_map(|(index, write)| {
-            Some((
-                index,
-                HintedWrite::from_write(write.as_ref().ok()?, &origin),
-            ))
+            let write = write.as_ref().ok()?;
+            Some((index, HintedWrite::from_write(write, &origin)))
         });
         hinted.collect()
     }
@@ -86,11 +85,9 @@ impl Service {
         if max_bytes == 0 {
             return Err(no_space());
         }
-        let encoded = writes.iter().map(|(_, write)| {
-            let mut bytes = Vec::new();
-            cbor::encode(write, &mut bytes)?;
-            Ok((write.target.clone(), bytes))
-        });
+        let encoded = writes
+            .iter()
+            .map(|(_, write)| Ok((write.target.clone(), cbor::to_vec(write)?)));
         let encoded = encoded.collect::<Result<Vec<_>, ServiceError>>()?;
         let (began, clock_ms) = (Instant::now(), self.logical_now_ms());
         let insert = self
@@ -98,7 +95,7 @@ impl Service {
             .with_file(move |it| it.insert(&encoded, clock_ms, max_bytes));
         let ids = insert.await?;
         let stored = ids.iter().flatten().count() as u64;
-        self.hints.stored.fetch_add(stored, Ordering::Relaxed);
+        self.hints.stored.inc_by(stored);
         // The client's next write must be later than its hint. The wait keeps many hints from
         // moving the clock faster than time.
         if let Some(next_ms) = ids.iter().flatten().map(|id| id.unix_ms() + 1).max() {
@@ -115,30 +112,31 @@ impl Service {
     }
 
     /// Lists the hints of this node, the oldest first.
-    pub async fn hints(
-        &self,
-        caller: &Caller,
+    pub fn hints<'a>(
+        &'a self,
+        caller: &'a Caller,
         request: PageRequest,
-        show: impl Fn(&Hint) -> Result<Vec<u8>, ServiceError>,
-    ) -> Result<Page, ServiceError> {
-        caller.require(Role::Admin)?;
-        let after = request.after.as_deref().map(Uuid::parse_str).transpose();
-        let after = after
-            .map_err(|_| ServiceError::foreign_cursor())?
-            .map(HintId);
-        let Some((_, newest)) = self.hints.totals.borrow().range else {
-            return Ok(Page::default());
-        };
-        let read = self
-            .hints
-            .with_file(move |file| file.read(after, PartitionSet::ALL));
-        let mut hints = read.await?;
-        hints.truncate(request.limit);
-        let last = hints.last().map(|hint| hint.id).filter(|id| *id < newest);
-        let items = hints.into_iter().map(|hint| show(&describe(hint)));
-        Ok(Page {
-            items: items.collect::<Result<_, _>>()?,
-            next: last.map(|id| id.0.to_string()),
+    ) -> BoxFuture<'a, Result<Page, ServiceError>> {
+        Box::pin(async move {
+            caller.require(Role::Admin)?;
+            let after = request.after.as_deref().map(Uuid::parse_str).transpose();
+            let after = after
+                .map_err(|_| ServiceError::foreign_cursor())?
+                .map(HintId);
+            let Some((_, newest)) = self.hints.totals.borrow().range else {
+                return Ok(Page::default());
+            };
+            let read = self
+                .hints
+                .with_file(move |file| file.read(after, PartitionSet::ALL));
+            let mut hints = read.await?;
+            hints.truncate(request.limit);
+            let last = hints.last().map(|hint| hint.id).filter(|id| *id < newest);
+            let items = hints.into_iter().map(|hint| to_api::json(&describe(hint)));
+            Ok(Page {
+                items: items.collect::<Result<_, _>>()?,
+                next: last.map(|id| id.0.to_string()),
+            })
         })
     }
 
@@ -154,12 +152,10 @@ impl Service {
                 let detail = "this node has no hint with this id".to_owned();
                 return Err(ServiceError::NotFound(detail));
             }
-            self.hints.dropped.fetch_add(1, Ordering::Relaxed);
+            self.hints.dropped.inc();
             Ok(())
         };
-        let dropped = dropped.await;
-        audited.end(&dropped);
-        dropped
+        audited.record(dropped.await)
     }
 
     /// Waits until this node has no hints, at most until `deadline`.

@@ -35,12 +35,8 @@ impl HintedWrite {
         }
     }
 
-    pub(super) fn into_edit(self, id: HintId) -> HintEdit {
+    pub(super) fn into_edit(self, HintId(id): HintId) -> HintEdit {
         let Self { target, change, .. } = self;
-        HintEdit {
-            id: id.0,
-            target,
-            change,
-        }
+        HintEdit { id, target, change }
     }
 }

@@ -2,20 +2,15 @@
 
 use std::{
     path::{Path, PathBuf},
-    sync::{
-        Arc,
-        atomic::{AtomicU64, Ordering},
-    },
+    sync::Arc,
 };
 
 use grapevine_api::HintsSummary;
 use grapevine_crdt::raw::Timestamp;
-use grapevine_store::{Store, is_no_space};
+use grapevine_store::{Store, is_no_space, run_blocking};
 use grapevine_telemetry::metrics::{Exposition, to_f64};
-use tokio::{
-    sync::{Mutex, watch},
-    task::spawn_blocking,
-};
+use prometheus_client::metrics::counter::Counter;
+use tokio::sync::{Mutex, watch};
 
 use super::file::{HintFile, HintFileError, Totals};
 use crate::ServiceError;
@@ -28,9 +23,9 @@ pub struct Hints {
     slot: Arc<Mutex<Slot>>,
     pub(super) totals: watch::Sender<Totals>,
     pub(super) max_bytes: u64,
-    pub(super) stored: AtomicU64,
-    pub(super) delivered: AtomicU64,
-    pub(super) dropped: AtomicU64,
+    pub(super) stored: Counter,
+    pub(super) delivered: Counter,
+    pub(super) dropped: Counter,
 }
 
 #[derive(Default)]
@@ -73,7 +68,7 @@ impl Hints {
         work: impl FnOnce(&mut HintFile) -> Result<T, HintFileError> + Send + 'static,
     ) -> Result<T, ServiceError> {
         let (mut slot, totals) = (self.slot.clone().lock_owned().await, self.totals.clone());
-        let done = spawn_blocking(move || {
+        let done = run_blocking(move || {
             let mut file = match (slot.file.take(), &slot.path) {
                 (Some(file), _) => file,
                 (None, Some(path)) => HintFile::open(path)?,
@@ -90,7 +85,7 @@ impl Hints {
     /// Closes the file for good.
     pub(super) async fn close(&self) {
         let slot = std::mem::take(&mut *self.slot.lock().await);
-        let _panicked = spawn_blocking(move || drop(slot)).await;
+        let _panicked = run_blocking(move || drop(slot)).await;
     }
 
     pub(crate) fn summary(&self, now_ms: u64) -> HintsSummary {
@@ -117,10 +112,7 @@ impl Hints {
             ("delivered", &self.delivered),
             ("dropped", &self.dropped),
         ];
-        let events = events.map(|(event, count)| {
-            let labels = vec![("event", event.to_owned())];
-            (labels, count.load(Ordering::Relaxed))
-        });
+        let events = events.map(|(event, count)| (vec![("event", event.to_owned())], count.get()));
         let help = "Hints that were stored, delivered to a replica, or dropped by the operator";
         out.counts("grapevine_hint_events", help, events);
     }

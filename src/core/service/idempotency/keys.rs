@@ -68,12 +68,13 @@ impl IdempotencyKeys {
 
     /// Returns a time up to which this node has received the records of all members.
     pub(crate) fn received_until(&self, partition: PartitionId) -> Timestamp {
-        let state = self.state();
-        state
-            .received_until
-            .get(&partition)
-            .copied()
-            .unwrap_or_default()
+        let time = self.state().received_until.get(&partition).copied();
+        time.unwrap_or_default()
+    }
+
+    /// Returns true if the last round has left no key.
+    pub fn is_empty(&self) -> bool {
+        self.state().usage.values().all(|it| it.requests == 0)
     }
 
     /// Returns the number of corrections that this node has written since its start.
@@ -114,10 +115,8 @@ impl IdempotencyKeys {
         self.state().corrections += corrected;
         self.record(&plan);
         store.apply_all(deletions).await?;
-        Ok((
-            elapsed,
-            plan.pools.values().filter_map(|it| it.due_ms).min(),
-        ))
+        let due_ms = plan.pools.values().filter_map(|it| it.due_ms).min();
+        Ok((elapsed, due_ms))
     }
 
     /// Returns by how much each pool exceeds its space.

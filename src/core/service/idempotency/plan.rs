@@ -88,27 +88,26 @@ impl RecordPlan {
 
     fn read_duplicates(&mut self, source: &Source<'_>) -> Result<(), StoreError> {
         let [from, to] = [[DuplicateRow::TAG], [DuplicateRow::TAG + 1]];
-        source
-            .rows
-            .scan(Table::Search, &from, false, &to, &mut |row, _| {
-                if let Some(mut row) = DuplicateRow::read(row)
-                    && let Ok(id) = EntityId::new(Collection::Counters, row.counter)
-                {
-                    let partition = id.partition();
-                    let duplicates = self.duplicates.entry(id).or_default();
-                    let unstable = row
-                        .acceptances
-                        .iter()
-                        .filter(|it| !source.is_stable(partition, it.dot));
-                    let times = unstable.map(|it| it.time).chain(duplicates.unstable_from);
-                    duplicates.unstable_from = times.min();
-                    // A record can arrive before its count.
-                    let vector = &source.state.partition(partition).vector;
-                    row.acceptances.retain(|it| vector.covers(it.dot));
-                    duplicates.requests.push(row.acceptances);
-                }
-                ControlFlow::Continue(())
-            })
+        let range = Table::Search.range(&from, &to);
+        source.rows.scan(range, &mut |row, _| {
+            if let Some(mut row) = DuplicateRow::read(row)
+                && let Ok(id) = EntityId::new(Collection::Counters, row.counter)
+            {
+                let partition = id.partition();
+                let duplicates = self.duplicates.entry(id).or_default();
+                let unstable = row
+                    .acceptances
+                    .iter()
+                    .filter(|it| !source.is_stable(partition, it.dot));
+                let times = unstable.map(|it| it.time).chain(duplicates.unstable_from);
+                duplicates.unstable_from = times.min();
+                // A record can arrive before its count.
+                let vector = &source.state.partition(partition).vector;
+                row.acceptances.retain(|it| vector.covers(it.dot));
+                duplicates.requests.push(row.acceptances);
+            }
+            ControlFlow::Continue(())
+        })
     }
 
     fn add_pool(
@@ -119,10 +118,8 @@ impl RecordPlan {
     ) -> Result<(), StoreError> {
         let (mut plan, mut waiting) = (PoolPlan::default(), PartitionSet::EMPTY);
         scan_requests(source.rows, pool, |row| {
-            let (has_expired, needs_space) = (
-                row.expires_ms <= source.now_ms,
-                plan.deleted_bytes < excess_bytes,
-            );
+            let has_expired = row.expires_ms <= source.now_ms;
+            let needs_space = plan.deleted_bytes < excess_bytes;
             if row.pool != pool {
                 return ControlFlow::Break(());
             }
@@ -183,15 +180,8 @@ impl RecordPlan {
     #[must_use]
     pub fn corrections(&mut self, rows: &dyn Rows, state: &State) -> Vec<(EntityId, FieldCell)> {
         let mut corrections = Vec::new();
-        for (
-            id,
-            Duplicates {
-                requests,
-                settle_until,
-                ..
-            },
-        ) in &self.duplicates
-        {
+        for (id, duplicates) in &self.duplicates {
+            let (requests, settle_until) = (&duplicates.requests, duplicates.settle_until);
             let vector = &state.partition(id.partition()).vector;
             // A cell beyond the vector may correct counts that have not arrived.
             let entity = read_entity(rows, id).map(Option::unwrap_or_default).ok();
@@ -201,7 +191,7 @@ impl RecordPlan {
                 continue;
             };
             let cells =
-                PnCounter::new(&entity, 0).correct(requests, *settle_until, any.dot, any.time);
+                PnCounter::new(&entity, 0).correct(requests, settle_until, any.dot, any.time);
             corrections.extend(cells.into_iter().map(|cell| (id.clone(), cell)));
         }
         corrections
@@ -215,13 +205,10 @@ impl RecordPlan {
             .deletions
             .values()
             .flat_map(|ids| ids.chunks(DELETIONS_PER_OP));
-        let ops = chunks.map(|ids| Op {
-            partition: ids[0].partition(),
-            entities: Vec::new(),
-            claim: Claim::Collect {
-                stable: state.partition(ids[0].partition()).vector.clone(),
-                ids: ids.to_vec(),
-            },
+        let ops = chunks.map(|ids| {
+            let (partition, ids) = (ids[0].partition(), ids.to_vec());
+            let stable = state.partition(partition).vector.clone();
+            Op::from_claim(partition, Claim::Collect { stable, ids })
         });
         ops.collect()
     }
@@ -244,7 +231,7 @@ pub(super) fn scan_requests<T>(
     mut visit: impl FnMut(RequestRow<'_>) -> ControlFlow<T>,
 ) -> Result<Option<T>, StoreError> {
     let ([from, to], mut result) = ([first, RecordPool(u32::MAX)].map(RequestRow::bound), None);
-    rows.scan(Table::Search, &from, false, &to, &mut |row, _| {
+    rows.scan(Table::Search.range(&from, &to), &mut |row, _| {
         let flow = RequestRow::read(row).map_or(ControlFlow::Continue(()), &mut visit);
         flow.map_break(|value| result = Some(value))
     })?;

@@ -66,7 +66,7 @@ impl Service {
             entities: limit,
             bytes: PAGE_BYTES,
         };
-        let (now, now_ms) = (self.checkpoints.now().await?, self.clock.unix_ms());
+        let (now, now_ms) = (self.checkpoints.now().await?, self.now_ms());
         let features = self.features.clone();
         self.read_page(now, since, budget, (selection, caller), move |page| {
             // A client that got the position of this page would never read what it leaves out.
@@ -150,9 +150,11 @@ impl Service {
                 self.wait_for_position(caller, since).await?;
             }
             if self.is_sharded() {
-                Coordinator::new(self)
-                    .prepare_known_cut(caller, since, (partitions, selection))
-                    .await?;
+                let (coordinator, selected) = (Coordinator::new(self), (partitions, selection));
+                coordinator.refresh_or_fail(partitions).await?;
+                if let Some(since) = since {
+                    coordinator.wait_for_base(caller, since, selected).await?;
+                }
             }
             Ok(())
         })
@@ -163,6 +165,7 @@ impl Service {
     async fn wait_for_position(&self, caller: &Caller, since: &Since) -> Result<(), ServiceError> {
         let is_from_layout = loss_count_of(since.newest()).is_some();
         let ours = self.store.replica().map(Origin::from);
+        let reader = self.checkpoints.positions().reader();
         let lacking = |snapshot: &Snapshot| {
             // The first layout may arrive during the wait.
             if self.is_sharded() {
@@ -171,28 +174,17 @@ impl Service {
             if is_from_layout {
                 return 1;
             }
-            let is_known = Positions::knows(
-                self.checkpoints.positions().reader(),
-                since,
-                snapshot,
-                snapshot.state(),
-                ours,
-            )
-            .unwrap_or(false);
-            Positions::lacking(since.newest(), snapshot.state()) + u64::from(!is_known)
+            let known = Positions::knows(reader, since, snapshot, snapshot.state(), ours);
+            Positions::lacking(since.newest(), snapshot.state())
+                + u64::from(!known.unwrap_or(false))
         };
         let behind = match self.wait_until(caller, lacking).await {
             Err(behind) if !is_from_layout => behind,
             result => return result,
         };
         let snapshot = self.store.snapshot();
-        let Some(origin) = Positions::awaited_origin(
-            self.checkpoints.positions().reader(),
-            since,
-            &*snapshot,
-            snapshot.state(),
-            ours,
-        )?
+        let Some(origin) =
+            Positions::awaited_origin(reader, since, &*snapshot, snapshot.state(), ours)?
         else {
             // No write is missing. If the position is still unknown, it is too old.
             return Ok(());

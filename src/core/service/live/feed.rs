@@ -62,7 +62,7 @@ impl FeedSubject {
     pub(crate) fn partitions(&self) -> PartitionSet {
         match self {
             Self::Changes(_) => PartitionSet::USER,
-            Self::Messages(topic) => topic.settings_id().partition().into(),
+            Self::Messages(topic) => topic.partition().into(),
         }
     }
 }

@@ -63,6 +63,16 @@ pub struct Selection {
 }
 
 impl Selection {
+    /// Selects messages too, and ignores the limits of tokens.
+    pub(crate) const fn unlimited(collection: Option<Collection>, prefix: String) -> Self {
+        Self {
+            collection,
+            prefix,
+            has_messages: true,
+            limit: None,
+        }
+    }
+
     pub(crate) fn matches(&self, id: &EntityId) -> bool {
         let collection = id.collection();
         collection.is_of_users()

@@ -10,7 +10,7 @@ use std::{mem, sync::Arc};
 
 use futures_util::future::BoxFuture;
 use grapevine_crdt::raw::{Timestamp, VersionVector};
-use grapevine_model::{Collection, MessageId, PartitionSet, Position, Role, Since, Topic};
+use grapevine_model::{Collection, MessageId, Position, Role, Since, Topic};
 use grapevine_store::State;
 use tokio::sync::broadcast::error::RecvError;
 
@@ -30,6 +30,15 @@ use crate::{
 enum ListenerSubject {
     AllChanges(Filter),
     Messages(Topic),
+}
+
+impl ListenerSubject {
+    fn selection(&self, caller: &Caller) -> Selection {
+        match self {
+            Self::AllChanges(filter) => filter.selection(caller, true),
+            Self::Messages(topic) => Selection::unlimited(Some(Collection::Topics), topic.prefix()),
+        }
+    }
 }
 
 /// The missed changes that are still to be sent.
@@ -61,8 +70,7 @@ impl SendCursor {
         let (vector, known) = match subject {
             ListenerSubject::AllChanges(_) => (VersionVector::default(), known.cloned()),
             ListenerSubject::Messages(topic) => {
-                let partition = topic.settings_id().partition();
-                (view.state.partition(partition).vector.clone(), None)
+                (view.state.partition(topic.partition()).vector.clone(), None)
             }
         };
         Self {
@@ -112,27 +120,9 @@ impl Service {
     ) -> Result<Listener, ServiceError> {
         caller.require(Role::Read)?;
         filter.check(&caller, &self.features)?;
-        let selection = filter.selection(&caller, true);
-        self.prepare_changes(&caller, since.as_ref(), (PartitionSet::USER, &selection))
-            .await?;
-        let permit = self.feed.try_acquire(&caller)?;
-        let events = self
-            .feed
-            .subscribe(&self, FeedSubject::Changes(selection.collection));
-        let (sent, _) = self.checkpoints.now().await?;
         let subject = ListenerSubject::AllChanges(filter);
-        let mut listener = Listener {
-            sent: SendCursor::at(&sent, &subject, &self),
-            subject,
-            missed: since.map_or(Backlog::Nothing, Backlog::Changes),
-            service: self,
-            caller,
-            events,
-            is_live: false,
-            first: None,
-            catching_up: None,
-            _permit: permit,
-        };
+        let (mut listener, _) = Listener::new(self, caller, subject, since.as_ref()).await?;
+        listener.missed = since.map_or(Backlog::Nothing, Backlog::Changes);
         // Read the first page now, so that a position that is too old is refused before anything is
         // sent.
         let first = listener.read_missed().await?;
@@ -151,27 +141,13 @@ impl Service {
     ) -> Result<Listener, ServiceError> {
         caller.require(Role::Read)?;
         caller.check_all(Collection::Topics, &topic.prefix())?;
-        let partitions = PartitionSet::from(topic.settings_id().partition());
-        let selection = Selection {
-            collection: Some(Collection::Topics),
-            prefix: topic.prefix(),
-            has_messages: true,
-            limit: None,
-        };
-        self.prepare_changes(&caller, since.as_ref(), (partitions, &selection))
-            .await?;
-        let permit = self.feed.try_acquire(&caller)?;
-        let events = self
-            .feed
-            .subscribe(&self, FeedSubject::Messages(topic.clone()));
-        let (sent, _) = self.checkpoints.now().await?;
-        let missed = match (since, from) {
+        let subject = ListenerSubject::Messages(topic.clone());
+        let (mut listener, view) = Listener::new(self, caller, subject, since.as_ref()).await?;
+        listener.missed = match (since, from) {
             (Some(since), _) => {
-                let (view, topic) = (sent.clone(), topic.clone());
-                let positions = Arc::clone(self.checkpoints.positions());
-                let moment = since.upto();
+                let positions = Arc::clone(listener.service.checkpoints.positions());
                 let find = move || {
-                    let start = BacklogStart::Position(positions.cut(&view, moment)?);
+                    let start = BacklogStart::Position(positions.cut(&view, since.upto())?);
                     MessageBacklog::new(&view, &topic, start)
                 };
                 Backlog::Messages(long_read(find).await?)
@@ -179,45 +155,57 @@ impl Service {
             (None, Some(from)) => {
                 let first = topic.message_id(&MessageId::first_at(from));
                 let start = BacklogStart::Key(first.key().to_owned());
-                Backlog::Messages(MessageBacklog::new(&sent, &topic, start)?)
+                Backlog::Messages(MessageBacklog::new(&view, &topic, start)?)
             }
             (None, None) => Backlog::Nothing,
         };
-        let subject = ListenerSubject::Messages(topic);
-        let mut listener = Listener {
-            sent: SendCursor::at(&sent, &subject, &self),
-            subject,
-            missed,
-            service: self,
-            caller,
-            events,
-            is_live: false,
-            first: None,
-            catching_up: None,
-            _permit: permit,
-        };
-        if matches!(listener.missed, Backlog::Nothing) {
-            listener.first = Some(listener.up_to_here(Vec::new()));
-        } else if matches!(
-            listener.missed,
-            Backlog::Messages(MessageBacklog::Remote(_))
-        ) {
+        listener.first = match listener.missed {
+            Backlog::Nothing => Some(listener.up_to_here(Vec::new())),
             // Only the replica knows whether the position is too old.
-            listener.first = listener.read_missed().await?;
-        }
+            Backlog::Messages(MessageBacklog::Remote(_)) => listener.read_missed().await?,
+            Backlog::Messages(_) | Backlog::Changes(_) => None,
+        };
         Ok(listener)
     }
 }
 
 impl Listener {
+    /// Waits for the writes of `since`, and subscribes to the feed. Returns a listener without a
+    /// backlog, and the view after which it gets all changes.
+    async fn new(
+        service: Arc<Service>,
+        caller: Caller,
+        subject: ListenerSubject,
+        since: Option<&Since>,
+    ) -> Result<(Self, CutView), ServiceError> {
+        let selection = subject.selection(&caller);
+        let feed_subject = match &subject {
+            ListenerSubject::AllChanges(_) => FeedSubject::Changes(selection.collection),
+            ListenerSubject::Messages(topic) => FeedSubject::Messages(topic.clone()),
+        };
+        let selected = (feed_subject.partitions(), &selection);
+        service.prepare_changes(&caller, since, selected).await?;
+        let permit = service.feed.try_acquire(&caller)?;
+        let events = service.feed.subscribe(&service, feed_subject);
+        let (view, _) = service.checkpoints.now().await?;
+        let listener = Self {
+            sent: SendCursor::at(&view, &subject, &service),
+            service,
+            caller,
+            subject,
+            events,
+            is_live: false,
+            missed: Backlog::Nothing,
+            first: None,
+            catching_up: None,
+            _permit: permit,
+        };
+        Ok((listener, view))
+    }
+
     /// Returns changes with the position up to which everything was sent.
     fn up_to_here(&self, items: Vec<ChangeItem>) -> Changes {
-        Changes::new(
-            items,
-            self.sent
-                .position
-                .map(|position| Since::Position(position).to_text()),
-        )
+        Changes::new(items, self.sent.position.map(Position::to_text))
     }
 
     /// Waits for the next event. [`Event::Overflow`] and [`Event::End`] are the last.
@@ -296,11 +284,8 @@ impl Listener {
             };
             if page.are_large() && self.catching_up.is_none() {
                 let detail = "too many listeners read missed changes at the moment; try again";
-                let permit = self
-                    .service
-                    .feed
-                    .catching_up
-                    .try_acquire(&self.caller.principal, &self.caller.source);
+                let permits = &self.service.feed.catching_up;
+                let permit = permits.try_acquire(&self.caller.principal, &self.caller.source);
                 self.catching_up =
                     Some(permit.ok_or_else(|| ServiceError::Overloaded(detail.to_owned()))?);
             }
@@ -310,10 +295,7 @@ impl Listener {
 
     async fn read_changes(&mut self, since: Since) -> Result<Changes, ServiceError> {
         let (view, position) = self.service.checkpoints.now().await?;
-        let selection = match &self.subject {
-            ListenerSubject::AllChanges(filter) => filter.selection(&self.caller, true),
-            ListenerSubject::Messages(_) => Filter::default().selection(&self.caller, true),
-        };
+        let selection = self.subject.selection(&self.caller);
         let (now_ms, group) = (self.service.clock.unix_ms(), view.snapshot.group());
         let features = self.service.features.clone();
         let (service, read_view) = (Arc::clone(&self.service), view.clone());

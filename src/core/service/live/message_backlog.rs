@@ -32,8 +32,8 @@ pub(super) enum MessageBacklog {
     /// The messages from a key on, without the writes in `seen`.
     Scan {
         seen: VersionVector,
-        from: String,
-        exclusive: bool,
+        /// The key, and whether its own message is left out.
+        from: (String, bool),
     },
     /// The messages that a replica returns for this call.
     Remote(Box<MessagesCall>),
@@ -49,7 +49,7 @@ impl MessageBacklog {
         topic: &Topic,
         start: BacklogStart,
     ) -> Result<Self, ServiceError> {
-        let partition = topic.settings_id().partition();
+        let partition = topic.partition();
         let (seen, from, base) = match start {
             BacklogStart::Position(cut) => (cut.vector(partition).clone(), None, Some(cut)),
             BacklogStart::Sent(seen) => (seen, None, None),
@@ -63,21 +63,14 @@ impl MessageBacklog {
             let call = MessagesCall::new(topic, seen, upto, from);
             return Ok(Self::Remote(Box::new(call)));
         }
-        let range = MessageRange {
-            topic,
-            seen: &seen,
-            upto: None,
-        };
+        let range = MessageRange::after(topic, &seen);
         if from.is_none()
             && let Some(ids) = missed_ids(&view.snapshot, range)?
         {
             return Ok(Self::Ids(ids));
         }
-        Ok(Self::Scan {
-            seen,
-            from: from.unwrap_or_else(|| first_key(topic)),
-            exclusive: false,
-        })
+        let from = (from.unwrap_or_else(|| first_key(topic)), false);
+        Ok(Self::Scan { seen, from })
     }
 
     /// Reads the next page.
@@ -89,33 +82,22 @@ impl MessageBacklog {
         // A first layout may have moved the topic since the last page.
         let snapshot_with_topic = || {
             let snapshot = service.store.snapshot();
-            let partition = topic.settings_id().partition();
-            snapshot.require(partition.into()).map(|()| snapshot)
+            snapshot
+                .require(topic.partition().into())
+                .map(|()| snapshot)
         };
         match self {
             Self::Ids(ids) => {
                 let snapshot = snapshot_with_topic()?;
                 long_read(move || Ok(look_up(&snapshot, ids))).await
             }
-            Self::Scan {
-                seen,
-                from,
-                exclusive,
-            } => {
+            Self::Scan { seen, from } => {
                 let snapshot = snapshot_with_topic()?;
                 long_read(move || {
-                    let range = MessageRange {
-                        topic: &topic,
-                        seen: &seen,
-                        upto: None,
-                    };
-                    let (items, next) = scan_page(&snapshot, range, &from, exclusive)?;
-                    let rest = next.map(|from| Self::Scan {
-                        seen,
-                        from,
-                        exclusive: true,
-                    });
-                    Ok((items, rest))
+                    let range = MessageRange::after(&topic, &seen);
+                    let (items, next) = scan_page(&snapshot, range, &from.0, from.1)?;
+                    let next = next.map(|key| (key, true));
+                    Ok((items, next.map(|from| Self::Scan { seen, from })))
                 })
                 .await
             }

@@ -1,10 +1,12 @@
 //! Reads the messages of a topic that a listener has missed, page by page, from one snapshot each.
 
-use std::{collections::VecDeque, ops::ControlFlow};
+use std::collections::VecDeque;
 
 use grapevine_crdt::raw::{Dot, Entity, VersionVector};
 use grapevine_model::{Collection, EntityId, Topic};
-use grapevine_store::{DeltaBudget, Range, Snapshot, StoreError, list_range};
+use grapevine_store::{
+    DeltaBudget, Range, Snapshot, StoreError, break_if, break_on_error, list_range,
+};
 
 use crate::{ChangeItem, topics::listed_message};
 
@@ -30,7 +32,13 @@ pub(crate) struct MessageRange<'a> {
 /// Some messages, and the key after which the next page begins.
 pub(crate) type MessagePage = (Vec<ChangeItem>, Option<String>);
 
-impl MessageRange<'_> {
+impl<'a> MessageRange<'a> {
+    /// Selects all messages of `topic` that `seen` does not cover.
+    pub(crate) const fn after(topic: &'a Topic, seen: &'a VersionVector) -> Self {
+        let upto = None;
+        Self { topic, seen, upto }
+    }
+
     /// Returns the message that is stored as `entity`, if it is in the range.
     fn item(&self, snapshot: &Snapshot, id: &EntityId, entity: &Entity) -> Option<ChangeItem> {
         let is_new =
@@ -49,7 +57,7 @@ pub(crate) fn missed_ids(
     snapshot: &Snapshot,
     range: MessageRange<'_>,
 ) -> Result<Option<VecDeque<EntityId>>, StoreError> {
-    let partition = range.topic.settings_id().partition();
+    let partition = range.topic.partition();
     let prefix = range.topic.prefix();
     let budget = DeltaBudget {
         entities: MAX_MESSAGE_LOOKUPS,
@@ -95,34 +103,22 @@ pub(crate) fn scan_page(
     from: &str,
     exclusive: bool,
 ) -> Result<MessagePage, StoreError> {
-    let keys = Range {
-        partition: range.topic.settings_id().partition(),
-        collection: Collection::Topics,
-        from,
-        exclusive,
-        to: &format!("{}g", range.topic.prefix()),
-    };
+    let end = format!("{}g", range.topic.prefix());
+    let mut keys = Range::in_group_of(&range.topic.settings_id(), from, &end);
+    keys.exclusive = exclusive;
     let (mut items, mut bytes, mut scanned) = (Vec::new(), 0, 0);
     let (mut next, mut failed) = (None, Ok(()));
     list_range(snapshot, &keys, &mut |id, row| {
-        match row.read() {
-            Ok(entity) => {
-                if let Some(item) = range.item(snapshot, &id, &entity) {
-                    bytes += item.json.len();
-                    items.push(item);
-                }
+        let flow = row.read().map(|entity| {
+            if let Some(item) = range.item(snapshot, &id, &entity) {
+                bytes += item.json.len();
+                items.push(item);
             }
-            Err(error) => {
-                failed = Err(error);
-                return ControlFlow::Break(());
-            }
-        }
-        scanned += 1;
-        if scanned < PAGE.entities && bytes < PAGE.bytes {
-            return ControlFlow::Continue(());
-        }
-        next = Some(id.key().to_owned());
-        ControlFlow::Break(())
+            scanned += 1;
+            next = (scanned >= PAGE.entities || bytes >= PAGE.bytes).then(|| id.key().to_owned());
+            break_if(next.is_some())
+        });
+        break_on_error(flow, &mut failed)
     })?;
     failed.map(|()| (items, next))
 }

@@ -10,10 +10,12 @@ use grapevine_model::{
     Collection, EntityCells, EntityId, PartitionSet, RecoveryFilter, Retention, Role, TopicEntity,
     read_topic_key,
 };
-use grapevine_store::bundle::{BundleFile, Selection};
+use grapevine_store::{
+    bundle::{BundleFile, Selection},
+    run_blocking,
+};
 use tokio::{
     sync::{SemaphorePermit, mpsc},
-    task::spawn_blocking,
     time::{Instant, sleep},
 };
 
@@ -82,9 +84,7 @@ impl Recovery<'_> {
         file: File,
     ) -> Result<(RecoveryReport, String), ServiceError> {
         let audited = self.caller.begin(Role::Admin, "recover");
-        let result = self.recover_all(session, file).await;
-        audited.end(&result);
-        result
+        audited.record(self.recover_all(session, file).await)
     }
 
     async fn recover_all(
@@ -100,7 +100,7 @@ impl Recovery<'_> {
         let filter = self.filter.clone();
         let mut keys = service.file_keys();
         keys.needs_seal &= !self.options.foreign;
-        let reading = spawn_blocking(move || {
+        let reading = run_blocking(move || {
             let send = |chunk| sender.blocking_send(chunk).map_err(ServiceError::internal);
             let file = BundleFile::open(BufReader::new(file), &keys)?;
             Selection::new(file, filter)?.for_each_chunk(send)
@@ -108,10 +108,8 @@ impl Recovery<'_> {
         let mut report = RecoveryReport::default();
         let mut written = Writes::default();
         while let Some(chunk) = chunks.recv().await {
-            let (reader, retention) = (
-                service.read(caller, &session).await?,
-                service.settings.retention,
-            );
+            let reader = service.read(caller, &session).await?;
+            let retention = service.settings.retention;
             let (features, overwrite) = (service.features.clone(), self.options.overwrite);
             let planned =
                 long_read(move || plan_chunk(&reader, &features, chunk, retention, overwrite));
@@ -211,11 +209,8 @@ fn plan_chunk(
 ) -> Result<Vec<PlannedEntity>, ServiceError> {
     let view = &reader.view;
     view.read_ahead(chunk.len() + 1, || {
-        for rules in Collection::ALL
-            .map(|it| features.collection(it))
-            .into_iter()
-            .flatten()
-        {
+        let collections = Collection::ALL.into_iter();
+        for rules in collections.filter_map(|it| features.collection(it)) {
             rules.read_ahead(view);
         }
         chunk

@@ -4,7 +4,7 @@ use std::{collections::BTreeMap, ops::ControlFlow};
 
 use grapevine_crdt::raw::{Entity, Timestamp};
 use grapevine_model::{
-    Collection, EntityId, MessageId, PostRecord, Retention, Topic, TopicEntity, read_topic_key,
+    EntityId, MessageId, PostRecord, Retention, Topic, TopicEntity, read_topic_key,
 };
 use grapevine_store::{Range, Rows, StoreError, list_range_reversed, read_entity};
 
@@ -55,13 +55,7 @@ impl<'a> TopicCutoffs<'a> {
         let oldest = Timestamp::from_unix_ms(self.now_ms.saturating_sub(max_age_ms));
         let mut cutoff = MessageId::first_at(oldest);
         let [from, to] = IDS.map(|bound| format!("{}{bound}", topic.prefix()));
-        let range = Range {
-            partition: topic.settings_id().partition(),
-            collection: Collection::Topics,
-            from: &from,
-            exclusive: false,
-            to: &to,
-        };
+        let range = Range::in_group_of(&topic.settings_id(), &from, &to);
         let mut left = retention.count.unwrap_or(u64::MAX);
         list_range_reversed(self.rows, &range, &mut |id, row| {
             left = left.saturating_sub(u64::from(!row.is_hidden()));

@@ -1,13 +1,13 @@
 //! Removes the expired members of a set, and then the deadlines that nothing needs any more.
 
-use std::{convert::Infallible, ops::ControlFlow};
+use std::convert::Infallible;
 
 use grapevine_crdt::raw::{FieldCell, VersionVector};
 use grapevine_model::{
     EntityId, Generations,
     set::{self, SetKey, SetState},
 };
-use grapevine_store::{BatchWriter, Edit, StoreError, WriteError};
+use grapevine_store::{BatchWriter, Edit, StoreError, WriteError, break_if};
 
 use super::{list_members, read_set};
 
@@ -54,11 +54,7 @@ impl SetCleanUp {
                 *budget = budget.saturating_sub(1);
                 self.cursor = (*budget == 0).then(|| id.key().to_owned());
                 members.extend((!row.is_hidden()).then_some(id));
-                if *budget == 0 {
-                    ControlFlow::Break(())
-                } else {
-                    ControlFlow::Continue(())
-                }
+                break_if(*budget == 0)
             })?;
             for member in members {
                 write(batch, &member, |edit| {

@@ -7,14 +7,12 @@ use grapevine_model::{
     Collection, EntityId,
     set::{SetKey, SetState},
 };
-use grapevine_store::{EntityRow, Range, Rows, StoreError, group_size, list_range, read_entity};
+use grapevine_store::{
+    EntityRow, Range, Rows, StoreError, break_if, group_size, list_range, read_entity,
+};
 
 /// Returns the size and the deadlines of a set at `now_ms`.
-pub fn read_set<R: Rows + ?Sized>(
-    rows: &R,
-    set: &SetKey,
-    now_ms: u64,
-) -> Result<SetState, StoreError> {
+pub fn read_set(rows: &dyn Rows, set: &SetKey, now_ms: u64) -> Result<SetState, StoreError> {
     let id = set.id();
     let size = group_size(rows, id.partition(), Collection::Sets, set.text())?;
     let lifetimes = read_entity(rows, &id)?.unwrap_or_default();
@@ -38,8 +36,8 @@ pub(crate) fn with_lifetimes(
 
 /// Calls `visit` for the members of a set after the key `after`, until it breaks. That includes
 /// removed and expired ones.
-pub(crate) fn list_members<R: Rows + ?Sized>(
-    rows: &R,
+pub(crate) fn list_members(
+    rows: &dyn Rows,
     set: &SetKey,
     after: Option<&str>,
     visit: &mut dyn FnMut(EntityId, EntityRow<'_>) -> ControlFlow<()>,
@@ -58,7 +56,7 @@ pub(crate) fn list_members<R: Rows + ?Sized>(
 /// Returns the first `limit` members of a set after the key `after`. With `state`, expired members
 /// are left out.
 pub fn first_members(
-    rows: &(impl Rows + ?Sized),
+    rows: &dyn Rows,
     (set, state): (&SetKey, Option<&SetState>),
     after: Option<&str>,
     limit: usize,
@@ -76,11 +74,7 @@ pub fn first_members(
             Ok(is_live) => members.extend(is_live.then_some(id)),
             Err(error) => result = Err(error),
         }
-        if members.len() < limit && result.is_ok() {
-            ControlFlow::Continue(())
-        } else {
-            ControlFlow::Break(())
-        }
+        break_if(members.len() >= limit || result.is_err())
     })?;
     result.map(|()| members)
 }

@@ -9,7 +9,7 @@ use grapevine_model::{
     EntityId,
     set::{SetKey, SetState},
 };
-use grapevine_store::{Rows, StoreError};
+use grapevine_store::{Rows, StoreError, break_if};
 use rand::seq::{IndexedRandom as _, SliceRandom as _};
 
 use super::{first_members, list_members};
@@ -56,11 +56,7 @@ fn has_few_rows(rows: &impl Rows, set: &SetKey) -> Result<bool, StoreError> {
     let mut count = 0;
     list_members(rows, set, None, &mut |_, _| {
         count += 1;
-        if count > MAX_UNIFORM_ROWS {
-            ControlFlow::Break(())
-        } else {
-            ControlFlow::Continue(())
-        }
+        break_if(count > MAX_UNIFORM_ROWS)
     })?;
     Ok(count <= MAX_UNIFORM_ROWS)
 }

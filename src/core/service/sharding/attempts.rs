@@ -2,14 +2,11 @@
 
 use std::{collections::BTreeMap, time::Duration};
 
-use grapevine_model::{PartitionId, PartitionSet};
+use grapevine_model::PartitionSet;
 use tokio::time::{Instant, sleep};
 use uuid::Uuid;
 
-use crate::{
-    ServiceError,
-    calls::{RECONNECT_WITHIN, Router, Routes},
-};
+use crate::calls::{RECONNECT_WITHIN, Router, Routes};
 
 /// The time for which a request tries replicas again that have refused it. While a partition moves,
 /// the shard map is out of date for a moment.
@@ -103,10 +100,5 @@ impl<'a> Attempts<'a> {
         if took >= SLOW_FAILURE_AFTER {
             self.router.suspects.insert(store);
         }
-    }
-
-    /// Returns the error for a partition that has no replica.
-    pub(crate) fn no_replica(&self, partition: PartitionId) -> ServiceError {
-        self.router.no_replica(partition)
     }
 }

@@ -54,15 +54,10 @@ impl Call for CapacityCall {
     async fn run(self, service: &Service) -> Result<Capacity, ServiceError> {
         let members = service.cluster.members().await.into_iter();
         let relayed = members.filter(|it| it.alive && matches!(it.route, Route::Relayed(_)));
-        let present = service.store.snapshot().state().whole();
+        let snapshot = service.store.snapshot();
         Ok(Capacity {
-            present: present.intersection(PartitionSet::USER),
-            layout: service
-                .store
-                .snapshot()
-                .state()
-                .layout()
-                .map(|stored| stored.id),
+            present: snapshot.state().whole().intersection(PartitionSet::USER),
+            layout: snapshot.state().layout().map(|stored| stored.id),
             row_bytes: service.cluster.partition_bytes(),
             total_bytes: service.store.capacity_bytes(),
             write_fault: service.store.write_fault(),

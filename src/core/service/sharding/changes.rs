@@ -5,18 +5,15 @@
 //! Invariant 26: an entity is skipped as sent only if the same replica read the earlier pages of
 //! its partition from the same base.
 
-use std::{
-    collections::BTreeMap,
-    sync::{Arc, LazyLock},
-};
+use std::{collections::BTreeMap, sync::Arc};
 
 use futures_util::future::join_all;
 use grapevine_crdt::raw::Entity;
 use grapevine_model::{Cut, EntityId, Horizon, LogCursor, PartitionId, PartitionSet};
 use grapevine_positions::{PositionError, RequiredWrites, base_hash, retains_deletions_in};
-use grapevine_store::{ChangesCursor, DeltaBudget, Snapshot, State, read_changes};
+use grapevine_store::{ChangesCursor, DeltaBudget, Snapshot, State, read_changes, run_blocking};
 use serde::{Deserialize, Serialize};
-use tokio::{sync::Semaphore, task::spawn_blocking, time::Instant};
+use tokio::{sync::Semaphore, time::Instant};
 use uuid::Uuid;
 
 use super::{
@@ -31,8 +28,7 @@ const ROUND_GROWTH: u64 = 4;
 const MAX_CHANGE_READS: usize = 4;
 
 /// Changes have permits of their own, so that long lists do not delay live streams.
-static CHANGE_READS: LazyLock<Arc<Semaphore>> =
-    LazyLock::new(|| Arc::new(Semaphore::new(MAX_CHANGE_READS)));
+static CHANGE_READS: Semaphore = Semaphore::const_new(MAX_CHANGE_READS);
 
 /// The start of a page: the part of a `PageCursor` that concerns the log.
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
@@ -193,9 +189,9 @@ impl ChangesCall {
 pub(super) async fn change_read<T: Send + 'static>(
     read: impl FnOnce() -> Result<T, ServiceError> + Send + 'static,
 ) -> Result<T, ServiceError> {
-    let permit = Arc::clone(&CHANGE_READS).acquire_owned().await;
+    let permit = CHANGE_READS.acquire().await;
     let permit = permit.map_err(ServiceError::internal)?;
-    let read = spawn_blocking(move || (read(), permit).0);
+    let read = run_blocking(move || (read(), permit).0);
     read.await.map_err(ServiceError::internal)?
 }
 
@@ -273,12 +269,15 @@ impl Coordinator<'_> {
         while !partitions.is_empty() {
             let (routes, unreachable) = attempts.plan(partitions).await;
             if let Some(partition) = unreachable.iter().next() {
-                return Err(last_error.unwrap_or_else(|| attempts.no_replica(partition)));
+                return Err(last_error.unwrap_or_else(|| self.router.no_replica(partition)));
             }
             let read = |(replica, ids): (&Uuid, &PartitionSet)| {
-                let read = self.read_changes_on(*replica, range.call(*ids, start, budget));
-                let began = Instant::now();
-                async move { (read.await, began.elapsed()) }
+                let (replica, call) = (*replica, range.call(*ids, start, budget));
+                let (service, began) = (self.service, Instant::now());
+                async move {
+                    let response = service.call(replica, &call, service.call_timeout()).await;
+                    (response, began.elapsed())
+                }
             };
             let responses = join_all(routes.iter().map(read)).await;
             for ((replica, ids), (response, took)) in routes.into_iter().zip(responses) {
@@ -308,16 +307,6 @@ impl Coordinator<'_> {
             }
         }
         Ok(pages)
-    }
-
-    pub(super) async fn read_changes_on<C: Call>(
-        &self,
-        replica: Uuid,
-        call: C,
-    ) -> Result<C::Response, CallFailure> {
-        self.service
-            .call(replica, &call, self.service.call_timeout())
-            .await
     }
 }
 

@@ -34,13 +34,8 @@ impl CutRefresher for Service {
 impl Coordinator<'_> {
     /// Runs until the driver stops.
     pub(crate) async fn maintain_known_cut(&self) {
-        if self
-            .router
-            .changes()
-            .wait_for(Option::is_some)
-            .await
-            .is_ok()
-        {
+        let mut shards = self.router.changes();
+        if shards.wait_for(Option::is_some).await.is_ok() {
             // The first view seeds the known cut, and must come before this node releases data.
             self.checkpoints.positions().view();
             tokio::join!(self.return_to_preferred(), self.follow_sources());

@@ -8,7 +8,7 @@ use std::{future::pending, sync::Arc, time::Duration};
 
 use futures_util::future::join_all;
 use grapevine_crdt::raw::Dot;
-use grapevine_model::{Collection, Cut, PartitionId, PartitionSet, Since, Topic};
+use grapevine_model::{Collection, Cut, PartitionId, PartitionSet, Position, Topic};
 use grapevine_positions::{CutView, PositionError, RequiredWrites};
 use grapevine_store::{State, Store};
 use tokio::time::{Instant, sleep, sleep_until};
@@ -65,7 +65,7 @@ impl From<CutView> for FollowerStart {
 impl Follower {
     /// Starts a follower that sends the changes after `start`. It runs until it has no listeners.
     pub(crate) fn spawn(
-        service: Arc<Service>,
+        service: &Arc<Service>,
         subject: FeedSubject,
         listeners: Sender,
         start: &FollowerStart,
@@ -74,7 +74,7 @@ impl Follower {
             &start.state.partition(id).vector
         });
         let follower = Self {
-            service,
+            service: Arc::clone(service),
             subject,
             listeners,
             sent,
@@ -163,12 +163,7 @@ impl Follower {
         collection: Option<Collection>,
     ) -> Result<(), ServiceError> {
         let base = self.sent.to_cut();
-        let selection = Selection {
-            collection,
-            prefix: String::new(),
-            has_messages: true,
-            limit: None,
-        };
+        let selection = Selection::unlimited(collection, String::new());
         let range = ChangeRange {
             base: Some(&base),
             known: &view.state,
@@ -212,13 +207,12 @@ impl Follower {
         replica: Uuid,
         mut partitions: PartitionSet,
     ) -> Result<RequiredWrites, ServiceError> {
-        let (mut start, mut sent) = (
-            PageStart::at(PartitionId::new(0)),
-            RequiredWrites::default(),
-        );
+        let mut start = PageStart::at(PartitionId::new(0));
+        let mut sent = RequiredWrites::default();
         loop {
             let call = range.call(partitions, start, PAGE);
-            let page = self.coordinator().read_changes_on(replica, call).await?;
+            let within = self.service.call_timeout();
+            let page = self.service.call(replica, &call, within).await?;
             // Only a partition that one snapshot has given in full is complete up to its vector.
             let is_whole = |id: &PartitionId| {
                 (*id != start.partition || start.after.is_none())
@@ -259,7 +253,7 @@ impl Follower {
     }
 
     async fn send_messages(&mut self, view: &CutView, topic: &Topic) -> Result<(), ServiceError> {
-        let partition = topic.settings_id().partition();
+        let partition = topic.partition();
         let known = &view.state.partition(partition).vector;
         let seen = self.sent.0.get(&partition).cloned().unwrap_or_default();
         let mut next =
@@ -301,7 +295,7 @@ impl Follower {
 
     fn position_text(&self, view: &CutView) -> Option<String> {
         let position = self.service.checkpoints.positions().at(view);
-        position.map(|position| Since::Position(position).to_text())
+        position.map(Position::to_text)
     }
 
     fn send(&self, items: Vec<ChangeItem>, position: Option<String>) {
@@ -315,13 +309,8 @@ impl Follower {
 /// Returns when the partition of the loss count no longer has the step count `steps`.
 async fn member_list_changed(store: &Store, steps: u64) {
     let mut commits = store.changes();
-    while store
-        .snapshot()
-        .state()
-        .partition(PartitionId::member_list())
-        .steps
-        == steps
-    {
+    let member_list = PartitionId::member_list();
+    while store.snapshot().state().partition(member_list).steps == steps {
         if commits.changed().await.is_err() {
             pending::<()>().await;
         }

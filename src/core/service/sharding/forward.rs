@@ -12,12 +12,12 @@ use tokio::time::Instant;
 use uuid::Uuid;
 
 use super::{
-    Attempts, Coordinator,
+    Attempts,
     replica::{WriteCall, WriteResponse, has_references},
 };
 use crate::{
     Call, CallFailure, Caller, Command, FeatureCommand, Outcome, Reply, RequiredWrites, Service,
-    ServiceError, Write, calls::Routes, commands::Full,
+    ServiceError, Write, WriteReceipt, calls::Routes, commands::Full,
 };
 
 /// The approximate size limit for the replies of all replicas to one request. Further writes are
@@ -100,10 +100,10 @@ impl Service {
             while !forwarding.pending.is_empty() {
                 forwarding.round().await;
             }
-            let (causes, follow_ups): (Vec<_>, Vec<_>) = forwarding.follow_ups.into_iter().unzip();
+            let follow_ups = forwarding.follow_ups;
             gather(forwarding.ended, &mut outcomes);
             if !follow_ups.is_empty() {
-                self.follow_up(caller, needs, (causes, follow_ups), &mut outcomes)
+                self.follow_up(caller, needs, follow_ups, &mut outcomes)
                     .await;
             }
             outcomes
@@ -115,13 +115,12 @@ impl Service {
         &self,
         caller: &Caller,
         needs: &RequiredWrites,
-        (causes, writes): (Vec<usize>, Vec<Write>),
+        follow_ups: Vec<(usize, Write)>,
         outcomes: &mut [Option<Outcome>],
     ) {
-        let commands: Vec<Command> = writes.iter().map(|it| it.command.clone()).collect();
-        let writes = writes.into_iter().map(Ok).collect();
+        let writes = follow_ups.iter().map(|(_, it)| Ok(it.clone())).collect();
         let results = self.forward(caller, needs, writes, Commits::Many).await;
-        for ((index, command), result) in causes.into_iter().zip(commands).zip(results) {
+        for ((index, Write { command, .. }), result) in follow_ups.into_iter().zip(results) {
             match (&mut outcomes[index], result) {
                 (Some(Ok((_, receipts))), Some(Ok((_, more)))) => receipts.extend(more),
                 (outcome, Some(Err(error))) => {
@@ -153,7 +152,7 @@ impl Forwarding<'_> {
                 groups.entry(*store).or_default().push(part);
             } else {
                 let error = part.refusal.take();
-                let error = error.unwrap_or_else(|| self.attempts.no_replica(partition));
+                let error = error.unwrap_or_else(|| self.service.router.no_replica(partition));
                 self.ended.push((part, Some(Err(error))));
             }
         }
@@ -266,8 +265,9 @@ impl Forwarding<'_> {
                     if let Ok((reply, receipts)) = &outcome {
                         self.reply_bytes += reply.bytes();
                         part.write.note_forwarded(receipts);
-                        for receipt in receipts {
-                            Coordinator::new(self.service).note_write(store, receipt);
+                        // Later requests go to this replica until a preferred one has the write.
+                        for (partition, dot) in receipts.iter().flat_map(WriteReceipt::dots) {
+                            self.service.router.known.note(store, partition, [dot]);
                         }
                     }
                     let index = part.index;

@@ -5,43 +5,20 @@ use grapevine_cluster::ShardMap;
 use grapevine_model::{PartitionId, PartitionSet};
 use grapevine_telemetry::metrics::{Exposition, to_f64};
 
-use crate::Service;
-
-impl Service {
-    /// Counts the partitions that need attention; `None` without a layout.
-    pub(crate) fn sharding_status(&self) -> Option<ShardingStatus> {
-        self.router.map().as_deref().map(count_partitions)
-    }
-
-    /// Adds the metrics of the layout. Without one, all are 0.
-    pub(crate) fn measure_sharding(&self, out: &mut Exposition) {
-        let status = self.sharding_status().unwrap_or_default();
-        let gauges = [
-            (
-                "grapevine_replication_factor",
-                "Owners of each partition; 0 without a layout",
-                status.replication_factor.into(),
-            ),
-            (
-                "grapevine_partitions_moving",
-                "Partitions that a live owner lacks, or that a live former owner still has",
-                status.moving,
-            ),
-            (
-                "grapevine_partitions_under_replicated",
-                "Partitions with live replicas, but fewer that can write than the replication factor",
-                status.under_replicated,
-            ),
-            (
-                "grapevine_partitions_unreachable",
-                "Partitions without a live replica",
-                status.unreachable,
-            ),
-        ];
-        for (name, help, value) in gauges {
-            out.gauge(name, help, to_f64(value));
-        }
-    }
+/// Adds the metrics of the layout. They are 0 without one.
+pub(crate) fn measure_sharding(map: Option<&ShardMap>, out: &mut Exposition) {
+    let status = map.map(count_partitions).unwrap_or_default();
+    let (copies, incomplete) = (status.replication_factor.into(), status.under_replicated);
+    let mut gauge = |name, help, value: usize| out.gauge(name, help, to_f64(value));
+    let help = "Owners of each partition; 0 without a layout";
+    gauge("grapevine_replication_factor", help, copies);
+    let help = "Partitions that a live owner lacks, or that a live former owner still has";
+    gauge("grapevine_partitions_moving", help, status.moving);
+    let help =
+        "Partitions with live replicas, but fewer that can write than the replication factor";
+    gauge("grapevine_partitions_under_replicated", help, incomplete);
+    let help = "Partitions without a live replica";
+    gauge("grapevine_partitions_unreachable", help, status.unreachable);
 }
 
 /// Counts the partitions of `map` that need attention.

@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 use grapevine_crdt::raw::{Dot, VersionVector};
-use grapevine_model::{Collection, EntityId, PartitionId, PartitionSet, Topic};
+use grapevine_model::{Collection, EntityId, PartitionSet, Topic};
 use grapevine_positions::{PositionError, RequiredWrites, retains_deletions_in};
 use serde::{Deserialize, Serialize};
 
@@ -52,12 +52,6 @@ impl MessagesCall {
             from: from.map(|key| (key, false)),
         }
     }
-
-    fn topic(&self) -> Result<(Topic, PartitionId), ServiceError> {
-        let topic = Topic::new(&*self.topic)?;
-        let partition = topic.settings_id().partition();
-        Ok((topic, partition))
-    }
 }
 
 impl Call for MessagesCall {
@@ -65,7 +59,8 @@ impl Call for MessagesCall {
     type Response = MessagesResponse;
 
     async fn run(self, service: &Service) -> Result<MessagesResponse, ServiceError> {
-        let (topic, partition) = self.topic()?;
+        let topic = Topic::new(&*self.topic)?;
+        let partition = topic.partition();
         let partitions = PartitionSet::from(partition);
         let needs = RequiredWrites::from_vectors(partitions, |_| &self.upto);
         let owner = service.admit_owner();
@@ -104,10 +99,11 @@ impl Coordinator<'_> {
         &self,
         call: MessagesCall,
     ) -> Result<(Vec<ChangeItem>, Option<MessagesCall>), ServiceError> {
-        let (_, partition) = call.topic()?;
+        let partition = Topic::new(&*call.topic)?.partition();
+        let within = self.service.call_timeout();
         let mut error = self.router.no_replica(partition);
         for replica in self.router.candidates(partition) {
-            let response = match self.read_changes_on(replica, call.clone()).await {
+            let response = match self.service.call(replica, &call, within).await {
                 Ok(response) => response,
                 Err(CallFailure::Failed(gone @ ServiceError::Gone(_))) => return Err(gone),
                 Err(failure) => {

@@ -33,7 +33,7 @@ pub use coordinator::Coordinator;
 pub(crate) use follower::{Follower, FollowerStart};
 pub(crate) use forward::Commits;
 pub use health::count_partitions;
-pub(crate) use health::missing_copies;
+pub(crate) use health::{measure_sharding, missing_copies};
 pub(crate) use messages::MessagesCall;
 pub(crate) use origin::Origin;
 pub(crate) use positions::require_base;

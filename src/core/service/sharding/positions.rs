@@ -11,7 +11,7 @@ use grapevine_model::{
     Collection, Cut, EntityId, Moment, Origin, PageCursor, PartitionSet, Position, Since,
 };
 use grapevine_positions::{LOST_AFTER, begin_page, last_position, loss_count_of};
-use grapevine_store::DeltaBudget;
+use grapevine_store::{DeltaBudget, run_blocking};
 use tokio::time::{Instant, sleep_until};
 
 use super::{
@@ -42,7 +42,7 @@ impl Coordinator<'_> {
             return Ok(());
         }
         let deadline = Instant::now() + self.service.settings.token_wait;
-        let permit = self.service.limits.sessions.try_acquire(caller);
+        let permit = self.service.limits.session_permit(caller);
         let permit = permit.ok_or_else(lacking)?;
         let mut commits = self.service.store.changes();
         loop {
@@ -60,7 +60,6 @@ impl Coordinator<'_> {
                 }
                 self.service
                     .limits
-                    .sessions
                     .request_sync(&*self.service.cluster, Some(caller));
                 tokio::select! {
                     biased;
@@ -72,27 +71,12 @@ impl Coordinator<'_> {
         }
     }
 
-    /// Makes the known cut current in `partitions`, and waits until it includes what the client
-    /// has already seen.
-    pub(crate) async fn prepare_known_cut(
-        &self,
-        caller: &Caller,
-        since: Option<&Since>,
-        (partitions, selection): (PartitionSet, &Selection),
-    ) -> Result<(), ServiceError> {
-        self.refresh_or_fail(partitions).await?;
-        match since {
-            Some(since) => {
-                self.wait_for_base(caller, since, (partitions, selection))
-                    .await
-            }
-            None => Ok(()),
-        }
-    }
-
     /// Makes the known vectors of `partitions` current. Fails if a partition has no reachable
     /// replica that includes its known vector, after a limited wait for those that lag.
-    async fn refresh_or_fail(&self, partitions: PartitionSet) -> Result<(), ServiceError> {
+    pub(crate) async fn refresh_or_fail(
+        &self,
+        partitions: PartitionSet,
+    ) -> Result<(), ServiceError> {
         let began = Instant::now();
         let mut stale = self.refresh(partitions).await;
         while !stale.is_empty() {
@@ -118,7 +102,7 @@ impl Coordinator<'_> {
 
     /// Waits until the known cut includes, in `partitions`, what the client has seen. `selection`
     /// names what it reads.
-    async fn wait_for_base(
+    pub(crate) async fn wait_for_base(
         &self,
         caller: &Caller,
         since: &Since,
@@ -160,14 +144,9 @@ impl Coordinator<'_> {
     ) -> u64 {
         let positions = self.checkpoints.positions();
         let ours = positions.incarnation().map(Origin::from);
-        let is_known = Positions::knows(
-            self.checkpoints.positions().reader(),
-            since,
-            &*view.snapshot,
-            &view.state,
-            ours,
-        )
-        .unwrap_or(false);
+        let reader = positions.reader();
+        let is_known =
+            Positions::knows(reader, since, &*view.snapshot, &view.state, ours).unwrap_or(false);
         let base = base.and_then(|base| positions.cut(view, base).ok());
         let lag = base.map_or(0, |base| lag(view, &base, partitions));
         let own = Positions::lacking(since.newest(), &view.state);
@@ -184,21 +163,14 @@ impl Coordinator<'_> {
     ) -> Result<bool, ServiceError> {
         let positions = self.checkpoints.positions();
         let ours = positions.incarnation().map(Origin::from);
-        let origin = Positions::awaited_origin(
-            self.checkpoints.positions().reader(),
-            since,
-            &*view.snapshot,
-            &view.state,
-            ours,
-        )?;
+        let reader = positions.reader();
+        let origin = Positions::awaited_origin(reader, since, &*view.snapshot, &view.state, ours)?;
         let mut writers: BTreeSet<Origin> = origin.into_iter().collect();
         let mut lacking = PartitionSet::EMPTY;
         if let Some(base) = base.and_then(|base| positions.cut(view, base).ok()) {
             for id in partitions.iter() {
-                for (writer, _) in base
-                    .vector(id)
-                    .raised_above(&view.state.partition(id).vector)
-                {
+                let known = &view.state.partition(id).vector;
+                for (writer, _) in base.vector(id).raised_above(known) {
                     writers.insert(writer.into());
                     lacking.insert(id);
                 }
@@ -239,13 +211,9 @@ impl Coordinator<'_> {
                 check_losses(view, since, selection)?;
             }
             let (positions, owned) = (Arc::clone(self.checkpoints.positions()), view.clone());
-            let resolve = tokio::task::spawn_blocking(move || {
-                let reading = begin_page(
-                    positions.reader(),
-                    &*owned.snapshot,
-                    (&owned.state, position),
-                    since,
-                )?;
+            let resolve = run_blocking(move || {
+                let now = (&owned.state, position);
+                let reading = begin_page(positions.reader(), &*owned.snapshot, now, since)?;
                 let base = reading.since.map(|base| positions.cut(&owned, base));
                 Ok::<_, PositionError>((reading, base.transpose()?))
             });

@@ -13,7 +13,7 @@ use std::{
 
 use grapevine_crdt::raw::Rank;
 use grapevine_model::{Condition, EntityId, PartitionSet};
-use grapevine_store::{BatchWriter, Rows, Snapshot};
+use grapevine_store::{BatchWriter, CommitThread, Rows, Snapshot};
 use serde::{Deserialize, Serialize};
 
 use super::{ClusterRows, Origin, sessions::wait_for_required};
@@ -46,7 +46,7 @@ pub(crate) struct WriteCall {
 type WriteResult = (Outcome, Vec<Write>);
 
 /// The results of a [`WriteCall`].
-#[derive(Debug, Serialize, Deserialize)]
+#[derive(Debug, Default, Serialize, Deserialize)]
 pub(crate) struct WriteResponse {
     /// One entry for each write; `None` if it was not tried.
     pub(super) results: Vec<Option<WriteResult>>,
@@ -83,8 +83,7 @@ impl OtherPartitions for RemoteAccess {
         tag: &str,
         command: &dyn erased_serde::Serialize,
     ) -> Result<(), ServiceError> {
-        let mut bytes = Vec::new();
-        cbor::encode(&BTreeMap::from([(tag, command)]), &mut bytes)?;
+        let bytes = cbor::to_vec(&BTreeMap::from([(tag, command)]))?;
         let write = Write::new(id.clone(), self.features.decode::<Command>(&bytes)?);
         self.follow_ups().push(write);
         Ok(())
@@ -122,11 +121,8 @@ impl Call for WriteCall {
         }
         let writing = service.begin_writing();
         let _writing = writing.map_err(|error| ServiceError::NotReplica(error.to_string()))?;
-        service
-            .router
-            .counts
-            .forwarded_writes
-            .add(self.writes.len());
+        let counts = &service.router.counts;
+        counts.forwarded_writes.inc_by(self.writes.len() as u64);
         let writes = service.prepare_forwarded(&caller, self.writes).await?;
         let mut context = service.context(&caller);
         context.request.now_ms = self.origin.now_ms;
@@ -178,8 +174,7 @@ impl WriteCall {
         }
         Ok(WriteResponse {
             results,
-            full: None,
-            vectors: RequiredWrites::default(),
+            ..WriteResponse::default()
         })
     }
 }
@@ -224,8 +219,7 @@ impl Service {
     ) -> Result<WriteResponse, ServiceError> {
         let mut response = WriteResponse {
             results: writes.iter().map(|_| None).collect(),
-            full: None,
-            vectors: RequiredWrites::default(),
+            ..WriteResponse::default()
         };
         self.prefetch(writes.iter());
         let mut pending: Vec<_> = writes.into_iter().enumerate().collect();
@@ -237,9 +231,9 @@ impl Service {
                 }
                 let writes = mem::take(&mut pending);
                 let (context, remote) = (context.clone(), remote.clone());
-                let commit = self
-                    .store
-                    .write_batch(move |it| commit(writes, &context, remote.as_deref(), it));
+                let commit = self.store.write_batch_on(CommitThread::Writer, move |it| {
+                    commit(writes, &context, remote.as_deref(), it)
+                });
                 Ok::<_, ServiceError>(commit.await?)
             };
             let pass = match committed.await {

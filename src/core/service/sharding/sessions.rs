@@ -10,7 +10,7 @@ use uuid::Uuid;
 
 use super::{Coordinator, Origin};
 use crate::{
-    Call, CallKind, Caller, CutView, Service, ServiceError, Session, WriteReceipt,
+    Call, CallKind, Caller, CutView, Service, ServiceError, Session,
     session::{MAX_CHARS_LACKING, behind, missing_writes},
 };
 
@@ -124,12 +124,8 @@ impl Coordinator<'_> {
         let vector = |partition| &view.state.partition(partition).vector;
         let mut left = token.clone();
         left.forget(vector);
-        let holds = |it: &Moment| {
-            self.checkpoints
-                .positions()
-                .holds(view, *it)
-                .unwrap_or(false)
-        };
+        let positions = self.checkpoints.positions();
+        let holds = |it: &Moment| positions.holds(view, *it).unwrap_or(false);
         for moment in token.moments().filter(holds) {
             left.forget_moment(moment.origin);
         }
@@ -137,14 +133,6 @@ impl Coordinator<'_> {
             return 0;
         }
         token.lacking(vector).max(1)
-    }
-
-    /// Adds a write that `replica` has run to the known cut. Later requests go to
-    /// that replica until a preferred one has the write too.
-    pub(crate) fn note_write(&self, replica: Uuid, receipt: &WriteReceipt) {
-        for (partition, dot) in receipt.dots() {
-            self.router.known.note(replica, partition, [dot]);
-        }
     }
 }
 

@@ -14,7 +14,7 @@ use super::{
     format::{BundleError, BundleHeader, BundleWriter, PartitionHead, Section},
     seal::{Sealer, Summary},
 };
-use crate::{DeltaBudget, Snapshot, Store, read_omitting};
+use crate::{DeltaBudget, Snapshot, Store, UncoveredLog};
 
 /// The limits of one page.
 const PAGE: DeltaBudget = DeltaBudget {
@@ -165,7 +165,8 @@ impl Export {
             is_complete = false;
         };
         let (rows, state) = (&*open.snapshot, open.snapshot.state().partition(open.id));
-        let page = read_omitting(rows, open.id, state, &open.base, open.cursor, PAGE, omitted)?;
+        let log = UncoveredLog::new(open.id, state, &open.base);
+        let page = log.sound_page(rows, open.cursor, PAGE, omitted)?;
         if !is_complete {
             self.writer.section(&Section::Omission)?;
         }

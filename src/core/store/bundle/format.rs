@@ -190,6 +190,10 @@ impl From<io::Error> for BundleError {
     }
 }
 
+pub(super) fn damaged(why: &str) -> BundleError {
+    BundleError::Damaged(why.to_owned())
+}
+
 /// Writes a bundle.
 pub(super) struct BundleWriter<W> {
     out: W,
@@ -265,12 +269,10 @@ impl<R: Read> BundleReader<R> {
             BUNDLE_VERSION => {}
             other => return Err(BundleError::Version(other)),
         }
-        match reader.section()? {
-            Section::Header(header) => Ok((reader, header)),
-            Section::Partition(_) | Section::Page(_) | Section::End { .. } | Section::Omission => {
-                Err(BundleError::Damaged("it has no header".to_owned()))
-            }
-        }
+        let Section::Header(header) = reader.section()? else {
+            return Err(damaged("it has no header"));
+        };
+        Ok((reader, header))
     }
 
     pub(super) fn section(&mut self) -> Result<Section, BundleError> {
@@ -282,7 +284,7 @@ impl<R: Read> BundleReader<R> {
     pub(super) fn block(&mut self, max_bytes: usize) -> Result<Vec<u8>, BundleError> {
         let length = usize::try_from(u32::from_be_bytes(self.array()?)).unwrap_or(usize::MAX);
         if length > max_bytes {
-            return Err(BundleError::Damaged("a section is too large".to_owned()));
+            return Err(damaged("a section is too large"));
         }
         self.take(length)
     }
@@ -303,12 +305,10 @@ impl<R: Read> BundleReader<R> {
     pub(super) fn finish(&mut self) -> Result<(), BundleError> {
         let expected = self.hasher.finalize();
         if self.take(CHECKSUM_BYTES)? != expected.as_bytes() {
-            return Err(BundleError::Damaged("the checksum is wrong".to_owned()));
+            return Err(damaged("the checksum is wrong"));
         }
         if self.input.read(&mut [0])? > 0 {
-            return Err(BundleError::Damaged(
-                "there is data after its end".to_owned(),
-            ));
+            return Err(damaged("there is data after its end"));
         }
         Ok(())
     }

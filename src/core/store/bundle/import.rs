@@ -13,7 +13,7 @@ use grapevine_util::codec;
 use tokio::{runtime::Handle, sync::oneshot};
 
 use super::{
-    format::{BundleError, BundleHeader, BundleReader, PartitionHead, Section},
+    format::{BundleError, BundleHeader, BundleReader, PartitionHead, Section, damaged},
     head::Plan,
     partition_import::PartitionImport,
     seal::{SEALED_MAGIC, verify_sealed},
@@ -81,11 +81,7 @@ impl BundleIndex {
             Piece::Page(_) | Piece::Done => {}
         }
         let partition = PartitionId::member_list();
-        if self
-            .heads
-            .last()
-            .is_some_and(|head| head.partition == partition)
-        {
+        if self.heads.last().map(|head| head.partition) == Some(partition) {
             if let Piece::Page(entities) = &piece {
                 self.member_list_bytes += size_of::<Piece>() + codec::encode(entities)?.len();
             }
@@ -198,7 +194,7 @@ impl Importer {
             if is_member_list { Ok(()) } else { apply(piece) }
         })?;
         member_list.try_for_each(&mut apply)?;
-        ops.settle()?;
+        ops.settle(0)?;
         imported.changes = ops.changes;
         Ok(imported)
     }
@@ -241,7 +237,6 @@ fn walk(
     input: impl Read,
     visit: &mut dyn FnMut(Piece) -> Result<(), BundleError>,
 ) -> Result<(BundleHeader, ImportStats), BundleError> {
-    let damaged = |why: &str| BundleError::Damaged(why.to_owned());
     let (mut reader, header) = BundleReader::begin(input)?;
     let mut imported = ImportStats {
         from: header.node.clone(),
@@ -253,11 +248,8 @@ fn walk(
         match reader.section()? {
             Section::Header(_) => return Err(damaged("it has a second header")),
             Section::Partition(head) => {
-                let before = current.replace(head.clone());
-                if before
-                    .as_ref()
-                    .is_some_and(|before| before.partition >= head.partition)
-                {
+                let before = current.replace(head.clone()).map(|it| it.partition);
+                if before >= Some(head.partition) {
                     return Err(damaged("its partitions are not in order"));
                 }
                 if !header.partitions.contains(head.partition) {
@@ -300,21 +292,16 @@ fn walk(
 }
 
 fn check_head(head: &PartitionHead) -> Result<(), BundleError> {
-    let vectors: [&VersionVector; 3] = [&head.base, &head.vector, &head.frontier.vector];
-    if vectors
-        .iter()
-        .any(|vector| vector.len() > MAX_VECTOR_ENTRIES)
-    {
-        return Err(BundleError::Damaged("a vector is too long".to_owned()));
+    let lengths = [&head.base, &head.vector, &head.frontier.vector].map(VersionVector::len);
+    if lengths.iter().any(|length| *length > MAX_VECTOR_ENTRIES) {
+        return Err(damaged("a vector is too long"));
     }
     if head.frontier.rank.time() > head.clock {
-        return Err(BundleError::Damaged(
-            "the GC frontier is later than the clock".to_owned(),
-        ));
+        return Err(damaged("the GC frontier is later than the clock"));
     }
     if !head.vector.includes(&head.base) || !head.vector.includes(&head.frontier.vector) {
         let why = "the vector of a partition does not include its base";
-        return Err(BundleError::Damaged(why.to_owned()));
+        return Err(damaged(why));
     }
     Ok(())
 }
@@ -375,34 +362,26 @@ impl<'a> PendingOps<'a> {
         let Some(current) = self.current.take() else {
             return Ok(());
         };
-        self.settle()?;
+        self.settle(0)?;
         let (snapshot, head) = (self.store.snapshot(), current.head());
         let (ours, clock) = (snapshot.state().partition(head.partition), head.clock);
         self.enqueue(current.finish(ours), clock)
     }
 
     fn enqueue(&mut self, op: Op, clock: Timestamp) -> Result<(), BundleError> {
-        if self.pending.len() >= MAX_PENDING_OPS {
-            self.settle_one()?;
-        }
+        self.settle(MAX_PENDING_OPS - 1)?;
         let outcome = self.runtime.block_on(self.store.enqueue(op, clock))?;
         self.pending.push_back(outcome);
         Ok(())
     }
 
-    fn settle_one(&mut self) -> Result<(), BundleError> {
-        if let Some(outcome) = self.pending.pop_front() {
+    /// Waits for the oldest operations until at most `max_pending` are left.
+    fn settle(&mut self, max_pending: usize) -> Result<(), BundleError> {
+        let excess = self.pending.len().saturating_sub(max_pending);
+        for outcome in self.pending.drain(..excess) {
             let outcome = self.runtime.block_on(outcome);
             let outcome = outcome.unwrap_or(Err(StoreError::Closed))?;
             self.changes += u64::from(outcome == Outcome::Applied);
-        }
-        Ok(())
-    }
-
-    /// Waits for all pending steps.
-    fn settle(&mut self) -> Result<(), BundleError> {
-        while !self.pending.is_empty() {
-            self.settle_one()?;
         }
         Ok(())
     }

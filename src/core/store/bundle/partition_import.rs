@@ -52,39 +52,27 @@ impl PartitionImport {
     /// Returns the last operation. It must wait until those of all pages are durable.
     #[must_use]
     pub fn finish(self, ours: &PartitionState) -> Op {
-        let PartitionHead {
-            partition,
-            vector,
-            frontier,
-            ..
-        } = self.head;
+        let partition = self.head.partition;
+        let (vector, frontier) = (self.head.vector, self.head.frontier);
         match self.rejoin {
             Some((mut builder, _)) => builder.finish(partition, vector, &frontier, &ours.frontier),
-            None => Op {
-                partition,
-                entities: Vec::new(),
-                claim: Claim::Absorb { vector, frontier },
-            },
+            None => Op::from_claim(partition, Claim::Absorb { vector, frontier }),
         }
     }
 }
 
 /// Returns what a peer would send of an entity to a node with the vector `ours`.
 fn state(entity: EntityCells, ours: &VersionVector) -> EntityState {
-    let EntityCells {
-        id,
-        fence,
-        mut cells,
-    } = entity;
+    let mut cells = entity.cells;
     let names = cells.iter().map(|it| CellName::new(&it.field, &it.cell));
     let mut names: Vec<CellName> = names.collect();
     names.sort_unstable();
     names.dedup();
     cells.retain(|it| !ours.covers(it.cell.dot));
     EntityState {
-        id,
+        id: entity.id,
         names,
-        fence,
+        fence: entity.fence,
         cells,
     }
 }

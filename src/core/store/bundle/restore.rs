@@ -90,16 +90,13 @@ pub fn restore(
         finish(store).map_err(failed)
     })
     .and_then(|()| install_files(&partial, directory).map_err(failed));
-    match restored {
-        Ok(()) => Ok(RestoreSummary { header, contents }),
-        Err(error) => {
-            let _left_behind = fs::remove_dir_all(&partial);
-            if created {
-                let _left_behind = fs::remove_dir(directory);
-            }
-            Err(error)
+    if restored.is_err() {
+        let _left_behind = fs::remove_dir_all(&partial);
+        if created {
+            let _left_behind = fs::remove_dir(directory);
         }
     }
+    restored.map(|()| RestoreSummary { header, contents })
 }
 
 /// Makes sure that the directory exists and is empty. Removes what an interrupted restore left
@@ -176,9 +173,7 @@ fn install_files(partial: &Path, directory: &Path) -> io::Result<()> {
         fs::rename(partial.join(name), directory.join(name))?;
     }
     fs::remove_dir_all(partial)?;
-    #[cfg(unix)]
-    File::open(directory)?.sync_all()?;
-    Ok(())
+    File::open(directory)?.sync_all()
 }
 
 #[cfg(test)]

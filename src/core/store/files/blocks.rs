@@ -50,19 +50,15 @@ impl Replicas {
         table: &impl ReadableTable<&'static [u8], &'static [u8]>,
     ) -> Result<Self, StoreError> {
         let mut replicas = Self::default();
-        for row in table.iter().map_err(StoreError::storage)? {
-            let (key, value) = row.map_err(StoreError::storage)?;
+        for row in table.iter()? {
+            let (key, value) = row?;
             let number = u32::try_from(replicas.ids.len()).ok().map(u32::to_be_bytes);
-            let id = match value.value().split_first() {
-                Some((&FORMAT, id)) => id.try_into().ok(),
-                Some(_) | None => None,
-            };
-            let (Some(number), Some(id)) = (number, id) else {
-                return Err(StoreError::Key(REPLICAS_NAME));
-            };
-            if key.value() != number {
-                return Err(StoreError::Key(REPLICAS_NAME));
-            }
+            let id = value.value().strip_prefix(&[FORMAT]);
+            let id = id.and_then(|id| id.try_into().ok());
+            let is_next = number.is_some_and(|number| key.value() == number);
+            let id = id
+                .filter(|_| is_next)
+                .ok_or(StoreError::Key(REPLICAS_NAME))?;
             replicas.add(ReplicaId::from_bytes(id));
         }
         replicas.stored = replicas.ids.len();
@@ -78,9 +74,7 @@ impl Replicas {
             let number = u32::try_from(number).map_err(|_| StoreError::Exhausted)?;
             let mut value = vec![FORMAT];
             value.extend_from_slice(id.as_bytes());
-            table
-                .insert(number.to_be_bytes().as_slice(), value.as_slice())
-                .map_err(StoreError::storage)?;
+            table.insert(number.to_be_bytes().as_slice(), value.as_slice())?;
         }
         Ok(())
     }
@@ -145,13 +139,9 @@ impl Replicas {
         let mut number = -1_i64;
         let mut entries = Vec::with_capacity(stored.0.len());
         for (step, seq) in stored.0 {
-            let next = number.checked_add(step);
-            let index = next.and_then(|next| usize::try_from(next).ok());
-            let id = index.and_then(|index| self.ids.get(index));
-            let (Some(next), Some(id)) = (next, id) else {
-                return Err(StoreError::Key(REPLICAS_NAME));
-            };
-            number = next;
+            number = number.saturating_add(step);
+            let id = usize::try_from(number).ok().and_then(|it| self.ids.get(it));
+            let id = id.ok_or(StoreError::Key(REPLICAS_NAME))?;
             entries.push((*id, Seq::new(seq)));
         }
         VersionVector::from_settled(entries).map_err(|error| StoreError::Row {

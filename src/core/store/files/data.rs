@@ -110,31 +110,20 @@ impl Data {
             schema,
         };
         let transaction = data.begin()?;
-        for table in transaction.list_tables().map_err(StoreError::storage)? {
-            let known = Table::ALL.iter().any(|known| known.name() == table.name())
-                || STATE_TABLES
-                    .iter()
-                    .any(|known| known.name() == table.name())
-                || [META.name(), LONG_VALUES.name(), LOG_DELETIONS.name()].contains(&table.name());
-            if !known {
+        let tables = Table::ALL.map(definition);
+        let tables = [&tables[..], &STATE_TABLES, &[LONG_VALUES, LOG_DELETIONS]].concat();
+        for table in transaction.list_tables()? {
+            if table.name() != META_NAME && tables.iter().all(|it| it.name() != table.name()) {
                 return Err(StoreError::UnknownTable {
                     file: "data.redb",
                     table: table.name().to_owned(),
                 });
             }
         }
-        let is_new = {
-            let meta = transaction.open_table(META).map_err(StoreError::storage)?;
-            meta.get(IDENTITY).map_err(StoreError::storage)?.is_none()
-        };
+        let is_new = transaction.open_table(META)?.get(IDENTITY)?.is_none();
         if is_new {
-            for table in Table::ALL {
-                transaction
-                    .open_table(definition(table))
-                    .map_err(StoreError::storage)?;
-            }
-            for table in STATE_TABLES.into_iter().chain([LONG_VALUES, LOG_DELETIONS]) {
-                transaction.open_table(table).map_err(StoreError::storage)?;
+            for table in tables {
+                transaction.open_table(table)?;
             }
             let identity = StoredIdentity {
                 store_id: *new_store_id.as_bytes(),
@@ -148,9 +137,9 @@ impl Data {
             put_meta(&transaction, IDENTITY, &identity)?;
             put_meta(&transaction, MARK, &mark)?;
             put_meta(&transaction, SEARCH, &schema.index_version())?;
-            transaction.commit().map_err(StoreError::storage)?;
+            transaction.commit()?;
         } else {
-            transaction.abort().map_err(StoreError::storage)?;
+            transaction.abort()?;
         }
         Ok(data)
     }
@@ -167,7 +156,7 @@ impl Data {
         identity.boots += 1;
         let transaction = self.begin()?;
         put_meta(&transaction, IDENTITY, &identity)?;
-        transaction.commit().map_err(StoreError::storage)?;
+        transaction.commit()?;
         Ok(identity.boots)
     }
 
@@ -178,14 +167,14 @@ impl Data {
         let mark: Mark = self.meta(MARK)?;
         let transaction = self.begin()?;
         put_meta(&transaction, MARK, &mark)?;
-        transaction.commit().map_err(StoreError::storage)
+        Ok(transaction.commit()?)
     }
 
     /// Returns true if the search index exists in the format of this version.
     pub(crate) fn has_current_search(&self) -> Result<bool, StoreError> {
-        let transaction = self.database.begin_read().map_err(StoreError::storage)?;
-        let meta = transaction.open_table(META).map_err(StoreError::storage)?;
-        let row = meta.get(SEARCH).map_err(StoreError::storage)?;
+        let transaction = self.database.begin_read()?;
+        let meta = transaction.open_table(META)?;
+        let row = meta.get(SEARCH)?;
         let found: Option<Vec<u8>> = row.map(|row| decode(META_NAME, row.value())).transpose()?;
         Ok(found == Some(self.schema.index_version()))
     }
@@ -199,17 +188,10 @@ impl Data {
         }
         tracing::info!("building the search index");
         let transaction = self.begin()?;
-        transaction
-            .delete_table(definition(Table::Search))
-            .map_err(StoreError::storage)?;
-        transaction
-            .open_table(definition(Table::Search))
-            .map_err(StoreError::storage)?;
-        {
-            let mut meta = transaction.open_table(META).map_err(StoreError::storage)?;
-            meta.remove(SEARCH).map_err(StoreError::storage)?;
-        }
-        transaction.commit().map_err(StoreError::storage)?;
+        transaction.delete_table(definition(Table::Search))?;
+        transaction.open_table(definition(Table::Search))?;
+        transaction.open_table(META)?.remove(SEARCH)?;
+        transaction.commit()?;
         let view = self.view()?;
         let all = (Bound::Unbounded, Bound::Unbounded);
         let mut rows = view.range(Table::Entities, all, Order::Ascending)?;
@@ -241,31 +223,24 @@ impl Data {
         let transaction = self.begin()?;
         put_rows(&transaction, Table::Search, |packs| {
             let value = layout::index_value();
-            let written = rows.iter().try_for_each(|key| packs.put(key, Some(&value)));
-            written.map_err(StoreError::storage)
+            rows.iter()
+                .try_for_each(|key| Ok(packs.put(key, Some(&value))?))
         })?;
         if is_complete {
             put_meta(&transaction, SEARCH, &self.schema.index_version())?;
         }
-        transaction.commit().map_err(StoreError::storage)
+        Ok(transaction.commit()?)
     }
 
     /// Reads the mark and the state at the mark.
     pub(crate) fn load(&self) -> Result<(Mark, State), StoreError> {
         let mark: Mark = self.meta(MARK)?;
-        let transaction = self.database.begin_read().map_err(StoreError::storage)?;
-        let mut partitions: Vec<PartitionState> = PartitionId::all()
-            .map(|_| PartitionState::default())
-            .collect();
-        let table = transaction
-            .open_table(REPLICAS)
-            .map_err(StoreError::storage)?;
+        let transaction = self.database.begin_read()?;
+        let mut partitions = vec![PartitionState::default(); grapevine_model::PARTITIONS];
+        let table = transaction.open_table(REPLICAS)?;
         let replicas = Replicas::read(&table)?;
-        let table = transaction
-            .open_table(PARTITIONS)
-            .map_err(StoreError::storage)?;
-        for row in table.iter().map_err(StoreError::storage)? {
-            let (key, value) = row.map_err(StoreError::storage)?;
+        for row in transaction.open_table(PARTITIONS)?.iter()? {
+            let (key, value) = row?;
             let partition = parse_partition_key(PARTITIONS_NAME, key.value())?;
             let stored: StoredPartition = decode(PARTITIONS_NAME, value.value())?;
             let state = &mut partitions[partition.index()];
@@ -282,29 +257,20 @@ impl Data {
             state.keys = stored.keys;
             state.presence = stored.presence;
         }
-        let table = transaction
-            .open_table(FRONTIERS)
-            .map_err(StoreError::storage)?;
-        for row in table.iter().map_err(StoreError::storage)? {
-            let (key, value) = row.map_err(StoreError::storage)?;
+        for row in transaction.open_table(FRONTIERS)?.iter()? {
+            let (key, value) = row?;
             let partition = parse_partition_key(FRONTIERS_NAME, key.value())?;
             partitions[partition.index()].frontier =
                 Arc::new(replicas.decode_frontier(FRONTIERS_NAME, value.value())?);
         }
-        let table = transaction
-            .open_table(SETTLED)
-            .map_err(StoreError::storage)?;
-        for row in table.iter().map_err(StoreError::storage)? {
-            let (key, value) = row.map_err(StoreError::storage)?;
+        for row in transaction.open_table(SETTLED)?.iter()? {
+            let (key, value) = row?;
             let partition = parse_partition_key(SETTLED_NAME, key.value())?;
             partitions[partition.index()].vector =
                 replicas.decode_vector(SETTLED_NAME, value.value())?;
         }
-        let table = transaction
-            .open_table(VECTORS)
-            .map_err(StoreError::storage)?;
-        for row in table.iter().map_err(StoreError::storage)? {
-            let (key, value) = row.map_err(StoreError::storage)?;
+        for row in transaction.open_table(VECTORS)?.iter()? {
+            let (key, value) = row?;
             let (partition, replica) = parse_vector_key(key.value())?;
             let seq: u64 = decode(VECTORS_NAME, value.value())?;
             let vector = &mut partitions[partition.index()].vector;
@@ -344,12 +310,10 @@ impl Data {
         for table in Table::ALL {
             put_rows(&transaction, table, |packs| {
                 if table != Table::Log {
-                    return rows.newest(table, |key, value| {
-                        packs.put(key, value).map_err(StoreError::storage)
-                    });
+                    return rows.newest(table, |key, value| Ok(packs.put(key, value)?));
                 }
-                let chunks = transaction.open_table(LOG_DELETIONS);
-                let mut log = LogWriter::new(packs, chunks.map_err(StoreError::storage)?, &view);
+                let chunks = transaction.open_table(LOG_DELETIONS)?;
+                let mut log = LogWriter::new(packs, chunks, &view);
                 rows.newest(table, |key, value| log.put(key, value))?;
                 log.finish()
             })?;
@@ -358,13 +322,13 @@ impl Data {
         drop(view);
         put_state(&transaction, before, after)?;
         put_meta(&transaction, MARK, mark)?;
-        transaction.commit().map_err(StoreError::storage)
+        Ok(transaction.commit()?)
     }
 
     /// Returns a view of the current rows. Readers get theirs from a snapshot.
     pub(crate) fn view(&self) -> Result<Arc<DataView>, StoreError> {
-        let transaction = self.database.begin_read().map_err(StoreError::storage)?;
-        let open_table = |table| transaction.open_table(table).map_err(StoreError::storage);
+        let transaction = self.database.begin_read()?;
+        let open_table = |table| transaction.open_table(table);
         let tables = Table::ALL
             .into_iter()
             .map(|table| open_table(definition(table)));
@@ -380,17 +344,15 @@ impl Data {
 
     /// Compacts the file. Nobody may read it at the same time.
     pub(crate) fn compact(&mut self) -> Result<(), StoreError> {
-        self.database
-            .compact()
-            .map(drop)
-            .map_err(StoreError::storage)
+        self.database.compact()?;
+        Ok(())
     }
 
     /// Returns the free share of the file in percent.
     pub(crate) fn free_percent(&self, path: &Path) -> Result<u64, StoreError> {
         let transaction = self.begin()?;
-        let stats = transaction.stats().map_err(StoreError::storage)?;
-        transaction.abort().map_err(StoreError::storage)?;
+        let stats = transaction.stats()?;
+        transaction.abort()?;
         let used = stats.allocated_pages() * stats.page_size() as u64;
         let size = std::fs::metadata(path).map_or(0, |file| file.len());
         Ok(size.saturating_sub(used) * 100 / size.max(1))
@@ -399,23 +361,21 @@ impl Data {
     /// Returns true if the file can still be written to. After an error, redb refuses writes until
     /// the file is reopened.
     pub(crate) fn is_good(&self) -> bool {
-        self.begin()
-            .and_then(|transaction| transaction.abort().map_err(StoreError::storage))
-            .is_ok()
+        self.begin().is_ok_and(|it| it.abort().is_ok())
     }
 
     /// Begins a durable write transaction. It also saves the state of the allocator, so that
     /// opening the file after a crash does not read all of it.
     fn begin(&self) -> Result<WriteTransaction, StoreError> {
-        let mut transaction = self.database.begin_write().map_err(StoreError::storage)?;
+        let mut transaction = self.database.begin_write()?;
         transaction.set_quick_repair(true);
         Ok(transaction)
     }
 
     fn meta<T: DeserializeOwned>(&self, key: &str) -> Result<T, StoreError> {
-        let transaction = self.database.begin_read().map_err(StoreError::storage)?;
-        let meta = transaction.open_table(META).map_err(StoreError::storage)?;
-        let row = meta.get(key).map_err(StoreError::storage)?;
+        let transaction = self.database.begin_read()?;
+        let meta = transaction.open_table(META)?;
+        let row = meta.get(key)?;
         let bytes = row.as_ref().map(AccessGuard::value).unwrap_or_default();
         decode(META_NAME, bytes)
     }
@@ -441,12 +401,12 @@ fn put_rows<'txn>(
     table: Table,
     change: impl FnOnce(&mut Merger<'_, 'txn>) -> Result<(), StoreError>,
 ) -> Result<(), StoreError> {
-    let open = |table| transaction.open_table(table).map_err(StoreError::storage);
+    let open = |table| transaction.open_table(table);
     let (mut rows, mut pieces) = (open(definition(table))?, open(LONG_VALUES)?);
     let pieces = &mut pieces;
     let mut merger = Merger::new(&mut rows, LongValues { pieces, table });
     change(&mut merger)?;
-    merger.finish().map_err(StoreError::storage)
+    Ok(merger.finish()?)
 }
 
 fn put_meta<T: Serialize>(
@@ -454,10 +414,9 @@ fn put_meta<T: Serialize>(
     key: &str,
     value: &T,
 ) -> Result<(), StoreError> {
-    let mut meta = transaction.open_table(META).map_err(StoreError::storage)?;
+    let mut meta = transaction.open_table(META)?;
     let bytes = codec::encode_versioned(FORMAT, value)?;
-    meta.insert(key, bytes.as_slice())
-        .map_err(StoreError::storage)?;
+    meta.insert(key, bytes.as_slice())?;
     Ok(())
 }
 
@@ -468,21 +427,11 @@ fn put_state(
     before: &State,
     after: &State,
 ) -> Result<(), StoreError> {
-    let mut partitions = transaction
-        .open_table(PARTITIONS)
-        .map_err(StoreError::storage)?;
-    let mut vectors = transaction
-        .open_table(VECTORS)
-        .map_err(StoreError::storage)?;
-    let mut settled = transaction
-        .open_table(SETTLED)
-        .map_err(StoreError::storage)?;
-    let mut frontiers = transaction
-        .open_table(FRONTIERS)
-        .map_err(StoreError::storage)?;
-    let mut replicas = transaction
-        .open_table(REPLICAS)
-        .map_err(StoreError::storage)?;
+    let mut partitions = transaction.open_table(PARTITIONS)?;
+    let mut vectors = transaction.open_table(VECTORS)?;
+    let mut settled = transaction.open_table(SETTLED)?;
+    let mut frontiers = transaction.open_table(FRONTIERS)?;
+    let mut replicas = transaction.open_table(REPLICAS)?;
     let mut numbers = None;
     for (id, state) in after.partitions() {
         let old = before.partition(id);
@@ -502,21 +451,15 @@ fn put_state(
             presence: state.presence,
         };
         let bytes = codec::encode_versioned(FORMAT, &stored)?;
-        partitions
-            .insert([id.get()].as_slice(), bytes.as_slice())
-            .map_err(StoreError::storage)?;
+        partitions.insert([id.get()].as_slice(), bytes.as_slice())?;
         if old.frontier != state.frontier {
             let bytes = numbers_in(&mut numbers, &replicas)?.encode_frontier(&state.frontier)?;
-            frontiers
-                .insert([id.get()].as_slice(), bytes.as_slice())
-                .map_err(StoreError::storage)?;
+            frontiers.insert([id.get()].as_slice(), bytes.as_slice())?;
         }
         if !state.vector.shares_settled(&old.vector) {
             let block = state.vector.settled();
             let bytes = numbers_in(&mut numbers, &replicas)?.encode_vector(&block)?;
-            settled
-                .insert([id.get()].as_slice(), bytes.as_slice())
-                .map_err(StoreError::storage)?;
+            settled.insert([id.get()].as_slice(), bytes.as_slice())?;
         }
         put_recent(&mut vectors, id, &old.vector, &state.vector)?;
     }
@@ -552,15 +495,11 @@ fn put_recent(
     let is_new = !after.shares_settled(before) || !after.includes(before);
     if is_new {
         let (from, to) = (vector_key(id, LEAST), vector_key(id, GREATEST));
-        vectors
-            .retain_in(from.as_slice()..=to.as_slice(), |_, _| false)
-            .map_err(StoreError::storage)?;
+        vectors.retain_in(from.as_slice()..=to.as_slice(), |_, _| false)?;
     }
     for (replica, seq) in after.raised_above(if is_new { &block } else { before }) {
         let bytes = codec::encode_versioned(FORMAT, &seq.get())?;
-        vectors
-            .insert(vector_key(id, replica).as_slice(), bytes.as_slice())
-            .map_err(StoreError::storage)?;
+        vectors.insert(vector_key(id, replica).as_slice(), bytes.as_slice())?;
     }
     Ok(())
 }

@@ -1,8 +1,9 @@
 //! The disk that holds the two files: the file system, or in tests one that fails on demand.
 
 use std::{
-    fs::{self, File, OpenOptions},
+    fs::{self, DirBuilder, File, OpenOptions},
     io::{ErrorKind, Read, Write},
+    os::unix::fs::DirBuilderExt,
     path::Path,
     sync::Arc,
 };
@@ -122,16 +123,10 @@ const MAGIC_BYTES: usize = 9;
 
 /// Creates a directory and its parents if they do not exist. Only the owner has access.
 pub(crate) fn create_directory(path: &Path) -> Result<(), std::io::Error> {
-    let mut builder = fs::DirBuilder::new();
-    #[cfg(unix)]
-    std::os::unix::fs::DirBuilderExt::mode(&mut builder, 0o700);
-    builder.recursive(true).create(path)
+    DirBuilder::new().mode(0o700).recursive(true).create(path)
 }
 
 /// Syncs the entries of the directory, so that a power failure does not lose a new file.
 pub(crate) fn sync_directory(path: &Path) -> Result<(), std::io::Error> {
-    if cfg!(unix) {
-        File::open(path)?.sync_all()?;
-    }
-    Ok(())
+    File::open(path)?.sync_all()
 }

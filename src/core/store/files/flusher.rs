@@ -121,10 +121,8 @@ fn free(frozen: Arc<FrozenGeneration>) {
 fn run(publication: &Publication, data: Data, mut state: State, alarm: &Alarm) -> FlusherExit {
     while let Work::Apply(frozen) = publication.next_work() {
         let started = Instant::now();
-        let view = data
-            .apply(&frozen.rows, &state, &frozen.state, &frozen.mark)
-            .and_then(|()| data.view());
-        match view {
+        let applied = data.apply(&frozen.rows, &state, &frozen.state, &frozen.mark);
+        match applied.and_then(|()| data.view()) {
             Ok(view) => {
                 let histograms = &publication.histograms;
                 histograms

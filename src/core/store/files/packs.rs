@@ -103,13 +103,14 @@ struct Entry {
 }
 
 impl Entry {
+    #[inline]
     fn read(pack: &[u8], at: &mut usize) -> Option<Self> {
         if *at == pack.len() {
             return None;
         }
         let entry = Self::parse(pack, at);
         if entry.is_none() {
-            tracing::error!("data.redb is damaged: rows cannot be read");
+            report_damage();
         }
         entry
     }
@@ -127,6 +128,11 @@ impl Entry {
             value: Value { range, length },
         })
     }
+}
+
+#[cold]
+fn report_damage() {
+    tracing::error!("data.redb is damaged: rows cannot be read");
 }
 
 fn read_number(pack: &[u8], at: &mut usize) -> Option<usize> {

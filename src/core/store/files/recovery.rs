@@ -67,16 +67,10 @@ impl Opener {
     pub(crate) fn open(&self) -> Result<Files, StoreError> {
         let directory = &self.options.directory;
         create_directory(directory).map_err(|source| self.directory_error(source))?;
-        let exists = |name| {
-            directory
-                .join(name)
-                .try_exists()
-                .map_err(|source| self.directory_error(source))
-        };
-        let (wal_exists, data_exists) = (exists(WAL)?, exists(DATA)?);
+        let (wal_exists, data_exists) = (self.exists(WAL)?, self.exists(DATA)?);
         if !wal_exists {
             for name in EARLIER_WALS {
-                if exists(name)? {
+                if self.exists(name)? {
                     return Err(StoreError::OtherVersion {
                         directory: directory.clone(),
                     });
@@ -104,22 +98,17 @@ impl Opener {
         }
         let data = self.open_data(wal.store_id())?;
         sync_directory(directory).map_err(|source| self.directory_error(source))?;
-        check_same_store(&wal, &data)?;
+        check_same_store(wal.store_id(), &data)?;
         Ok(Files { wal, data })
     }
 
     /// Opens both files, and returns an error if one does not exist.
     pub(crate) fn open_existing(&self) -> Result<Files, StoreError> {
-        let directory = &self.options.directory;
-        let exists = |name| {
-            let there = directory.join(name).try_exists();
-            there.map_err(|source| self.directory_error(source))
-        };
         for (name, other) in [(WAL, DATA), (DATA, WAL)] {
-            if exists(name)? {
+            if self.exists(name)? {
                 continue;
             }
-            return Err(if exists(other)? {
+            return Err(if self.exists(other)? {
                 StoreError::FileMissing {
                     missing: name,
                     present: other,
@@ -135,17 +124,13 @@ impl Opener {
     /// `data`, so that reads can go on.
     pub(crate) fn reopen(&self, data: Option<Data>) -> Result<Files, (StoreError, Option<Data>)> {
         let Some(data) = data else {
-            let opened = self.open().and_then(|files| {
-                files.data.settle()?;
-                Ok(files)
-            });
+            let opened = self
+                .open()
+                .and_then(|files| files.data.settle().map(|()| files));
             return opened.map_err(|error| (error, None));
         };
-        let wal = self.open_wal(None).and_then(|wal| {
-            check_same_store(&wal, &data)?;
-            Ok(wal)
-        });
-        match wal {
+        let wal = self.open_wal(None);
+        match wal.and_then(|wal| check_same_store(wal.store_id(), &data).map(|()| wal)) {
             Ok(wal) => Ok(Files { wal, data }),
             Err(error) => Err((error, Some(data))),
         }
@@ -154,13 +139,7 @@ impl Opener {
     /// Opens only `data.redb`, so that reads can go on.
     pub(crate) fn open_for_reads(&self, store_id: Uuid) -> Result<Data, StoreError> {
         let data = self.open_data(Uuid::nil())?;
-        let found = data.store_id()?;
-        if found != store_id {
-            return Err(StoreError::ForeignFile {
-                wal: store_id,
-                data: found,
-            });
-        }
+        check_same_store(store_id, &data)?;
         Ok(data)
     }
 
@@ -278,12 +257,13 @@ impl Opener {
             }
             other => StoreError::storage(other),
         })?;
-        Data::new(
-            database,
-            new_store_id,
-            self.alarm.clone(),
-            self.options.schema,
-        )
+        let (alarm, schema) = (self.alarm.clone(), self.options.schema);
+        Data::new(database, new_store_id, alarm, schema)
+    }
+
+    fn exists(&self, name: &str) -> Result<bool, StoreError> {
+        let exists = self.options.directory.join(name).try_exists();
+        exists.map_err(|source| self.directory_error(source))
     }
 
     fn in_use(&self) -> StoreError {
@@ -292,7 +272,7 @@ impl Opener {
         }
     }
 
-    fn directory_error(&self, source: std::io::Error) -> StoreError {
+    pub(crate) fn directory_error(&self, source: std::io::Error) -> StoreError {
         StoreError::Directory {
             directory: self.options.directory.clone(),
             source,
@@ -308,8 +288,8 @@ const fn is_access_error(kind: ErrorKind) -> bool {
     )
 }
 
-fn check_same_store(wal: &Wal, data: &Data) -> Result<(), StoreError> {
-    let (wal, data) = (wal.store_id(), data.store_id()?);
+fn check_same_store(wal: Uuid, data: &Data) -> Result<(), StoreError> {
+    let data = data.store_id()?;
     if wal == data {
         Ok(())
     } else {

@@ -7,7 +7,7 @@
 //! Invariant: the versions of a row are linked from the newest to the oldest.
 
 use std::{
-    hash::{BuildHasher as _, RandomState},
+    hash::{BuildHasher as _, Hasher as _, RandomState},
     iter::successors,
     ops::{Bound, Range},
 };
@@ -170,7 +170,10 @@ impl Shard {
     }
 
     fn hash(&self, key: &[u8]) -> u32 {
-        (self.hasher.hash_one(key) >> 32) as u32
+        // `hash_one` would hash the length too.
+        let mut hasher = self.hasher.build_hasher();
+        hasher.write(key);
+        (hasher.finish() >> 32) as u32
     }
 
     fn key(&self, row: Index) -> &[u8] {

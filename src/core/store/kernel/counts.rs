@@ -10,7 +10,7 @@ use grapevine_model::{
 use super::{WriteBatch, replace::PreviousRows};
 use crate::{Rows, StoreError, Table, layout};
 
-impl<R: Rows + ?Sized> WriteBatch<'_, R> {
+impl WriteBatch<'_> {
     /// Updates the counts after a change of an entity, which now has `hash`.
     pub(super) fn count(
         &mut self,
@@ -83,8 +83,8 @@ fn key_name(id: &EntityId) -> Option<(usize, &str)> {
 }
 
 /// Returns true if [`KeyCounts`] includes the key `name` in `collection`.
-pub fn has_key<R: Rows + ?Sized>(
-    rows: &R,
+pub fn has_key(
+    rows: &dyn Rows,
     partition: PartitionId,
     collection: Collection,
     name: &str,
@@ -106,13 +106,10 @@ fn counts_for_its_key(id: &EntityId, row: &[u8]) -> bool {
 }
 
 /// Computes the numbers of keys from all entities of a partition.
-pub(crate) fn count_keys<R: Rows + ?Sized>(
-    rows: &R,
-    partition: PartitionId,
-) -> Result<KeyCounts, StoreError> {
+pub(crate) fn count_keys(rows: &dyn Rows, partition: PartitionId) -> Result<KeyCounts, StoreError> {
     let mut names: [BTreeSet<String>; KEY_COLLECTIONS.len()] = Default::default();
     let (from, to) = ([partition.get()], layout::partition_end(partition));
-    rows.scan(Table::Entities, &from, false, &to, &mut |key, row| {
+    rows.scan(Table::Entities.range(&from, &to), &mut |key, row| {
         if layout::stored_hash(row) != 0
             && let Ok(id) = layout::parse_entity_key(key)
             && let Some((index, name)) = key_name(&id)

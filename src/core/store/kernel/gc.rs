@@ -10,9 +10,9 @@ use grapevine_crdt::raw::{CausalContext, Entity, FieldCell, Value, VersionVector
 use grapevine_model::{Deletions, EntityId, Frontier, PartitionId, PartitionState};
 
 use super::{WriteBatch, frontier::raise_frontier, gc_stats::GcStats, replace::PreviousRows};
-use crate::{Rows, StoreError};
+use crate::StoreError;
 
-impl<R: Rows + ?Sized> WriteBatch<'_, R> {
+impl WriteBatch<'_> {
     /// Deletes the cells of the entities `ids` that are no longer needed. Returns true if it
     /// deleted any.
     pub(super) fn collect(

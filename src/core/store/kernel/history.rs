@@ -20,7 +20,7 @@ use crate::{Rows, StoreError, Table, layout};
 /// The maximum number of expired versions that each new version deletes.
 const MAX_SWEPT_VERSIONS: usize = 2;
 
-impl<R: Rows + ?Sized> WriteBatch<'_, R> {
+impl WriteBatch<'_> {
     /// Stores an earlier version of an entity: what a change replaced, as the collection has
     /// encoded it.
     pub(super) fn remember(
@@ -63,7 +63,7 @@ impl<R: Rows + ?Sized> WriteBatch<'_, R> {
     ) -> Result<Vec<(Bytes, Timestamp)>, StoreError> {
         let [from, end] = layout::history_range(partition, id);
         let mut versions = Vec::new();
-        self.scan(Table::History, &from, false, &end, &mut |key, value| {
+        self.scan(Table::History.range(&from, &end), &mut |key, value| {
             versions.push((Bytes::copy_from_slice(key), layout::history_time(value)));
             ControlFlow::Continue(())
         })?;
@@ -79,7 +79,7 @@ impl<R: Rows + ?Sized> WriteBatch<'_, R> {
     ) -> Result<Option<V>, StoreError> {
         let [from, end] = layout::history_range(id.partition(), id);
         let mut last = None;
-        self.scan(Table::History, &from, false, &end, &mut |key, _| {
+        self.scan(Table::History.range(&from, &end), &mut |key, _| {
             last = Some(Bytes::copy_from_slice(key));
             ControlFlow::Continue(())
         })?;
@@ -108,15 +108,17 @@ impl<R: Rows + ?Sized> WriteBatch<'_, R> {
         let end = cutoff.as_u64().to_be_bytes();
         let mut old = Vec::new();
         let from = self.swept.clone();
-        self.rows
-            .scan(Table::HistoryTimes, &from, true, &end, &mut |key, _| {
+        self.rows.scan(
+            Table::HistoryTimes.range_after(&from, &end),
+            &mut |key, _| {
                 old.push(Bytes::copy_from_slice(key));
                 if old.len() == MAX_SWEPT_VERSIONS {
                     ControlFlow::Break(())
                 } else {
                     ControlFlow::Continue(())
                 }
-            })?;
+            },
+        )?;
         for key in old {
             if let Some((time, version)) = layout::parse_history_time(&key) {
                 self.forget_version(version, time);

@@ -15,7 +15,7 @@ use crate::{Rows, StoreError, Table, entity_cache::StoredEntity, layout};
 pub(crate) const ONLY_DELETIONS: &str =
     "only deletions are accepted until the disk of the node has space again";
 
-impl<R: Rows + ?Sized> WriteBatch<'_, R> {
+impl WriteBatch<'_> {
     /// Advances the version vector to include `claimed`. The new vector may cover stored dots that
     /// the old one did not cover. Their rows in the log are counted, and `unclaimed` is lowered by
     /// that number. The log is read only if `unclaimed` is not 0.
@@ -189,7 +189,7 @@ impl<R: Rows + ?Sized> WriteBatch<'_, R> {
         let mut end = layout::log_key(partition, Dot::new(replica, upto)).to_vec();
         end.push(0);
         let mut count: u64 = 0;
-        self.scan(Table::Log, &from, true, &end, &mut |_, _| {
+        self.scan(Table::Log.range_after(&from, &end), &mut |_, _| {
             count += 1;
             ControlFlow::Continue(())
         })?;

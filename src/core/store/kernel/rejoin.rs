@@ -22,9 +22,9 @@ use super::{
     rewrite::{DotAllocator, replace_wrong_times},
     unseen_edits::Side,
 };
-use crate::{Rows, StoreError};
+use crate::StoreError;
 
-impl<R: Rows + ?Sized> WriteBatch<'_, R> {
+impl WriteBatch<'_> {
     /// Takes over a peer's state of a partition, after it has merged `entities`. Returns true if
     /// anything changed.
     pub(super) fn rejoin(

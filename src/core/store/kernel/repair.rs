@@ -34,7 +34,7 @@ struct IndexedRows {
     found_by: BTreeMap<EntityId, BTreeSet<Bytes>>,
 }
 
-impl<R: Rows + ?Sized> WriteBatch<'_, R> {
+impl WriteBatch<'_> {
     /// Merges cells even if the vector covers them. Returns true if anything changed. A damaged row
     /// is rebuilt from the peer's cells, and from those local cells that are in the log.
     pub(super) fn repair(
@@ -163,7 +163,7 @@ impl<R: Rows + ?Sized> WriteBatch<'_, R> {
             }
         })?;
         if !found_by.is_empty() {
-            self.scan(Table::Search, &[], false, &[], &mut |key, _| {
+            self.scan(Table::Search.full_range(), &mut |key, _| {
                 if let Some(id) = self.schema.indexed_entity(key)
                     && let Some(rows) = found_by.get_mut(&id)
                 {

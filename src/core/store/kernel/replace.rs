@@ -67,7 +67,7 @@ fn dots_among(entity: &Entity, affected: Option<&BTreeSet<Dot>>) -> BTreeSet<Dot
     dots.filter(|dot| entity.has_dot(*dot)).collect()
 }
 
-impl<R: Rows + ?Sized> WriteBatch<'_, R> {
+impl WriteBatch<'_> {
     /// Replaces the rows in `old` by those of `entity`. Returns the size of the new row in bytes.
     /// An entity without cells has no row.
     pub(super) fn replace(
@@ -183,7 +183,7 @@ impl<R: Rows + ?Sized> WriteBatch<'_, R> {
         visit: &mut dyn FnMut(&[u8], &[u8]),
     ) -> Result<(), StoreError> {
         let end = layout::partition_end(partition);
-        self.scan(table, &[partition.get()], false, &end, &mut |key, row| {
+        self.scan(table.range(&[partition.get()], &end), &mut |key, row| {
             visit(key, row);
             ControlFlow::Continue(())
         })

@@ -53,11 +53,11 @@ pub(super) fn rewrite(
     entity: &mut Entity,
     allocator: &mut DotAllocator,
     times: TimePolicy,
-    chosen: impl Fn(&FieldKey, &Cell) -> bool,
+    chosen: &dyn Fn(&FieldKey, &Cell) -> bool,
 ) -> Result<(), StoreError> {
     let mut old: Vec<(FieldKey, Cell, CausalContext)> = Vec::new();
     for (field, cells) in entity.fields().filter(|(field, _)| field.is_timed()) {
-        let (cells, seen) = cells_to_rewrite(field, cells, allocator.last.replica, &chosen);
+        let (cells, seen) = cells_to_rewrite(field, cells, allocator.last.replica, chosen);
         let cells = cells.into_iter();
         old.extend(cells.map(|cell| (field.clone(), cell, seen.clone())));
     }
@@ -96,7 +96,7 @@ fn cells_to_rewrite(
     field: &FieldKey,
     stored: &Field,
     replica: ReplicaId,
-    chosen: impl Fn(&FieldKey, &Cell) -> bool,
+    chosen: &dyn Fn(&FieldKey, &Cell) -> bool,
 ) -> (Vec<Cell>, CausalContext) {
     let mut seen = CausalContext::default();
     let (mut cells, mut rest): (Vec<&Cell>, Vec<&Cell>) = stored
@@ -149,9 +149,12 @@ pub(super) fn replace_wrong_times(
     first: Timestamp,
 ) -> Result<(), StoreError> {
     let was_visible = entity.is_visible();
-    rewrite(entity, allocator, TimePolicy::Replaced(first), |_, cell| {
-        cell.rank.time() < earliest || cell.rank.time() > latest
-    })?;
+    rewrite(
+        entity,
+        allocator,
+        TimePolicy::Replaced(first),
+        &|_, cell| cell.rank.time() < earliest || cell.rank.time() > latest,
+    )?;
     if !was_visible && entity.is_visible() {
         for cell in LwwMap::new(entity).remove(allocator.next_dot()?) {
             entity.merge_cell(cell);
@@ -210,7 +213,7 @@ mod tests {
             &mut entity,
             &mut allocator,
             TimePolicy::AtLeast(Timestamp::ZERO),
-            is_chosen,
+            &is_chosen,
         )
         .expect("few names are used");
         entity

@@ -6,9 +6,9 @@ use bytes::Bytes;
 use grapevine_model::PartitionSet;
 
 use super::WriteBatch;
-use crate::{EntityCache, Rows, StoreError, Table, Visit};
+use crate::{EntityCache, RowRange, Rows, StoreError, Table, Visit};
 
-impl<R: Rows + ?Sized> Rows for WriteBatch<'_, R> {
+impl Rows for WriteBatch<'_> {
     fn present(&self) -> PartitionSet {
         self.state().present()
     }
@@ -24,38 +24,26 @@ impl<R: Rows + ?Sized> Rows for WriteBatch<'_, R> {
         }
     }
 
-    fn scan(
-        &self,
-        table: Table,
-        from: &[u8],
-        exclusive: bool,
-        to: &[u8],
-        visit: &mut Visit<'_>,
-    ) -> Result<(), StoreError> {
-        let start = if exclusive {
-            Bound::Excluded(from)
-        } else {
-            Bound::Included(from)
-        };
+    fn scan(&self, range: RowRange<'_>, visit: &mut Visit<'_>) -> Result<(), StoreError> {
+        let (table, start) = (range.table, range.start());
         let changed = self.dirty[table.index()].range::<[u8], _>((start, Bound::Unbounded));
         let mut changed = changed
-            .take_while(|(key, _)| to.is_empty() || key.as_ref() < to)
+            .take_while(|(key, _)| !range.ends_before(key))
             .peekable();
         let mut flow = ControlFlow::Continue(());
-        self.rows
-            .scan(table, from, exclusive, to, &mut |key, row| {
-                let mut is_changed = false;
-                while flow.is_continue()
-                    && let Some((new, row)) = changed.next_if(|(new, _)| new.as_ref() <= key)
-                {
-                    is_changed = new == key;
-                    flow = row.as_ref().map_or(flow, |row| visit(new, row));
-                }
-                if flow.is_continue() && !is_changed {
-                    flow = visit(key, row);
-                }
-                flow
-            })?;
+        self.rows.scan(range, &mut |key, row| {
+            let mut is_changed = false;
+            while flow.is_continue()
+                && let Some((new, row)) = changed.next_if(|(new, _)| new.as_ref() <= key)
+            {
+                is_changed = new == key;
+                flow = row.as_ref().map_or(flow, |row| visit(new, row));
+            }
+            if flow.is_continue() && !is_changed {
+                flow = visit(key, row);
+            }
+            flow
+        })?;
         while flow.is_continue()
             && let Some((new, row)) = changed.next()
         {
@@ -82,14 +70,17 @@ mod tests {
 
     fn first(rows: &impl Rows, from: u8, exclusive: bool, to: &[u8], limit: usize) -> Vec<Vec<u8>> {
         let mut found = Vec::new();
-        let scanned = rows.scan(Table::Log, &[from], exclusive, to, &mut |key, row| {
-            found.push([key, row].concat());
-            if found.len() < limit {
-                ControlFlow::Continue(())
-            } else {
-                ControlFlow::Break(())
-            }
-        });
+        let scanned = rows.scan(
+            RowRange::new(Table::Log, &[from], exclusive, to),
+            &mut |key, row| {
+                found.push([key, row].concat());
+                if found.len() < limit {
+                    ControlFlow::Continue(())
+                } else {
+                    ControlFlow::Break(())
+                }
+            },
+        );
         scanned.expect("rows in memory can be read");
         found
     }

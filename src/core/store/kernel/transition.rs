@@ -32,7 +32,7 @@ const PARTITIONED: [Table; 7] = [
     Table::Sizes,
 ];
 
-impl<R: Rows + ?Sized> WriteBatch<'_, R> {
+impl WriteBatch<'_> {
     /// Returns [`StoreError::NotReplica`] if the partition does not take the data of `op`.
     pub(crate) fn admit(&self, op: &Op) -> Result<(), StoreError> {
         let presence = self.state().partition(op.partition).presence;
@@ -154,7 +154,7 @@ impl<R: Rows + ?Sized> WriteBatch<'_, R> {
     ) -> Result<Vec<(Bytes, Bytes)>, StoreError> {
         let (mut rows, mut bytes) = (Vec::new(), 0);
         let end = layout::partition_end(partition);
-        self.scan(table, &[partition.get()], false, &end, &mut |key, row| {
+        self.scan(table.range(&[partition.get()], &end), &mut |key, row| {
             rows.push((Bytes::copy_from_slice(key), Bytes::copy_from_slice(row)));
             bytes += row.len();
             if rows.len() < limit && bytes < MAX_PURGED_BYTES {
@@ -195,7 +195,7 @@ impl<R: Rows + ?Sized> WriteBatch<'_, R> {
             return Ok(rows.into_iter().collect());
         }
         let mut rows = Vec::new();
-        self.scan(Table::Search, &[], false, &[], &mut |key, _| {
+        self.scan(Table::Search.full_range(), &mut |key, _| {
             if self.schema.indexed_entity(key).as_ref() == Some(id) {
                 rows.push(Bytes::copy_from_slice(key));
             }

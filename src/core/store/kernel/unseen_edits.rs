@@ -78,7 +78,7 @@ impl Side<'_> {
         });
         let old: BTreeSet<FieldKey> = old.map(|(key, _)| key.clone()).collect();
         let times = TimePolicy::AtLeast(self.min_time);
-        rewrite(entity, allocator, times, |key, cell| {
+        rewrite(entity, allocator, times, &|key, cell| {
             old.contains(key) && !(self.has_seen)(key, cell)
         })
     }
@@ -97,7 +97,7 @@ impl Side<'_> {
             is_seen_tombstone(key, field.winner()) && field.cells().any(is_unseen_value)
         });
         let hiding: BTreeSet<FieldKey> = hiding.map(|(key, _)| key.clone()).collect();
-        rewrite(entity, allocator, SAME_TIME, |key, cell| {
+        rewrite(entity, allocator, SAME_TIME, &|key, cell| {
             hiding.contains(key) && is_seen_tombstone(key, cell)
         })
     }

@@ -25,9 +25,8 @@ use super::{
 use crate::{Rows, State, StoreError, Table, entity_cache::StoredEntity, rows::require};
 
 /// The stored rows and state, with the operations of one group on top.
-#[derive(Debug)]
-pub struct WriteBatch<'a, R: Rows + ?Sized> {
-    pub(super) rows: &'a R,
+pub struct WriteBatch<'a> {
+    pub(super) rows: &'a dyn Rows,
     pub(super) schema: &'static Schema,
     pub(super) dirty: [BTreeMap<Bytes, Option<Bytes>>; Table::ALL.len()],
     /// The changes of the current operation, or of all operations of the current unit, in a form
@@ -72,10 +71,10 @@ enum Undo {
     Restore(Table, Bytes, Option<Bytes>),
 }
 
-impl<'a, R: Rows + ?Sized> WriteBatch<'a, R> {
+impl<'a> WriteBatch<'a> {
     /// Creates a write batch over `rows`. `state` must be the state of these rows.
     #[must_use]
-    pub const fn new(rows: &'a R, state: State, schema: &'static Schema) -> Self {
+    pub fn new(rows: &'a dyn Rows, state: State, schema: &'static Schema) -> Self {
         Self {
             rows,
             schema,
@@ -87,12 +86,7 @@ impl<'a, R: Rows + ?Sized> WriteBatch<'a, R> {
             ops: Vec::new(),
             source: CellOrigin::Wal,
             clashes: 0,
-            collected: GcStats {
-                tombstones: 0,
-                removals: 0,
-                values: 0,
-                requests: 0,
-            },
+            collected: GcStats::default(),
             history: HistoryLimits {
                 versions: 0,
                 age_ms: 0,
@@ -499,17 +493,16 @@ fn dependencies(
         let mut all = new.chain(stored.cells());
         all.any(|(key, cell)| key.attribute().is_some() && matches!(cell.value, Value::Part(_)))
     };
-    let last_dots = stored.last_dots();
     // Many nodes count at the same time. A count that changes only its own slot needs none of theirs.
     let is_count =
         id.collection().rules().has_independent_counts && PnCounter::is_plain_count(cells);
     if id.collection().rules().keeps_conflicts || (!is_count && has_parts()) {
-        return last_dots;
+        return stored.last_dots();
     }
-    let own = last_dots.iter().filter(|dot| dot.replica == replica);
+
     let replaced = cells
         .iter()
         .filter(|_| is_count)
         .flat_map(|it| it.cell.seen.iter());
-    own.chain(replaced).collect()
+    replaced.chain(stored.last_dot(replica)).collect()
 }

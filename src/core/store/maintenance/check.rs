@@ -12,7 +12,7 @@ use grapevine_model::{
     EntityId, GarbageKind, GroupSize, HashedVector, PartitionId, Presence, Schema,
 };
 
-use crate::{Rows, State, StoreError, Table, layout};
+use crate::{RowRange, Rows, State, StoreError, Table, layout, rows::try_scan};
 
 /// An error in a store.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -21,6 +21,12 @@ pub struct Finding {
     pub partition: Option<PartitionId>,
     /// The description for people.
     pub what: String,
+}
+
+impl Finding {
+    pub(super) const fn new(partition: Option<PartitionId>, what: String) -> Self {
+        Self { partition, what }
+    }
 }
 
 /// The sums over the rows of one partition.
@@ -40,8 +46,8 @@ struct Sums {
 
 /// Checks all rows of one partition against each other and against `state`. Calls `find` for each
 /// error. Returns the number of entities that it read.
-pub(crate) fn check_partition<R: Rows + ?Sized>(
-    rows: &R,
+pub(crate) fn check_partition(
+    rows: &dyn Rows,
     state: &State,
     partition: PartitionId,
     find: &mut dyn FnMut(Finding),
@@ -50,41 +56,21 @@ pub(crate) fn check_partition<R: Rows + ?Sized>(
     if state.partition(partition).presence == Presence::Deleting {
         return Ok(0);
     }
-    let mut find = |what: String| {
-        find(Finding {
-            partition: Some(partition),
-            what,
-        });
-    };
+    let mut find = |what| find(Finding::new(Some(partition), what));
     let mut sums = Sums::default();
     let mut entities = 0;
-    let mut failed = None;
-    let end = layout::partition_end(partition);
-    rows.scan(
-        Table::Entities,
-        &[partition.get()],
-        false,
-        &end,
-        &mut |key, row| {
-            entities += 1;
-            match check_entity(rows, state, partition, (key, row), &mut sums, &mut find) {
-                Ok(()) => ControlFlow::Continue(()),
-                Err(error) => {
-                    failed = Some(error);
-                    ControlFlow::Break(())
-                }
-            }
-        },
-    )?;
-    if let Some(error) = failed {
-        return Err(error);
-    }
+    let [from, end] = layout::keys_after(partition, None);
+    try_scan(rows, Table::Entities.range(&from, &end), &mut |key, row| {
+        entities += 1;
+        check_entity(rows, state, partition, (key, row), &mut sums, &mut find)?;
+        Ok(ControlFlow::Continue(()))
+    })?;
     check_sums(rows, state, partition, &sums, &mut find)?;
     Ok(entities)
 }
 
-fn check_entity<R: Rows + ?Sized>(
-    rows: &R,
+fn check_entity(
+    rows: &dyn Rows,
     state: &State,
     partition: PartitionId,
     (key, row): (&[u8], &[u8]),
@@ -116,7 +102,10 @@ fn check_entity<R: Rows + ?Sized>(
     for dot in stored.entity.dots() {
         sums.dots += 1;
         sums.unclaimed += u64::from(!recorded.vector.covers(dot));
-        check_log(rows, partition, &id, dot, find)?;
+        let row = rows.get(Table::Log, &layout::log_key(partition, dot))?;
+        if let Some(problem) = log_problem(row.as_deref(), &id, dot) {
+            find(problem);
+        }
     }
     for (field, cell) in stored.entity.cells() {
         if field.is_timed() {
@@ -125,22 +114,13 @@ fn check_entity<R: Rows + ?Sized>(
     }
     let deleted = GarbageKind::new(&id, &stored.entity);
     sums.remembered_bytes += deleted.map_or(0, GarbageKind::bytes);
+    let is_passing = deleted == Some(GarbageKind::Passing);
+    let is_remembered = matches!(deleted, Some(GarbageKind::Remembered(_)));
+    let has_conflicts = stored.entity.has_conflicts();
     let indexes = [
-        (
-            Table::Garbage,
-            deleted == Some(GarbageKind::Passing),
-            &mut sums.garbage,
-        ),
-        (
-            Table::Remembered,
-            matches!(deleted, Some(GarbageKind::Remembered(_))),
-            &mut sums.remembered,
-        ),
-        (
-            Table::Conflicts,
-            stored.entity.has_conflicts(),
-            &mut sums.conflicts,
-        ),
+        (Table::Garbage, is_passing, &mut sums.garbage),
+        (Table::Remembered, is_remembered, &mut sums.remembered),
+        (Table::Conflicts, has_conflicts, &mut sums.conflicts),
     ];
     for (table, belongs, count) in indexes {
         *count += u64::from(belongs);
@@ -154,123 +134,74 @@ fn check_entity<R: Rows + ?Sized>(
 
 /// Checks the search index against all entities. Calls `find` for each entity with missing rows,
 /// and once for rows that belong to no entity.
-pub(crate) fn check_search<R: Rows + ?Sized>(
-    rows: &R,
+pub(crate) fn check_search(
+    rows: &dyn Rows,
     find: &mut dyn FnMut(Finding),
     schema: &Schema,
 ) -> Result<(), StoreError> {
     let mut present: u64 = 0;
-    let mut failed = None;
-    rows.scan(Table::Entities, &[], false, &[], &mut |key, row| {
+    let index = Table::Search.name();
+    try_scan(rows, Table::Entities.full_range(), &mut |key, row| {
         // `check_partition` reports unreadable rows.
         let (Ok(id), Ok(stored)) = (layout::parse_entity_key(key), layout::decode_entity(row))
         else {
-            return ControlFlow::Continue(());
+            return Ok(ControlFlow::Continue(()));
         };
         let mut lacking = 0;
         for row in schema.index_rows(&id, &stored.entity) {
-            match rows.get(Table::Search, &row) {
-                Ok(Some(_)) => present += 1,
-                Ok(None) => lacking += 1,
-                Err(error) => failed = Some(error),
+            match rows.get(Table::Search, &row)? {
+                Some(_) => present += 1,
+                None => lacking += 1,
             }
         }
         if lacking > 0 {
-            find(Finding {
-                partition: Some(id.partition()),
-                what: format!(
-                    "{lacking} rows of {id} are not in the index {}",
-                    Table::Search.name()
-                ),
-            });
+            let what = format!("{lacking} rows of {id} are not in the index {index}");
+            find(Finding::new(Some(id.partition()), what));
         }
-        if failed.is_some() {
-            return ControlFlow::Break(());
-        }
-        ControlFlow::Continue(())
+        Ok(ControlFlow::Continue(()))
     })?;
-    if let Some(error) = failed {
-        return Err(error);
-    }
-    let mut count: u64 = 0;
-    rows.scan(Table::Search, &[], false, &[], &mut |_, _| {
-        count += 1;
-        ControlFlow::Continue(())
-    })?;
-    if count > present {
-        find(Finding {
-            partition: None,
-            what: format!(
-                "{} rows of {} belong to no stored data",
-                count - present,
-                Table::Search.name()
-            ),
-        });
-    }
-    Ok(())
+    let mut find = |what| find(Finding::new(None, what));
+    check_count(rows, Table::Search.full_range(), present, &mut find)
 }
 
-fn check_log<R: Rows + ?Sized>(
-    rows: &R,
-    partition: PartitionId,
-    id: &EntityId,
-    dot: Dot,
-    find: &mut dyn FnMut(String),
-) -> Result<(), StoreError> {
-    let named = rows
-        .get(Table::Log, &layout::log_key(partition, dot))?
-        .map(|row| layout::parse_log_value(partition, &row));
-    match named {
-        Some(Ok(other)) if other == *id => {}
-        Some(Ok(other)) => find(format!(
-            "the log says that write {dot:?} of {id} belongs to {other}"
-        )),
-        Some(Err(error)) => find(format!(
-            "the log's row of write {dot:?} of {id} cannot be read: {error}"
-        )),
-        None => find(format!("the log lacks write {dot:?} of {id}")),
-    }
-    Ok(())
+/// Returns what is wrong with `row`, the row of the log for the write `dot` of `id`.
+fn log_problem(row: Option<&[u8]>, id: &EntityId, dot: Dot) -> Option<String> {
+    let named = row.map(|row| layout::parse_log_value(id.partition(), row));
+    Some(match named {
+        Some(Ok(other)) if other == *id => return None,
+        Some(Ok(other)) => format!("the log says that write {dot:?} of {id} belongs to {other}"),
+        Some(Err(error)) => {
+            format!("the log's row of write {dot:?} of {id} cannot be read: {error}")
+        }
+        None => format!("the log lacks write {dot:?} of {id}"),
+    })
 }
 
 /// Compares the sums with the state, and counts the rows of the indexes. The rows that must exist
 /// were checked before, so any further row belongs to no stored data.
-fn check_sums<R: Rows + ?Sized>(
-    rows: &R,
+fn check_sums(
+    rows: &dyn Rows,
     state: &State,
     partition: PartitionId,
     sums: &Sums,
     find: &mut dyn FnMut(String),
 ) -> Result<(), StoreError> {
+    let [from, end] = layout::keys_after(partition, None);
     for (table, belong) in [
         (Table::Log, sums.dots),
         (Table::Garbage, sums.garbage),
         (Table::Remembered, sums.remembered),
         (Table::Conflicts, sums.conflicts),
     ] {
-        let count = count(rows, table, partition)?;
-        if count > belong {
-            find(format!(
-                "{} rows of {} belong to no stored data",
-                count - belong,
-                table.name()
-            ));
-        }
+        check_count(rows, table.range(&from, &end), belong, find)?;
     }
     let mut wrong = 0;
     let mut sizes = sums.sizes.clone();
-    let end = layout::partition_end(partition);
-    rows.scan(
-        Table::Sizes,
-        &[partition.get()],
-        false,
-        &end,
-        &mut |key, row| {
-            let right = sizes.remove(key) == Some(layout::parse_size_value(row));
-            wrong += usize::from(!right);
-            ControlFlow::Continue(())
-        },
-    )?;
+    rows.scan(Table::Sizes.range(&from, &end), &mut |key, row| {
+        let right = sizes.remove(key) == Some(layout::parse_size_value(row));
+        wrong += usize::from(!right);
+        ControlFlow::Continue(())
+    })?;
     if wrong + sizes.len() > 0 {
         find(format!(
             "{} rows of {} are missing or do not match the entities",
@@ -282,15 +213,9 @@ fn check_sums<R: Rows + ?Sized>(
     if recorded.digest != sums.digest {
         find("the digest is not the sum of the hashes of the entities".to_owned());
     }
-    for (what, vector, hash) in [
-        ("vector", &recorded.vector, recorded.vector_hash),
-        (
-            "GC frontier",
-            &recorded.frontier.vector,
-            recorded.frontier_hash,
-        ),
-    ] {
-        if HashedVector::new(vector.clone()).hash() != hash {
+    let (vector, frontier) = (recorded.hashed(), recorded.hashed_frontier());
+    for (what, stored) in [("vector", vector), ("GC frontier", frontier)] {
+        if HashedVector::new(stored.vector().clone()).hash() != stored.hash() {
             find(format!("the hash of the {what} does not match its entries"));
         }
     }
@@ -323,18 +248,23 @@ fn check_sums<R: Rows + ?Sized>(
     Ok(())
 }
 
-fn count<R: Rows + ?Sized>(
-    rows: &R,
-    table: Table,
-    partition: PartitionId,
-) -> Result<u64, StoreError> {
+/// Reports if `range` has more rows than the `expected` ones.
+fn check_count(
+    rows: &dyn Rows,
+    range: RowRange<'_>,
+    expected: u64,
+    find: &mut dyn FnMut(String),
+) -> Result<(), StoreError> {
     let mut count = 0;
-    let end = layout::partition_end(partition);
-    rows.scan(table, &[partition.get()], false, &end, &mut |_, _| {
+    rows.scan(range, &mut |_, _| {
         count += 1;
         ControlFlow::Continue(())
     })?;
-    Ok(count)
+    if count > expected {
+        let (excess, table) = (count - expected, range.table.name());
+        find(format!("{excess} rows of {table} belong to no stored data"));
+    }
+    Ok(())
 }
 
 /// One page of a scrub.
@@ -348,47 +278,33 @@ pub struct ScrubPage {
 }
 
 /// Checks the hashes of the first `limit` entities of `partition` after `after`.
-pub fn scrub<R: Rows + ?Sized>(
-    rows: &R,
+pub fn scrub(
+    rows: &dyn Rows,
     partition: PartitionId,
     after: Option<&EntityId>,
     limit: usize,
 ) -> Result<ScrubPage, StoreError> {
-    let from = after.map_or_else(
-        || vec![partition.get()],
-        |id| layout::entity_key(partition, id).to_vec(),
-    );
-    let end = layout::partition_end(partition);
+    let [from, end] = layout::keys_after(partition, after);
     let (mut page, mut last, mut read) = (ScrubPage::default(), None, 0);
     if !rows.present().contains(partition) {
         return Ok(page);
     }
-    let mut failed = None;
-    rows.scan(Table::Entities, &from, true, &end, &mut |key, row| {
+    let range = Table::Entities.range_after(&from, &end);
+    try_scan(rows, range, &mut |key, row| {
         if read >= limit {
             page.next = last.take();
-            return ControlFlow::Break(());
+            return Ok(ControlFlow::Break(()));
         }
         let Ok(id) = layout::parse_entity_key(key) else {
-            return ControlFlow::Continue(());
+            return Ok(ControlFlow::Continue(()));
         };
         read += 1;
-        let hash = match layout::decode_entity(row) {
-            // A damaged entity has the hash 0 after its recount, and needs no second recount.
-            _ if layout::stored_hash(row) == 0 => Ok(true),
-            Ok(stored) => layout::entity_hash(&id, &stored.entity).map(|hash| hash == stored.hash),
-            Err(_) => Ok(false),
-        };
-        match hash {
-            Ok(true) => {}
-            Ok(false) => page.damaged.push(id.clone()),
-            Err(error) => {
-                failed = Some(error);
-                return ControlFlow::Break(());
-            }
+        // A damaged entity has the hash 0 after its recount, and needs no second recount.
+        if layout::stored_hash(row) != 0 && layout::decode_sound(&id, row)?.is_none() {
+            page.damaged.push(id.clone());
         }
         last = Some(id);
-        ControlFlow::Continue(())
+        Ok(ControlFlow::Continue(()))
     })?;
-    failed.map_or(Ok(page), Err)
+    Ok(page)
 }

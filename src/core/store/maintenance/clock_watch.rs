@@ -52,10 +52,8 @@ impl ClockWatch {
     }
 
     /// Returns true if the time of day has jumped since the last call.
-    pub const fn take_leap(&mut self) -> bool {
-        let leapt = self.leapt;
-        self.leapt = false;
-        leapt
+    pub fn take_leap(&mut self) -> bool {
+        std::mem::take(&mut self.leapt)
     }
 }
 

@@ -6,7 +6,7 @@
 use std::{path::Path, sync::Arc};
 
 use grapevine_crdt::raw::{HybridClock, Rank, ReplicaId, Timestamp};
-use grapevine_model::{Claim, Frontier, Issue, IssueKind, Op, PartitionId, Rejoin, Schema};
+use grapevine_model::{Claim, Issue, IssueKind, Op, PartitionId, Rejoin, Schema};
 use uuid::Uuid;
 
 use super::alarm::Alarm;
@@ -79,15 +79,9 @@ pub fn verify(
 ) -> Result<u64, StoreError> {
     let (_, Files { mut wal, data }) = open(directory, schema)?;
     let (mark, state) = data.load()?;
-    let mut find_in_files = |what: String| {
-        find(Finding {
-            partition: None,
-            what,
-        });
-    };
-    let chain = wal.replay(&mark, |_, _| Ok(()));
-    if let Err(error) = chain {
-        find_in_files(format!("the write-ahead log is damaged: {error}"));
+    if let Err(error) = wal.replay(&mark, |_, _| Ok(())) {
+        let what = format!("the write-ahead log is damaged: {error}");
+        find(Finding::new(None, what));
     }
     let snapshot = view(&data, state, mark)?;
     let mut entities = 0;
@@ -104,19 +98,12 @@ pub fn verify(
 
 /// Compacts both files of a closed store.
 pub fn compact(directory: &Path, schema: &'static Schema) -> Result<CompactionStats, StoreError> {
-    let size = || -> Result<u64, StoreError> {
-        let mut bytes = 0;
-        for name in STORE_FILES {
-            let file = std::fs::metadata(directory.join(name));
-            let file = file.map_err(|source| StoreError::Directory {
-                directory: directory.to_owned(),
-                source,
-            })?;
-            bytes += file.len();
-        }
-        Ok(bytes)
+    let (opener, mut files) = open(directory, schema)?;
+    let size = || {
+        let sizes = STORE_FILES.map(|name| directory.join(name).metadata().map(|file| file.len()));
+        let bytes: std::io::Result<u64> = sizes.into_iter().sum();
+        bytes.map_err(|source| opener.directory_error(source))
     };
-    let (_, mut files) = open(directory, schema)?;
     let before = size()?;
     files.data.compact()?;
     let (mark, _) = files.data.load()?;
@@ -153,10 +140,9 @@ pub fn repair_clock(
         ..ClockRepair::default()
     };
     let sane = latest_within(&files.data, &state, mark, (earliest, latest))?;
-    let before = state.clone();
+    let mut last = state.clone();
     state.rewind_clock(sane);
     let replica = ReplicaId::from_bytes(*Uuid::now_v7().as_bytes());
-    let mut last = before;
     for partition in state.present().iter() {
         let snapshot = view(&files.data, State::default(), mark)?;
         let mut write_batch = WriteBatch::new(&snapshot, state.clone(), schema);
@@ -167,11 +153,7 @@ pub fn repair_clock(
             time,
             kind: IssueKind::ClockRepair(earliest, latest),
         };
-        let op = Op {
-            partition,
-            entities: Vec::new(),
-            claim: Claim::Rejoin(Box::new(Rejoin::alone(issue))),
-        };
+        let op = Op::from_claim(partition, Claim::Rejoin(Box::new(Rejoin::alone(issue))));
         write_batch.apply(op, Timestamp::ZERO)?;
         if write_batch.is_empty() {
             continue;
@@ -220,10 +202,9 @@ fn latest_within(
         }
     };
     for (_, partition) in state.partitions() {
-        let Frontier { rank, .. } = &*partition.frontier;
-        see(*rank);
+        see(partition.frontier.rank);
     }
-    snapshot.scan(Table::Entities, &[], false, &[], &mut |_, row| {
+    snapshot.scan(Table::Entities.full_range(), &mut |_, row| {
         if let Ok(stored) = layout::decode_entity(row) {
             let timed = stored.entity.cells().filter(|(field, _)| field.is_timed());
             timed.for_each(|(_, cell)| see(cell.rank));

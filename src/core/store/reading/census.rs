@@ -39,19 +39,15 @@ pub struct CensusPage {
 
 /// Counts the first `limit` entities of `partition` after `after`. An unreadable row counts too, by
 /// its key and its length.
-pub fn count_entities<R: Rows + ?Sized>(
-    rows: &R,
+pub fn count_entities(
+    rows: &dyn Rows,
     partition: PartitionId,
     after: Option<&EntityId>,
     limit: usize,
 ) -> Result<CensusPage, StoreError> {
-    let from = after.map_or_else(
-        || vec![partition.get()],
-        |id| layout::entity_key(partition, id).to_vec(),
-    );
-    let end = layout::partition_end(partition);
+    let [from, end] = layout::keys_after(partition, after);
     let (mut page, mut last, mut read) = (CensusPage::default(), None, 0);
-    rows.scan(Table::Entities, &from, true, &end, &mut |key, row| {
+    rows.scan(Table::Entities.range_after(&from, &end), &mut |key, row| {
         if last.is_some() {
             page.next = last.take();
             return ControlFlow::Break(());

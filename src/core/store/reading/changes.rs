@@ -54,8 +54,8 @@ pub struct ChangesPage {
 ///
 /// Cost: proportional to the changes after `since`, and to the number of partitions.
 /// It does not depend on the size of the store.
-pub fn read_changes<R: Rows + ?Sized>(
-    rows: &R,
+pub fn read_changes(
+    rows: &dyn Rows,
     state: &State,
     since: Option<&Cut>,
     cursor: ChangesCursor,

@@ -35,8 +35,8 @@ pub struct DeltaBudget {
 /// must come from the same snapshot as `rows`.
 ///
 /// Cost: proportional to the size of the entities in this part of the log.
-pub fn read_delta<R: Rows + ?Sized>(
-    rows: &R,
+pub fn read_delta(
+    rows: &dyn Rows,
     partition: PartitionId,
     state: &PartitionState,
     base: &VersionVector,
@@ -44,119 +44,16 @@ pub fn read_delta<R: Rows + ?Sized>(
     budget: DeltaBudget,
 ) -> Result<DeltaPage, StoreError> {
     let decode = &mut |_: &EntityId, row: &[u8]| layout::decode_entity(row).map(Some);
-    read_with(rows, partition, state, base, cursor, budget, decode)
-}
-
-/// Like [`read_delta`], but leaves out entities with damaged rows, and adds them to `damaged`
-/// unless a recount has already marked them. The peer must not get damaged cells: they could
-/// replace sound ones, or make it refuse the whole partition. After a recount, the digests show
-/// that the entities are missing, and repair fetches them from a peer that has them.
-pub(crate) fn read_sound_delta<R: Rows + ?Sized>(
-    rows: &R,
-    partition: PartitionId,
-    state: &PartitionState,
-    base: &VersionVector,
-    cursor: Option<Cursor>,
-    budget: DeltaBudget,
-    damaged: &mut Vec<EntityId>,
-) -> Result<DeltaPage, StoreError> {
-    let omitted = &mut |id: &EntityId, is_marked: bool| {
-        if !is_marked {
-            damaged.push(id.clone());
-        }
-    };
-    read_omitting(rows, partition, state, base, cursor, budget, omitted)
-}
-
-/// Like [`read_sound_delta`], but calls `omitted` for every entity that is left out, and says whether
-/// a recount has marked it.
-pub(crate) fn read_omitting<R: Rows + ?Sized>(
-    rows: &R,
-    partition: PartitionId,
-    state: &PartitionState,
-    base: &VersionVector,
-    cursor: Option<Cursor>,
-    budget: DeltaBudget,
-    omitted: &mut dyn FnMut(&EntityId, bool),
-) -> Result<DeltaPage, StoreError> {
-    let decode = &mut |id: &EntityId, row: &[u8]| {
-        let sound = layout::decode_sound(id, row)?;
-        if sound.is_none() {
-            omitted(id, layout::stored_hash(row) == 0);
-        }
-        Ok(sound)
-    };
-    read_with(rows, partition, state, base, cursor, budget, decode)
+    UncoveredLog::new(partition, state, base).page(rows, cursor, budget, decode)
 }
 
 /// Decodes a row; `None` leaves the entity out.
 type Decode<'a> = dyn FnMut(&EntityId, &[u8]) -> Result<Option<StoredEntity>, StoreError> + 'a;
 
-fn read_with<R: Rows + ?Sized>(
-    rows: &R,
-    partition: PartitionId,
-    state: &PartitionState,
-    base: &VersionVector,
-    cursor: Option<Cursor>,
-    budget: DeltaBudget,
-    decode: &mut Decode<'_>,
-) -> Result<DeltaPage, StoreError> {
-    require(rows, partition)?;
-    let mut page = DeltaPage {
-        entities: Vec::new(),
-        vector: state.vector.clone(),
-        stamp: state.steps,
-        next: None,
-        frontier: None,
-    };
-    let mut sent = BTreeSet::new();
-    let mut sent_before = BTreeSet::new();
-    let mut bytes = 0;
-    let log = UncoveredLog::new(partition, state, base);
-    let mut position = cursor.map(|Cursor(dot)| dot);
-    while let Some((dot, id)) = log.next(rows, position)? {
-        let before = position.replace(dot);
-        if sent.contains(&id) || sent_before.contains(&(dot.replica, id.clone())) {
-            continue;
-        }
-        if page.entities.len() >= budget.entities || bytes >= budget.bytes {
-            page.next = before.map(Cursor);
-            return Ok(page);
-        }
-        let key = layout::entity_key(partition, &id);
-        let Some(row) = rows.get(Table::Entities, &key)? else {
-            continue;
-        };
-        if !page.entities.is_empty() && bytes + row.len() > budget.bytes {
-            page.next = before.map(Cursor);
-            return Ok(page);
-        }
-        let Some(stored) = decode(&id, &row)? else {
-            sent.insert(id);
-            continue;
-        };
-        let dots = stored.entity.cells().map(|(_, cell)| cell.dot);
-        let mut dots = dots.filter(|dot| !base.covers(*dot));
-        if dots.any(|other| other.replica == dot.replica && other.seq < dot.seq) {
-            sent_before.insert((dot.replica, id));
-            continue;
-        }
-        bytes += row.len();
-        page.entities.push(EntityCells {
-            id: id.clone(),
-            fence: stored.entity.fence().cloned(),
-            cells: stored.entity.delta(base),
-        });
-        sent.insert(id);
-    }
-    page.frontier = Some(Frontier::clone(&state.frontier));
-    Ok(page)
-}
-
 /// Visits the entities of `collection` that have a write which `base` does not cover. An entity can
 /// come several times.
-pub fn visit_changed<R: Rows + ?Sized>(
-    rows: &R,
+pub fn visit_changed(
+    rows: &dyn Rows,
     (partition, state): (PartitionId, &PartitionState),
     base: &VersionVector,
     collection: Collection,
@@ -173,6 +70,7 @@ pub fn visit_changed<R: Rows + ?Sized>(
 /// The rows of the log of a partition whose dots a vector does not cover.
 pub(crate) struct UncoveredLog<'a> {
     partition: PartitionId,
+    state: &'a PartitionState,
     base: &'a VersionVector,
     /// The only replicas that can have such rows, sorted. `None` in an open partition.
     replicas: Option<Vec<ReplicaId>>,
@@ -181,22 +79,115 @@ pub(crate) struct UncoveredLog<'a> {
 impl<'a> UncoveredLog<'a> {
     pub(crate) fn new(
         partition: PartitionId,
-        state: &PartitionState,
+        state: &'a PartitionState,
         base: &'a VersionVector,
     ) -> Self {
         let raised = state.vector.raised_above(base).map(|(replica, _)| replica);
         let replicas = (state.unclaimed == 0).then(|| raised.collect());
         Self {
             partition,
+            state,
             base,
             replicas,
         }
     }
 
-    /// Returns the first row after `position`.
-    pub(crate) fn next<R: Rows + ?Sized>(
+    /// Like [`read_delta`], but leaves out entities with damaged rows. It calls `omitted` for each,
+    /// and says whether a recount has marked it. The peer must not get damaged cells: they could
+    /// replace sound ones, or make it refuse the whole partition. After a recount, the digests show
+    /// that the entities are missing, and repair fetches them from a peer that has them.
+    pub(crate) fn sound_page(
         &self,
-        rows: &R,
+        rows: &dyn Rows,
+        cursor: Option<Cursor>,
+        budget: DeltaBudget,
+        omitted: &mut dyn FnMut(&EntityId, bool),
+    ) -> Result<DeltaPage, StoreError> {
+        self.page(rows, cursor, budget, &mut |id, row| {
+            let sound = layout::decode_sound(id, row)?;
+            if sound.is_none() {
+                omitted(id, layout::stored_hash(row) == 0);
+            }
+            Ok(sound)
+        })
+    }
+
+    /// Like [`Self::sound_page`], but adds the omitted entities to `damaged`, unless a recount has
+    /// already marked them.
+    pub(crate) fn sound_delta(
+        &self,
+        rows: &dyn Rows,
+        cursor: Option<Cursor>,
+        budget: DeltaBudget,
+        damaged: &mut Vec<EntityId>,
+    ) -> Result<DeltaPage, StoreError> {
+        self.sound_page(rows, cursor, budget, &mut |id, is_marked| {
+            if !is_marked {
+                damaged.push(id.clone());
+            }
+        })
+    }
+
+    fn page(
+        &self,
+        rows: &dyn Rows,
+        cursor: Option<Cursor>,
+        budget: DeltaBudget,
+        decode: &mut Decode<'_>,
+    ) -> Result<DeltaPage, StoreError> {
+        let (partition, state, base) = (self.partition, self.state, self.base);
+        require(rows, partition)?;
+        let mut page = DeltaPage {
+            entities: Vec::new(),
+            vector: state.vector.clone(),
+            stamp: state.steps,
+            next: None,
+            frontier: None,
+        };
+        let mut sent = BTreeSet::new();
+        let mut sent_before = BTreeSet::new();
+        let mut bytes = 0;
+        let mut position = cursor.map(|Cursor(dot)| dot);
+        while let Some((dot, id)) = self.next(rows, position)? {
+            let before = position.replace(dot);
+            if sent.contains(&id) || sent_before.contains(&(dot.replica, id.clone())) {
+                continue;
+            }
+            if page.entities.len() >= budget.entities || bytes >= budget.bytes {
+                page.next = before.map(Cursor);
+                return Ok(page);
+            }
+            let key = layout::entity_key(partition, &id);
+            let Some(row) = rows.get(Table::Entities, &key)? else {
+                continue;
+            };
+            if !page.entities.is_empty() && bytes + row.len() > budget.bytes {
+                page.next = before.map(Cursor);
+                return Ok(page);
+            }
+            let Some(stored) = decode(&id, &row)? else {
+                sent.insert(id);
+                continue;
+            };
+            let dots = stored.entity.cells().map(|(_, cell)| cell.dot);
+            let mut dots = dots.filter(|dot| !base.covers(*dot));
+            if dots.any(|other| other.replica == dot.replica && other.seq < dot.seq) {
+                sent_before.insert((dot.replica, id));
+                continue;
+            }
+            bytes += row.len();
+            page.entities
+                .push(EntityCells::delta(id.clone(), &stored.entity, base));
+            sent.insert(id);
+        }
+        page.frontier = Some(Frontier::clone(&state.frontier));
+        Ok(page)
+    }
+
+    /// Returns the first row after `position`.
+    pub(crate) fn next(
+        &self,
+        rows: &dyn Rows,
         position: Option<Dot>,
     ) -> Result<Option<(Dot, EntityId)>, StoreError> {
         let mut first = None;
@@ -207,9 +198,9 @@ impl<'a> UncoveredLog<'a> {
         Ok(first)
     }
 
-    fn scan<R: Rows + ?Sized>(
+    fn scan(
         &self,
-        rows: &R,
+        rows: &dyn Rows,
         position: Option<Dot>,
         visit: &mut dyn FnMut(Dot, EntityId) -> ControlFlow<()>,
     ) -> Result<(), StoreError> {
@@ -218,7 +209,7 @@ impl<'a> UncoveredLog<'a> {
         let mut result = Ok(());
         while let Some(after) = next.take() {
             let from = layout::log_key(self.partition, after);
-            rows.scan(Table::Log, &from, true, &end, &mut |key, value| {
+            rows.scan(Table::Log.range_after(&from, &end), &mut |key, value| {
                 match (parse_log_key(key), parse_log_value(self.partition, value)) {
                     (Ok(dot), _) if self.base.covers(dot) => next = self.skip_covered(dot.replica),
                     (Ok(dot), Ok(id)) => return visit(dot, id),

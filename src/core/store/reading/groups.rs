@@ -6,7 +6,7 @@ use std::{cmp::Reverse, collections::BinaryHeap, ops::ControlFlow};
 use grapevine_crdt::raw::Entity;
 use grapevine_model::{Collection, EntityId, GroupSize, PartitionId, Partitioning};
 
-use crate::{Rows, StoreError, Table, Visit, layout, rows::require};
+use crate::{RowRange, Rows, StoreError, Table, Visit, break_on_error, layout, rows::require};
 
 /// The encoded row of an entity.
 #[derive(Clone, Copy, Debug)]
@@ -40,17 +40,29 @@ pub struct Range<'a> {
     pub to: &'a str,
 }
 
+impl<'a> Range<'a> {
+    /// Returns the range `from <= key < to` in the collection and the partition of `member`.
+    #[must_use]
+    pub const fn in_group_of(member: &EntityId, from: &'a str, to: &'a str) -> Self {
+        Self {
+            partition: member.partition(),
+            collection: member.collection(),
+            from,
+            exclusive: false,
+            to,
+        }
+    }
+}
+
 /// Calls `visit` for each stored entity in `range`, hidden ones too, in the order of their keys,
 /// until it breaks.
-pub fn list_range<R: Rows + ?Sized>(
-    rows: &R,
+pub fn list_range(
+    rows: &dyn Rows,
     range: &Range<'_>,
     visit: &mut VisitEntityRow<'_>,
 ) -> Result<(), StoreError> {
     require(rows, range.partition)?;
-    scan_range(range, visit, |from, to, visit| {
-        rows.scan(Table::Entities, from, range.exclusive, to, visit)
-    })
+    scan_range(range, visit, |keys, visit| rows.scan(keys, visit))
 }
 
 /// Like [`list_range`], in descending order.
@@ -60,9 +72,7 @@ pub fn list_range_reversed(
     visit: &mut VisitEntityRow<'_>,
 ) -> Result<(), StoreError> {
     require(rows, range.partition)?;
-    scan_range(range, visit, |from, to, visit| {
-        rows.scan_reversed(Table::Entities, from, range.exclusive, to, visit)
-    })
+    scan_range(range, visit, |keys, visit| rows.scan_reversed(keys, visit))
 }
 
 /// Called with an entity and its row. Breaks to end the list.
@@ -72,23 +82,17 @@ type VisitEntityRow<'a> = dyn FnMut(EntityId, EntityRow<'_>) -> ControlFlow<()> 
 fn scan_range(
     range: &Range<'_>,
     visit: &mut VisitEntityRow<'_>,
-    scan: impl FnOnce(&[u8], &[u8], &mut Visit<'_>) -> Result<(), StoreError>,
+    scan: impl FnOnce(RowRange<'_>, &mut Visit<'_>) -> Result<(), StoreError>,
 ) -> Result<(), StoreError> {
     let from = layout::collection_key(range.partition, range.collection, range.from);
     let to = layout::collection_key(range.partition, range.collection, range.to);
-    let mut failed = None;
-    scan(
-        &from,
-        &to,
-        &mut |key, row| match layout::parse_entity_key(key) {
-            Ok(id) => visit(id, EntityRow(row)),
-            Err(error) => {
-                failed = Some(error);
-                ControlFlow::Break(())
-            }
-        },
-    )?;
-    failed.map_or(Ok(()), Err)
+    let keys = RowRange::new(Table::Entities, &from, range.exclusive, &to);
+    let mut result = Ok(());
+    scan(keys, &mut |key, row| {
+        let flow = layout::parse_entity_key(key).map(|id| visit(id, EntityRow(row)));
+        break_on_error(flow, &mut result)
+    })?;
+    result
 }
 
 /// Calls `visit` for each group of `collection` after the group `after`, with its partition, until
@@ -96,8 +100,8 @@ fn scan_range(
 /// names with the separator at the end.
 ///
 /// Cost: one seek per partition, and one per visited group.
-pub fn list_groups<R: Rows + ?Sized>(
-    rows: &R,
+pub fn list_groups(
+    rows: &dyn Rows,
     collection: Collection,
     prefix: &str,
     after: Option<&str>,
@@ -142,8 +146,8 @@ fn after_separator(separator: char) -> char {
 }
 
 /// Returns the size of the group with the name `group`, if the collection counts its groups.
-pub fn group_size<R: Rows + ?Sized>(
-    rows: &R,
+pub fn group_size(
+    rows: &dyn Rows,
     partition: PartitionId,
     collection: Collection,
     group: &str,
@@ -154,8 +158,8 @@ pub fn group_size<R: Rows + ?Sized>(
     Ok(row.map_or_else(GroupSize::default, |row| layout::parse_size_value(&row)))
 }
 
-fn first_key<R: Rows + ?Sized>(
-    rows: &R,
+fn first_key(
+    rows: &dyn Rows,
     collection: Collection,
     partition: PartitionId,
     from: &str,
@@ -163,7 +167,7 @@ fn first_key<R: Rows + ?Sized>(
     let start = layout::collection_key(partition, collection, from);
     let end = layout::partition_end(partition);
     let mut first = None;
-    rows.scan(Table::Entities, &start, false, &end, &mut |key, _row| {
+    rows.scan(Table::Entities.range(&start, &end), &mut |key, _row| {
         first = Some(layout::parse_entity_key(key));
         ControlFlow::Break(())
     })?;

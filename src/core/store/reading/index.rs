@@ -9,20 +9,16 @@ use crate::{Rows, StoreError, Table, layout};
 /// Returns the entities of `partition` that have a row in `table`, which is an index such as
 /// [`Table::Garbage`] or [`Table::Conflicts`]: the first `limit` after `after`, in the order of
 /// their keys.
-pub fn indexed<R: Rows + ?Sized>(
-    rows: &R,
+pub fn indexed(
+    rows: &dyn Rows,
     table: Table,
     partition: PartitionId,
     after: Option<&EntityId>,
     limit: usize,
 ) -> Result<Vec<EntityId>, StoreError> {
-    let from = after.map_or_else(
-        || vec![partition.get()],
-        |id| layout::entity_key(partition, id).to_vec(),
-    );
-    let end = layout::partition_end(partition);
+    let [from, end] = layout::keys_after(partition, after);
     let mut ids = Vec::new();
-    rows.scan(table, &from, true, &end, &mut |key, _| {
+    rows.scan(table.range_after(&from, &end), &mut |key, _| {
         if ids.len() >= limit {
             return ControlFlow::Break(());
         }

@@ -7,7 +7,6 @@
 
 use std::{collections::BTreeMap, ops::ControlFlow};
 
-use bytes::Bytes;
 use grapevine_crdt::raw::VersionVector;
 use grapevine_model::{
     CellName, EntityCells, EntityId, EntityState, Frontier, ListingPage, PartitionId,
@@ -17,7 +16,7 @@ use grapevine_model::{
 use crate::{
     DeltaBudget, Rows, StoreError, Table, entity_hash,
     layout::{self, parse_entity_key},
-    rows::require,
+    rows::{require, try_scan},
 };
 
 /// The approximate size of a dot in a frame, in bytes.
@@ -28,8 +27,8 @@ const ENTRY_BYTES: usize = 24;
 
 /// Returns one page of the state of `partition` after `cursor`: the dots of each entity, and its
 /// cells that `vector` does not cover. A page may exceed its budget by one entity.
-pub fn read_state<R: Rows + ?Sized>(
-    rows: &R,
+pub fn read_state(
+    rows: &dyn Rows,
     partition: PartitionId,
     state: &PartitionState,
     vector: &VersionVector,
@@ -73,8 +72,8 @@ pub fn read_state<R: Rows + ?Sized>(
 
 /// Returns one page of the visible entities of `partition` after `cursor`, each with the hash of
 /// its cells.
-pub fn read_listing<R: Rows + ?Sized>(
-    rows: &R,
+pub fn read_listing(
+    rows: &dyn Rows,
     partition: PartitionId,
     cursor: Option<&EntityId>,
     budget: DeltaBudget,
@@ -90,7 +89,7 @@ pub fn read_listing<R: Rows + ?Sized>(
             return Ok(ControlFlow::Break(()));
         }
         // Damaged entities are left out. This node fetches them from the peer.
-        let hash = sound_hash(&id, row)?.unwrap_or(0);
+        let hash = layout::decode_sound(&id, row)?.map_or(0, |stored| stored.hash);
         if hash != 0 {
             bytes += id.key().len() + ENTRY_BYTES;
             page.entries.push((id, hash));
@@ -103,8 +102,8 @@ pub fn read_listing<R: Rows + ?Sized>(
 /// Reads the entities `ids` in order, as many as the budget allows, but at least one. Returns the
 /// number of ids that it has handled, and all cells of their entities. Missing and damaged entities
 /// are left out, because they must not replace sound ones.
-pub fn read_entities<R: Rows + ?Sized>(
-    rows: &R,
+pub fn read_entities(
+    rows: &dyn Rows,
     partition: PartitionId,
     ids: &[EntityId],
     budget: DeltaBudget,
@@ -123,11 +122,8 @@ pub fn read_entities<R: Rows + ?Sized>(
             continue;
         };
         bytes += row.len();
-        entities.push(EntityCells {
-            id: id.clone(),
-            fence: stored.entity.fence().cloned(),
-            cells: stored.entity.delta(&VersionVector::default()),
-        });
+        let nothing = VersionVector::default();
+        entities.push(EntityCells::delta(id.clone(), &stored.entity, &nothing));
     }
     Ok((ids.len(), entities))
 }
@@ -135,8 +131,8 @@ pub fn read_entities<R: Rows + ?Sized>(
 /// Returns the entities after `after` and up to `upto` that differ between this node and a peer, in
 /// order. `theirs` lists the visible entities of the peer. An entity that is damaged here always
 /// differs.
-pub fn compare_listing<R: Rows + ?Sized>(
-    rows: &R,
+pub fn compare_listing(
+    rows: &dyn Rows,
     partition: PartitionId,
     after: Option<&EntityId>,
     upto: Option<&EntityId>,
@@ -148,7 +144,7 @@ pub fn compare_listing<R: Rows + ?Sized>(
     let mut differing = Vec::new();
     for_each_entity(rows, partition, after, upto, &mut |id, row| {
         let their_hash = listed.remove(&id).unwrap_or(0);
-        if sound_hash(&id, row)? != Some(their_hash) {
+        if layout::decode_sound(&id, row)?.is_none_or(|stored| stored.hash != their_hash) {
             differing.push(id);
         }
         Ok(ControlFlow::Continue(()))
@@ -158,60 +154,23 @@ pub fn compare_listing<R: Rows + ?Sized>(
     Ok(differing)
 }
 
-/// Returns the hash of a row; `None` if the row is damaged: it cannot be read, or its cells do not
-/// match its hash.
-fn sound_hash(id: &EntityId, row: &[u8]) -> Result<Option<u128>, StoreError> {
-    Ok(layout::decode_sound(id, row)?.map(|stored| stored.hash))
-}
-
 type Visit<'a> = dyn FnMut(EntityId, &[u8]) -> Result<ControlFlow<()>, StoreError> + 'a;
 
 /// Calls `visit` for the entity rows after `after` and up to `upto`, until it breaks.
-fn for_each_entity<R: Rows + ?Sized>(
-    rows: &R,
+fn for_each_entity(
+    rows: &dyn Rows,
     partition: PartitionId,
     after: Option<&EntityId>,
     upto: Option<&EntityId>,
     visit: &mut Visit<'_>,
 ) -> Result<(), StoreError> {
     require(rows, partition)?;
-    for_each(rows, Table::Entities, partition, (after, upto), visit)
-}
-
-/// Calls `visit` for the rows of a table whose keys are entity keys, after the first bound and up
-/// to the second.
-fn for_each<R: Rows + ?Sized>(
-    rows: &R,
-    table: Table,
-    partition: PartitionId,
-    (after, upto): (Option<&EntityId>, Option<&EntityId>),
-    visit: &mut Visit<'_>,
-) -> Result<(), StoreError> {
-    let from = after.map_or_else(
-        || Bytes::copy_from_slice(&[partition.get()]),
-        |after| layout::entity_key(partition, after),
-    );
-    let end = upto.map_or_else(
-        || layout::partition_end(partition),
-        |upto| {
-            let mut end = layout::entity_key(partition, upto).to_vec();
-            end.push(0);
-            end
-        },
-    );
-    let mut failed = None;
-    rows.scan(
-        table,
-        &from,
-        after.is_some(),
-        &end,
-        &mut |key, row| match parse_entity_key(key).and_then(|id| visit(id, row)) {
-            Ok(flow) => flow,
-            Err(error) => {
-                failed = Some(error);
-                ControlFlow::Break(())
-            }
-        },
-    )?;
-    failed.map_or(Ok(()), Err)
+    let [from, mut end] = layout::keys_after(partition, after);
+    if let Some(upto) = upto {
+        end = [&layout::entity_key(partition, upto)[..], &[0]].concat();
+    }
+    let range = Table::Entities.range_after(&from, &end);
+    try_scan(rows, range, &mut |key, row| {
+        visit(parse_entity_key(key)?, row)
+    })
 }

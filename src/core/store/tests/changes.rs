@@ -7,8 +7,7 @@ use grapevine_crdt::raw::{Entity, LwwMap, ReplicaId};
 use grapevine_model::{Claim, Cut, EntityId, Op, PartitionId};
 use proptest::prelude::*;
 
-use super::fixture::kv;
-use super::schema::SCHEMA;
+use super::{fixture::kv, schema::SCHEMA};
 use crate::{
     ChangesCursor, ChangesPage, DeltaBudget, MemoryRows, State, WriteBatch, read_changes,
     read_delta, read_entity,
@@ -46,7 +45,7 @@ struct Node {
 }
 
 impl Node {
-    fn group(&mut self, act: impl FnOnce(&mut WriteBatch<'_, MemoryRows>)) {
+    fn group(&mut self, act: impl FnOnce(&mut WriteBatch<'_>)) {
         let mut write_batch = WriteBatch::new(&self.rows, self.state.clone(), SCHEMA);
         act(&mut write_batch);
         self.groups += 1;

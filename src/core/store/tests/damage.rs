@@ -9,11 +9,13 @@ use grapevine_crdt::raw::{
 };
 use grapevine_model::{Claim, Collection, EntityCells, EntityId, Op, PartitionId};
 
-use super::fixture::{check_state, register};
-use super::schema::SCHEMA;
+use super::{
+    fixture::{check_state, register},
+    schema::SCHEMA,
+};
 use crate::{
-    DeltaBudget, Listing, MemoryRows, Rows, State, StoreError, Table, Visit, WriteBatch,
-    list_entities, read_delta, read_entity, read_sound_delta, read_state,
+    DeltaBudget, Listing, MemoryRows, RowRange, Rows, State, StoreError, Table, UncoveredLog,
+    Visit, WriteBatch, list_entities, read_delta, read_entity, read_state,
 };
 
 const PARTITION: PartitionId = PartitionId::new(3);
@@ -34,17 +36,10 @@ impl Rows for CountingRows<'_> {
         self.rows.get(table, key)
     }
 
-    fn scan(
-        &self,
-        table: Table,
-        from: &[u8],
-        exclusive: bool,
-        to: &[u8],
-        visit: &mut Visit<'_>,
-    ) -> Result<(), StoreError> {
-        self.rows.scan(table, from, exclusive, to, &mut |key, row| {
+    fn scan(&self, range: RowRange<'_>, visit: &mut Visit<'_>) -> Result<(), StoreError> {
+        self.rows.scan(range, &mut |key, row| {
             self.log_rows
-                .set(self.log_rows.get() + usize::from(table == Table::Log));
+                .set(self.log_rows.get() + usize::from(range.table == Table::Log));
             visit(key, row)
         })
     }
@@ -150,15 +145,8 @@ fn damaged_cells_are_not_sent_to_peers() {
     let nothing = VersionVector::default();
     let sound_delta = |rows: &MemoryRows| {
         let mut damaged = Vec::new();
-        let page = read_sound_delta(
-            rows,
-            PARTITION,
-            partition,
-            &nothing,
-            None,
-            ALL,
-            &mut damaged,
-        );
+        let log = UncoveredLog::new(PARTITION, partition, &nothing);
+        let page = log.sound_delta(rows, None, ALL, &mut damaged);
         let page = page.expect("the row can be read");
         assert!(page.next.is_none() && page.frontier.is_some());
         let mut sent: Vec<_> = page.entities.into_iter().map(|entity| entity.id).collect();

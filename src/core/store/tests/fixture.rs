@@ -20,7 +20,7 @@ use grapevine_util::{clock::WallClock, codec};
 
 use super::schema::SCHEMA;
 use crate::{
-    CommitGroup, Edit, MemoryRows, Rows, STORE_FILES, Snapshot, State, Store, StoreError,
+    CommitGroup, Edit, MemoryRows, RowRange, Rows, STORE_FILES, Snapshot, State, Store, StoreError,
     StoreOptions, Table, WriteBatch, WriteError, entity_hash,
     files::{
         data::Data,
@@ -124,7 +124,7 @@ pub(super) fn get(snapshot: &Snapshot, key: &str) -> Option<Vec<u8>> {
 pub(super) type Row = (Table, Vec<u8>, Vec<u8>);
 
 /// Returns every row, in order.
-pub(super) fn rows<R: Rows>(from: &R) -> Vec<Row> {
+pub(super) fn rows(from: &dyn Rows) -> Vec<Row> {
     Table::ALL
         .into_iter()
         .flat_map(|table| range(from, table, &[], false, &[]))
@@ -132,18 +132,21 @@ pub(super) fn rows<R: Rows>(from: &R) -> Vec<Row> {
 }
 
 /// Returns the rows of a scan.
-pub(super) fn range<R: Rows>(
-    rows: &R,
+pub(super) fn range(
+    rows: &dyn Rows,
     table: Table,
     from: &[u8],
     exclusive: bool,
     to: &[u8],
 ) -> Vec<Row> {
     let mut found = Vec::new();
-    rows.scan(table, from, exclusive, to, &mut |key, value| {
-        found.push((table, key.to_vec(), value.to_vec()));
-        ControlFlow::Continue(())
-    })
+    rows.scan(
+        RowRange::new(table, from, exclusive, to),
+        &mut |key, value| {
+            found.push((table, key.to_vec(), value.to_vec()));
+            ControlFlow::Continue(())
+        },
+    )
     .expect("the rows are read");
     found
 }
@@ -153,7 +156,7 @@ pub(super) fn range<R: Rows>(
 pub(super) fn apply_group<T>(
     stored_rows: &mut MemoryRows,
     state: &mut State,
-    take: impl FnOnce(&mut WriteBatch<'_, MemoryRows>) -> Result<T, StoreError>,
+    take: impl FnOnce(&mut WriteBatch<'_>) -> Result<T, StoreError>,
 ) -> T {
     let mut write_batch = WriteBatch::new(stored_rows, state.clone(), SCHEMA);
     let result = take(&mut write_batch).expect("rows in memory do not fail");
@@ -185,7 +188,7 @@ pub(super) fn apply_group<T>(
 
 /// Computes the state again from the rows and compares: digests, vector hashes, uncovered dots, the
 /// root digest, and all indexes.
-pub(super) fn check_state<R: Rows>(stored_rows: &R, state: &State) {
+pub(super) fn check_state(stored_rows: &dyn Rows, state: &State) {
     let mut log = BTreeMap::new();
     let (mut garbage, mut expected_garbage) = (BTreeSet::new(), BTreeSet::new());
     let (mut conflicts, mut expected_conflicts) = (BTreeSet::new(), BTreeSet::new());
@@ -351,7 +354,7 @@ pub(super) fn change_rows(
     Ok(write_rows(&data, table, rows)?)
 }
 
-fn check_key_counts<R: Rows>(stored_rows: &R, state: &State) {
+fn check_key_counts(stored_rows: &dyn Rows, state: &State) {
     for (id, partition) in state.partitions() {
         let keys = crate::kernel::count_keys(stored_rows, id).expect("the rows are read");
         assert_eq!(partition.keys, keys, "keys of {id}");

@@ -77,10 +77,7 @@ impl Node {
             .unwrap_or_default()
     }
 
-    fn group<T>(
-        &mut self,
-        take: impl FnOnce(&mut WriteBatch<'_, MemoryRows>) -> Result<T, StoreError>,
-    ) -> T {
+    fn group<T>(&mut self, take: impl FnOnce(&mut WriteBatch<'_>) -> Result<T, StoreError>) -> T {
         apply_group(&mut self.rows, &mut self.state, take)
     }
 

@@ -5,7 +5,7 @@ use grapevine_model::{Attributes, Collection, EntityId, Schema};
 use tempfile::tempdir;
 
 use super::fixture::{SetClock, TestResult, copy_files, open, options, rows};
-use crate::{HistoryLimits, Rows, Store, StoreOptions, Table, WriteError};
+use crate::{HistoryLimits, Rows, Store, StoreOptions, Table, WriteError, read_history};
 
 const NOW_MS: u64 = 1_000_000;
 
@@ -26,7 +26,7 @@ pub(super) async fn name(store: &Store, key: &str, name: &str) -> Result<(), Wri
 
 fn count(rows: &impl Rows, table: Table) -> usize {
     let mut count = 0;
-    let counted = rows.scan(table, &[], false, &[], &mut |_, _| {
+    let counted = rows.scan(table.full_range(), &mut |_, _| {
         count += 1;
         std::ops::ControlFlow::Continue(())
     });
@@ -50,7 +50,7 @@ async fn the_history_of_a_contact_has_a_limited_length() -> TestResult {
         name(&store, "ada2", &format!("Ada {number}")).await?;
     }
     let snapshot = store.snapshot();
-    let remembered = snapshot.history::<Attributes>(&contact("ada"))?;
+    let remembered = read_history::<Attributes>(&*snapshot, &contact("ada"))?;
     assert_eq!(remembered.len(), 3);
     assert!(remembered.is_sorted_by(|newer, older| newer.0 > older.0));
     assert_eq!(count(&*snapshot, Table::History), 6);
@@ -79,7 +79,10 @@ async fn writes_to_other_contacts_delete_expired_versions() -> TestResult {
     let snapshot = store.snapshot();
     // The first write creates `z` and stores no version. The second began before the old versions
     // expired.
-    assert_eq!(snapshot.history::<Attributes>(&contact("z"))?.len(), 4);
+    assert_eq!(
+        read_history::<Attributes>(&*snapshot, &contact("z"))?.len(),
+        4
+    );
     assert_eq!(count(&*snapshot, Table::History), 4);
     assert_eq!(count(&*snapshot, Table::HistoryTimes), 4);
     Ok(())
@@ -103,10 +106,7 @@ async fn the_history_is_the_same_after_a_crash() -> TestResult {
     let crashed = open(limited(options(copy.path()), 3, 1_000_000))?;
     assert_eq!(rows(&*store.snapshot()), rows(&*crashed.snapshot()));
     assert_eq!(
-        crashed
-            .snapshot()
-            .history::<Attributes>(&contact("ada"))?
-            .len(),
+        read_history::<Attributes>(&*crashed.snapshot(), &contact("ada"))?.len(),
         3
     );
     Ok(())
@@ -134,8 +134,14 @@ async fn a_change_that_the_schema_cannot_record_ends_the_history_of_that_entity(
     let store = open(StoreOptions::new(directory.path(), Schema::CORE))?;
     name(&store, "ada", "three times").await?;
     let snapshot = store.snapshot();
-    assert_eq!(snapshot.history::<Attributes>(&contact("ada"))?.len(), 0);
-    assert_eq!(snapshot.history::<Attributes>(&contact("bob"))?.len(), 1);
+    assert_eq!(
+        read_history::<Attributes>(&*snapshot, &contact("ada"))?.len(),
+        0
+    );
+    assert_eq!(
+        read_history::<Attributes>(&*snapshot, &contact("bob"))?.len(),
+        1
+    );
     assert_eq!(count(&*snapshot, Table::HistoryTimes), 1);
     Ok(())
 }

@@ -14,8 +14,10 @@ use grapevine_model::{
 };
 use proptest::prelude::*;
 
-use super::fixture::{apply_group, rows};
-use super::schema::SCHEMA;
+use super::{
+    fixture::{apply_group, rows},
+    schema::SCHEMA,
+};
 use crate::{
     DeltaBudget, Edit, MemoryRows, Outcome, State, StoreError, WriteBatch, read_delta, read_entity,
 };
@@ -123,10 +125,7 @@ impl Node {
         }
     }
 
-    fn group<T>(
-        &mut self,
-        take: impl FnOnce(&mut WriteBatch<'_, MemoryRows>) -> Result<T, StoreError>,
-    ) -> T {
+    fn group<T>(&mut self, take: impl FnOnce(&mut WriteBatch<'_>) -> Result<T, StoreError>) -> T {
         apply_group(&mut self.rows, &mut self.state, take)
     }
 
@@ -473,7 +472,7 @@ fn a_unit_that_does_not_stay_changes_nothing() {
     let (rows, replica) = (MemoryRows::default(), ReplicaId::from_bytes([1; 16]));
     let finished = |has_failed_unit: bool| {
         let mut write_batch = WriteBatch::new(&rows, State::default(), SCHEMA);
-        let write = |batch: &mut WriteBatch<'_, _>, id: &EntityId, value: u8| {
+        let write = |batch: &mut WriteBatch<'_>, id: &EntityId, value: u8| {
             let decide = |edit: Edit<'_>| Ok::<_, ()>(cells(&edit, Kind::Attribute(value)));
             let written = batch.write(id, replica, 1, decide);
             written.expect("the rows can be read").expect("it writes");

@@ -8,10 +8,12 @@ use grapevine_model::{Collection, PartitionId};
 use proptest::prelude::*;
 use tempfile::tempdir;
 
-use super::fixture::{check_state, kv, open, options, put, range, rows};
-use super::schema::SCHEMA;
+use super::{
+    fixture::{check_state, kv, open, options, put, range, rows},
+    schema::SCHEMA,
+};
 use crate::{
-    Listing, MemoryRows, Rows, State, Store, StoreOptions, Table, WriteBatch, layout,
+    Listing, MemoryRows, RowRange, Rows, State, Store, StoreOptions, Table, WriteBatch, layout,
     list_entities, rows::Order,
 };
 
@@ -153,8 +155,7 @@ async fn run(steps: Vec<Step>, batch_rows: usize) {
                 };
                 snapshot
                     .walk(
-                        table,
-                        (&from, exclusive, &to),
+                        RowRange::new(table, &from, exclusive, &to),
                         Order::Descending,
                         true,
                         &mut visit,

@@ -12,14 +12,14 @@ use serde::de::DeserializeOwned;
 use tokio::sync::oneshot;
 
 use super::queued_write::{CommitResult, Incarnation, QueuedWrite};
-use crate::{Edit, Rows, Snapshot, StoreError, WriteBatch, error::WriteError};
+use crate::{Edit, Rows, StoreError, WriteBatch, error::WriteError};
 
 /// A batch accepts no more writes once its operations and their rows have this many bytes.
 const MAX_BATCH_BYTES: usize = 16 * 1024 * 1024;
 
 /// Makes the writes of a batch.
 pub struct BatchWriter<'a, 'w> {
-    write_batch: &'a mut WriteBatch<'w, Snapshot>,
+    write_batch: &'a mut WriteBatch<'w>,
     incarnation: &'a mut Incarnation,
     now: u64,
     begun_at: usize,
@@ -41,7 +41,7 @@ impl<'w> BatchWriter<'_, 'w> {
     /// Lets `write` use `write_batch` as `replica`, without a writer thread. Only tests call it.
     #[doc(hidden)]
     pub fn scope<T>(
-        write_batch: &mut WriteBatch<'_, Snapshot>,
+        write_batch: &mut WriteBatch<'_>,
         replica: grapevine_crdt::raw::ReplicaId,
         now: u64,
         write: impl FnOnce(&mut BatchWriter<'_, '_>) -> T,
@@ -201,7 +201,7 @@ where
 {
     fn decide(
         &mut self,
-        write_batch: &mut WriteBatch<'_, Snapshot>,
+        write_batch: &mut WriteBatch<'_>,
         incarnation: &mut Incarnation,
         now: u64,
     ) {

@@ -12,7 +12,7 @@ use grapevine_model::{Claim, Op, PartitionSet, Transition, UnbindRules};
 use tokio::sync::oneshot;
 use uuid::Uuid;
 
-use crate::{Outcome, Snapshot, StoreError, WriteBatch, read_entity, replica_id::new_replica_id};
+use crate::{Outcome, StoreError, WriteBatch, read_entity, replica_id::new_replica_id};
 
 /// The incarnation under which this node writes. Its replica id is created at the first write.
 #[derive(Debug, Default)]
@@ -84,12 +84,7 @@ pub(crate) type CommitResult<'a> = Result<(), &'a dyn Fn() -> StoreError>;
 /// One write in the writer's queue.
 pub(crate) trait QueuedWrite: Send {
     /// Decides the write against the state that includes the earlier writes of the group.
-    fn decide(
-        &mut self,
-        write_batch: &mut WriteBatch<'_, Snapshot>,
-        incarnation: &mut Incarnation,
-        now: u64,
-    );
+    fn decide(&mut self, write_batch: &mut WriteBatch<'_>, incarnation: &mut Incarnation, now: u64);
 
     /// Returns true if this node makes the write, and false if it comes from a peer.
     fn is_local(&self) -> bool;
@@ -104,7 +99,7 @@ pub(crate) struct EndIncarnation;
 impl QueuedWrite for EndIncarnation {
     fn decide(
         &mut self,
-        _write_batch: &mut WriteBatch<'_, Snapshot>,
+        _write_batch: &mut WriteBatch<'_>,
         incarnation: &mut Incarnation,
         _now: u64,
     ) {
@@ -124,7 +119,7 @@ pub(crate) struct RenewIncarnation(pub(crate) ReplicaId);
 impl QueuedWrite for RenewIncarnation {
     fn decide(
         &mut self,
-        _write_batch: &mut WriteBatch<'_, Snapshot>,
+        _write_batch: &mut WriteBatch<'_>,
         incarnation: &mut Incarnation,
         _now: u64,
     ) {
@@ -165,7 +160,7 @@ impl PeerOperation {
 }
 
 /// Returns true if `op` claims writes of the current incarnation that it did not make.
-fn overclaims(op: &Op, write_batch: &WriteBatch<'_, Snapshot>, incarnation: &Incarnation) -> bool {
+fn overclaims(op: &Op, write_batch: &WriteBatch<'_>, incarnation: &Incarnation) -> bool {
     let Some(replica) = incarnation.replica() else {
         return false;
     };
@@ -189,10 +184,7 @@ fn overclaims(op: &Op, write_batch: &WriteBatch<'_, Snapshot>, incarnation: &Inc
 /// Makes the partitions partial if the first layout of a store does not name it. It was no member
 /// when the data was spread, so it may have only its own writes (invariant 31). This happens in the
 /// commit that stores the layout, so the node never passes for a replica.
-fn adopt_first_layout(
-    write_batch: &mut WriteBatch<'_, Snapshot>,
-    store: Uuid,
-) -> Result<(), StoreError> {
+fn adopt_first_layout(write_batch: &mut WriteBatch<'_>, store: Uuid) -> Result<(), StoreError> {
     let layout = write_batch.state().layout();
     if layout.is_some_and(|stored| stored.layout.member(store).is_none()) {
         for partition in PartitionSet::USER.iter() {
@@ -207,7 +199,7 @@ fn adopt_first_layout(
 /// [`UnbindRules::preserve`].
 fn preserve_unbound_values(
     op: &Op,
-    write_batch: &mut WriteBatch<'_, Snapshot>,
+    write_batch: &mut WriteBatch<'_>,
     incarnation: &mut Incarnation,
     now_ms: u64,
 ) -> Result<(), StoreError> {
@@ -241,7 +233,7 @@ fn preserve_unbound_values(
 impl QueuedWrite for PeerOperation {
     fn decide(
         &mut self,
-        write_batch: &mut WriteBatch<'_, Snapshot>,
+        write_batch: &mut WriteBatch<'_>,
         incarnation: &mut Incarnation,
         now: u64,
     ) {

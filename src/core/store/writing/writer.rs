@@ -196,9 +196,9 @@ impl Writer {
 
     /// Makes the group durable and then visible. After an error it is not visible, and may or may
     /// not be durable.
-    fn commit<R: crate::Rows + ?Sized>(
+    fn commit(
         &mut self,
-        write_batch: WriteBatch<'_, R>,
+        write_batch: WriteBatch<'_>,
         local: Vec<bool>,
     ) -> Result<DurableGroup, StoreError> {
         let Storage::Open(storage) = &mut self.storage else {

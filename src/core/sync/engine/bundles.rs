@@ -114,7 +114,7 @@ impl Engine {
         &self,
         view: &dyn View,
     ) -> BTreeMap<ReplicaId, BundleLiveness> {
-        let report = |origin: &ReplicaId| Some(&self.reports.stored.get(origin)?.report);
+        let report = |origin: &ReplicaId| self.reports.get(*origin);
         let reports = self.reports.stored.values().map(|stored| &stored.report);
         let mut exported: Vec<&Report> = reports.filter(|report| report.exported).collect();
         exported.sort_by_key(|report| std::cmp::Reverse(report.serial));

@@ -12,13 +12,14 @@ use super::{
 };
 
 /// The state of sync between this node and its peers.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub struct Engine {
     pub(super) config: EngineConfig,
     pub(super) peers: Peers,
     pub(super) pulls: Pulls,
     pub(super) backoff: Backoff,
-    pub(super) probes: Probes,
+    /// The time of the next random probe.
+    pub(super) next_probe_ms: Option<u64>,
     pub(super) reports: Reports,
     pub(super) topology: Topology,
     pub(super) gc: GcState,
@@ -34,33 +35,13 @@ pub struct Engine {
     pub(super) shards: Shards,
 }
 
-/// The time of the next random probe.
-#[derive(Debug, Default)]
-pub(super) struct Probes {
-    pub(super) next_ms: Option<u64>,
-}
-
 impl Engine {
     /// Returns an engine without peers.
     #[must_use]
     pub fn new(config: EngineConfig) -> Self {
         Self {
             config,
-            peers: Peers::default(),
-            pulls: Pulls::default(),
-            backoff: Backoff::default(),
-            probes: Probes::default(),
-            reports: Reports::default(),
-            topology: Topology::default(),
-            gc: GcState::default(),
-            rejoin: None,
-            interrupted_rejoin: None,
-            rejoin_not_before_ms: 0,
-            repair: None,
-            divergences: Divergences::default(),
-            evictions: Evictions::default(),
-            tickets: Tickets::default(),
-            shards: Shards::default(),
+            ..Self::default()
         }
     }
 }

@@ -1,31 +1,19 @@
 //! The entry of the engine: passes each event to the part that handles it.
 
 use grapevine_crdt::raw::ReplicaId;
-use grapevine_model::{CompactVector, Cursor, HashedVector, PartitionId, PartitionSummary, Root};
+use grapevine_model::{HashedVector, PartitionId, PartitionSummary, Root};
 use rand::Rng;
 
 use super::{
-    Activity, Divergence, EngineCommand, Event, FetchRequest, KnownVector, ListRequest, Now,
-    PullRequest, Request, View,
+    Activity, Divergence, EngineCommand, Event, KnownVector, Now, Request, View,
     core::Engine,
     peer::PullReason,
-    push,
     state::{evictions::Relation, relay::RelayState},
     step::Step,
-    types::PageId,
     validate,
-    violation::{MAX_VECTOR_ENTRIES, Violation},
+    violation::Violation,
 };
-use crate::{EncodingHints, Message, PeerInfo};
-
-/// A peer's description of itself in a request for a page.
-struct PullFields {
-    vector: CompactVector,
-    base: CompactVector,
-    open: bool,
-    fresh: bool,
-    hints: EncodingHints,
-}
+use crate::{DeltaRequest, Message, PeerInfo};
 
 impl Engine {
     /// Handles one event. Appends commands to `commands`, which must be executed in this order.
@@ -47,7 +35,7 @@ impl Engine {
             Event::PeerUp(info) => self.peer_up(step, &info),
             Event::PeerDown(peer) => self.peer_down(step, peer),
             Event::Received(peer, message) => self.on_message(step, peer, message),
-            Event::Committed(records) => push::send(self, step, records),
+            Event::Committed(records) => self.send_pushes(step, records),
             Event::Applied(ticket, outcome) => self.on_applied(step, ticket, outcome),
             Event::ApplyFailed(ticket) => self.on_apply_failed(step, ticket),
             Event::Activity(peer, activity) => self.record_activity(now, peer, activity),
@@ -62,26 +50,7 @@ impl Engine {
             Event::DiskRecovered => self.catch_up(step),
             Event::Poll(number) => self.poll(step, number),
             Event::Reports(reports) => self.import_reports(step, reports),
-            Event::MemberList {
-                members,
-                evicted,
-                read,
-                alone,
-            } => {
-                let has_new = !self.evictions.knows_all(&evicted);
-                let has_evictions = !evicted.is_empty();
-                self.update_evictions(step.view, &members, evicted);
-                if has_new {
-                    self.exclude_evicted();
-                }
-                // An eviction can be listed before the vector covers it. Its member leaves the list
-                // only after that.
-                if has_new || (has_evictions && self.gc.members().any(|it| !members.contains(&it)))
-                {
-                    self.gc.require_member_list(step.view);
-                }
-                self.on_member_list(members, read, alone);
-            }
+            Event::MemberList(list) => self.on_member_list(step.view, list),
             Event::HorizonAdvanced => self.gc.rescan(),
             Event::Collected(partition, succeeded) => self.on_collected(step, partition, succeeded),
             Event::Compared(repair, ids) => self.on_comparison(step, repair, ids),
@@ -138,9 +107,7 @@ impl Engine {
             stored.is_outdated = self.config.rules.replaces_reports;
         }
         self.links_changed(step);
-        if self.shards.layout.is_some() {
-            self.announce(step, &[peer]);
-        }
+        self.announce(step, &[peer]);
         self.probe(step, peer);
         self.start_transfers(step);
     }
@@ -199,10 +166,6 @@ impl Engine {
         self.start_transfers(step);
     }
 
-    #[expect(
-        clippy::too_many_lines,
-        reason = "there is one arm for each message, which only calls its handler"
-    )]
     fn dispatch(
         &mut self,
         step: &mut Step<'_>,
@@ -212,11 +175,11 @@ impl Engine {
         match message {
             Message::Hello(_) | Message::CallHello(..) => return Err(Violation::Hello),
             Message::Gossip { .. } | Message::Call { .. } | Message::Condition(_) => {}
-            Message::Pull { partition, .. }
-            | Message::RejoinPull { partition, .. }
-            | Message::List { partition, .. }
-            | Message::Fetch { partition, .. }
-                if !self.serves(sender, partition) => {}
+            Message::Pull(DeltaRequest { id, .. })
+            | Message::RejoinPull { id, .. }
+            | Message::List { id, .. }
+            | Message::Fetch { id, .. }
+                if !self.serves(sender, id.partition) => {}
             Message::Confirm {
                 release,
                 layout,
@@ -237,114 +200,43 @@ impl Engine {
             Message::Summaries { root, partitions } => {
                 self.on_summaries(step, sender, root, &partitions)?;
             }
-            Message::Pull {
-                pull,
-                page,
-                partition,
-                vector,
-                open,
-                fresh,
-                base,
-                cursor,
-                hints,
-            } => {
-                let reported = PullFields {
-                    vector,
-                    base,
-                    open,
-                    fresh,
-                    hints,
-                };
-                self.serve(step, sender, (pull, page, partition), cursor, &reported)?;
-            }
-            Message::Delta {
-                pull,
-                page,
-                partition,
-                clock,
-                delta,
-            } => {
-                let page_id = (pull, page, partition);
-                self.on_delta(step, sender, page_id, clock, delta)?;
-            }
-            Message::Push { clock, records } => push::receive(self, step, sender, clock, records)?,
+            Message::Pull(request) => self.serve_delta(step, sender, &request)?,
+            Message::Delta { id, clock, delta } => self.on_delta(step, sender, id, clock, delta)?,
+            Message::Push { clock, records } => self.on_push(step, sender, clock, records)?,
             Message::Behind {
-                pull,
-                page,
-                partition,
+                id,
                 vector,
                 frontier,
-            } => self.on_behind(step, sender, (pull, page, partition), &vector, &frontier)?,
+            } => self.on_behind(step, sender, id, &vector, &frontier)?,
             Message::RejoinPull {
-                pull,
-                page,
-                partition,
+                id,
                 vector,
                 cursor,
                 hints,
-            } => {
-                let page_id = (pull, page, partition);
-                self.serve_state(step, sender, page_id, (&vector, hints), cursor)?;
-            }
+            } => self.serve_state(step, sender, id, (&vector, hints), cursor)?,
             Message::Unknown {
-                pull,
-                page,
-                partition,
+                id,
                 unclaimed,
                 table,
-            } => self.on_unknown_vector(step, sender, (pull, page, partition), unclaimed, table)?,
-            Message::State {
-                pull,
-                page,
-                partition,
-                clock,
-                state,
-            } => self.on_state_page(step, sender, (pull, page, partition), clock, state)?,
-            Message::List {
-                pull,
-                page,
-                partition,
-                cursor,
-            } => {
-                let request = ListRequest {
-                    pull,
-                    page,
-                    partition,
-                    cursor,
-                };
-                Self::serve_listing(step, sender, request)?;
+            } => self.on_unknown_vector(step, sender, id, unclaimed, table)?,
+            Message::State { id, clock, state } => {
+                self.on_state_page(step, sender, id, clock, state)?;
             }
-            Message::Listing {
-                pull,
-                page,
-                partition,
-                listing,
-            } => self.on_listing(step, sender, (pull, page, partition), listing)?,
-            Message::Fetch {
-                pull,
-                page,
-                partition,
-                ids,
-            } => {
-                let request = FetchRequest {
-                    pull,
-                    page,
-                    partition,
-                    ids,
-                };
-                Self::serve_cells(step, sender, request)?;
+            Message::List { id, cursor } => {
+                validate::cursor(id.partition, cursor.as_ref())?;
+                step.serve(sender, Request::List(id, cursor));
+            }
+            Message::Listing { id, listing } => self.on_listing(step, sender, id, listing)?,
+            Message::Fetch { id, ids } => {
+                validate::fetch(id.partition, &ids)?;
+                step.serve(sender, Request::Cells(id, ids));
             }
             Message::Cells {
-                pull,
-                page,
-                partition,
+                id,
                 clock,
                 handled,
                 entities,
-            } => {
-                let page_id = (pull, page, partition);
-                self.on_cells(step, sender, page_id, clock, (handled, entities))?;
-            }
+            } => self.on_cells(step, sender, id, clock, (handled, entities))?,
         }
         Ok(())
     }
@@ -450,77 +342,6 @@ impl Engine {
             && !self.backoff.is_paused(partition, step.now.monotonic_ms)
         {
             self.begin_repair(step, sender, partition);
-        }
-        Ok(())
-    }
-
-    /// Handles a request for a page. The request also contains the peer's version vector.
-    fn serve(
-        &mut self,
-        step: &mut Step<'_>,
-        sender: ReplicaId,
-        page_id: PageId,
-        cursor: Option<Cursor>,
-        reported: &PullFields,
-    ) -> Result<(), Violation> {
-        let (pull, page, partition) = page_id;
-        let peer_partition = (sender, partition);
-        validate::compact_vector(partition, &reported.base)?;
-        let vector = self.decode_vector(step.view, peer_partition, &reported.vector)?;
-        let ours = step.view.partition(partition);
-        let base = vector.as_ref().and_then(|vector| {
-            let base = reported.base.resolve(vector);
-            base.or_else(|| reported.base.resolve(&ours.hashed()))
-        });
-        let (Some(vector), Some(base)) = (vector, base) else {
-            self.send_unknown(step, sender, page_id);
-            if ours.vector.is_empty()
-                && let Some(peer) = self.peers.up(sender)
-            {
-                peer.schedule_pull(partition, PullReason::Ahead);
-            }
-            return Ok(());
-        };
-        validate::vector(partition, vector.vector(), step.view)?;
-        if base.vector().len() > MAX_VECTOR_ENTRIES {
-            return Err(Violation::LongVector(partition));
-        }
-        let Some(peer) = self.peers.up(sender) else {
-            return Ok(());
-        };
-        peer.served_ms = Some(step.now.monotonic_ms);
-        if !reported.hints.has_earlier_vector {
-            if !ours.vector.includes(vector.vector()) {
-                peer.schedule_pull(partition, PullReason::Ahead);
-            } else if reported.open {
-                peer.schedule_pull(partition, PullReason::Open);
-            }
-        }
-        let request = PullRequest {
-            pull,
-            page,
-            partition,
-            base: base.into_vector(),
-            cursor,
-            vector_encoding: self.vector_encoding(
-                step.view,
-                peer_partition,
-                vector.clone(),
-                reported.hints,
-            ),
-        };
-        let fresh = reported.fresh && vector.vector().is_empty();
-        let is_behind_frontier = Self::lacks_our_frontier(step.view, partition, vector.vector());
-        self.record_vector(step, sender, partition, vector);
-        let checks_frontier = self.config.rules.checks_frontier_of_pulls;
-        // An evicted store needs our horizon to end a rejoin.
-        let is_horizon = partition == PartitionId::checkpoints() && step.view.layout().is_some();
-        let is_suspended = !self.exchanges(sender, partition) && !is_horizon;
-        if !fresh && (is_suspended || (is_behind_frontier && checks_frontier)) {
-            Self::send_behind(step, sender, &request);
-        } else {
-            let request = Request::Page(request);
-            step.commands.push(EngineCommand::Serve(sender, request));
         }
         Ok(())
     }

@@ -19,40 +19,28 @@
 //! collected in this way. Later collections wait for the returned store again, because it rejoins
 //! only from members that know that it is a member.
 
-use std::{collections::BTreeSet, sync::Arc};
+use std::sync::Arc;
 
 use grapevine_crdt::raw::ReplicaId;
 use grapevine_model::{Frontier, PARTITIONS, PartitionId, PartitionSummary};
 
 use super::{
-    EngineCommand, View,
-    core::Engine,
-    peer::PullReason,
-    state::evictions::{EvictedStores, Relation},
-    step::Step,
+    EngineCommand, MemberListRead, View, core::Engine, peer::PullReason,
+    state::evictions::Relation, step::Step,
 };
 
 impl Engine {
     /// Stores the evictions from the member list, and whether the list contains our current
     /// incarnation.
-    pub(super) fn update_evictions(
-        &mut self,
-        view: &dyn View,
-        members: &BTreeSet<ReplicaId>,
-        evicted: Arc<EvictedStores>,
-    ) {
+    pub(super) fn update_evictions(&mut self, view: &dyn View, list: &MemberListRead) {
         let us = self.config.store;
         let before = self.evictions.evicted.get(&us);
-        let now = evicted.get(&us);
-        let goes_on = match (before, now) {
-            (Some(before), Some(now)) => before.is_superset(now),
-            (None, _) | (_, None) => false,
-        };
-        if !goes_on {
+        let both = before.zip(list.evicted.get(&us));
+        if !both.is_some_and(|(before, now)| before.is_superset(now)) {
             self.evictions.done.clear();
         }
-        self.evictions.entered = view.replica().is_some_and(|us| members.contains(&us));
-        self.evictions.evicted = evicted;
+        self.evictions.entered = view.replica().is_some_and(|us| list.members.contains(&us));
+        self.evictions.evicted = Arc::clone(&list.evicted);
     }
 
     pub(super) fn relation(&mut self, replica: ReplicaId) -> Relation {

@@ -5,38 +5,15 @@
 //! would keep the deleted data, and bring it back here. Such a peer gets
 //! [`Message::Behind`](crate::Message::Behind) and rejoins the partition ([`super::rejoin`]).
 
-use grapevine_crdt::raw::VersionVector;
 use grapevine_model::{Frontier, PartitionId};
 
-use super::{PullRequest, View, core::Engine, pull::Pull, step::Step};
+use super::{View, core::Engine, pull::Pull, view::is_blank};
 
 impl Engine {
-    /// Returns true if a peer with this vector is behind our GC frontier.
-    pub(super) fn lacks_our_frontier(
-        view: &dyn View,
-        partition: PartitionId,
-        theirs: &VersionVector,
-    ) -> bool {
-        let ours = view.partition(partition);
-        !theirs.includes(&ours.frontier.vector)
-    }
-
-    /// Answers a request for a page with [`Message::Behind`](crate::Message::Behind).
-    pub(super) fn send_behind(
-        step: &mut Step<'_>,
-        peer: grapevine_crdt::raw::ReplicaId,
-        request: &PullRequest,
-    ) {
-        let ours = step.view.partition(request.partition);
-        step.send(peer, request.behind(&ours));
-    }
-
     /// Returns true if this node has no data of a partition, does not pull it, and has no cells of
     /// it that wait to be committed.
     pub(super) fn holds_nothing(&self, view: &dyn View, partition: PartitionId) -> bool {
-        let ours = view.partition(partition);
-        ours.vector.is_empty()
-            && ours.unclaimed == 0
+        is_blank(view, partition)
             && !self.pulls.is_pulling(partition)
             && !self.is_applying(partition)
     }

@@ -47,35 +47,42 @@ use grapevine_crdt::raw::{ReplicaId, VersionVector};
 use grapevine_model::{ClusterMark, PARTITIONS, PartitionId, PartitionSet, PartitionState};
 
 use super::{
-    BlockCause, BlockedBy, EngineCommand, GcProgress, KnownVector, Now, View,
+    BlockCause, BlockedBy, EngineCommand, GcProgress, KnownVector, MemberListRead, Now, View,
     core::Engine,
     state::{evictions::Relation, relay::Urgency, reports::StoredReport},
     step::Step,
 };
 use crate::{Report, ShardStatus};
 
+const MEMBER_LIST: PartitionId = PartitionId::member_list();
+
 impl Engine {
-    /// Takes the content of the member list. `read` is the version vector of its partition at the
-    /// time of reading. `alone` is true if this node has no seeds.
-    pub(super) fn on_member_list(
-        &mut self,
-        members: Arc<BTreeSet<ReplicaId>>,
-        read: VersionVector,
-        alone: bool,
-    ) {
-        if self.gc.read != read {
+    /// Takes the content of the member list.
+    pub(super) fn on_member_list(&mut self, view: &dyn View, list: MemberListRead) {
+        let has_new = !self.evictions.knows_all(&list.evicted);
+        self.update_evictions(view, &list);
+        if has_new {
+            self.exclude_evicted();
+        }
+        // An eviction can be listed before the vector covers it. Its member leaves the list only
+        // after that.
+        let has_left = |member| !list.members.contains(&member);
+        if has_new || (!list.evicted.is_empty() && self.gc.members().any(has_left)) {
+            self.gc.require_member_list(view);
+        }
+        if self.gc.read != list.read {
             self.schedule_relay(Urgency::Routine);
             for peer in self.peers.iter_up() {
                 peer.reconciliation.retry_soon();
             }
         }
-        self.gc.members = Some(members);
-        self.gc.read = read;
-        self.gc.alone = alone;
+        self.gc.members = Some(list.members);
+        self.gc.read = list.read;
+        self.gc.alone = list.alone;
     }
 
     /// Handles a new eviction: ends the transfers that it forbids.
-    pub(super) fn exclude_evicted(&mut self) {
+    fn exclude_evicted(&mut self) {
         self.gc.after_evictions = self.tickets.next();
         self.interrupted_rejoin = None;
         for replica in self.peers.all_up() {
@@ -88,7 +95,7 @@ impl Engine {
     /// Returns true if this node refuses data from every store that its member list shows as
     /// evicted, and has stored all that it accepted from them before.
     pub(super) fn is_settled(&self, view: &dyn View) -> bool {
-        let stored = view.partition(self.gc.member_list);
+        let stored = view.partition(MEMBER_LIST);
         self.gc.read.includes(&stored.vector)
             && self.tickets.have_ended_before(self.gc.after_evictions)
             && !view.is_importing()
@@ -97,19 +104,11 @@ impl Engine {
     /// Returns true if a report covers all that its origin will get from the evicted stores.
     fn excludes_evicted(&self, stored: &StoredReport, vectors: &[KnownVector]) -> bool {
         let rules = self.config.rules;
-        let member_list = vectors[self.gc.member_list.index()].vector();
+        let member_list = vectors[MEMBER_LIST.index()].vector();
         let is_settled = stored.report.settled || !rules.waits_for_settled;
         self.gc.evictions.is_empty()
             || !rules.rejoins_evicted
             || (is_settled && member_list.includes(&self.gc.evictions))
-    }
-
-    /// Records that a partition was received completely. If it is that of the member list, this
-    /// node has met a member.
-    pub(super) fn met_by(&mut self, partition: PartitionId) {
-        if partition == self.gc.member_list {
-            self.record_member_contact();
-        }
     }
 
     /// Records that this node has met a member: it has agreed with a peer, or received the whole
@@ -125,7 +124,7 @@ impl Engine {
     /// Returns true if this node has met a member since its start. New nodes that know only each
     /// other do not count.
     fn has_met_member(&self, view: &dyn View) -> bool {
-        let member_list = view.partition(self.gc.member_list);
+        let member_list = view.partition(MEMBER_LIST);
         self.gc.met && ClusterMark::read(&member_list.vector) != ClusterMark::New
     }
 
@@ -167,7 +166,7 @@ impl Engine {
             let partitions = PartitionId::all().map(|partition| step.view.partition(partition));
             partitions.collect()
         });
-        let member_list = &snapshot[self.gc.member_list.index()];
+        let member_list = &snapshot[MEMBER_LIST.index()];
         let is_read = self.gc.read.includes(&member_list.vector);
         if !is_read && self.config.rules.reads_the_member_list {
             self.gc.snapshot = Some(snapshot);
@@ -304,7 +303,7 @@ impl Engine {
             let report = stored.and_then(|stored| Some((stored, stored.current_vectors()?)));
             // It may know members that we do not know.
             let is_ahead = |vectors: &[KnownVector]| {
-                !(self.gc.read).includes(vectors[self.gc.member_list.index()].vector())
+                !(self.gc.read).includes(vectors[MEMBER_LIST.index()].vector())
                     || !state.vector.includes(vectors[partition.index()].vector())
             };
             let has_partition = |stored: &StoredReport| {
@@ -312,17 +311,16 @@ impl Engine {
                 let present = status.map_or(PartitionSet::ALL, |status| status.present);
                 present.union(PartitionSet::SYSTEM).contains(partition)
             };
+            let is_reachable = self.topology.is_reachable(*member);
+            let lagging = if is_reachable {
+                BlockCause::Behind
+            } else {
+                BlockCause::Silent
+            };
             let why = match report {
                 None if !rules.waits_for_absent => continue,
                 None => Some(BlockCause::Silent),
-                Some((stored, _)) if self.is_moving(&stored.report, partition) => {
-                    let is_reachable = self.topology.is_reachable(*member);
-                    Some(if is_reachable {
-                        BlockCause::Behind
-                    } else {
-                        BlockCause::Silent
-                    })
-                }
+                Some((stored, _)) if self.is_moving(&stored.report, partition) => Some(lagging),
                 Some((stored, _))
                     if has_partition(stored) && stored.report.cut.open().contains(&partition) =>
                 {
@@ -340,16 +338,15 @@ impl Engine {
                     stable = stable.meet(vector);
                     let lacks = |state: &Arc<PartitionState>| !vector.includes(&state.vector);
                     let past_snapshots = self.gc.past_snapshots[1].as_ref();
-                    let (lacks, why) = if self.topology.is_reachable(*member) {
-                        let past_snapshots = past_snapshots.map(|all| &all[partition.index()]);
-                        (past_snapshots.is_some_and(lacks), BlockCause::Behind)
+                    let lacks = if is_reachable {
+                        past_snapshots.is_some_and(|all| lacks(&all[partition.index()]))
                     } else {
-                        (lacks(at_start), BlockCause::Silent)
+                        lacks(at_start)
                     };
                     // This does not block the partition: deletions that the report covers can still
                     // be collected.
                     if lacks {
-                        self.gc.found.entry(*member).or_insert(why);
+                        self.gc.found.entry(*member).or_insert(lagging);
                     }
                     None
                 }

@@ -55,6 +55,14 @@ pub enum Refusal {
     },
 }
 
+impl Refusal {
+    /// Returns true if only the clock of the peer is the reason.
+    #[must_use]
+    pub const fn is_about_clock(&self) -> bool {
+        matches!(self, Self::WallClock { .. } | Self::LogicalClock { .. })
+    }
+}
+
 /// Checks the introduction of a peer. `ours` is our own, with the current time of our clocks.
 pub fn check_hello(
     ours: &PeerInfo,

@@ -2,7 +2,8 @@
 //! view of the local store are passed in. The same engine runs under tokio and in the simulator.
 //!
 //! `dispatch` passes each event to its part. `core` and `state` have the data of all parts, and
-//! `peer` that of each peer. `scope` says which partitions two nodes exchange.
+//! `peer` that of each peer. `scope` says which partitions two nodes exchange, and `serve` checks
+//! the requests of peers for them.
 //!
 //! `reports` has what each member says of itself, `relay` passes that on, `topology` finds the
 //! routes, and `progress` estimates the backlogs. `reconcile` and `probes` decide when to compare,
@@ -45,6 +46,7 @@ mod request;
 mod request_encoding;
 mod rules;
 mod scope;
+mod serve;
 mod shards;
 mod state;
 mod status;
@@ -75,13 +77,11 @@ pub use progress::STALLED_AFTER_MS;
 pub use pull::MAX_PAGES_APPLYING;
 pub use rejoin::REJOIN_RETRY_MS;
 pub use reports::POLL_ENDS_AFTER_MS;
-pub use request::VectorEncoding;
-pub use request::{Comparison, FetchRequest, ListRequest, PullRequest, Request, StateRequest};
+pub use request::{Comparison, PullRequest, Request, StateRequest, VectorEncoding};
 pub use request_encoding::MAX_ATTEMPTS;
 pub use rules::Rules;
 pub use state::evictions::{EvictedStores, EvictionId};
 pub use state::repair::MAX_ENTRIES_LISTED;
-pub use status::BundleLiveness;
-pub use status::{BlockCause, BlockedBy, Divergence, GcProgress, PeerStatus};
-pub use types::{Activity, EngineCommand, EngineConfig, Event, Now, Ticket};
+pub use status::{BlockCause, BlockedBy, BundleLiveness, Divergence, GcProgress, PeerStatus};
+pub use types::{Activity, EngineCommand, EngineConfig, Event, MemberListRead, Now, Ticket};
 pub use view::View;

@@ -179,10 +179,19 @@ impl Peer {
     }
 }
 
+/// One record of a push.
+#[derive(Debug)]
+pub(super) struct ReceivedPush {
+    pub(super) sender: ReplicaId,
+    /// The clock of the sender.
+    pub(super) announced: Timestamp,
+    pub(super) record: CommitRecord,
+}
+
 /// Pushes that wait for the end of a pull, in the order of their arrival.
 #[derive(Debug, Default)]
 pub(super) struct ParkedPushes {
-    records: BTreeMap<PartitionId, Vec<(Timestamp, CommitRecord)>>,
+    records: BTreeMap<PartitionId, Vec<ReceivedPush>>,
     count: usize,
     bytes: usize,
 }
@@ -192,30 +201,22 @@ const MAX_PARKED_BYTES: usize = 16 * 1024 * 1024;
 
 impl ParkedPushes {
     /// Parks a record. Returns false if there is no room.
-    pub(super) fn park(
-        &mut self,
-        announced: Timestamp,
-        record: CommitRecord,
-        limit: usize,
-    ) -> bool {
-        let bytes = record.weight();
+    pub(super) fn park(&mut self, push: ReceivedPush, limit: usize) -> bool {
+        let bytes = push.record.weight();
         let fits = self.count < limit && self.bytes + bytes <= MAX_PARKED_BYTES;
         if fits {
             self.count += 1;
             self.bytes += bytes;
-            let records = self.records.entry(record.partition).or_default();
-            records.push((announced, record));
+            let records = self.records.entry(push.record.partition).or_default();
+            records.push(push);
         }
         fits
     }
 
-    pub(super) fn take(&mut self, partition: PartitionId) -> Vec<(Timestamp, CommitRecord)> {
+    pub(super) fn take(&mut self, partition: PartitionId) -> Vec<ReceivedPush> {
         let records = self.records.remove(&partition).unwrap_or_default();
         self.count -= records.len();
-        self.bytes -= records
-            .iter()
-            .map(|(_, record)| record.weight())
-            .sum::<usize>();
+        self.bytes -= records.iter().map(|it| it.record.weight()).sum::<usize>();
         records
     }
 }

@@ -81,13 +81,13 @@ impl Engine {
     /// a cluster that never rests. Metered links are left out.
     pub(super) fn probe_random(&mut self, step: &mut Step<'_>, rng: &mut dyn Rng) {
         let now_ms = step.now.monotonic_ms;
-        if self.probes.next_ms.is_some_and(|next_ms| now_ms < next_ms) {
+        if self.next_probe_ms.is_some_and(|next_ms| now_ms < next_ms) {
             return;
         }
         let period_ms = self.config.refresh_period_ms;
         let jitter_ms = rng.random_range(0..=period_ms / 2);
-        let first = self.probes.next_ms.is_none();
-        self.probes.next_ms = Some(now_ms + period_ms - period_ms / 4 + jitter_ms);
+        let first = self.next_probe_ms.is_none();
+        self.next_probe_ms = Some(now_ms + period_ms - period_ms / 4 + jitter_ms);
         let mut peers = self.peers.all_up();
         peers.retain(|peer| self.peers.get(*peer).is_some_and(|peer| !peer.is_metered));
         if !first && !peers.is_empty() {

@@ -42,13 +42,7 @@ impl Engine {
             });
         }
         // Only the totals can be compared. The roots differ, so one side lacks something.
-        let ours = self
-            .reports
-            .stored
-            .get(&view.replica()?)?
-            .report
-            .cut
-            .writes();
+        let ours = self.reports.get(view.replica()?)?.cut.writes();
         let theirs = stored.report.cut.writes();
         Some(Backlog {
             outgoing: ours.saturating_sub(theirs).max(1),
@@ -74,11 +68,8 @@ impl Engine {
                 .map_or(PartitionSet::EMPTY, |it| it.present);
             status.replicas_agree = disputed.intersection(present).is_empty();
             // A connection shows more than an older bundle.
-            let is_newer = |liveness: &_| {
-                let BundleLiveness {
-                    exported_unix_ms, ..
-                } = *liveness;
-                let age_ms = now.unix_ms.saturating_sub(exported_unix_ms);
+            let is_newer = |liveness: &BundleLiveness| {
+                let age_ms = now.unix_ms.saturating_sub(liveness.exported_unix_ms);
                 status
                     .last_heard_ms
                     .is_none_or(|heard_ms| age_ms < heard_ms)
@@ -97,7 +88,7 @@ impl Engine {
     fn status(&self, view: &dyn View, now: Now, replica: ReplicaId) -> PeerStatus {
         let peer = self.peers.get(replica);
         let connected = peer.filter(|peer| peer.up);
-        let report = self.reports.stored.get(&replica).map(|it| &it.report);
+        let report = self.reports.get(replica);
         let root = connected.and_then(|peer| peer.root);
         let relays = self.topology.relays(replica);
         let backlog = self.backlog(view, replica);

@@ -17,6 +17,7 @@ use grapevine_model::{
 };
 
 use super::{Now, request_encoding::RequestEncoding};
+use crate::PageId;
 
 /// Maximum number of pages of one pull that wait to be committed. The next page is requested once
 /// one of them is durable.
@@ -120,11 +121,8 @@ impl Pull {
     }
 
     /// Returns true if the pull waits for this page.
-    pub(super) fn awaits(&self, peer: ReplicaId, partition: PartitionId, page: u32) -> bool {
-        self.awaiting
-            && self.peer == peer
-            && self.partition == partition
-            && self.next_page.checked_sub(1) == Some(page)
+    pub(super) fn awaits(&self, peer: ReplicaId, id: PageId) -> bool {
+        self.awaiting && self.peer == peer && id.is_last_of(self.id, self.next_page, self.partition)
     }
 
     /// Returns since when the pull has waited for the peer. `None` while it waits for our own store.
@@ -153,11 +151,8 @@ impl Pull {
     }
 
     /// Returns the peer's GC frontier once all pages have arrived and wait to be claimed.
-    pub(super) const fn frontier(&self) -> Option<&Frontier> {
-        match &self.last {
-            Some(last) => Some(&last.frontier),
-            None => None,
-        }
+    pub(super) fn frontier(&self) -> Option<&Frontier> {
+        self.last.as_ref().map(|last| &last.frontier)
     }
 
     /// Returns true if the pull has made progress and can go on after a reconnect. At most one
@@ -232,33 +227,27 @@ impl Pull {
         if self.passes > MAX_PASSES {
             return Action::GiveUp;
         }
-        if self.last.is_none() {
-            return if self.applying < MAX_PAGES_APPLYING {
-                Action::Request
-            } else {
-                Action::Wait
-            };
+        if self.last.is_none() && self.applying < MAX_PAGES_APPLYING {
+            return Action::Request;
         }
-        if self.applying > 0 {
+        let Some(last) = self.last.take_if(|_| self.applying == 0) else {
             return Action::Wait;
+        };
+        if last.entities.is_empty() && ours.includes(&last.vector) && !self.is_bootstrap {
+            return Action::Complete;
         }
-        self.last.take().map_or(Action::Wait, |last| {
-            if last.entities.is_empty() && ours.includes(&last.vector) && !self.is_bootstrap {
-                return Action::Complete;
-            }
-            self.claiming = true;
-            let (vector, frontier) = (last.vector, last.frontier);
-            let op = Op {
-                partition: self.partition,
-                entities: last.entities,
-                claim: if self.is_bootstrap {
-                    Claim::Transition(Transition::Complete { vector, frontier })
-                } else {
-                    Claim::Absorb { vector, frontier }
-                },
-            };
-            Action::Claim(op, last.announced)
-        })
+        self.claiming = true;
+        let (vector, frontier) = (last.vector, last.frontier);
+        let op = Op {
+            partition: self.partition,
+            entities: last.entities,
+            claim: if self.is_bootstrap {
+                Claim::Transition(Transition::Complete { vector, frontier })
+            } else {
+                Claim::Absorb { vector, frontier }
+            },
+        };
+        Action::Claim(op, last.announced)
     }
 
     /// Counts a request for the next page, or a repeated one, and returns the number of the page.

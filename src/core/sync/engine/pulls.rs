@@ -21,14 +21,12 @@ use super::{
     frontier::may_absorb,
     peer::{ParkedPushes, Peer, PullReason},
     pull::{Action, Pull},
-    push,
     state::tickets::Purpose,
     step::Step,
-    types::PageId,
     validate, vector_encoding,
     violation::Violation,
 };
-use crate::{CompactDelta, Message};
+use crate::{CompactDelta, DeltaRequest, Message, PageId};
 
 impl Engine {
     /// Returns true if a pull or a rejoin is running.
@@ -137,16 +135,12 @@ impl Engine {
             self.advance_pull(step, id);
             return true;
         }
-        let fresh = self.holds_nothing(step.view, partition);
         // A bootstrap has one source, and starts from nothing.
-        if self.shards.is_bootstrapping(partition) && !fresh {
+        if self.shards.is_bootstrapping(partition) && !holds_nothing {
             return false;
         }
         let id = self.pulls.next_id();
-        let mut pull = Pull::new(id, replica, partition, fresh, &ours, step.now);
-        let Some(peer) = self.peers.up(replica) else {
-            return false;
-        };
+        let mut pull = Pull::new(id, replica, partition, holds_nothing, &ours, step.now);
         // A pull that begins because the peer's partition is open does not report ours as open.
         // Otherwise two nodes with cells that nobody can claim would pull from each other for
         // ever.
@@ -162,11 +156,12 @@ impl Engine {
         &mut self,
         step: &mut Step<'_>,
         sender: ReplicaId,
-        (id, number, partition): PageId,
+        page_id: PageId,
         announced: Timestamp,
         compact: CompactDelta,
     ) -> Result<(), Violation> {
-        let Some(pull) = self.pulls.awaited(sender, (id, number, partition)) else {
+        let (id, partition) = (page_id.pull, page_id.partition);
+        let Some(pull) = self.pulls.awaited(sender, page_id) else {
             return Ok(());
         };
         let holds_nothing = pull.fresh && step.view.partition(partition).vector.is_empty();
@@ -200,9 +195,10 @@ impl Engine {
             next: compact.next,
             frontier,
         };
-        validate::page(pull, announced, &page, step.view, step.now)?;
+        validate::page(pull, announced, &page, step)?;
         // A peer that is behind our GC frontier would bring back what was collected here.
-        let lacks = Self::lacks_our_frontier(step.view, partition, &page.vector);
+        let ours = step.view.partition(partition);
+        let lacks = !page.vector.includes(&ours.frontier.vector);
         if lacks && self.config.rules.checks_frontier_of_pulls {
             if partition == PartitionId::checkpoints() {
                 self.on_refused_horizon(sender, id, &page);
@@ -215,7 +211,7 @@ impl Engine {
         let op = pull.take(page, vector.clone(), announced);
         self.record_vector(step, sender, partition, vector);
         if let Some(op) = op {
-            self.apply(step, Purpose::Page(id, partition), op, announced);
+            self.apply(step, Purpose::Page(id), op, announced);
         }
         self.advance_pull(step, id);
         Ok(())
@@ -272,9 +268,7 @@ impl Engine {
         match pull.next_action(&step.view.partition(partition).vector) {
             Action::Wait => {}
             Action::Request => self.request_page(step, id),
-            Action::Claim(op, announced) => {
-                self.apply(step, Purpose::Claim(id, partition), op, announced);
-            }
+            Action::Claim(op, announced) => self.apply(step, Purpose::Claim(id), op, announced),
             Action::Complete => self.completed(step, id, false),
             Action::GiveUp => self.abandon(id),
         }
@@ -298,32 +292,24 @@ impl Engine {
 
     /// Requests the next page of a pull, or repeats the last request.
     pub(super) fn request_page(&mut self, step: &mut Step<'_>, id: u64) {
-        let Some(pull) = self.pulls.in_flight.get_mut(&id) else {
+        let Some(mut pull) = self.pulls.in_flight.remove(&id) else {
             return;
         };
-        let page = pull.request_page(step.now);
-        let peer_partition = (pull.peer, pull.partition);
-        let mut encoding = std::mem::take(&mut pull.encoding);
-        let (base, cursor, fresh) = (pull.base().clone(), pull.cursor(), pull.fresh);
-        let seen = !pull.newest().vector().is_empty();
-        let (vector, hints) = self.encode_request(step.view, peer_partition, &mut encoding, seen);
-        let base = self.base(step.view, peer_partition, &encoding, &base);
-        let ours = step.view.partition(peer_partition.1);
-        let message = Message::Pull {
-            pull: id,
-            page,
-            partition: peer_partition.1,
+        let ours = step.view.partition(pull.partition);
+        let likely = self.likely(step.view, pull.peer, pull.partition);
+        let vector = self.encode_request(&ours, &likely, &mut pull.encoding);
+        let has_earlier_vector = !pull.newest().vector().is_empty();
+        let request = DeltaRequest {
+            id: PageId::new(id, pull.request_page(step.now), pull.partition),
             vector,
-            open: encoding.open,
-            fresh: fresh && ours.vector.is_empty(),
-            base,
-            cursor,
-            hints,
+            open: pull.encoding.open,
+            fresh: pull.fresh && ours.vector.is_empty(),
+            base: self.base(&likely, &pull.encoding, pull.base()),
+            cursor: pull.cursor(),
+            hints: pull.encoding.hints(&ours, has_earlier_vector),
         };
-        if let Some(pull) = self.pulls.in_flight.get_mut(&id) {
-            pull.encoding = encoding;
-        }
-        step.send(peer_partition.0, message);
+        step.send(pull.peer, Message::Pull(request));
+        self.pulls.in_flight.insert(id, pull);
     }
 
     /// Ends a pull whose writes are all claimed, and applies the pushes that waited for it.
@@ -341,8 +327,9 @@ impl Engine {
             peer.recheck = true;
             peer.rechecks = 0;
         }
-        let parked = peer.parked.take(pull.partition);
-        push::unpark(self, step, pull.peer, parked);
+        for push in peer.parked.take(pull.partition) {
+            self.apply_push(step, push);
+        }
         self.recheck(step);
     }
 
@@ -403,12 +390,11 @@ impl Engine {
         let pulls = self.pulls.in_flight.values();
         let pulls = pulls.filter(|pull| waits(pull).is_some_and(is_stalled));
         let pulls: Vec<_> = pulls.map(|pull| (pull.peer, pull.partition)).collect();
-        let rejoin = self
-            .pending_rejoin_request()
-            .filter(|waits| is_stalled(*waits));
-        let repair = self
-            .pending_repair_request()
-            .filter(|waits| is_stalled(*waits));
+        let rejoin = self.rejoin.as_ref().filter(|it| it.is_request_in_flight);
+        let rejoin = rejoin.filter(|it| is_stalled((it.peer, it.requested_ms)));
+        let repair = self.repair.as_ref().filter(|it| it.waits_for_peer());
+        let repair = repair.filter(|it| is_stalled((it.peer, it.progress_ms)));
+        let (rejoin, repair) = (rejoin.map(|it| it.peer), repair.map(|it| it.peer));
         let mut stalled = BTreeSet::new();
         self.pulls
             .interrupt(|pull| pulls.contains(&(pull.peer, pull.partition)));
@@ -419,11 +405,11 @@ impl Engine {
             }
             stalled.insert(replica);
         }
-        if let Some((replica, _)) = rejoin {
+        if let Some(replica) = rejoin {
             self.interrupt_rejoin(replica);
             stalled.insert(replica);
         }
-        if let Some((replica, _)) = repair {
+        if let Some(replica) = repair {
             self.forget_repair(replica);
             stalled.insert(replica);
         }

@@ -72,10 +72,7 @@ impl Engine {
             return false;
         };
         if stored.report.agrees(step.view) {
-            *state = Reconciliation {
-                checked_ms: state.checked_ms,
-                ..Reconciliation::default()
-            };
+            (state.awaited, state.is_suspect) = (None, false);
             self.record_root(step, replica, self.shared_root(step.view, replica));
             return false;
         }

@@ -23,22 +23,20 @@
 
 use grapevine_crdt::raw::{ReplicaId, Timestamp};
 use grapevine_model::{
-    Claim, CompactVector, EntityId, Frontier, Op, PartitionId, RejoinBuilder, RejoinCause,
-    StatePage,
+    Claim, CompactVector, Frontier, Op, PartitionId, RejoinBuilder, RejoinCause, StatePage,
 };
 
 use super::{
-    Now, StateRequest,
+    Now,
     core::Engine,
     pull::MAX_PAGES_APPLYING,
     request_encoding::RequestEncoding,
     state::{evictions::Relation, rejoin::RejoinSession, tickets::Purpose},
     step::Step,
-    types::PageId,
     validate, vector_encoding,
     violation::Violation,
 };
-use crate::{CompactFrontier, CompactState, EncodingHints, Message};
+use crate::{CompactFrontier, CompactState, Message, PageId};
 
 /// The wait after a failed rejoin, in milliseconds.
 pub const REJOIN_RETRY_MS: u64 = 10_000;
@@ -67,11 +65,12 @@ impl Engine {
         &mut self,
         step: &mut Step<'_>,
         sender: ReplicaId,
-        (id, page, partition): PageId,
+        page_id: PageId,
         vector: &CompactVector,
         theirs: &CompactFrontier,
     ) -> Result<(), Violation> {
-        let Some(pull) = self.pulls.awaited(sender, (id, page, partition)) else {
+        let (id, partition) = (page_id.pull, page_id.partition);
+        let Some(pull) = self.pulls.awaited(sender, page_id) else {
             return Ok(());
         };
         validate::compact_vector(partition, vector)?;
@@ -113,28 +112,18 @@ impl Engine {
                     continue;
                 }
                 let ours = step.view.partition(partition);
-                let (cause, is_over) = match relation {
+                let cause = match relation {
+                    _ if partition == PartitionId::member_list() => RejoinCause::Frontier,
+                    Relation::Normal => RejoinCause::Frontier,
+                    Relation::WeRejoin if is_mutual => RejoinCause::MutualEviction,
+                    Relation::WeRejoin => RejoinCause::Evicted,
                     // The peer rejoins first.
-                    Relation::PeerRejoins | Relation::BothRejoin
-                        if partition != PartitionId::member_list() =>
-                    {
-                        continue;
-                    }
-                    Relation::WeRejoin if partition != PartitionId::member_list() => {
-                        let cause = if is_mutual {
-                            RejoinCause::MutualEviction
-                        } else {
-                            RejoinCause::Evicted
-                        };
-                        (cause, self.has_rejoined_since_eviction(partition))
-                    }
-                    Relation::Normal
-                    | Relation::WeRejoin
-                    | Relation::PeerRejoins
-                    | Relation::BothRejoin => (
-                        RejoinCause::Frontier,
-                        ours.vector.includes(&frontier.vector),
-                    ),
+                    Relation::PeerRejoins | Relation::BothRejoin => continue,
+                };
+                let is_over = if cause == RejoinCause::Frontier {
+                    ours.vector.includes(&frontier.vector)
+                } else {
+                    self.has_rejoined_since_eviction(partition)
                 };
                 if is_over || !self.takes(replica, partition) {
                     continue;
@@ -187,43 +176,25 @@ impl Engine {
         Some(next)
     }
 
-    /// Returns how the awaited page was requested.
-    pub(super) fn awaited_state(
-        &mut self,
-        sender: ReplicaId,
-        page_id: PageId,
-    ) -> Option<&mut RequestEncoding> {
-        let rejoin = self.rejoin.as_mut()?;
-        let awaits = rejoin.awaits(sender, page_id);
-        awaits.then_some(&mut rejoin.encoding)
-    }
-
     pub(super) fn request_state(&mut self, step: &mut Step<'_>) {
-        let Some(rejoin) = &mut self.rejoin else {
+        let Some(mut rejoin) = self.rejoin.take() else {
             return;
         };
-        let peer_partition = (rejoin.peer, rejoin.partition);
-        let mut encoding = std::mem::take(&mut rejoin.encoding);
-        let has_earlier_vector = rejoin.vector.is_some();
-        let (vector, hints) =
-            self.encode_request(step.view, peer_partition, &mut encoding, has_earlier_vector);
-        let Some(rejoin) = &mut self.rejoin else {
-            return;
-        };
-        rejoin.encoding = encoding;
+        let ours = step.view.partition(rejoin.partition);
+        let likely = self.likely(step.view, rejoin.peer, rejoin.partition);
+        let vector = self.encode_request(&ours, &likely, &mut rejoin.encoding);
         let page = rejoin.next_page;
         rejoin.next_page = page.saturating_add(1);
         rejoin.is_request_in_flight = true;
         rejoin.requested_ms = step.now.monotonic_ms;
         let message = Message::RejoinPull {
-            pull: rejoin.id,
-            page,
-            partition: rejoin.partition,
+            id: PageId::new(rejoin.id, page, rejoin.partition),
             vector,
             cursor: rejoin.cursor.clone(),
-            hints,
+            hints: rejoin.encoding.hints(&ours, rejoin.vector.is_some()),
         };
         step.send(rejoin.peer, message);
+        self.rejoin = Some(rejoin);
     }
 
     /// Handles a page of a peer's state.
@@ -235,12 +206,9 @@ impl Engine {
         announced: Timestamp,
         compact: CompactState,
     ) -> Result<(), Violation> {
-        let Some(rejoin) = &mut self.rejoin else {
+        let Some(rejoin) = self.rejoin.as_mut().filter(|it| it.awaits(sender, page_id)) else {
             return Ok(());
         };
-        if !rejoin.awaits(sender, page_id) {
-            return Ok(());
-        }
         let partition = rejoin.partition;
         validate::compact_vector(partition, &compact.vector)?;
         validate::compact_vector(partition, &compact.frontier.vector)?;
@@ -275,7 +243,7 @@ impl Engine {
                 entities: cells,
                 claim: Claim::Nothing,
             };
-            self.apply(step, Purpose::StatePage(id, partition), op, announced);
+            self.apply(step, Purpose::StatePage(id), op, announced);
         }
         self.advance_rejoin(step);
         Ok(())
@@ -317,8 +285,7 @@ impl Engine {
         let op = rejoin.claim(&ours.frontier);
         rejoin.is_finishing = true;
         let (id, announced) = (rejoin.id, rejoin.announced);
-        let purpose = Purpose::Rejoin(id, rejoin.partition);
-        self.apply(step, purpose, op, announced);
+        self.apply(step, Purpose::Rejoin(id), op, announced);
     }
 
     /// Returns false while the rejoin waits for the horizon of its peer. If the checkpoints have to
@@ -381,47 +348,5 @@ impl Engine {
     /// Drops the interrupted rejoin of a partition, because the partition changes in another way.
     pub(super) fn forget_interrupted_rejoin(&mut self, partition: PartitionId) {
         (self.interrupted_rejoin).take_if(|interrupted| interrupted.partition == partition);
-    }
-
-    /// Returns the peer for which the rejoin waits, and since when.
-    pub(super) fn pending_rejoin_request(&self) -> Option<(ReplicaId, u64)> {
-        let rejoin = self.rejoin.as_ref()?;
-        rejoin
-            .is_request_in_flight
-            .then_some((rejoin.peer, rejoin.requested_ms))
-    }
-
-    /// Handles a request for a page of our whole state of a partition.
-    pub(super) fn serve_state(
-        &mut self,
-        step: &mut Step<'_>,
-        sender: ReplicaId,
-        page_id: PageId,
-        (compact, hints): (&CompactVector, EncodingHints),
-        cursor: Option<EntityId>,
-    ) -> Result<(), Violation> {
-        let (pull, page, partition) = page_id;
-        let peer_partition = (sender, partition);
-        let Some(vector) = self.decode_vector(step.view, peer_partition, compact)? else {
-            self.send_unknown(step, sender, page_id);
-            return Ok(());
-        };
-        validate::vector(partition, vector.vector(), step.view)?;
-        validate::cursor(partition, cursor.as_ref())?;
-        if let Some(peer) = self.peers.up(sender) {
-            peer.served_ms = Some(step.now.monotonic_ms);
-        }
-        let request = StateRequest {
-            pull,
-            page,
-            partition,
-            cursor,
-            vector_encoding: self.vector_encoding(step.view, peer_partition, vector.clone(), hints),
-        };
-        self.record_vector(step, sender, partition, vector);
-        let request = super::Request::State(request);
-        step.commands
-            .push(super::EngineCommand::Serve(sender, request));
-        Ok(())
     }
 }

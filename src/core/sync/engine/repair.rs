@@ -13,17 +13,16 @@ use grapevine_crdt::raw::{ReplicaId, Timestamp};
 use grapevine_model::{Claim, EntityCells, EntityId, ListingPage, Op, PartitionId};
 
 use super::{
-    Comparison, EngineCommand, FetchRequest, ListRequest, Request,
+    Comparison, EngineCommand,
     core::Engine,
     state::{
-        repair::{MAX_IDS_FETCHED, RepairPhase, RepairSession},
+        repair::{RepairPhase, RepairSession},
         tickets::Purpose,
     },
     step::Step,
-    types::PageId,
-    validate,
     violation::Violation,
 };
+use crate::PageId;
 
 impl Engine {
     /// Begins a repair, if none is running. Otherwise a later probe finds the same difference
@@ -62,12 +61,11 @@ impl Engine {
         page_id: PageId,
         listing: ListingPage,
     ) -> Result<(), Violation> {
-        let Some(repair) = &mut self.repair else {
+        let repair = self.repair.as_mut();
+        let Some(repair) = repair.filter(|it| it.awaits(sender, page_id, RepairPhase::Listing))
+        else {
             return Ok(());
         };
-        if !repair.awaits(sender, page_id, RepairPhase::Listing) {
-            return Ok(());
-        }
         repair.check_listing(&listing)?;
         repair.phase = RepairPhase::Comparison;
         let after = std::mem::replace(&mut repair.cursor, listing.next.clone());
@@ -102,12 +100,11 @@ impl Engine {
         announced: Timestamp,
         (handled, entities): (u32, Vec<EntityCells>),
     ) -> Result<(), Violation> {
-        let Some(repair) = &mut self.repair else {
+        let repair = self.repair.as_mut();
+        let Some(repair) = repair.filter(|it| it.awaits(sender, page_id, RepairPhase::Cells))
+        else {
             return Ok(());
         };
-        if !repair.awaits(sender, page_id, RepairPhase::Cells) {
-            return Ok(());
-        }
         let handled = usize::try_from(handled).unwrap_or(usize::MAX);
         repair.check_cells(handled, &entities, announced, step)?;
         repair.ids.drain(..handled);
@@ -122,7 +119,7 @@ impl Engine {
             entities,
             claim: Claim::Repair,
         };
-        self.apply(step, Purpose::Repair(id, partition), op, announced);
+        self.apply(step, Purpose::Repair(id), op, announced);
         Ok(())
     }
 
@@ -164,47 +161,5 @@ impl Engine {
 
     pub(super) fn forget_repair(&mut self, peer: ReplicaId) {
         self.repair.take_if(|repair| repair.peer == peer);
-    }
-
-    /// Returns the peer for which the repair waits, and since when.
-    pub(super) fn pending_repair_request(&self) -> Option<(ReplicaId, u64)> {
-        let repair = self.repair.as_ref()?;
-        let waits = matches!(repair.phase, RepairPhase::Listing | RepairPhase::Cells);
-        waits.then_some((repair.peer, repair.progress_ms))
-    }
-
-    /// Handles a request for our visible entities.
-    pub(super) fn serve_listing(
-        step: &mut Step<'_>,
-        sender: ReplicaId,
-        request: ListRequest,
-    ) -> Result<(), Violation> {
-        validate::cursor(request.partition, request.cursor.as_ref())?;
-        step.commands
-            .push(EngineCommand::Serve(sender, Request::List(request)));
-        Ok(())
-    }
-
-    /// Handles a request for entities with all their cells.
-    pub(super) fn serve_cells(
-        step: &mut Step<'_>,
-        sender: ReplicaId,
-        request: FetchRequest,
-    ) -> Result<(), Violation> {
-        let partition = request.partition;
-        if request.ids.is_empty() || request.ids.len() > MAX_IDS_FETCHED {
-            return Err(Violation::LongListing(partition));
-        }
-        let mut after = None;
-        for id in &request.ids {
-            validate::cursor(partition, Some(id))?;
-            if after.is_some_and(|after| after >= id) {
-                return Err(Violation::Order(id.clone()));
-            }
-            after = Some(id);
-        }
-        step.commands
-            .push(EngineCommand::Serve(sender, Request::Cells(request)));
-        Ok(())
     }
 }

@@ -198,7 +198,7 @@ impl Engine {
 
     /// Returns true if the report of a peer says that it is catching up.
     pub(super) fn is_catching_up(&self, peer: ReplicaId) -> bool {
-        (self.reports.stored.get(&peer)).is_some_and(|stored| stored.report.catching_up)
+        self.reports.get(peer).is_some_and(|it| it.catching_up)
     }
 
     /// Handles a change of our own links.
@@ -255,7 +255,7 @@ impl Engine {
     /// Returns the urgency of a report that is due because time has passed.
     fn routine_report(&self, step: &Step<'_>) -> Option<Urgency> {
         let us = step.view.replica()?;
-        let Some(StoredReport { report: last, .. }) = self.reports.stored.get(&us) else {
+        let Some(last) = self.reports.get(us) else {
             return Some(Urgency::Prompt);
         };
         let age_ms = step.now.monotonic_ms.saturating_sub(self.reports.issued_ms);
@@ -316,20 +316,15 @@ impl Engine {
         let members = self.gc.members().chain(self.topology.reachable());
         let members: BTreeSet<ReplicaId> = members.chain([us]).collect();
         let serial = self.reports.serial.saturating_add(1).max(step.now.unix_ms);
-        let plain = Report::new((us, self.config.store), serial, step.view, &members);
-        let report = Report {
-            shards: plain.shards.clone().map(|mut shards| {
-                shards.status.releasing =
-                    self.shards.releasing().intersection(shards.status.present);
-                shards
-            }),
-            settled: self.is_settled(step.view),
-            catching_up: self.is_fetching() && !plain.cut.open().is_empty(),
-            links,
-            poll: self.reports.poll.map(|(number, _)| number),
-            polls_seen: self.open_polls().take(MAX_REPORTED).collect(),
-            ..plain
-        };
+        let mut report = Report::new((us, self.config.store), serial, step.view, &members);
+        if let Some(shards) = &mut report.shards {
+            shards.status.releasing = self.shards.releasing.intersection(shards.status.present);
+        }
+        report.settled = self.is_settled(step.view);
+        report.catching_up = self.is_fetching() && !report.cut.open().is_empty();
+        report.links = links;
+        report.poll = self.reports.poll.map(|(number, _)| number);
+        report.polls_seen = self.open_polls().take(MAX_REPORTED).collect();
         let stored = StoredReport {
             report,
             vectors: None,

@@ -4,7 +4,7 @@
 use grapevine_crdt::raw::{ReplicaId, VersionVector};
 use grapevine_model::{Cursor, EntityId, HashedVector, PartitionId};
 
-use crate::EncodingHints;
+use crate::{EncodingHints, PageId};
 
 /// Data to read from a new snapshot.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -13,10 +13,10 @@ pub enum Request {
     Page(PullRequest),
     /// A page of the whole state of a partition. The response is `State`.
     State(StateRequest),
-    /// A page of the visible entities. The response is `Listing`.
-    List(ListRequest),
+    /// A page of the visible entities, after this one. The response is `Listing`.
+    List(PageId, Option<EntityId>),
     /// Entities with all their cells. The response is `Cells`.
-    Cells(FetchRequest),
+    Cells(PageId, Vec<EntityId>),
 }
 
 impl Request {
@@ -24,10 +24,9 @@ impl Request {
     #[must_use]
     pub const fn partition(&self) -> PartitionId {
         match self {
-            Self::Page(request) => request.partition,
-            Self::State(request) => request.partition,
-            Self::List(request) => request.partition,
-            Self::Cells(request) => request.partition,
+            Self::Page(request) => request.id.partition,
+            Self::State(request) => request.id.partition,
+            Self::List(id, _) | Self::Cells(id, _) => id.partition,
         }
     }
 }
@@ -36,11 +35,7 @@ impl Request {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct PullRequest {
     /// Repeated in the response.
-    pub pull: u64,
-    /// Repeated in the response.
-    pub page: u32,
-    /// The partition.
-    pub partition: PartitionId,
+    pub id: PageId,
     /// The writes that need not be sent.
     pub base: VersionVector,
     /// The position in the log after which the page starts.
@@ -53,41 +48,11 @@ pub struct PullRequest {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct StateRequest {
     /// Repeated in the response.
-    pub pull: u64,
-    /// Repeated in the response.
-    pub page: u32,
-    /// The partition.
-    pub partition: PartitionId,
+    pub id: PageId,
     /// The entity after which the page starts.
     pub cursor: Option<EntityId>,
     /// How to encode the vectors of the response. Contains the vector of the request.
     pub vector_encoding: VectorEncoding,
-}
-
-/// A request for a page of the visible entities of a partition.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct ListRequest {
-    /// Repeated in the response.
-    pub pull: u64,
-    /// Repeated in the response.
-    pub page: u32,
-    /// The partition.
-    pub partition: PartitionId,
-    /// The entity after which the page starts.
-    pub cursor: Option<EntityId>,
-}
-
-/// A request for some entities of a partition.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct FetchRequest {
-    /// Repeated in the response.
-    pub pull: u64,
-    /// Repeated in the response.
-    pub page: u32,
-    /// The partition.
-    pub partition: PartitionId,
-    /// The ids of the entities, in order.
-    pub ids: Vec<EntityId>,
 }
 
 /// A page of a peer's listing, to be compared with our visible entities in the same range.

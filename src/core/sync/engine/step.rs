@@ -2,7 +2,7 @@
 
 use grapevine_crdt::raw::ReplicaId;
 
-use super::{EngineCommand, Now, View};
+use super::{EngineCommand, Now, Request, View};
 use crate::Message;
 
 /// The input and the output of one step.
@@ -15,5 +15,9 @@ pub(super) struct Step<'a> {
 impl Step<'_> {
     pub(super) fn send(&mut self, peer: ReplicaId, message: Message) {
         self.commands.push(EngineCommand::Send(peer, message));
+    }
+
+    pub(super) fn serve(&mut self, peer: ReplicaId, request: Request) {
+        self.commands.push(EngineCommand::Serve(peer, request));
     }
 }

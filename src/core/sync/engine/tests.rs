@@ -26,8 +26,8 @@ use rand::{SeedableRng, rngs::Xoshiro256PlusPlus};
 
 use super::*;
 use crate::{
-    CompactDelta, CompactFrontier, CompactState, EncodingHints, Message, PROTOCOL_VERSION,
-    PeerInfo, Report,
+    CompactDelta, CompactFrontier, CompactState, DeltaRequest, EncodingHints, Message,
+    PROTOCOL_VERSION, PageId, PeerInfo, Report,
 };
 
 const US: ReplicaId = ReplicaId::from_bytes([1; 16]);
@@ -273,10 +273,8 @@ fn pull(
     base: &[(ReplicaId, u64)],
     cursor: Option<Cursor>,
 ) -> Message {
-    Message::Pull {
-        pull: 0,
-        page,
-        partition: partition(),
+    Message::Pull(DeltaRequest {
+        id: PageId::new(0, page, partition()),
         vector: CompactVector::whole(&vector(ours)),
         open: false,
         fresh: ours.is_empty(),
@@ -286,11 +284,11 @@ fn pull(
             has_earlier_vector: page > 0,
             ..EncodingHints::default()
         },
-    }
+    })
 }
 
 fn not_fresh(mut pull: Message) -> Message {
-    if let Message::Pull { fresh, .. } = &mut pull {
+    if let Message::Pull(DeltaRequest { fresh, .. }) = &mut pull {
         *fresh = false;
     }
     pull
@@ -304,9 +302,7 @@ fn delta(
     next: Option<Cursor>,
 ) -> Message {
     Message::Delta {
-        pull: 0,
-        page,
-        partition: partition(),
+        id: PageId::new(0, page, partition()),
         clock: clock(),
         delta: CompactDelta {
             entities,

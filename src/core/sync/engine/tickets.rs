@@ -3,24 +3,18 @@
 use grapevine_crdt::raw::Timestamp;
 use grapevine_model::{Op, Outcome, PartitionId};
 
-use super::{EngineCommand, Ticket, core::Engine, push, state::tickets::Purpose, step::Step};
+use super::{EngineCommand, Ticket, core::Engine, state::tickets::Purpose, step::Step};
 
 impl Engine {
     /// Returns true if cells of the partition wait to be committed.
     pub(super) fn is_applying(&self, partition: PartitionId) -> bool {
-        self.tickets
-            .open
-            .values()
-            .any(|purpose| purpose.brings(partition))
+        self.tickets.purposes(partition).any(Purpose::brings)
     }
 
     /// Returns true if some cells of the partition still wait to be committed and were read before
     /// a write became causally stable. Cells of abandoned transfers count too.
     pub(super) fn is_bringing_older(&self, partition: PartitionId) -> bool {
-        self.tickets
-            .open
-            .values()
-            .any(|purpose| purpose.brings_older(partition))
+        self.tickets.purposes(partition).any(Purpose::brings_older)
     }
 
     pub(super) fn apply(
@@ -33,7 +27,7 @@ impl Engine {
         self.forget_interrupted_rejoin(op.partition);
         let ticket = self.tickets.next();
         self.tickets.next += 1;
-        self.tickets.open.insert(ticket, purpose);
+        self.tickets.open.insert(ticket, (op.partition, purpose));
         step.commands.push(EngineCommand::Apply {
             ticket,
             op,
@@ -42,74 +36,69 @@ impl Engine {
     }
 
     pub(super) fn on_applied(&mut self, step: &mut Step<'_>, ticket: Ticket, outcome: Outcome) {
-        let purpose = self.tickets.open.remove(&ticket);
+        let open = self.tickets.open.remove(&ticket);
         let has_gained = outcome == Outcome::Applied;
-        if has_gained && !matches!(purpose, Some(Purpose::Push(..))) {
+        if has_gained && !matches!(open, Some((_, Purpose::Push(_)))) {
             self.reports.record_pulled();
         }
-        match purpose {
-            Some(Purpose::Page(pull, _)) => self.page_applied(step, pull),
-            Some(Purpose::Claim(pull, partition)) => {
-                self.backoff.record_success(partition);
-                self.met_by(partition);
-                self.completed(step, pull, has_gained);
+        let Some((partition, purpose)) = open else {
+            return self.start_transfers(step);
+        };
+        if let Purpose::Claim(_) | Purpose::Rejoin(_) = purpose {
+            self.backoff.record_success(partition);
+            if partition == PartitionId::member_list() {
+                self.record_member_contact();
             }
-            Some(Purpose::StatePage(rejoin, _)) => self.state_applied(step, rejoin),
-            Some(Purpose::Rejoin(rejoin, partition)) => {
-                self.backoff.record_success(partition);
-                self.met_by(partition);
+        }
+        match purpose {
+            Purpose::Page(pull) => self.page_applied(step, pull),
+            Purpose::Claim(pull) => self.completed(step, pull, has_gained),
+            Purpose::StatePage(rejoin) => self.state_applied(step, rejoin),
+            Purpose::Rejoin(rejoin) => {
                 if self.is_eviction_rejoin(rejoin) {
                     self.returned(step, partition);
                 }
                 self.end_rejoin(step, rejoin);
             }
-            Some(Purpose::Repair(repair, _)) => self.on_repair_applied(step, repair),
-            Some(Purpose::Push(peer, partition)) => {
-                if let Some(record) = self.tickets.forwarded.remove(&ticket)
-                    && has_gained
-                {
-                    push::forward(self, step, peer, record);
+            Purpose::Repair(repair) => self.on_repair_applied(step, repair),
+            Purpose::Push(peer) => {
+                self.end_push(peer);
+                match (outcome, self.tickets.forwarded.remove(&ticket)) {
+                    (Outcome::Applied, Some(record)) => self.forward(step, peer, record),
+                    (Outcome::Gap, _) => self.schedule_gap(peer, partition),
+                    (Outcome::Applied | Outcome::Covered, _) => {}
                 }
-                push::on_applied(self, peer, partition, outcome);
             }
-            Some(Purpose::EarlyPush(peer, _)) => push::ended(self, peer),
-            Some(Purpose::Transition(partition)) => self.end_transition(partition),
-            None => {}
+            Purpose::EarlyPush(peer) => self.end_push(peer),
+            Purpose::Transition => self.end_transition(partition),
         }
         self.start_transfers(step);
     }
 
     pub(super) fn on_apply_failed(&mut self, step: &mut Step<'_>, ticket: Ticket) {
         self.tickets.forwarded.remove(&ticket);
-        let purpose = self.tickets.open.remove(&ticket);
-        if let Some(
-            Purpose::Page(_, partition)
-            | Purpose::Claim(_, partition)
-            | Purpose::StatePage(_, partition)
-            | Purpose::Rejoin(_, partition)
-            | Purpose::Repair(_, partition),
-        ) = purpose
-        {
+        let Some((partition, purpose)) = self.tickets.open.remove(&ticket) else {
+            return self.start_transfers(step);
+        };
+        // Only pulls, rejoins and repairs can be paused, because this node requests their cells.
+        if purpose.brings_older() {
             self.backoff
                 .record_failure(partition, step.now.monotonic_ms, step.view.has_space());
         }
         match purpose {
-            Some(Purpose::Page(pull, partition) | Purpose::Claim(pull, partition)) => {
+            Purpose::Page(pull) | Purpose::Claim(pull) => {
                 self.abandon(pull);
                 if self.shards.is_bootstrapping(partition) {
                     self.delay_moves(step);
                 }
             }
-            Some(Purpose::Transition(partition)) => {
+            Purpose::Transition => {
                 self.end_transition(partition);
                 self.delay_moves(step);
             }
-            Some(Purpose::StatePage(rejoin, _) | Purpose::Rejoin(rejoin, _)) => {
-                self.fail_rejoin(step.now, rejoin);
-            }
-            Some(Purpose::Repair(repair, _)) => self.end_repair(step, repair),
-            Some(Purpose::Push(peer, _) | Purpose::EarlyPush(peer, _)) => push::ended(self, peer),
-            None => {}
+            Purpose::StatePage(id) | Purpose::Rejoin(id) => self.fail_rejoin(step.now, id),
+            Purpose::Repair(repair) => self.end_repair(step, repair),
+            Purpose::Push(peer) | Purpose::EarlyPush(peer) => self.end_push(peer),
         }
         self.start_transfers(step);
     }

@@ -9,9 +9,6 @@ use uuid::Uuid;
 use super::{Comparison, EvictedStores, EvictionId, Request, Rules};
 use crate::{Message, PeerInfo, Report};
 
-/// Identifies a request for a page: the id of the transfer, the page number, and the partition.
-pub(super) type PageId = (u64, u32, PartitionId);
-
 /// The time of a step. Only `monotonic_ms` is used for durations. The wall clock is only used to
 /// refuse timestamps that are too far ahead.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -94,8 +91,22 @@ pub struct Activity {
 }
 
 /// Links a [`EngineCommand::Apply`] to the event with its result.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Default)]
 pub struct Ticket(pub u64);
+
+/// The content of the member list when it was last read.
+#[derive(Clone, Debug, Default)]
+pub struct MemberListRead {
+    /// The incarnations in the list.
+    pub members: Arc<BTreeSet<ReplicaId>>,
+    /// The evicted stores that have not rejoined yet.
+    pub evicted: Arc<EvictedStores>,
+    /// The version vector of the member list's partition when the list was read.
+    pub read: VersionVector,
+    /// True if this node has no seeds. Then it need not meet a member before it collects
+    /// garbage.
+    pub alone: bool,
+}
 
 /// An event for the engine.
 #[derive(Clone, Debug)]
@@ -129,17 +140,7 @@ pub enum Event {
     /// A bundle has brought these reports.
     Reports(Vec<Report>),
     /// The content of the member list.
-    MemberList {
-        /// The incarnations in the list.
-        members: Arc<BTreeSet<ReplicaId>>,
-        /// The evicted stores that have not rejoined yet.
-        evicted: Arc<EvictedStores>,
-        /// The version vector of the member list's partition when the list was read.
-        read: VersionVector,
-        /// True if this node has no seeds. Then it need not meet a member before it collects
-        /// garbage.
-        alone: bool,
-    },
+    MemberList(MemberListRead),
     /// More deletions by users can be garbage-collected than before.
     HorizonAdvanced,
     /// A [`EngineCommand::Collect`] has ended. The flag is true if it was successful.

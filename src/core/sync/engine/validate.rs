@@ -10,8 +10,12 @@ use grapevine_model::{
 use super::{
     MAX_CLOCK_AHEAD_MS, Now, View,
     pull::Pull,
+    step::Step,
     violation::{MAX_VECTOR_ENTRIES, Violation},
 };
+
+/// Maximum number of entities in one request.
+pub(crate) const MAX_IDS_FETCHED: usize = 1_000;
 
 /// Checks the clock of a message.
 pub(super) const fn clock(announced: Timestamp, now: Now) -> Result<(), Violation> {
@@ -43,11 +47,8 @@ pub(super) fn vector(
     if vector.len() > MAX_VECTOR_ENTRIES {
         return Err(Violation::LongVector(partition));
     }
-    let ours = view.partition(partition);
-    let invented = view
-        .replica()
-        .is_some_and(|replica| vector.get(replica) > ours.vector.get(replica));
-    if invented {
+    let newest = view.replica().map(|us| (us, vector.get(us)));
+    if newest.is_some_and(|(us, seq)| seq > view.partition(partition).vector.get(us)) {
         return Err(Violation::OurWrites(partition));
     }
     Ok(())
@@ -72,12 +73,11 @@ pub(super) fn page(
     pull: &Pull,
     announced: Timestamp,
     page: &DeltaPage,
-    view: &dyn View,
-    now: Now,
+    step: &Step<'_>,
 ) -> Result<(), Violation> {
     let partition = pull.partition;
-    clock(announced, now)?;
-    vector(partition, &page.vector, view)?;
+    clock(announced, step.now)?;
+    vector(partition, &page.vector, step.view)?;
     if !page.vector.includes(pull.newest().vector()) {
         return Err(Violation::VectorWentBack(partition));
     }
@@ -94,7 +94,7 @@ pub(super) fn page(
         Some(_) | None => return Err(Violation::Frontier(partition)),
     }
     for cells in &page.entities {
-        entity(partition, cells, announced, view)?;
+        entity(partition, cells, announced, step.view)?;
         let covered = |cell: &FieldCell| pull.base().vector().covers(cell.cell.dot);
         if cells.cells.iter().any(covered) {
             return Err(Violation::NotRequested(cells.id.clone()));
@@ -151,9 +151,8 @@ fn our_dots(
     mut dots: impl Iterator<Item = Dot>,
     view: &dyn View,
 ) -> Result<(), Violation> {
-    let ours = view.partition(partition);
-    let invented = |dot: Dot| view.replica() == Some(dot.replica) && !ours.vector.covers(dot);
-    if dots.any(invented) {
+    let us = view.replica();
+    if dots.any(|dot| us == Some(dot.replica) && !view.partition(partition).vector.covers(dot)) {
         return Err(Violation::OurWrites(partition));
     }
     Ok(())
@@ -175,13 +174,12 @@ pub(super) fn cursor(partition: PartitionId, id: Option<&EntityId>) -> Result<()
 pub(super) fn push(
     announced: Timestamp,
     records: &[CommitRecord],
-    view: &dyn View,
-    now: Now,
+    step: &Step<'_>,
 ) -> Result<(), Violation> {
-    clock(announced, now)?;
+    clock(announced, step.now)?;
     for record in records {
         let newest = Dot::new(record.replica, record.upto);
-        our_dots(record.partition, [newest].into_iter(), view)?;
+        our_dots(record.partition, [newest].into_iter(), step.view)?;
         record.check(announced)?;
         if let Some(entity) = record
             .entities
@@ -199,11 +197,35 @@ pub(super) fn frontier(
     partition: PartitionId,
     vector: &VersionVector,
     frontier: &Frontier,
-    announced: Option<grapevine_crdt::raw::Timestamp>,
+    announced: Option<Timestamp>,
 ) -> Result<(), Violation> {
     let above = announced.is_some_and(|announced| frontier.rank.time() > announced);
     if above || frontier.vector.len() > MAX_VECTOR_ENTRIES || !vector.includes(&frontier.vector) {
         return Err(Violation::Frontier(partition));
+    }
+    Ok(())
+}
+
+/// Checks that `id` comes after `last`, and makes it the last one.
+pub(super) fn ascending<'a>(
+    last: &mut Option<&'a EntityId>,
+    id: &'a EntityId,
+) -> Result<(), Violation> {
+    if last.replace(id).is_some_and(|last| last >= id) {
+        return Err(Violation::Order(id.clone()));
+    }
+    Ok(())
+}
+
+/// Checks a request for entities with all their cells.
+pub(super) fn fetch(partition: PartitionId, ids: &[EntityId]) -> Result<(), Violation> {
+    if ids.is_empty() || ids.len() > MAX_IDS_FETCHED {
+        return Err(Violation::LongListing(partition));
+    }
+    let mut after = None;
+    for id in ids {
+        cursor(partition, Some(id))?;
+        ascending(&mut after, id)?;
     }
     Ok(())
 }

@@ -31,11 +31,10 @@ use super::{
     request::VectorEncoding,
     request_encoding::{MAX_ATTEMPTS, RequestEncoding},
     step::Step,
-    types::PageId,
     validate,
     violation::Violation,
 };
-use crate::{CompactDelta, CompactFrontier, CompactState, EncodingHints, Message};
+use crate::{CompactDelta, CompactFrontier, CompactState, EncodingHints, Message, PageId};
 
 /// Maximum number of entries of one kind that are named because they are likely to differ.
 const MAX_NAMED: usize = 256;
@@ -77,9 +76,7 @@ impl PullRequest {
     #[must_use]
     pub fn response(&self, clock: Timestamp, state: &PartitionState, page: DeltaPage) -> Message {
         Message::Delta {
-            pull: self.pull,
-            page: self.page,
-            partition: self.partition,
+            id: self.id,
             clock,
             delta: CompactDelta {
                 vector: self.vector_encoding.vector(&state.hashed()),
@@ -94,9 +91,7 @@ impl PullRequest {
     /// Returns the message that says that the peer is behind the GC frontier.
     pub(super) fn behind(&self, state: &PartitionState) -> Message {
         Message::Behind {
-            pull: self.pull,
-            page: self.page,
-            partition: self.partition,
+            id: self.id,
             vector: self.vector_encoding.vector(&state.hashed()),
             frontier: self.vector_encoding.frontier(state),
         }
@@ -115,9 +110,7 @@ impl StateRequest {
     #[must_use]
     pub fn response(&self, clock: Timestamp, state: &PartitionState, page: StatePage) -> Message {
         Message::State {
-            pull: self.pull,
-            page: self.page,
-            partition: self.partition,
+            id: self.id,
             clock,
             state: CompactState {
                 vector: self.vector_encoding.vector(&state.hashed()),
@@ -169,33 +162,27 @@ impl Engine {
         likely
     }
 
-    /// Returns our vector for a request, and the terms for its response. `has_earlier_vector` is true if this
-    /// node has a vector of an earlier page.
+    /// Returns our vector for a request. `likely` is the result of [`Self::likely`].
     pub(super) fn encode_request(
         &self,
-        view: &dyn View,
-        (peer, partition): (ReplicaId, PartitionId),
+        ours: &PartitionState,
+        likely: &[ReplicaId],
         encoding: &mut RequestEncoding,
-        has_earlier_vector: bool,
-    ) -> (CompactVector, EncodingHints) {
-        let ours = view.partition(partition);
+    ) -> CompactVector {
         encoding.sent = ours.hashed();
-        let likely = self.likely(view, peer, partition);
-        let vector = match &encoding.table {
+        match &encoding.table {
             Some(table) if encoding.attempts + 1 < MAX_ATTEMPTS => {
-                CompactVector::beside(&encoding.sent, table, likely)
+                CompactVector::beside(&encoding.sent, table, likely.to_vec())
             }
             Some(_) => CompactVector::whole(&ours.vector),
             None => self.guess(&encoding.sent, likely),
-        };
-        (vector, encoding.hints(&ours, has_earlier_vector))
+        }
     }
 
     /// Encodes the base of a pull, relative to the vector in the same message.
     pub(super) fn base(
         &self,
-        view: &dyn View,
-        (peer, partition): (ReplicaId, PartitionId),
+        likely: &[ReplicaId],
         encoding: &RequestEncoding,
         base: &HashedVector,
     ) -> CompactVector {
@@ -203,14 +190,14 @@ impl Engine {
         if exact.named() <= MAX_NAMED || encoding.attempts > 0 {
             return exact;
         }
-        self.guess(base, self.likely(view, peer, partition))
+        self.guess(base, likely)
     }
 
-    fn guess(&self, vector: &HashedVector, likely: Vec<ReplicaId>) -> CompactVector {
+    fn guess(&self, vector: &HashedVector, likely: &[ReplicaId]) -> CompactVector {
         if vector.vector().len() <= self.config.max_full_vector_entries.max(likely.len()) {
             return CompactVector::whole(vector.vector());
         }
-        CompactVector::naming(vector, likely)
+        CompactVector::naming(vector, likely.iter().copied())
     }
 
     /// Decodes a peer's vector. Returns `None` if neither our vector nor the peer's last report
@@ -244,19 +231,12 @@ impl Engine {
     }
 
     /// Tells a peer that its vector could not be decoded, and sends a table of ours.
-    pub(super) fn send_unknown(
-        &self,
-        step: &mut Step<'_>,
-        peer: ReplicaId,
-        (pull, page, partition): PageId,
-    ) {
-        let ours = step.view.partition(partition);
+    pub(super) fn send_unknown(&self, step: &mut Step<'_>, peer: ReplicaId, id: PageId) {
+        let ours = step.view.partition(id.partition);
         let message = Message::Unknown {
-            pull,
-            page,
-            partition,
+            id,
             unclaimed: ours.unclaimed > 0,
-            table: Table::new(&ours.vector, self.likely(step.view, peer, partition)),
+            table: Table::new(&ours.vector, self.likely(step.view, peer, id.partition)),
         };
         step.send(peer, message);
     }
@@ -270,22 +250,22 @@ impl Engine {
         unclaimed: bool,
         table: Table,
     ) -> Result<(), Violation> {
-        let partition = page_id.2;
+        let partition = page_id.partition;
         if table.check().is_err() {
             return Err(Violation::CompactVector(partition));
         }
         if let Some(pull) = self.pulls.awaited(sender, page_id) {
             if table.is_empty() && !unclaimed {
                 // The peer has no data that this node lacks. It will pull from this node.
-                self.abandon(page_id.0);
-                self.record_complete(sender, partition, page_id.0);
+                self.abandon(page_id.pull);
+                self.record_complete(sender, partition, page_id.pull);
                 self.record_vector(step, sender, partition, HashedVector::default());
                 return Ok(());
             }
             pull.encoding.misunderstood(partition, table)?;
-            self.request_page(step, page_id.0);
-        } else if let Some(encoding) = self.awaited_state(sender, page_id) {
-            encoding.misunderstood(partition, table)?;
+            self.request_page(step, page_id.pull);
+        } else if let Some(rejoin) = self.rejoin.as_mut().filter(|it| it.awaits(sender, page_id)) {
+            rejoin.encoding.misunderstood(partition, table)?;
             self.request_state(step);
         }
         Ok(())

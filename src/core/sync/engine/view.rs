@@ -46,3 +46,9 @@ pub(super) fn root_digest(view: &dyn View, partitions: PartitionSet) -> Root {
     let terms = partitions.iter().map(|id| root_term(id, view.summary(id)));
     Root(terms.fold(0, u128::wrapping_add))
 }
+
+/// Returns true if the store has no data of a partition.
+pub(super) fn is_blank(view: &dyn View, partition: PartitionId) -> bool {
+    let state = view.partition(partition);
+    state.vector.is_empty() && state.unclaimed == 0
+}

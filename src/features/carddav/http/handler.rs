@@ -1,16 +1,19 @@
 //! Decides which part of the protocol answers a request.
 
-use axum::http::{HeaderValue, StatusCode, header};
+use axum::{
+    http::{HeaderValue, StatusCode, header},
+    response::{IntoResponse as _, Response},
+};
 use grapevine_contacts::CardVersion;
-use grapevine_service::{Caller, ServiceError};
+use grapevine_http::request::body::empty;
+use grapevine_service::{ServiceError, Tag};
 
 use super::{
     path::Resource,
     propfind, report,
     request::Request,
-    response::{Content, DavResponse, Refusal},
+    response::{DavResult, Refusal},
 };
-use crate::CardDav;
 
 /// What clients can do here, for the header `Allow`.
 const METHODS: HeaderValue =
@@ -25,11 +28,7 @@ pub(crate) fn is_read(method: &str) -> bool {
 }
 
 /// Answers a request.
-pub(crate) async fn handle(
-    service: &CardDav,
-    caller: &Caller,
-    request: Request<'_>,
-) -> Result<DavResponse, ServiceError> {
+pub(crate) async fn handle(request: Request<'_>) -> Result<Response, ServiceError> {
     let Some(resource) = Resource::from_path(request.path) else {
         let detail = format!("{} is not a path of the address book", request.path);
         // The collection for a new card does not exist (RFC 4918, section 9.7.1).
@@ -39,38 +38,33 @@ pub(crate) async fn handle(
         });
     };
     let result = match (request.method, &resource) {
-        ("OPTIONS", _) => Ok(DavResponse::new(StatusCode::OK)),
-        ("PROPFIND", _) => propfind::propfind(service, caller, &resource, &request).await,
-        ("PROPPATCH", _) => propfind::proppatch(service, caller, &resource, &request).await,
-        ("REPORT", _) => report::report(service, caller, &resource, &request).await,
-        ("GET" | "HEAD", Resource::Card(name)) => get(service, caller, name, request).await,
-        ("PUT", Resource::Card(name)) => put(service, caller, name, request).await,
+        ("OPTIONS", _) => Ok(empty(StatusCode::OK)),
+        ("PROPFIND", _) => propfind::propfind(&resource, &request).await,
+        ("PROPPATCH", _) => propfind::proppatch(&resource, &request).await,
+        ("REPORT", _) => report::report(&resource, &request).await,
+        ("GET" | "HEAD", Resource::Card(name)) => get(name, request).await,
+        ("PUT", Resource::Card(name)) => put(name, request).await,
         ("DELETE", Resource::Card(name)) => {
-            let deleted = service.delete_card(caller, name, request.preconditions);
+            let deleted = request.client.delete_card(name, request.preconditions);
             let deleted = deleted.await.map_err(Refusal::from);
-            deleted.map(|()| DavResponse::new(StatusCode::NO_CONTENT))
+            deleted.map(|()| empty(StatusCode::NO_CONTENT))
         }
-        _ => Ok(DavResponse::new(StatusCode::METHOD_NOT_ALLOWED)),
+        _ => Ok(empty(StatusCode::METHOD_NOT_ALLOWED)),
     };
     let mut response = result.or_else(Refusal::into_response)?;
     // Evolution takes the address book for read-only unless it announces the methods of its cards.
-    let methods = match (response.status, resource) {
+    let methods = match (response.status(), resource) {
         (StatusCode::METHOD_NOT_ALLOWED, Resource::Root | Resource::Principal | Resource::Book) => {
             HeaderValue::from_static("OPTIONS, PROPFIND, PROPPATCH, REPORT")
         }
         _ => METHODS,
     };
-    response.headers.insert(header::ALLOW, methods);
-    response.headers.insert("dav", SUPPORTED);
+    response.headers_mut().insert(header::ALLOW, methods);
+    response.headers_mut().insert("dav", SUPPORTED);
     Ok(response)
 }
 
-async fn get(
-    service: &CardDav,
-    caller: &Caller,
-    name: &str,
-    request: Request<'_>,
-) -> Result<DavResponse, Refusal> {
+async fn get(name: &str, request: Request<'_>) -> DavResult {
     let accept = request.headers.get(header::ACCEPT);
     let accept = accept.and_then(|accept| accept.to_str().ok());
     let accept = accept.unwrap_or_default().replace(['"', ' '], "");
@@ -79,40 +73,34 @@ async fn get(
     } else {
         CardVersion::V3
     };
-    let program = request.program(caller);
-    let (tag, text) = service.card(caller, &program, name, version).await?;
-    request.preconditions.check_match(Some(tag.clone()))?;
-    let mut response = DavResponse::new(StatusCode::OK);
+    let (tag, text) = request.client.card(name, version).await?;
+    request.preconditions.check_match(Some(&tag))?;
     if request.preconditions.is_unchanged(Some(&tag)) {
-        response.status = StatusCode::NOT_MODIFIED;
-    } else {
-        response.content = Content::Card(text);
+        return with_tag(empty(StatusCode::NOT_MODIFIED), Some(tag));
     }
-    let tag = HeaderValue::try_from(tag.to_string()).map_err(ServiceError::internal)?;
-    response.headers.insert(header::ETAG, tag);
-    Ok(response)
+    let media_type = [(header::CONTENT_TYPE, "text/vcard; charset=utf-8")];
+    with_tag((media_type, text).into_response(), Some(tag))
 }
 
-async fn put(
-    service: &CardDav,
-    caller: &Caller,
-    name: &str,
-    request: Request<'_>,
-) -> Result<DavResponse, Refusal> {
-    let (card, program) = ((name, request.body), request.program(caller));
-    let put = service.put_card(caller, card, program, request.preconditions);
+async fn put(name: &str, request: Request<'_>) -> DavResult {
+    let client = &request.client;
+    let put = client.put_card(name, request.body, request.preconditions);
     let written = put.await.map_err(|error| {
         Refusal::from_card_error(error, name, grapevine_http::path_prefix(request.headers))
     })?;
-    let mut response = DavResponse::new(if written.is_new {
+    let response = empty(if written.is_new {
         StatusCode::CREATED
     } else {
         StatusCode::NO_CONTENT
     });
     // Without a tag, the program fetches the stored card (RFC 9110, section 9.3.4).
-    if let Some(tag) = written.tag {
+    with_tag(response, written.tag)
+}
+
+fn with_tag(mut response: Response, tag: Option<Tag>) -> DavResult {
+    if let Some(tag) = tag {
         let tag = HeaderValue::try_from(tag.to_string()).map_err(ServiceError::internal)?;
-        response.headers.insert(header::ETAG, tag);
+        response.headers_mut().insert(header::ETAG, tag);
     }
     Ok(response)
 }

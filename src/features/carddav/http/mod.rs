@@ -1,7 +1,7 @@
 //! `CardDAV` (RFC 6352): the address book for phones and for programs such as Thunderbird.
 //!
 //! `handle` gets a request whose client was admitted, and returns the response. It parses, calls
-//! [`CardDav`](crate::CardDav) and writes XML. The HTTP server serves this protocol on its own port,
+//! the `Client` and writes XML. The HTTP server serves this protocol on its own port,
 //! with its authorization and limits.
 //!
 //! There is one address book for everybody:

@@ -22,15 +22,10 @@ pub(super) fn begin() -> String {
 /// properties that are asked for, because the response to a program that has everything should be
 /// small.
 pub(super) fn begin_cards(selection: &PropertySelection) -> String {
-    let is_dav_alone = match &selection.which {
-        Which::Named(names) => names.iter().all(|name| name.space == Space::Dav),
-        Which::All | Which::Names => false,
-    };
-    let all = begin();
-    if is_dav_alone {
-        all.replace(NAMESPACES, DAV_ALONE)
-    } else {
-        all
+    let is_dav = |name: &Name| name.space == Space::Dav;
+    match &selection.which {
+        Which::Named(names) if names.iter().all(is_dav) => begin().replace(NAMESPACES, DAV_ALONE),
+        Which::Named(_) | Which::All | Which::Names => begin(),
     }
 }
 
@@ -71,34 +66,29 @@ pub(super) fn properties(
             None => missing.extend(["<", &open, "/>"]),
         }
     }
-    let mut text = format!(
-        "<response><href>{}{}</href>",
-        selection.prefix,
-        escaped(path)
-    );
+    let (prefix, path) = (&selection.prefix, escaped(path));
+    let mut text = format!("<response><href>{prefix}{path}</href>");
     // A response needs at least one status.
     if !found.is_empty() || missing.is_empty() || selection.is_minimal {
-        text.extend(["<propstat><prop>", &found, "</prop>", OK, "</propstat>"]);
+        text += &propstat(&found, "200 OK");
     }
     if !missing.is_empty() && !selection.is_minimal {
-        text.extend([
-            "<propstat><prop>",
-            &missing,
-            "</prop>",
-            NOT_FOUND,
-            "</propstat>",
-        ]);
+        text += &propstat(&missing, NOT_FOUND);
     }
     text + "</response>"
 }
 
-const OK: &str = "<status>HTTP/1.1 200 OK</status>";
-const NOT_FOUND: &str = "<status>HTTP/1.1 404 Not Found</status>";
+const NOT_FOUND: &str = "404 Not Found";
+
+/// Returns the XML of properties with their common `status`, such as `200 OK`.
+pub(super) fn propstat(properties: &str, status: &str) -> String {
+    format!("<propstat><prop>{properties}</prop><status>HTTP/1.1 {status}</status></propstat>")
+}
 
 /// Returns the response for a resource that does not exist.
 pub(super) fn missing(path: &str) -> String {
     let path = escaped(path);
-    format!("<response><href>{path}</href>{NOT_FOUND}</response>")
+    format!("<response><href>{path}</href><status>HTTP/1.1 {NOT_FOUND}</status></response>")
 }
 
 /// Returns the response which says that there are more results than the response has (RFC 6578,

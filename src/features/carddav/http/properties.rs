@@ -8,7 +8,7 @@ use super::{
     selection::PropertySelection,
     xml::{Name, Space, escaped},
 };
-use crate::{AddressBook, ServedCard};
+use crate::{cards::AddressBook, served_card::ServedCard};
 
 /// The URI of a position, without the position itself (RFC 6578, section 3.2).
 pub(super) const SYNC_TOKEN: &str = "urn:grapevine:position:";
@@ -64,10 +64,8 @@ pub(super) fn collection_properties(
         Resource::Card(_) => &OF_CARD,
     };
     let value = |name: &Name| {
-        let is_known = known.iter().any(|known| multistatus::name(known) == *name);
-        is_known
-            .then(|| value(resource, name, book, &selection.prefix))
-            .flatten()
+        known.iter().find(|it| multistatus::name(it) == *name)?;
+        value(resource, name, book, &selection.prefix)
     };
     multistatus::properties(&resource.path(), selection, known, value)
 }

@@ -3,25 +3,21 @@
 use std::ops::ControlFlow;
 
 use axum::http::HeaderValue;
-use grapevine_service::{Caller, ServiceError};
+use grapevine_http::request::streamed::streamed;
+use grapevine_service::ServiceError;
 
 use super::{
     multistatus::{self, END},
     path::{Resource, path_of_card},
     properties::{SYNC_TOKEN, card_properties, collection_properties},
     request::Request,
-    response::{Content, DavResponse, Refusal},
+    response::{DavResult, Refusal, multistatus_response},
     selection::PropertySelection,
     xml::{Element, Name, Space},
 };
-use crate::{CardDav, CardEvent, CardsRequest, RenderCard};
+use crate::card_reading::{CardEvent, CardsRequest, RenderCard};
 
-pub(super) async fn propfind(
-    service: &CardDav,
-    caller: &Caller,
-    resource: &Resource,
-    request: &Request<'_>,
-) -> Result<DavResponse, Refusal> {
+pub(super) async fn propfind(resource: &Resource, request: &Request<'_>) -> DavResult {
     let body = Element::read(request.body)?;
     let selection = PropertySelection::read(body.as_ref(), request.headers);
     let depth = request.headers.get("depth").map(HeaderValue::as_bytes);
@@ -36,78 +32,55 @@ pub(super) async fn propfind(
             return Err(Refusal::forbidden("propfind-finite-depth", detail));
         }
     };
-    let book = service.card_book(caller).await?;
-    let (program, mut text) = (request.program(caller), multistatus::begin());
-    let cards = match resource {
-        Resource::Root => {
-            text += &collection_properties(resource, &selection, &book);
-            if has_members {
-                text += &collection_properties(&Resource::Principal, &selection, &book);
-                text += &collection_properties(&Resource::Book, &selection, &book);
-            }
-            None
-        }
-        Resource::Server | Resource::Principal => {
-            text += &collection_properties(resource, &selection, &book);
-            None
-        }
-        Resource::Book => {
-            text += &collection_properties(resource, &selection, &book);
-            has_members.then_some(CardsRequest::All)
-        }
+    let client = &request.client;
+    let book = client.card_book().await?;
+    let (collections, cards): (&[&Resource], _) = match resource {
+        Resource::Root if has_members => (&[resource, &Resource::Principal, &Resource::Book], None),
+        Resource::Book => (&[resource], has_members.then_some(CardsRequest::All)),
+        Resource::Server | Resource::Root | Resource::Principal => (&[resource], None),
         Resource::Card(name) => {
             // A missing card is an error here, and not a part of the response.
-            service
-                .card(caller, &program, name, selection.version)
-                .await?;
-            Some(CardsRequest::ByName(vec![name.clone()]))
+            client.card(name, selection.version).await?;
+            (&[], Some(CardsRequest::ByName(vec![name.clone()])))
         }
     };
-    let Some(cards) = cards else {
-        return Ok(DavResponse::multistatus(Content::Xml(text + END)));
-    };
-    let render = all(text, selection);
-    let cards = service.cards(caller, &program, cards, render).await?;
-    Ok(DavResponse::multistatus(Content::Pieces(Box::new(cards))))
+    let mut text = multistatus::begin();
+    for collection in collections {
+        text += &collection_properties(collection, &selection, &book);
+    }
+    Ok(multistatus_response(match cards {
+        Some(cards) => streamed(client.cards(cards, text, all(selection)).await?).await?,
+        None => (text + END).into(),
+    }))
 }
 
-/// Renders each card after `begin`, and the position after them if there is one.
-pub(super) fn all(mut begin: String, selection: PropertySelection) -> RenderCard {
-    Box::new(move |event| {
-        let mut text = std::mem::take(&mut begin);
+/// Renders each card, and the position after them if there is one.
+pub(super) fn all(selection: PropertySelection) -> RenderCard {
+    Box::new(move |event, text| {
         match event {
-            CardEvent::Card(name, card) => text += &card_properties(name, &selection, card),
+            CardEvent::Card(name, card) => *text += &card_properties(name, &selection, card),
             CardEvent::Missing(name) => {
-                text += &multistatus::missing(&(selection.prefix.clone() + &path_of_card(name)));
+                *text += &multistatus::missing(&(selection.prefix.clone() + &path_of_card(name)));
             }
             CardEvent::End { position, has_more } => {
                 if has_more {
-                    text += &multistatus::has_more(&selection.prefix);
+                    *text += &multistatus::has_more(&selection.prefix);
                 }
                 if let Some(position) = position {
                     text.extend(["<sync-token>", SYNC_TOKEN, &position, "</sync-token>"]);
                 }
-                text += END;
+                *text += END;
             }
         }
-        ControlFlow::Continue(text.into_bytes())
+        ControlFlow::Continue(())
     })
 }
 
 /// Changes the name of the address book. All other properties are fixed.
-pub(super) async fn proppatch(
-    service: &CardDav,
-    caller: &Caller,
-    resource: &Resource,
-    request: &Request<'_>,
-) -> Result<DavResponse, Refusal> {
+pub(super) async fn proppatch(resource: &Resource, request: &Request<'_>) -> DavResult {
     let body = Element::read(request.body)?;
-    let body = body.ok_or_else(|| {
-        ServiceError::malformed(
-            "body",
-            "PROPPATCH needs a body with the element propertyupdate",
-        )
-    })?;
+    let detail = "PROPPATCH needs a body with the element propertyupdate";
+    let body = body.ok_or_else(|| ServiceError::malformed("body", detail))?;
     let changes = body.children.iter();
     let changes = changes.filter_map(|it| Some((&it.name, it.child(&Space::Dav, "prop")?)));
     let changes: Vec<(&Name, &Element)> = changes
@@ -117,7 +90,7 @@ pub(super) async fn proppatch(
     let is_allowed = *resource == Resource::Book && changes.iter().all(|(_, it)| it.name == title);
     if let (true, Some((change, name))) = (is_allowed, changes.last()) {
         let name = (change.local != "remove").then(|| name.text.trim().to_owned());
-        service.name_card_book(caller, name).await?;
+        request.client.name_card_book(name).await?;
     }
     // Either all changes are made or none (RFC 4918, section 9.2).
     let prefix = grapevine_http::path_prefix(request.headers);
@@ -129,9 +102,8 @@ pub(super) async fn proppatch(
             true => "424 Failed Dependency",
             false => "403 Forbidden",
         };
-        text.extend(["<propstat><prop><", &property.name.tags()[0], "/></prop>"]);
-        text.extend(["<status>HTTP/1.1 ", status, "</status></propstat>"]);
+        text += &multistatus::propstat(&format!("<{}/>", property.name.tags()[0]), status);
     }
     text.extend(["</response>", END]);
-    Ok(DavResponse::multistatus(Content::Xml(text)))
+    Ok(multistatus_response(text.into()))
 }

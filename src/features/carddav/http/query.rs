@@ -71,5 +71,5 @@ fn needs_all(filter: &Element) -> bool {
 }
 
 fn unsupported(what: &str) -> Refusal {
-    Refusal::forbidden("C:supported-filter", format!("{what} is not supported"))
+    Refusal::forbidden("C:supported-filter", &format!("{what} is not supported"))
 }

@@ -3,8 +3,9 @@
 use std::ops::ControlFlow;
 
 use grapevine_contacts::{CardVersion, cards::CardFilter};
+use grapevine_http::request::streamed::streamed;
 use grapevine_model::Since;
-use grapevine_service::{Caller, ServiceError};
+use grapevine_service::ServiceError;
 
 use super::{
     multistatus::{self, END},
@@ -13,39 +14,39 @@ use super::{
     propfind::all,
     query::filter,
     request::Request,
-    response::{Content, DavResponse, Refusal},
+    response::{DavResult, Refusal, multistatus_response},
     selection::PropertySelection,
     xml::{Element, Space},
 };
-use crate::{CardDav, CardEvent, CardsRequest, RenderCard};
+use crate::card_reading::{CardEvent, CardsRequest, RenderCard};
 
-pub(super) async fn report(
-    service: &CardDav,
-    caller: &Caller,
-    resource: &Resource,
-    request: &Request<'_>,
-) -> Result<DavResponse, Refusal> {
+pub(super) async fn report(resource: &Resource, request: &Request<'_>) -> DavResult {
     let body = Element::read(request.body)?;
     let body = body.ok_or_else(|| ServiceError::malformed("body", "REPORT needs a body"))?;
     let selection = PropertySelection::read(Some(&body), request.headers);
-    let program = request.program(caller);
+    let (client, mut begin) = (&request.client, multistatus::begin_cards(&selection));
     let scope = match resource {
         Resource::Book => CardsRequest::All,
         Resource::Card(name) => {
-            service
-                .card(caller, &program, name, selection.version)
-                .await?;
+            client.card(name, selection.version).await?;
             CardsRequest::ByName(vec![name.clone()])
         }
         Resource::Server | Resource::Root | Resource::Principal => {
-            return Err(Refusal::forbidden(
-                "supported-report",
-                "send reports to the address book",
-            ));
+            let detail = "send reports to the address book";
+            return Err(Refusal::forbidden("supported-report", detail));
         }
     };
     let (cards, render) = match (&body.name.space, body.name.local.as_str()) {
-        (Space::CardDav, "addressbook-multiget") => multiget(&body, selection),
+        (Space::CardDav, "addressbook-multiget") => {
+            let mut names = Vec::new();
+            for href in body.all(&Space::Dav, "href") {
+                match Resource::from_href(&href.text, &selection.prefix) {
+                    Some(Resource::Card(name)) => names.push(name),
+                    _ => begin += &multistatus::missing(href.text.trim()),
+                }
+            }
+            (CardsRequest::ByName(names), all(selection))
+        }
         (Space::CardDav, "addressbook-query") => {
             let found = search(filter(&body)?, limit(&body)?, selection);
             (scope, found)
@@ -53,67 +54,47 @@ pub(super) async fn report(
         (Space::Dav, "sync-collection") if *resource == Resource::Book => {
             let since = since(&body)?;
             let limit = limit(&body)?;
-            let begin = multistatus::begin_cards(&selection);
-            (
-                CardsRequest::Changed { since, limit },
-                all(begin, selection),
-            )
+            (CardsRequest::Changed { since, limit }, all(selection))
         }
         (_, other) => {
             let detail = format!("the report {other} is not supported");
-            return Err(Refusal::forbidden("supported-report", detail));
+            return Err(Refusal::forbidden("supported-report", &detail));
         }
     };
-    let cards = service.cards(caller, &program, cards, render).await;
+    let cards = client.cards(cards, begin, render).await;
     let cards = cards.map_err(|error| match error {
-        ServiceError::Gone(detail) => Refusal::invalid_sync_token(detail),
+        ServiceError::Gone(detail) => Refusal::invalid_sync_token(&detail),
         error => Refusal::Service(error),
     })?;
-    Ok(DavResponse::multistatus(Content::Pieces(Box::new(cards))))
-}
-
-fn multiget(body: &Element, selection: PropertySelection) -> (CardsRequest, RenderCard) {
-    let (mut names, mut begin) = (Vec::new(), multistatus::begin_cards(&selection));
-    for href in body.all(&Space::Dav, "href") {
-        match Resource::from_href(&href.text, &selection.prefix) {
-            Some(Resource::Card(name)) => names.push(name),
-            _ => begin += &multistatus::missing(href.text.trim()),
-        }
-    }
-    (CardsRequest::ByName(names), all(begin, selection))
+    Ok(multistatus_response(streamed(cards).await?))
 }
 
 /// Renders the cards that `filter` takes, at most `limit`.
 fn search(filter: CardFilter, limit: Option<usize>, selection: PropertySelection) -> RenderCard {
-    let (mut begin, mut found) = (multistatus::begin_cards(&selection), 0);
-    Box::new(move |event| {
-        let mut text = std::mem::take(&mut begin);
+    let mut found = 0;
+    Box::new(move |event, text| {
         match event {
             CardEvent::Card(name, card) if filter.matches(&card.text(CardVersion::V3)) => {
                 if limit == Some(found) {
-                    text = text + &multistatus::has_more(&selection.prefix) + END;
-                    return ControlFlow::Break(text.into_bytes());
+                    text.extend([&multistatus::has_more(&selection.prefix), END]);
+                    return ControlFlow::Break(());
                 }
                 found += 1;
-                text += &card_properties(name, &selection, card);
+                *text += &card_properties(name, &selection, card);
             }
             CardEvent::Card(..) | CardEvent::Missing(_) => {}
-            CardEvent::End { .. } => text += END,
+            CardEvent::End { .. } => *text += END,
         }
-        ControlFlow::Continue(text.into_bytes())
+        ControlFlow::Continue(())
     })
 }
 
 /// Reads the position in a `sync-collection`. It is empty at the first synchronization.
 fn since(body: &Element) -> Result<Option<Since>, Refusal> {
     let token = body.child(&Space::Dav, "sync-token");
-    let token = token
-        .map(|token| token.text.trim())
-        .filter(|token| !token.is_empty());
-    let since = token.map(|token| {
-        let position = token.strip_prefix(SYNC_TOKEN).unwrap_or_default();
-        Since::from_text(position)
-    });
+    let token = token.map_or("", |token| token.text.trim());
+    let position = token.strip_prefix(SYNC_TOKEN).unwrap_or_default();
+    let since = (!token.is_empty()).then(|| Since::from_text(position));
     since.transpose().map_err(|_not_ours| {
         let detail = "this token is not from this cluster: synchronize again without a token";
         Refusal::invalid_sync_token(detail)
@@ -128,12 +109,6 @@ fn limit(body: &Element) -> Result<Option<usize>, ServiceError> {
         limit.child(&space, "nresults")
     });
     let limit = limit.map(|limit| limit.text.trim().parse().ok().filter(|limit| *limit > 0));
-    match limit {
-        Some(None) => {
-            let detail = "nresults must be a number above 0";
-            Err(ServiceError::malformed("body", detail))
-        }
-        Some(limit) => Ok(limit),
-        None => Ok(None),
-    }
+    let invalid = || ServiceError::malformed("body", "nresults must be a number above 0");
+    limit.map(|limit| limit.ok_or_else(invalid)).transpose()
 }

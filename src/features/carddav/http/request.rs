@@ -5,9 +5,12 @@ use base64::{Engine as _, prelude::BASE64_STANDARD};
 use grapevine_contacts::cards::Program;
 use grapevine_service::{Caller, Preconditions};
 
+use crate::service::Client;
+
 /// A request whose client was admitted.
-#[derive(Debug)]
 pub(crate) struct Request<'a> {
+    /// The program that sent it.
+    pub(crate) client: Client,
     /// The method, such as `PROPFIND`.
     pub(crate) method: &'a str,
     /// The path, as it was sent.
@@ -20,15 +23,13 @@ pub(crate) struct Request<'a> {
     pub(crate) body: &'a [u8],
 }
 
-impl Request<'_> {
-    /// Returns the program that sent the request.
-    pub(super) fn program(&self, caller: &Caller) -> Program {
-        let text = |name| self.headers.get(name).and_then(|it| it.to_str().ok());
-        let login = text(header::AUTHORIZATION).and_then(|it| it.split_once(' '));
-        let login = login.and_then(|(_, encoded)| BASE64_STANDARD.decode(encoded).ok());
-        let login = String::from_utf8_lossy(login.as_deref().unwrap_or_default()).into_owned();
-        let user = login.split_once(':').map_or("", |(user, _password)| user);
-        let agent = text(header::USER_AGENT).unwrap_or_default();
-        Program::new(agent, user, caller.writer())
-    }
+/// Returns the program that sent a request.
+pub(super) fn program(headers: &HeaderMap, caller: &Caller) -> Program {
+    let text = |name| headers.get(name).and_then(|it| it.to_str().ok());
+    let login = text(header::AUTHORIZATION).and_then(|it| it.split_once(' '));
+    let login = login.and_then(|(_, encoded)| BASE64_STANDARD.decode(encoded).ok());
+    let login = String::from_utf8_lossy(login.as_deref().unwrap_or_default()).into_owned();
+    let user = login.split_once(':').map_or("", |(user, _password)| user);
+    let agent = text(header::USER_AGENT).unwrap_or_default();
+    Program::new(agent, user, caller.writer())
 }

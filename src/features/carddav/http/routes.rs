@@ -3,51 +3,42 @@
 use std::sync::Arc;
 
 use axum::{
-    Router,
-    body::Body,
-    extract::{self, State},
-    handler::Handler,
     http::{HeaderValue, Method, StatusCode, header, request::Parts},
     response::{IntoResponse, Response},
-    routing::any,
+};
+use grapevine_http::{
+    FeatureRoutes, Operation, PathRules,
+    problem::{Problem, ProblemKind},
+    request::{ApiRequest, ApiResult, RoutedRequest, empty, with_location},
 };
 use grapevine_model::{FeatureName, Role};
 
 use super::{
     handler::{handle, is_read},
     path::{BOOK, ROOT, WELL_KNOWN},
-    request::Request,
-    response::{Content, error_xml},
+    request::{Request, program},
+    response::{XML, error_xml},
     xml::escaped,
 };
-use crate::CardDav;
-use grapevine_http::{
-    FeatureRoutes, FeatureState, PathRules,
-    problem::{Problem, ProblemKind},
-    request::{
-        api_request::{ApiRequest, ApiResult},
-        body::{empty, with_location},
-        streamed::streamed,
-    },
-};
+use crate::{CardDav, service::Client};
 
 /// The patterns of the paths. The first is for everything below, which the others do not include.
 const PATTERNS: [&str; 4] = ["/dav/{*path}", "/dav/", "/dav", WELL_KNOWN];
 
-const VCARD: HeaderValue = HeaderValue::from_static("text/vcard; charset=utf-8");
-const XML: HeaderValue = HeaderValue::from_static("application/xml; charset=utf-8");
-
 /// Returns the routes of `/dav/`, and of the path that leads there.
 pub fn routes(service: Arc<CardDav>) -> FeatureRoutes {
     let [all, root, short, well_known] = PATTERNS;
-    let router = Router::new()
-        .route(all, any(serve))
-        .route(root, any(serve))
-        .route(short, any(serve))
-        .route("/", any(serve_top))
-        .route(&format!("{well_known}/"), any(find))
-        .route(well_known, any(find));
-    FeatureRoutes::undescribed(service, router, &PATTERNS).with_path_rules(path_rules)
+    let propfind = Method::from_bytes(b"PROPFIND").expect("the name is valid");
+    let operations = vec![
+        Operation::undescribed(None, all, serve),
+        Operation::undescribed(None, root, serve),
+        Operation::undescribed(None, short, serve),
+        Operation::undescribed(Some(propfind), "/", serve),
+        Operation::undescribed(None, "/", refuse_top),
+        Operation::undescribed(None, &format!("{well_known}/"), find),
+        Operation::undescribed(None, well_known, find),
+    ];
+    FeatureRoutes::undescribed(service, operations, &PATTERNS).with_path_rules(path_rules)
 }
 
 fn path_rules(method: &Method, path: &str) -> Option<PathRules> {
@@ -70,16 +61,14 @@ fn path_rules(method: &Method, path: &str) -> Option<PathRules> {
 }
 
 /// Tells a program where the address book is (RFC 6764, section 5).
-async fn find() -> ApiResult {
+fn find(_: RoutedRequest) -> ApiResult {
     with_location(empty(StatusCode::MOVED_PERMANENTLY), ROOT)
 }
 
 /// Returns a problem as XML, with its condition if the RFCs name one.
 fn render_problem(problem: Problem, request: &Parts) -> Response {
-    let (prefix, path) = (
-        grapevine_http::path_prefix(&request.headers),
-        request.uri.path(),
-    );
+    let prefix = grapevine_http::path_prefix(&request.headers);
+    let path = request.uri.path();
     let (path, privilege) = match request.method.as_str() {
         "PUT" if request.headers.contains_key(header::IF_NONE_MATCH) => (BOOK, "bind"),
         "PUT" => (path, "write-content"),
@@ -105,51 +94,35 @@ fn render_problem(problem: Problem, request: &Parts) -> Response {
 }
 
 /// Gets the requests for `/` that the web page does not take.
-async fn serve_top(
-    State(state): State<FeatureState<CardDav>>,
-    request: extract::Request,
-) -> Response {
-    match request.method().as_str() {
-        "PROPFIND" => serve.call(request, state).await,
-        "GET" | "HEAD" => state.http.unknown_path("/").into_response(),
-        _ => Problem::new(
-            ProblemKind::MethodNotAllowed,
-            "the paths of the API begin with /v1/",
-        )
-        .with_header(
-            header::ALLOW,
-            HeaderValue::from_static("GET, HEAD, PROPFIND"),
-        )
-        .into_response(),
+fn refuse_top(RoutedRequest { state, parts, .. }: RoutedRequest) -> ApiResult {
+    if matches!(parts.method, Method::GET | Method::HEAD) {
+        return Err(state.unknown_path("/"));
     }
+    let detail = "the paths of the API begin with /v1/";
+    let allowed = HeaderValue::from_static("GET, HEAD, PROPFIND");
+    Err(Problem::new(ProblemKind::MethodNotAllowed, detail).with_header(header::ALLOW, allowed))
 }
 
-async fn serve(State(service): State<Arc<CardDav>>, mut request: ApiRequest) -> Response {
+async fn serve(service: Arc<CardDav>, mut request: ApiRequest) -> ApiResult {
     let response = respond(&service, &mut request).await;
-    response.unwrap_or_else(|problem| render_problem(problem, request.parts()))
+    Ok(response.unwrap_or_else(|problem| render_problem(problem, request.parts())))
 }
 
 async fn respond(service: &CardDav, request: &mut ApiRequest) -> ApiResult {
     let body = request.bytes(request.state.limits.max_body_bytes).await?;
     let parts = request.parts();
     let dav_request = Request {
+        client: Client {
+            service: Arc::clone(&service.service),
+            merges_cards: service.merges_cards,
+            caller: request.caller.clone(),
+            program: program(&parts.headers, &request.caller),
+        },
         method: parts.method.as_str(),
         path: parts.uri.path(),
         headers: &parts.headers,
         preconditions: request.preconditions()?,
         body: &body,
     };
-    let dav_response = handle(service, &request.caller, dav_request).await?;
-    let (media_type, body) = match dav_response.content {
-        Content::Empty => (None, Body::empty()),
-        Content::Card(text) => (Some(VCARD), text.into()),
-        Content::Xml(text) => (Some(XML), text.into()),
-        Content::Pieces(cards) => (Some(XML), streamed(*cards).await?),
-    };
-    let mut response = Response::new(body);
-    *response.status_mut() = dav_response.status;
-    let headers = response.headers_mut();
-    headers.extend(dav_response.headers);
-    headers.extend(media_type.map(|media_type| (header::CONTENT_TYPE, media_type)));
-    Ok(response)
+    Ok(handle(dav_request).await?)
 }

@@ -3,10 +3,12 @@
 //! A request is read into a small tree. Its size, depth and number of elements are limited,
 //! document types are refused, and no entity is expanded except the five that XML itself has.
 
+use std::error::Error;
+
 use grapevine_service::ServiceError;
 use quick_xml::{
     NsReader, XmlVersion,
-    escape::unescape,
+    escape::{resolve_xml_entity, unescape},
     events::{BytesStart, Event},
     name::ResolveResult,
 };
@@ -105,24 +107,22 @@ impl Element {
     }
 }
 
-fn read(body: &[u8]) -> Result<Element, String> {
-    let text = core::str::from_utf8(body).map_err(|error| error.to_string())?;
+fn read(body: &[u8]) -> Result<Element, Box<dyn Error>> {
+    let text = core::str::from_utf8(body)?;
     let mut reader = NsReader::from_str(text.trim_start_matches('\u{feff}'));
     let mut open: Vec<Element> = Vec::new();
     let (mut elements, mut others) = (0, 0);
     loop {
-        let (space, event) = reader
-            .read_resolved_event()
-            .map_err(|error| error.to_string())?;
-        let is_empty = matches!(event, Event::Empty(_));
-        let ended = match event {
+        let (space, event) = reader.read_resolved_event()?;
+        let ends_element = matches!(event, Event::Empty(_) | Event::End(_));
+        match event {
             Event::Start(start) | Event::Empty(start) => {
                 elements += 1;
                 if elements > MAX_ELEMENTS || open.len() == MAX_DEPTH {
                     return Err(format!(
                         "it has more than {MAX_ELEMENTS} elements, or more than {MAX_DEPTH} inside each other; ask for \
                          fewer cards at once"
-                    ));
+                    ).into());
                 }
                 let element = element(&space, &start)?;
                 let names_card = open.len() == 1
@@ -132,74 +132,57 @@ fn read(body: &[u8]) -> Result<Element, String> {
                 if others > MAX_OTHER_ELEMENTS {
                     return Err(format!(
                         "it has more than {MAX_OTHER_ELEMENTS} properties and filters"
-                    ));
+                    )
+                    .into());
                 }
-                if is_empty {
-                    Some(element)
-                } else {
-                    open.push(element);
-                    None
-                }
+                open.push(element);
             }
-            Event::End(_) => open.pop(),
-            Event::Text(text) => {
-                let text = text.xml10_content().map_err(|error| error.to_string())?;
-                add(&mut open, &text);
-                None
-            }
-            Event::CData(text) => {
-                let text = text.xml10_content().map_err(|error| error.to_string())?;
-                add(&mut open, &text);
-                None
-            }
+            Event::Text(text) => add(&mut open, &text.xml10_content()?),
+            Event::CData(text) => add(&mut open, &text.xml10_content()?),
             Event::GeneralRef(entity) => {
-                let character = entity.resolve_char_ref();
-                let character = match character.map_err(|error| error.to_string())? {
-                    Some(character) => character,
-                    None => predefined(&entity)?,
-                };
-                add(&mut open, character.encode_utf8(&mut [0; 4]));
-                None
+                if let Some(character) = entity.resolve_char_ref()? {
+                    add(&mut open, character.encode_utf8(&mut [0; 4]));
+                } else {
+                    let name = String::from_utf8_lossy(&entity);
+                    let unknown = || format!("the entity {name} is unknown");
+                    add(&mut open, resolve_xml_entity(&name).ok_or_else(unknown)?);
+                }
             }
-            Event::DocType(_) => return Err("document types are not allowed".to_owned()),
-            Event::Comment(_) | Event::Decl(_) | Event::PI(_) => None,
-            Event::Eof => return Err("it ends too early".to_owned()),
-        };
-        match (ended, open.last_mut()) {
-            (Some(element), Some(parent)) => parent.children.push(element),
-            (Some(element), None) => return Ok(element),
-            (None, _) => {}
+            Event::DocType(_) => return Err("document types are not allowed".into()),
+            Event::End(_) | Event::Comment(_) | Event::Decl(_) | Event::PI(_) => {}
+            Event::Eof => return Err("it ends too early".into()),
+        }
+        if ends_element && let Some(element) = open.pop() {
+            match open.last_mut() {
+                Some(parent) => parent.children.push(element),
+                None => return Ok(element),
+            }
         }
     }
 }
 
-fn element(space: &ResolveResult<'_>, start: &BytesStart<'_>) -> Result<Element, String> {
+fn element(space: &ResolveResult<'_>, start: &BytesStart<'_>) -> Result<Element, Box<dyn Error>> {
     if start.len() > MAX_TAG_BYTES {
-        return Err(format!("a tag has more than {MAX_TAG_BYTES} bytes"));
+        return Err(format!("a tag has more than {MAX_TAG_BYTES} bytes").into());
     }
     let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).into_owned();
     let local = text(start.local_name().as_ref());
     let is_name = |c: char| c.is_alphanumeric() || "-_.".contains(c);
     if !local.chars().all(is_name) || local.starts_with(|c: char| !c.is_alphabetic() && c != '_') {
-        return Err(format!("{local:?} is not a name"));
+        return Err(format!("{local:?} is not a name").into());
     }
     let space = match space {
-        ResolveResult::Bound(space) => {
-            let space = text(space.as_ref());
-            unescape(&space)
-                .map_err(|error| error.to_string())?
-                .into_owned()
-        }
+        ResolveResult::Bound(space) => unescape(&text(space.as_ref()))?.into_owned(),
         ResolveResult::Unbound => String::new(),
         ResolveResult::Unknown(prefix) => {
-            return Err(format!("the prefix {} has no namespace", text(prefix)));
+            return Err(format!("the prefix {} has no namespace", text(prefix)).into());
         }
     };
     let mut attributes = Vec::new();
     for attribute in start.attributes().with_checks(false) {
-        let attribute = attribute.map_err(|error| error.to_string())?;
+        let attribute = attribute?;
         let value = attribute.normalized_value(XmlVersion::Implicit1_0);
-        let value = value.map_err(|error| error.to_string())?.into_owned();
+        let value = value?.into_owned();
         attributes.push((text(attribute.key.local_name().as_ref()), value));
     }
     let space = match space.as_str() {
@@ -219,20 +202,6 @@ fn element(space: &ResolveResult<'_>, start: &BytesStart<'_>) -> Result<Element,
 fn add(open: &mut [Element], text: &str) {
     if let Some(element) = open.last_mut() {
         element.text.push_str(text);
-    }
-}
-
-fn predefined(entity: &[u8]) -> Result<char, String> {
-    match entity {
-        b"lt" => Ok('<'),
-        b"gt" => Ok('>'),
-        b"amp" => Ok('&'),
-        b"apos" => Ok('\''),
-        b"quot" => Ok('"'),
-        other => Err(format!(
-            "the entity {} is unknown",
-            String::from_utf8_lossy(other)
-        )),
     }
 }
 

@@ -3,13 +3,16 @@
 use grapevine_contacts_model::{Change, Contact, Photo, Region, WriteStamp, edits, read_contact};
 use grapevine_crdt::raw::FieldCell;
 use grapevine_model::{Collection, EntityId};
-use grapevine_service::{FeatureReply, Reply, RequestContext, ServiceError, Tag};
+use grapevine_service::{FeatureReply, Preconditions, Reply, RequestContext, ServiceError, Tag};
 use grapevine_store::Edit;
 use grapevine_util::codec;
 use serde::{Deserialize, Serialize};
 
 /// The tag under which a command on a contact is sent to another node.
 pub const COMMAND_TAG: &str = "Contact";
+
+/// The cells of one write, and the reply to its command.
+pub(super) type EditResult = Result<(Vec<FieldCell>, Reply), ServiceError>;
 
 /// The reply to a command on a contact, unless the command has deleted something.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -72,12 +75,18 @@ pub fn stamp<'a>(edit: &Edit<'a>, region: Option<Region>) -> WriteStamp<'a> {
     }
 }
 
-pub(super) fn visible_contact(id: &EntityId, edit: &Edit<'_>) -> Result<Contact, ServiceError> {
-    read_contact(id.key(), edit.entity).ok_or_else(no_contact)
+/// Checks the preconditions of a request against the contact `id`.
+pub(super) fn check_contact(
+    id: &EntityId,
+    edit: &Edit<'_>,
+    preconditions: &Preconditions,
+) -> Result<(), ServiceError> {
+    let contact = || read_contact(id.key(), edit.entity);
+    preconditions.check_write(|| contact().as_ref().map(Tag::from_json).transpose())
 }
 
 /// Deletes the contact.
-pub fn deleted(edit: &Edit<'_>) -> Result<(Vec<FieldCell>, Reply), ServiceError> {
+pub fn deleted(edit: &Edit<'_>) -> EditResult {
     let cells = edits::delete(edit.entity, stamp(edit, None));
     if cells.is_empty() {
         return Err(no_contact());
@@ -92,7 +101,7 @@ pub(super) fn changed(
     edit: &Edit<'_>,
     cells: Vec<FieldCell>,
     is_new: bool,
-) -> Result<(Vec<FieldCell>, Reply), ServiceError> {
+) -> EditResult {
     let contact = edits::after(id.key(), edit.entity, &cells);
     let contact =
         contact.ok_or_else(|| ServiceError::internal("an edit made its contact invisible"))?;
@@ -100,11 +109,8 @@ pub(super) fn changed(
 }
 
 pub(super) fn reply(contact: Contact, is_new: bool) -> Reply {
-    ContactReply::Contact {
-        contact: Box::new(contact),
-        is_new,
-    }
-    .into()
+    let contact = Box::new(contact);
+    ContactReply::Contact { contact, is_new }.into()
 }
 
 /// Returns the entity of the contact with this id.

@@ -15,14 +15,6 @@ use crate::search::find_group;
 /// know of the rename (milliseconds; 30 days).
 const FORMER_NAME_LIFETIME_MS: u64 = 30 * 24 * 60 * 60 * 1_000;
 
-/// Puts the memberships that `cells` add into the groups that have these names now.
-pub(super) fn assign_current_groups(
-    edit: &Edit<'_>,
-    cells: &mut Vec<FieldCell>,
-) -> Result<(), StoreError> {
-    assign_groups_at(edit, cells, Timestamp::MAX)
-}
-
 /// Puts the memberships that `cells` add into their groups, for a writer that may not
 /// know of recent renames.
 pub fn assign_stale_groups(edit: &Edit<'_>, cells: &mut Vec<FieldCell>) -> Result<(), StoreError> {
@@ -30,7 +22,8 @@ pub fn assign_stale_groups(edit: &Edit<'_>, cells: &mut Vec<FieldCell>) -> Resul
     assign_groups_at(edit, cells, Timestamp::from_unix_ms(since))
 }
 
-/// Like [`assign_current_groups`], for a writer that knows of the renames before `time`.
+/// Puts the memberships that `cells` add into their groups, for a writer that knows of the renames
+/// before `time`.
 pub(crate) fn assign_groups_at(
     edit: &Edit<'_>,
     cells: &mut Vec<FieldCell>,
@@ -43,10 +36,7 @@ pub(crate) fn assign_groups_at(
 /// Keeps a contact that `cells` bring back from showing groups that are in the trash.
 pub fn hide_deleted_groups(edit: &Edit<'_>, cells: &mut [FieldCell]) -> Result<(), ServiceError> {
     membership::hide_deleted_groups(edit.entity, cells, |group| {
-        let card = read_entity(edit.rows, &contact_id(group)?)?;
-        Ok(card
-            .as_ref()
-            .and_then(Deletion::from_entity)
-            .map(|it| it.at))
+        let card = read_entity(edit.rows, &contact_id(group)?)?.unwrap_or_default();
+        Ok(Deletion::from_entity(&card).map(|it| it.at))
     })
 }

@@ -28,13 +28,8 @@ impl ImportedCard {
     ) -> Result<Reply, ServiceError> {
         let region = region(writer.context);
         let change = writer.write(id, |edit| {
-            let to = (&self.owner, &self.source);
-            Ok(edit::import(
-                edit.entity,
-                &self.card,
-                to,
-                stamp(edit, region),
-            )?)
+            let (to, stamp) = ((&self.owner, &self.source), stamp(edit, region));
+            Ok(edit::import(edit.entity, &self.card, to, stamp)?)
         })?;
         // Only a card with a `UID` can be a member that a group waits for.
         writer.arrivals.clear();

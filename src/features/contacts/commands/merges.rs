@@ -2,15 +2,12 @@
 //! the other contact changes in a second commit.
 
 use grapevine_contacts_model::{ContactVersion, has_merged, merge_into, trash::Deletion, unmerge};
-use grapevine_crdt::raw::Entity;
 use grapevine_model::EntityId;
-use grapevine_service::{Reply, ServiceError};
+use grapevine_service::{Preconditions, Reply, ServiceError};
 use serde::{Deserialize, Serialize};
 
 use super::{
-    ContactWriter,
-    common::{changed, visible_contact},
-    region, stamp,
+    ContactWriter, region, stamp,
     steps::{ContactStep, not_merged},
 };
 
@@ -19,50 +16,39 @@ use super::{
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct OtherContact(pub(crate) EntityId);
 
-/// Checks the preconditions of a request against the remaining contact.
-pub(super) type Check<'a> = &'a dyn Fn(&Entity) -> Result<(), ServiceError>;
-
 pub(super) fn run_merge(
     [id, other]: [&EntityId; 2],
-    check: Check<'_>,
+    preconditions: &Preconditions,
     writer: &mut ContactWriter<'_, '_, '_>,
 ) -> Result<Reply, ServiceError> {
     let region = region(writer.context);
     let other_entity = writer.other_entity(other)?;
-    let reply = writer.write(id, |edit| {
-        check(edit.entity)?;
-        visible_contact(id, edit)?;
+    let reply = writer.edit(id, preconditions, |edit, _| {
         if !other_entity.is_visible() && !has_merged(edit.entity, other.key()) {
             return Err(no_other("other"));
         }
         let cells = merge_into(edit.entity, other.key(), &other_entity, stamp(edit, region))?;
-        changed(id, edit, cells, false)
+        Ok(cells)
     })?;
-    let (into, dots) = (
-        id.key().to_owned(),
-        other_entity.dots().into_iter().collect(),
-    );
+    let into = id.key().to_owned();
+    let dots = other_entity.dots().into_iter().collect();
     writer.then(other, ContactStep::DeleteMerged { into, dots })?;
     Ok(reply)
 }
 
 pub(super) fn run_unmerge(
     [id, other]: [&EntityId; 2],
-    check: Check<'_>,
+    preconditions: &Preconditions,
     writer: &mut ContactWriter<'_, '_, '_>,
 ) -> Result<Reply, ServiceError> {
     let other_entity = writer.other_entity(other)?;
-    let (reply, was_merged) = writer.write(id, |edit| {
-        check(edit.entity)?;
-        visible_contact(id, edit)?;
-        let cells = unmerge(edit.entity, other.key(), stamp(edit, None));
-        let (cells, reply) = changed(id, edit, cells, false)?;
-        Ok((cells, (reply, has_merged(edit.entity, other.key()))))
-    })?;
     // With a layout, an earlier attempt may have ended after its first half.
     let deletion = Deletion::from_entity(&other_entity).filter(|_| writer.context.others.is_some());
-    let was_merged =
-        was_merged || deletion.is_some_and(|it| it.merged_into.as_deref() == Some(id.key()));
+    let mut was_merged = deletion.is_some_and(|it| it.merged_into.as_deref() == Some(id.key()));
+    let reply = writer.edit(id, preconditions, |edit, _| {
+        was_merged |= has_merged(edit.entity, other.key());
+        Ok(unmerge(edit.entity, other.key(), stamp(edit, None)))
+    })?;
     if !other_entity.is_visible() && (!was_merged || other_entity.is_empty()) {
         return Err(not_merged());
     }
@@ -74,7 +60,7 @@ pub(super) fn run_unmerge(
 pub(super) fn undo_merge(
     id: &EntityId,
     last: &ContactVersion,
-    check: Check<'_>,
+    preconditions: &Preconditions,
     writer: &mut ContactWriter<'_, '_, '_>,
 ) -> Result<Option<Reply>, ServiceError> {
     let Some((other, was_merged)) = last.merged_contact() else {
@@ -86,7 +72,7 @@ pub(super) fn undo_merge(
         return Err(ServiceError::Forbidden(detail.to_owned()));
     }
     let run = if was_merged { run_merge } else { run_unmerge };
-    run([id, &other], check, writer).map(Some)
+    run([id, &other], preconditions, writer).map(Some)
 }
 
 pub(crate) fn no_other(field: &'static str) -> ServiceError {

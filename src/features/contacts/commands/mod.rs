@@ -21,5 +21,4 @@ pub use groups::{assign_stale_groups, hide_deleted_groups};
 pub(crate) use imports::ImportedCard;
 pub(crate) use merges::{OtherContact, no_other};
 pub use run::photo_tag;
-pub(crate) use trash::restore;
 pub use writer::ContactWriter;

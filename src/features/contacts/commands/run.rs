@@ -2,10 +2,9 @@
 
 use std::sync::Arc;
 
-use grapevine_api::CardData;
 use grapevine_contacts_model::{
-    Change, ContactDraft, ContactVersion, Creation, IndexList, NewPhoto, PhotoContent, Region,
-    WriteStamp, card_data, conflicts, edits, history, offline_patch, photo, read_contact,
+    Change, ContactDraft, ContactVersion, Creation, IndexList, NewPhoto, PhotoContent, WriteStamp,
+    card_data, conflicts, edits, history, offline_patch, photo, read_contact,
     trash::is_deleted_group,
 };
 use grapevine_crdt::raw::{Entity, FieldCell};
@@ -19,12 +18,12 @@ use grapevine_store::{Edit, Rows};
 use super::{
     COMMAND_TAG, ContactCommand, ContactReply, ContactWriter, assign_stale_groups,
     command::GroupChange,
-    common::{changed, reply, visible_contact},
+    common::{EditResult, changed, check_contact, reply},
     deleted, hide_deleted_groups,
     merges::{OtherContact, run_merge, run_unmerge, undo_merge},
-    no_contact, no_photo, region, stamp, trash,
+    no_contact, no_photo, region, stamp,
 };
-use crate::search::read_first_rows;
+use crate::search::has_rows;
 
 impl FeatureCommand for ContactCommand {
     fn feature(&self) -> FeatureName {
@@ -70,7 +69,7 @@ impl FeatureCommand for ContactCommand {
 
     fn read_ahead(&self, rows: &dyn Rows) {
         if let Self::Create { .. } | Self::Import(_) = self {
-            let _speculative = read_first_rows(rows, IndexList::AwaitedMembers);
+            let _speculative = has_rows(rows, IndexList::AwaitedMembers);
         }
     }
 
@@ -106,81 +105,74 @@ impl ContactCommand {
         writer: &mut ContactWriter<'_, '_, '_>,
     ) -> Result<Reply, ServiceError> {
         let region = region(writer.context);
-        let check = |entity: &Entity| {
-            preconditions.check_write(|| {
-                read_contact(id.key(), entity)
-                    .as_ref()
-                    .map(Tag::from_json)
-                    .transpose()
-            })
-        };
         match self {
-            Self::Create { draft, request } => writer.write(id, |edit| {
-                let cells = create(edit, &draft, request.as_ref(), region)?;
-                changed(id, edit, cells, true)
-            }),
+            Self::Create { draft, request } => {
+                let reply = writer.write(id, |edit| {
+                    let cells = create(edit, &draft, request.as_ref(), stamp(edit, region))?;
+                    changed(id, edit, cells, true)
+                });
+                // Without an idempotency key the id is random, so no other entity can refer to it.
+                if request.is_none() {
+                    writer.arrivals.clear();
+                }
+                reply
+            }
             Self::Put(draft) => writer.write(id, |edit| {
-                check(edit.entity)?;
+                check_contact(id, edit, preconditions)?;
                 let (cells, change) = edits::put(edit.entity, &draft, stamp(edit, region));
                 changed(id, edit, cells, change == Change::Created)
             }),
-            Self::Patch(patch) => writer.write(id, |edit| {
-                check(edit.entity)?;
-                let draft = ContactDraft::patched(&visible_contact(id, edit)?, &patch)?;
-                let (cells, _) = edits::put(edit.entity, &draft, stamp(edit, region));
-                changed(id, edit, cells, false)
+            Self::Patch(patch) => writer.edit(id, preconditions, |edit, current| {
+                let draft = ContactDraft::patched(&current, &patch)?;
+                Ok(edits::put(edit.entity, &draft, stamp(edit, region)).0)
             }),
             Self::Delete => writer.write(id, |edit| {
-                check(edit.entity)?;
+                check_contact(id, edit, preconditions)?;
                 deleted(edit)
             }),
             Self::Undo | Self::Restore => {
                 let is_undo = matches!(self, Self::Undo);
                 let last: Option<ContactVersion> = writer.batch.last_change(id)?;
                 if let Some(last) = last.as_ref().filter(|_| is_undo)
-                    && let Some(reply) = undo_merge(id, last, &check, writer)?
+                    && let Some(reply) = undo_merge(id, last, preconditions, writer)?
                 {
                     return Ok(reply);
                 }
                 writer.write(id, |edit| {
-                    check(edit.entity)?;
+                    check_contact(id, edit, preconditions)?;
                     revert(id, edit, last.as_ref(), is_undo)
                 })
             }
-            Self::RestoreDeleted => trash::restore(id, writer).map(Reply::from),
-            Self::RestoreSince(since) => trash::restore_since(id, since, writer).map(Reply::from),
-            Self::Settle(conflict, settlement) => writer.write(id, |edit| {
-                check(edit.entity)?;
-                visible_contact(id, edit)?;
+            Self::RestoreDeleted => writer.restore(id).map(Reply::from),
+            Self::RestoreSince(since) => writer.restore_since(id, since).map(Reply::from),
+            Self::Settle(conflict, settlement) => writer.edit(id, preconditions, |edit, _| {
                 let cells =
                     conflicts::settle(edit.entity, &conflict, settlement, edit.dot, edit.time);
-                let cells = cells.ok_or_else(|| {
+                cells.ok_or_else(|| {
                     let detail = "the contact has no such conflict, or it is already settled";
                     ServiceError::NotFound(detail.to_owned())
-                })?;
-                changed(id, edit, cells, false)
+                })
             }),
             Self::SetPhoto(photo) => writer.write(id, |edit| {
                 check_photo(preconditions, edit.entity)?;
-                set_photo(id, edit, &photo, region)
+                set_photo(id, edit, &photo)
             }),
             Self::DeletePhoto => writer.write(id, |edit| {
                 check_photo(preconditions, edit.entity)?;
                 let cells = photo::remove(edit.entity, stamp(edit, region)).ok_or_else(no_photo)?;
                 Ok((cells, Reply::Deleted))
             }),
-            Self::PutCardData(data) => writer.write(id, |edit| {
-                check(edit.entity)?;
-                put_card_data(id, edit, data)
+            Self::PutCardData(data) => writer.edit(id, preconditions, |edit, _| {
+                let stamp = stamp(edit, None);
+                Ok(card_data::replace(id.key(), edit.entity, data, stamp)?)
             }),
-            Self::Card(GroupChange::Membership(group, change)) => writer.write(id, |edit| {
-                let cells = change.cells(edit.entity, &group, edit.dot, edit.time);
-                Ok((cells, ContactReply::Card { is_new: false }.into()))
-            }),
+            Self::Card(GroupChange::Membership(group, change)) => {
+                writer.change_membership(id, &group, &change)
+            }
             Self::Import(card) => card.run(id, writer),
             Self::Step(step) => writer.run_step(id, step).map(|()| Reply::Deleted),
-            Self::Merge(OtherContact(other)) => run_merge([id, &other], &check, writer),
-            Self::Unmerge(OtherContact(other)) => run_unmerge([id, &other], &check, writer),
+            Self::Merge(OtherContact(other)) => run_merge([id, &other], preconditions, writer),
+            Self::Unmerge(OtherContact(other)) => run_unmerge([id, &other], preconditions, writer),
         }
     }
 }
@@ -208,27 +200,21 @@ fn create(
     edit: &Edit<'_>,
     draft: &ContactDraft,
     request: Option<&[u8; 32]>,
-    region: Option<Region>,
+    mut stamp: WriteStamp<'_>,
 ) -> Result<Vec<FieldCell>, ServiceError> {
-    let stamp = stamp(edit, region);
     let Some(request) = request else {
-        let stamp = WriteStamp {
-            collected: None,
-            ..stamp
-        };
+        stamp.collected = None;
         return Ok(edits::put(edit.entity, draft, stamp).0);
     };
-    let refused = |detail: &str| ServiceError::conflict(Some(IDEMPOTENCY_KEY), detail);
-    match edits::create(edit.entity, draft, request, stamp) {
-        Creation::Created(cells) => Ok(cells),
-        Creation::Repeated => Ok(Vec::new()),
-        Creation::Deleted => Err(refused(
-            "the contact that was created with this key was deleted; use a new key",
-        )),
-        Creation::KeyReused => Err(refused(
-            "this key was used for another request; use a new key",
-        )),
-    }
+    let detail = match edits::create(edit.entity, draft, request, stamp) {
+        Creation::Created(cells) => return Ok(cells),
+        Creation::Repeated => return Ok(Vec::new()),
+        Creation::Deleted => {
+            "the contact that was created with this key was deleted; use a new key"
+        }
+        Creation::KeyReused => "this key was used for another request; use a new key",
+    };
+    Err(ServiceError::conflict(Some(IDEMPOTENCY_KEY), detail))
 }
 
 /// Undoes the change `last`, or brings the contact back as it was before it was deleted.
@@ -237,7 +223,7 @@ fn revert(
     edit: &Edit<'_>,
     last: Option<&ContactVersion>,
     is_undo: bool,
-) -> Result<(Vec<FieldCell>, Reply), ServiceError> {
+) -> EditResult {
     // No region: the phone numbers were parsed when they were first written.
     let stamp = stamp(edit, None);
     if !is_undo && is_deleted_group(edit.entity) {
@@ -261,23 +247,8 @@ fn revert(
     Ok((cells, reply))
 }
 
-fn put_card_data(
-    id: &EntityId,
-    edit: &Edit<'_>,
-    data: CardData,
-) -> Result<(Vec<FieldCell>, Reply), ServiceError> {
-    visible_contact(id, edit)?;
-    let cells = card_data::replace(id.key(), edit.entity, data, stamp(edit, None))?;
-    changed(id, edit, cells, false)
-}
-
-fn set_photo(
-    id: &EntityId,
-    edit: &Edit<'_>,
-    photo: &NewPhoto,
-    region: Option<Region>,
-) -> Result<(Vec<FieldCell>, Reply), ServiceError> {
-    let cells = photo::set(edit.entity, photo, stamp(edit, region))?;
+fn set_photo(id: &EntityId, edit: &Edit<'_>, photo: &NewPhoto) -> EditResult {
+    let cells = photo::set(edit.entity, photo, stamp(edit, None))?;
     let after = merged(edit.entity, &cells);
     let photo = read_contact(id.key(), &after).and_then(|contact| contact.photo);
     let (Some(photo), Some(content)) = (photo, photo::content(&after)) else {

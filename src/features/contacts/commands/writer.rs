@@ -10,19 +10,26 @@ use std::{
 };
 
 use grapevine_contacts_model::{
-    add_author,
+    Contact, IndexList, add_author,
     cards::{group_of_card, uid_of_card},
     identity::id_of_uid,
     membership::MembershipChange,
+    read_contact,
     trash::Deletion,
 };
-use grapevine_crdt::raw::FieldCell;
+use grapevine_crdt::raw::{FieldCell, Timestamp};
 use grapevine_model::EntityId;
-use grapevine_service::{ServiceError, Writer, author};
+use grapevine_service::{Preconditions, Reply, ServiceError, Writer, author};
 use grapevine_store::{Edit, Rows, StoreError};
 
-use super::{COMMAND_TAG, contact_id, groups::assign_current_groups, steps::ContactStep};
-use crate::search::{any_group_awaits, awaiting_groups, merged_into};
+use super::{
+    COMMAND_TAG, ContactReply,
+    common::{changed, check_contact, no_contact},
+    contact_id,
+    groups::assign_groups_at,
+    steps::ContactStep,
+};
+use crate::search::{awaiting_groups, has_rows, merged_into};
 
 /// The [`Writer`] of a command on contacts.
 pub struct ContactWriter<'c, 'a, 'w> {
@@ -55,7 +62,7 @@ impl<'c, 'a, 'w> ContactWriter<'c, 'a, 'w> {
         let grant = self.writer.context.grant.as_deref();
         self.writer.write(id, |edit| {
             let (mut cells, value) = make_cells(edit)?;
-            assign_current_groups(edit, &mut cells)?;
+            assign_groups_at(edit, &mut cells, Timestamp::MAX)?;
             if !cells.is_empty() && !edit.entity.is_visible() {
                 let deletion = Deletion::from_entity(edit.entity);
                 self.arrivals.push(Arrival {
@@ -67,6 +74,33 @@ impl<'c, 'a, 'w> ContactWriter<'c, 'a, 'w> {
                 add_author(edit.entity, &mut cells, &author(grant));
             }
             Ok((cells, value))
+        })
+    }
+
+    /// Edits the contact `id`, which must exist and meet `preconditions`. Replies with the result.
+    pub(super) fn edit(
+        &mut self,
+        id: &EntityId,
+        preconditions: &Preconditions,
+        make_cells: impl FnOnce(&Edit<'_>, Contact) -> Result<Vec<FieldCell>, ServiceError>,
+    ) -> Result<Reply, ServiceError> {
+        self.write(id, |edit| {
+            check_contact(id, edit, preconditions)?;
+            let current = read_contact(id.key(), edit.entity).ok_or_else(no_contact)?;
+            changed(id, edit, make_cells(edit, current)?, false)
+        })
+    }
+
+    /// Changes the membership of the contact `id` in the group with the id `group`.
+    pub(super) fn change_membership(
+        &mut self,
+        id: &EntityId,
+        group: &str,
+        change: &MembershipChange,
+    ) -> Result<Reply, ServiceError> {
+        self.write(id, |edit| {
+            let cells = change.cells(edit.entity, group, edit.dot, edit.time);
+            Ok((cells, ContactReply::Card { is_new: false }.into()))
         })
     }
 
@@ -119,7 +153,7 @@ impl Arrival {
         // Mostly no group waits. With a layout, that look-up would be one more call to each node.
         if !self.was_merged
             && writer.context.others.is_none()
-            && !any_group_awaits(writer.all_rows())?
+            && !has_rows(writer.all_rows(), IndexList::AwaitedMembers)?
         {
             return Ok(());
         }
@@ -141,13 +175,7 @@ impl Arrival {
             let Some(name) = group_of_card(&writer.other_entity(&card)?) else {
                 continue;
             };
-            let enter = MembershipChange::Enter(name);
-            writer.write(&self.id, |edit| {
-                Ok((
-                    enter.cells(edit.entity, card.key(), edit.dot, edit.time),
-                    (),
-                ))
-            })?;
+            writer.change_membership(&self.id, card.key(), &MembershipChange::Enter(name))?;
             if writer.may_write(&card) {
                 writer.then(&card, ContactStep::StopAwaiting(uid))?;
             }

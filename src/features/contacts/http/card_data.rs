@@ -1,19 +1,15 @@
 //! `/v1/contacts/{id}/card`: the data of a contact's card that no field holds.
 
-use axum::extract::State;
-use axum::http::StatusCode;
-use grapevine_api::{CardData, Contact};
+use std::sync::Arc;
 
-use super::contact::{ContactPath, contact_id};
-use super::state::ContactsState;
-use crate::ContactCommand;
+use grapevine_api::{CardData, Contact};
 use grapevine_http::{
     openapi::describe::{ConditionalHeaders, SessionTokenHeader},
-    request::{
-        api_request::{ApiRequest, ApiResult, PathOf},
-        body::json,
-    },
+    request::{ApiRequest, ApiResult, ok_json},
 };
+
+use super::contact::{ContactPath, contact_id};
+use crate::{ContactCommand, Contacts};
 
 /// Get the card data of a contact
 ///
@@ -26,18 +22,10 @@ use grapevine_http::{
         (status = 404, description = "")
     )
 )]
-pub(crate) async fn get(
-    State(contacts): ContactsState,
-    PathOf(id): PathOf<String>,
-    request: ApiRequest,
-) -> ApiResult {
+pub(crate) async fn get(contacts: Arc<Contacts>, id: String, request: ApiRequest) -> ApiResult {
     let id = contact_id(&id)?;
-    json(
-        StatusCode::OK,
-        &contacts
-            .card_data(&request.caller, &request.session, &id)
-            .await?,
-    )
+    let data = contacts.card_data(&request.caller, &request.session, &id);
+    ok_json(&data.await?)
 }
 
 /// Replace the card data of a contact
@@ -58,7 +46,7 @@ pub(crate) async fn get(
         (status = 404, description = "")
     )
 )]
-pub(crate) async fn put(PathOf(id): PathOf<String>, mut request: ApiRequest) -> ApiResult {
+pub(crate) async fn put(id: String, mut request: ApiRequest) -> ApiResult {
     let id = contact_id(&id)?;
     let preconditions = request.preconditions()?;
     let command = ContactCommand::PutCardData(request.json().await?);

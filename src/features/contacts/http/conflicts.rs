@@ -2,24 +2,19 @@
 //!
 //! A conflict is a value that lost a merge and that the writer of the winning value had not seen.
 
-use axum::extract::State;
+use std::sync::Arc;
+
 use grapevine_api::{Conflict, Contact, Nothing, Page};
 use grapevine_contacts_model::Settlement;
+use grapevine_http::{
+    openapi::describe::{ConditionalHeaders, SessionTokenHeader},
+    request::{ApiRequest, ApiResult, ListKind, PageQuery, page},
+};
 use grapevine_model::EntityId;
 use utoipa::IntoParams;
 
 use super::contact::{ContactPath, change_without_body, contact_id};
-use super::state::ContactsState;
 use crate::{ContactCommand, Contacts};
-use grapevine_http::{
-    openapi::describe::{ConditionalHeaders, SessionTokenHeader},
-    request::{
-        api_request::{ApiRequest, ApiResult, PathOf},
-        body::{page, to_json},
-        cursor::ListKind,
-        query::PageQuery,
-    },
-};
 
 /// The conflicts of one contact.
 const CONTACT_CONFLICTS: ListKind = ListKind::Feature(0xf1);
@@ -34,10 +29,7 @@ const CONFLICTS: ListKind = ListKind::Feature(0xf2);
     params(PageQuery, SessionTokenHeader),
     responses((status = 200, description = "A page", body = Page<Conflict>))
 )]
-pub(crate) async fn list_all(
-    State(contacts): ContactsState,
-    request: ApiRequest<PageQuery>,
-) -> ApiResult {
+pub(crate) async fn list_all(contacts: Arc<Contacts>, request: ApiRequest<PageQuery>) -> ApiResult {
     respond(&contacts, request, CONFLICTS, None).await
 }
 
@@ -53,8 +45,8 @@ pub(crate) async fn list_all(
     )
 )]
 pub(crate) async fn list(
-    State(contacts): ContactsState,
-    PathOf(id): PathOf<String>,
+    contacts: Arc<Contacts>,
+    id: String,
     request: ApiRequest<PageQuery>,
 ) -> ApiResult {
     let id = contact_id(&id)?;
@@ -69,7 +61,7 @@ async fn respond(
 ) -> ApiResult {
     let page_request = request.query.page(kind)?;
     let (caller, session) = (&request.caller, &request.session);
-    let conflicts = contacts.conflicts(caller, session, contact, page_request, to_json);
+    let conflicts = contacts.conflicts(caller, session, contact, page_request);
     page(kind, conflicts.await?)
 }
 
@@ -87,10 +79,7 @@ async fn respond(
         )
     )
 )]
-pub(crate) async fn choose(
-    PathOf((id, conflict)): PathOf<(String, String)>,
-    request: ApiRequest,
-) -> ApiResult {
+pub(crate) async fn choose((id, conflict): (String, String), request: ApiRequest) -> ApiResult {
     let command = ContactCommand::Settle(conflict, Settlement::Choose);
     change_without_body(request, &id, command).await
 }
@@ -111,10 +100,7 @@ pub(crate) async fn choose(
         )
     )
 )]
-pub(crate) async fn dismiss(
-    PathOf((id, conflict)): PathOf<(String, String)>,
-    request: ApiRequest,
-) -> ApiResult {
+pub(crate) async fn dismiss((id, conflict): (String, String), request: ApiRequest) -> ApiResult {
     let command = ContactCommand::Settle(conflict, Settlement::Dismiss);
     change_without_body(request, &id, command).await
 }

@@ -1,25 +1,20 @@
 //! `/v1/contacts`: creates, reads, changes and removes contacts.
 
-use axum::extract::State;
+use std::sync::Arc;
+
 use grapevine_api::{Contact, ContactBody, Nothing};
 use grapevine_contacts_model::{ContactDraft, contact_key};
+use grapevine_http::{
+    openapi::describe::{ConditionalHeaders, IdempotencyKeyHeader, SessionTokenHeader},
+    request::{ApiRequest, ApiResult, idempotency, read_response, to_json, with_location},
+};
 use grapevine_model::{Collection, EntityId};
 use grapevine_service::{Preconditions, ServiceError};
 use serde_json::{Value, json};
 use utoipa::IntoParams;
 use uuid::Uuid;
 
-use super::state::ContactsState;
-use crate::ContactCommand;
-use grapevine_http::{
-    openapi::describe::{ConditionalHeaders, IdempotencyKeyHeader, SessionTokenHeader},
-    request::{
-        api_request::{ApiRequest, ApiResult, PathOf},
-        body::{to_json, with_location},
-        conditions::read_response,
-        idempotency,
-    },
-};
+use crate::{ContactCommand, Contacts, commands};
 
 /// The contact that a path names.
 #[derive(IntoParams)]
@@ -61,20 +56,14 @@ pub(super) struct ContactPath {
 )]
 pub(crate) async fn create(mut request: ApiRequest) -> ApiResult {
     let key = request.idempotency_key()?;
-    let derived_id = key.map(|key| idempotency::derived_id(Collection::Contacts, key));
+    let (id, has_key) = (new_id(key)?, key.is_some());
     let body: ContactBody = request.json().await?;
-    let hash = derived_id.map(|_| to_json(&body).map(|json| blake3::hash(&json).into()));
+    let hash = has_key.then(|| to_json(&body).map(|json| blake3::hash(&json).into()));
     let command = ContactCommand::Create {
         request: hash.transpose()?,
         draft: Box::new(ContactDraft::new(None, body)?),
     };
-    let id = entity_id(
-        derived_id
-            .unwrap_or_else(Uuid::now_v7)
-            .hyphenated()
-            .to_string(),
-    )?;
-    let location = format!("/v1/contacts/{}", id.key());
+    let location = ["/v1/contacts/", id.key()].concat();
     let response = request.write(id, command, Preconditions::default()).await?;
     with_location(response, &location)
 }
@@ -91,19 +80,11 @@ pub(crate) async fn create(mut request: ApiRequest) -> ApiResult {
         (status = 404, description = "")
     )
 )]
-pub(crate) async fn get(
-    State(contacts): ContactsState,
-    PathOf(id): PathOf<String>,
-    request: ApiRequest,
-) -> ApiResult {
+pub(crate) async fn get(contacts: Arc<Contacts>, id: String, request: ApiRequest) -> ApiResult {
     let id = contact_id(&id)?;
     let preconditions = request.preconditions()?;
-    read_response(
-        &preconditions,
-        &contacts
-            .contact(&request.caller, &request.session, &id)
-            .await?,
-    )
+    let contact = contacts.contact(&request.caller, &request.session, &id);
+    read_response(&preconditions, &contact.await?)
 }
 
 /// Replace or create a contact
@@ -119,7 +100,7 @@ pub(crate) async fn get(
         (status = 201, description = "The contact is created", body = Contact)
     )
 )]
-pub(crate) async fn put(PathOf(id): PathOf<String>, mut request: ApiRequest) -> ApiResult {
+pub(crate) async fn put(id: String, mut request: ApiRequest) -> ApiResult {
     let id = contact_id(&id)?;
     let preconditions = request.preconditions()?;
     let draft = ContactDraft::new(Some(id.key()), request.json().await?)?;
@@ -135,30 +116,16 @@ pub(crate) async fn put(PathOf(id): PathOf<String>, mut request: ApiRequest) -> 
 #[utoipa::path(
     patch, path = "/v1/contacts/{id}", tag = "contacts", operation_id = "patchContact",
     params(ContactPath, ConditionalHeaders, SessionTokenHeader),
-    request_body(
-        content(
-            (
-                ContactBody = "application/json",
-                example = json!({
-                    "note": "met in London", "title": null,
-                    "phones": {"boat": {"number": "+44 20 7946 0002"}}
-                })
-            ),
-            (
-                ContactBody = "application/merge-patch+json",
-                example = json!({
-                    "note": "met in London", "title": null,
-                    "phones": {"boat": {"number": "+44 20 7946 0002"}}
-                })
-            )
-        )
-    ),
+    request_body(content(
+        (ContactBody = "application/json", example = json!(example_patch())),
+        (ContactBody = "application/merge-patch+json", example = json!(example_patch()))
+    )),
     responses(
         (status = 200, description = "The contact is updated", body = Contact),
         (status = 404, description = "")
     )
 )]
-pub(crate) async fn patch(PathOf(id): PathOf<String>, mut request: ApiRequest) -> ApiResult {
+pub(crate) async fn patch(id: String, mut request: ApiRequest) -> ApiResult {
     let id = contact_id(&id)?;
     let preconditions = request.preconditions()?;
     let patch = request.any_json().await?;
@@ -179,7 +146,7 @@ pub(crate) async fn patch(PathOf(id): PathOf<String>, mut request: ApiRequest) -
         (status = 404, description = "")
     )
 )]
-pub(crate) async fn delete(PathOf(id): PathOf<String>, request: ApiRequest) -> ApiResult {
+pub(crate) async fn delete(id: String, request: ApiRequest) -> ApiResult {
     let id = contact_id(&id)?;
     let preconditions = request.preconditions()?;
     request
@@ -199,16 +166,17 @@ pub(super) async fn change_without_body(
     request.write(id, command, preconditions).await
 }
 
-pub(crate) fn entity_id(key: String) -> Result<EntityId, ServiceError> {
-    let id = EntityId::new(Collection::Contacts, key);
-    id.map_err(|error| ServiceError::key("id", error))
+/// Returns the id of a new contact. It follows from the idempotency key, if there is one.
+pub(super) fn new_id(key: Option<&str>) -> Result<EntityId, ServiceError> {
+    let derived = key.map(|key| idempotency::derived_id(Collection::Contacts, key));
+    commands::contact_id(derived.unwrap_or_else(Uuid::now_v7).to_string())
 }
 
 /// Returns the id of the contact that a path names.
 pub(crate) fn contact_id(text: &str) -> Result<EntityId, ServiceError> {
     let key = contact_key(text);
     let key = key.map_err(|error| ServiceError::malformed("id", error.to_string()))?;
-    entity_id(key)
+    commands::contact_id(key)
 }
 
 fn example_body() -> Value {
@@ -224,6 +192,13 @@ fn example_body() -> Value {
         }],
         "organization": "Analytical Engines", "birthday": "1815-12-10",
         "groups": ["friends"]
+    })
+}
+
+fn example_patch() -> Value {
+    json!({
+        "note": "met in London", "title": null,
+        "phones": {"boat": {"number": "+44 20 7946 0002"}}
     })
 }
 

@@ -1,18 +1,14 @@
 //! `GET /v1/contacts/duplicates`: lists possible duplicate contacts.
 
-use axum::extract::State;
-use grapevine_api::{Duplicates, Page};
+use std::sync::Arc;
 
-use super::state::ContactsState;
+use grapevine_api::{Duplicates, Page};
 use grapevine_http::{
     openapi::describe::SessionTokenHeader,
-    request::{
-        api_request::{ApiRequest, ApiResult},
-        body::{page, to_json},
-        cursor::ListKind,
-        query::PageQuery,
-    },
+    request::{ApiRequest, ApiResult, ListKind, PageQuery, page},
 };
+
+use crate::Contacts;
 
 /// Groups of possible duplicate contacts.
 const DUPLICATES: ListKind = ListKind::Feature(0xf5);
@@ -26,14 +22,11 @@ const DUPLICATES: ListKind = ListKind::Feature(0xf5);
     params(PageQuery, SessionTokenHeader),
     responses((status = 200, description = "A page of groups", body = Page<Duplicates>))
 )]
-pub(crate) async fn list(
-    State(contacts): ContactsState,
-    request: ApiRequest<PageQuery>,
-) -> ApiResult {
+pub(crate) async fn list(contacts: Arc<Contacts>, request: ApiRequest<PageQuery>) -> ApiResult {
     let query = &request.query;
     let after = query.cursor.decode(DUPLICATES)?;
     let limit = query.limit.0;
     let (caller, session) = (&request.caller, &request.session);
-    let groups = contacts.duplicates(caller, session, after, limit, to_json);
+    let groups = contacts.duplicates(caller, session, after, limit);
     page(DUPLICATES, groups.await?)
 }

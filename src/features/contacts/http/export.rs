@@ -1,24 +1,22 @@
 //! `/v1/contacts/export`: exports contacts as vCards or CSV, as a stream.
 
-use axum::extract::State;
+use std::sync::Arc;
+
 use axum::{
     http::{HeaderMap, HeaderValue, header},
     response::Response,
 };
 use grapevine_api::ExportFormat;
+use grapevine_http::{
+    openapi::describe::SessionTokenHeader,
+    problem::Problem,
+    request::{ApiRequest, ApiResult, streamed::streamed},
+};
 use serde::Deserialize;
 use utoipa::IntoParams;
 
 use super::contact::contact_id;
-use super::state::ContactsState;
-use grapevine_http::{
-    openapi::describe::SessionTokenHeader,
-    problem::Problem,
-    request::{
-        api_request::{ApiRequest, ApiResult},
-        streamed::streamed,
-    },
-};
+use crate::Contacts;
 
 /// Returns the format that a request asks for: by its parameter, else by `Accept`, else vCard 3.0,
 /// which most programs read.
@@ -56,22 +54,21 @@ fn format_for_media_range(range: &str) -> Option<ExportFormat> {
 /// Returns the supported format that `Accept` prefers most. Formats that are not supported are
 /// ignored (RFC 9110, section 12.4.1).
 fn accepted(headers: &HeaderMap) -> Option<ExportFormat> {
+    let formats = accepted_ranges(headers).filter_map(|range| {
+        let mut parameters = range.split(';');
+        let quality = parameters.find_map(|part| part.trim().strip_prefix("q="));
+        let quality: f32 = quality.map_or(1.0, |text| text.parse().unwrap_or(0.0));
+        let format = format_for_media_range(range)?;
+        (quality > 0.0).then_some((quality, format))
+    });
+    // Of equal preferences, the first wins.
+    Some(formats.min_by(|a, b| b.0.total_cmp(&a.0))?.1)
+}
+
+/// Returns the media ranges in `Accept`, with their parameters.
+pub(super) fn accepted_ranges(headers: &HeaderMap) -> impl Iterator<Item = &str> {
     let values = headers.get_all(header::ACCEPT).iter();
-    let ranges = values.filter_map(|value| value.to_str().ok());
-    let mut preferred: Vec<(f32, ExportFormat)> = ranges
-        .flat_map(|ranges| ranges.split(','))
-        .filter_map(|range| {
-            let quality = range
-                .split(';')
-                .find_map(|part| part.trim().strip_prefix("q="));
-            let quality = quality.map_or(1.0, |text| text.parse().unwrap_or(0.0));
-            Some((quality, format_for_media_range(range.trim())?))
-        })
-        .filter(|(quality, _)| *quality > 0.0)
-        .collect();
-    // The sort is stable: of equal preferences, the first wins.
-    preferred.sort_by(|a, b| b.0.total_cmp(&a.0));
-    preferred.first().map(|(_, format)| *format)
+    values.flat_map(|value| value.to_str().unwrap_or_default().split(','))
 }
 
 #[derive(Deserialize, IntoParams)]
@@ -108,20 +105,17 @@ pub(crate) struct ExportQuery {
         )
     ))
 )]
-pub(crate) async fn get(
-    State(contacts): ContactsState,
-    request: ApiRequest<ExportQuery>,
-) -> ApiResult {
+pub(crate) async fn get(contacts: Arc<Contacts>, request: ApiRequest<ExportQuery>) -> ApiResult {
     let query = &request.query;
     let format = format_of(query, request.headers())?;
-    let (search, group) = (query.q.as_deref(), query.group.as_deref());
+    let (search, group) = (query.q.as_deref(), query.group.clone());
     let search = search.unwrap_or_default();
     let ids = query.ids.as_deref();
     let ids = ids.map(|ids| ids.split(',').map(contact_id).collect());
     let ids = ids.transpose()?;
     let (caller, session) = (&request.caller, &request.session);
-    let export = contacts.export_contacts(caller, session, format, search, group);
-    let mut response = Response::new(streamed(export.await?.only(ids)).await?);
+    let export = contacts.export_contacts(caller, session, format, search, group, ids);
+    let mut response = Response::new(streamed(export.await?).await?);
     let (media_type, disposition) = match format {
         ExportFormat::VCard3 => ("text/vcard; version=3.0; charset=utf-8", VCARDS),
         ExportFormat::VCard4 => ("text/vcard; version=4.0; charset=utf-8", VCARDS),

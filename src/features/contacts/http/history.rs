@@ -5,25 +5,18 @@
 //! restore are ordinary edits: they are durable, they are replicated, and they merge with
 //! concurrent edits.
 
-use axum::extract::State;
+use std::sync::Arc;
+
 use grapevine_api::{Contact, ContactChange, Nothing, Page};
+use grapevine_http::{
+    openapi::describe::{ConditionalHeaders, SessionTokenHeader},
+    request::{ApiRequest, ApiResult, Cursor, ListKind, page},
+};
 use serde::Deserialize;
 use utoipa::IntoParams;
 
-use super::{
-    contact::{ContactPath, change_without_body, contact_id},
-    state::ContactsState,
-};
-use crate::ContactCommand;
-use grapevine_http::{
-    openapi::describe::{ConditionalHeaders, SessionTokenHeader},
-    request::{
-        api_request::{ApiRequest, ApiResult, PathOf},
-        body::{page, to_json},
-        cursor::ListKind,
-        query::Cursor,
-    },
-};
+use super::contact::{ContactPath, change_without_body, contact_id};
+use crate::{ContactCommand, Contacts};
 
 /// The history of a contact, the newest change first.
 const HISTORY: ListKind = ListKind::Feature(0xf7);
@@ -55,14 +48,14 @@ pub(crate) struct HistoryQuery {
     )
 )]
 pub(crate) async fn history(
-    State(contacts): ContactsState,
-    PathOf(id): PathOf<String>,
+    contacts: Arc<Contacts>,
+    id: String,
     request: ApiRequest<HistoryQuery>,
 ) -> ApiResult {
     let id = contact_id(&id)?;
     let page_request = request.query.cursor.page(HISTORY, usize::MAX)?;
     let (caller, session) = (&request.caller, &request.session);
-    let changes = contacts.contact_history(caller, session, id, page_request, to_json);
+    let changes = contacts.contact_history(caller, session, id, page_request);
     page(HISTORY, changes.await?)
 }
 
@@ -81,7 +74,7 @@ pub(crate) async fn history(
         (status = 404, description = "This node has no change to undo")
     )
 )]
-pub(crate) async fn undo(PathOf(id): PathOf<String>, request: ApiRequest) -> ApiResult {
+pub(crate) async fn undo(id: String, request: ApiRequest) -> ApiResult {
     change_without_body(request, &id, ContactCommand::Undo).await
 }
 
@@ -101,6 +94,6 @@ pub(crate) async fn undo(PathOf(id): PathOf<String>, request: ApiRequest) -> Api
         (status = 404, description = "This node neither holds the contact nor has a history of it")
     )
 )]
-pub(crate) async fn restore(PathOf(id): PathOf<String>, request: ApiRequest) -> ApiResult {
+pub(crate) async fn restore(id: String, request: ApiRequest) -> ApiResult {
     change_without_body(request, &id, ContactCommand::Restore).await
 }

@@ -2,34 +2,35 @@
 //!
 //! The body is first written to a temporary file, so an interrupted upload changes nothing.
 
-use std::time::Duration;
+use std::{sync::Arc, time::Duration};
 
 use axum::{
     body::Bytes,
-    extract::State,
-    http::{HeaderMap, HeaderValue, StatusCode, header},
+    http::{HeaderMap, HeaderValue, header},
     response::Response,
 };
 use grapevine_api::{CardReport, CardStatus, ImportLine, ImportReport};
 use grapevine_contacts_model::UnreadableFile;
+use grapevine_http::{
+    openapi::describe::SessionTokenHeader,
+    problem::{Problem, ProblemKind},
+    request::{
+        ApiRequest, ApiResult,
+        body::{self, JSON_LINES},
+        ok_json,
+        streamed::relayed,
+        with_token,
+    },
+    spool,
+};
 use grapevine_service::Caller;
 use serde::Deserialize;
 use serde_json::json;
 use tokio::sync::mpsc;
 use utoipa::IntoParams;
 
-use super::state::ContactsState;
+use super::export::accepted_ranges;
 use crate::{Contacts, Import, ImportError, ImportFormat};
-use grapevine_http::{
-    openapi::describe::SessionTokenHeader,
-    problem::{Problem, ProblemKind},
-    request::{
-        api_request::{ApiRequest, ApiResult},
-        body::{self, JSON_LINES, with_token},
-        streamed::relayed,
-    },
-    spool,
-};
 
 /// The longest that an import may take after its file has arrived.
 pub(crate) const MAX_CONTACTS_IMPORT_TIME: Duration = Duration::from_secs(60 * 60);
@@ -76,7 +77,7 @@ pub(crate) struct ImportQuery {
     )
 )]
 pub(crate) async fn import(
-    State(contacts): ContactsState,
+    contacts: Arc<Contacts>,
     mut request: ApiRequest<ImportQuery>,
 ) -> ApiResult {
     let query = &request.query;
@@ -105,7 +106,7 @@ pub(crate) async fn import(
     }
     let (counts, token) = contacts.end_import(import);
     report.counts = counts;
-    Ok(with_token(body::json(StatusCode::OK, &report)?, &token))
+    Ok(with_token(ok_json(&report)?, &token))
 }
 
 /// Adds a card to the report, if there is space. `listed` has the numbers of rejected and of other
@@ -184,23 +185,32 @@ fn lines_of(values: impl IntoIterator<Item = ImportLine>) -> Bytes {
 /// Returns the format of the body. `map` is the parameter of that name.
 fn format_of(headers: &HeaderMap, map: Option<&str>) -> Result<ImportFormat, Problem> {
     let charset = charset(headers);
-    let is_untyped = body::media_type(headers)?.as_deref() == Some("application/octet-stream");
-    if is_csv(headers)? || (is_untyped && map.is_some()) {
+    let is_csv = match body::media_type(headers)?.as_deref() {
+        Some("text/csv" | "application/csv" | "text/comma-separated-values") => true,
+        Some("application/octet-stream") => map.is_some(),
+        // `curl --data-binary` sends the type of a form.
+        None | Some("application/vcard" | "application/x-www-form-urlencoded") => false,
+        Some(other) if other.starts_with("text/") => false,
+        Some(other) => {
+            let detail = format!("{other} is not supported; send text/vcard or text/csv");
+            let problem = Problem::new(ProblemKind::UnsupportedMediaType, detail);
+            return Err(problem.about("Content-Type"));
+        }
+    };
+    if is_csv {
         return Ok(ImportFormat::csv(charset, map.unwrap_or_default())?);
     }
     if map.is_some() {
         let detail = "map is only for CSV; send `Content-Type: text/csv`";
         return Err(Problem::malformed("map", detail));
     }
+    let charset = charset.map(str::to_owned);
     Ok(ImportFormat::Cards { charset })
 }
 
 /// Returns true if the client accepts one line of JSON for each card.
 fn accepts_lines(headers: &HeaderMap) -> bool {
-    let values = headers.get_all(header::ACCEPT).iter();
-    values
-        .filter_map(|value| value.to_str().ok())
-        .flat_map(|ranges| ranges.split(','))
+    accepted_ranges(headers)
         .filter_map(|range| range.split(';').next())
         .any(|range| range.trim().eq_ignore_ascii_case(JSON_LINES))
 }
@@ -224,35 +234,13 @@ impl From<ImportError> for Problem {
     }
 }
 
-/// Returns true if the content type is CSV, and false if the body is read as vCards. vCards may
-/// also have the generic types that clients send with a file: `curl --data-binary` sends the type
-/// of a form. Fails for any other type.
-fn is_csv(headers: &HeaderMap) -> Result<bool, Problem> {
-    let Some(media_type) = body::media_type(headers)? else {
-        return Ok(false);
-    };
-    if ["text/csv", "application/csv", "text/comma-separated-values"].contains(&media_type.as_str())
-    {
-        return Ok(true);
-    }
-    let accepted = media_type.starts_with("text/")
-        || media_type == "application/octet-stream"
-        || media_type == "application/vcard"
-        || media_type == "application/x-www-form-urlencoded";
-    if accepted {
-        return Ok(false);
-    }
-    let detail = format!("{media_type} is not supported; send text/vcard or text/csv");
-    Err(Problem::new(ProblemKind::UnsupportedMediaType, detail).about("Content-Type"))
-}
-
 /// Returns the charset of the content type, if it has one.
-fn charset(headers: &HeaderMap) -> Option<String> {
+fn charset(headers: &HeaderMap) -> Option<&str> {
     let value = headers.get(header::CONTENT_TYPE)?.to_str().ok()?;
     value.split(';').skip(1).find_map(|parameter| {
         let (name, charset) = parameter.split_once('=')?;
         let named = name.trim().eq_ignore_ascii_case("charset");
-        named.then(|| charset.trim().trim_matches('"').to_owned())
+        named.then(|| charset.trim().trim_matches('"'))
     })
 }
 

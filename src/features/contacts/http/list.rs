@@ -1,28 +1,21 @@
 //! `GET /v1/contacts`: lists contacts by name, by group or by a search, with all or selected
 //! fields.
 
-use axum::extract::State;
-use std::collections::BTreeSet;
+use std::{collections::BTreeSet, sync::Arc};
 
 use grapevine_api::Page;
 use grapevine_contacts_model::{Contact, SortBy, SortLocale};
+use grapevine_http::{
+    openapi::describe::SessionTokenHeader,
+    problem::Problem,
+    request::{ApiRequest, ApiResult, Cursor, Limit, ListKind, page, to_json},
+};
 use grapevine_service::ServiceError;
 use serde::Deserialize;
 use serde_json::Value;
 use utoipa::IntoParams;
 
-use super::state::ContactsState;
-use crate::ContactsRequest;
-use grapevine_http::{
-    openapi::describe::SessionTokenHeader,
-    problem::Problem,
-    request::{
-        api_request::{ApiRequest, ApiResult},
-        body::{page, to_json},
-        cursor::ListKind,
-        query::{Cursor, Limit},
-    },
-};
+use crate::{Contacts, ContactsRequest};
 
 /// The contacts, in the order of their names or of a search.
 const CONTACTS: ListKind = ListKind::Feature(0xf4);
@@ -98,28 +91,22 @@ pub(crate) struct ContactsQuery {
         body = Page<Value>
     ))
 )]
-pub(crate) async fn list(
-    State(contacts): ContactsState,
-    request: ApiRequest<ContactsQuery>,
-) -> ApiResult {
+pub(crate) async fn list(contacts: Arc<Contacts>, request: ApiRequest<ContactsQuery>) -> ApiResult {
     let query = &request.query;
     let fields = query.fields.as_deref().map(read_fields).transpose()?;
-    let locales = "a language, such as sv or vi-VN";
+    let sort = query.sort.as_deref().map(|name| {
+        let detail = "sort must be name, family or given";
+        SortBy::from_name(name).ok_or_else(|| Problem::malformed("sort", detail))
+    });
+    let locale = query.locale.as_deref().map(|name| {
+        let detail = "locale must be a language, such as sv or vi-VN";
+        SortLocale::from_name(name).ok_or_else(|| Problem::malformed("locale", detail))
+    });
     let list_request = ContactsRequest {
-        search: query.q.as_deref().unwrap_or_default().to_owned(),
-        group: query.group.as_deref().map(str::to_owned),
-        sort: read_named(
-            query.sort.as_deref(),
-            "sort",
-            SortBy::from_name,
-            "name, family or given",
-        )?,
-        locale: read_named(
-            query.locale.as_deref(),
-            "locale",
-            SortLocale::from_name,
-            locales,
-        )?,
+        search: query.q.clone().unwrap_or_default(),
+        group: query.group.clone(),
+        sort: sort.transpose()?,
+        locale: locale.transpose()?,
         after: query.cursor.decode(CONTACTS)?,
         limit: query.limit.0,
     };
@@ -128,19 +115,6 @@ pub(crate) async fn list(
         show(contact, fields.as_ref())
     });
     page(CONTACTS, contacts.await?)
-}
-
-/// Parses a parameter, if it is given. `expected` describes the valid values for the error message.
-fn read_named<T>(
-    text: Option<&str>,
-    name: &str,
-    read: impl Fn(&str) -> Option<T>,
-    expected: &str,
-) -> Result<Option<T>, Problem> {
-    text.map(|text| {
-        read(text).ok_or_else(|| Problem::malformed(name, format!("{name} must be {expected}")))
-    })
-    .transpose()
 }
 
 fn read_fields(text: &str) -> Result<BTreeSet<&'static str>, Problem> {

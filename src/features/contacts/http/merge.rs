@@ -1,20 +1,17 @@
 //! `/v1/contacts/{id}/merge`: previews a merge of contacts, makes it, and undoes it.
 
-use axum::extract::State;
-use axum::http::StatusCode;
+use std::sync::Arc;
+
 use grapevine_api::{Contact, Nothing};
+use grapevine_http::{
+    openapi::describe::{ConditionalHeaders, SessionTokenHeader},
+    request::{ApiRequest, ApiResult, ok_json},
+};
 use serde::Deserialize;
 use utoipa::IntoParams;
 
 use super::contact::{ContactPath, contact_id};
-use super::state::ContactsState;
-use grapevine_http::{
-    openapi::describe::{ConditionalHeaders, SessionTokenHeader},
-    request::{
-        api_request::{ApiRequest, ApiResult, PathOf},
-        body::json,
-    },
-};
+use crate::{ContactCommand, Contacts};
 
 /// Merge another contact into this one
 ///
@@ -37,14 +34,15 @@ use grapevine_http::{
     )
 )]
 pub(crate) async fn post(
-    State(contacts): ContactsState,
-    PathOf((id, other)): PathOf<(String, String)>,
+    contacts: Arc<Contacts>,
+    (id, other): (String, String),
     mut request: ApiRequest,
 ) -> ApiResult {
     let ids = [contact_id(&id)?, contact_id(&other)?];
     let preconditions = request.preconditions()?;
     let Nothing {} = request.json_or_default().await?;
-    let merged = contacts.merge_contacts(&request.caller, request.session, ids, preconditions);
+    let (caller, session) = (&request.caller, request.session);
+    let merged = contacts.write_both(caller, session, ids, preconditions, ContactCommand::Merge);
     let (reply, token) = merged.await?;
     request.state.respond(&reply, &token)
 }
@@ -71,13 +69,15 @@ pub(crate) async fn post(
     )
 )]
 pub(crate) async fn delete(
-    State(contacts): ContactsState,
-    PathOf((id, other)): PathOf<(String, String)>,
+    contacts: Arc<Contacts>,
+    (id, other): (String, String),
     request: ApiRequest,
 ) -> ApiResult {
     let ids = [contact_id(&id)?, contact_id(&other)?];
     let preconditions = request.preconditions()?;
-    let unmerged = contacts.unmerge_contacts(&request.caller, request.session, ids, preconditions);
+    let (caller, session) = (&request.caller, request.session);
+    let unmerged =
+        contacts.write_both(caller, session, ids, preconditions, ContactCommand::Unmerge);
     let (reply, token) = unmerged.await?;
     request.state.respond(&reply, &token)
 }
@@ -104,13 +104,13 @@ pub(crate) struct PreviewQuery {
     )
 )]
 pub(crate) async fn preview(
-    State(contacts): ContactsState,
-    PathOf(id): PathOf<String>,
+    contacts: Arc<Contacts>,
+    id: String,
     request: ApiRequest<PreviewQuery>,
 ) -> ApiResult {
     let others = request.query.with.split(',').map(contact_id);
     let others = others.collect::<Result<_, _>>()?;
     let (caller, session) = (&request.caller, &request.session);
     let preview = contacts.preview_merge(caller, session, contact_id(&id)?, others);
-    json(StatusCode::OK, &preview.await?)
+    ok_json(&preview.await?)
 }

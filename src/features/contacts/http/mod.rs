@@ -11,7 +11,6 @@ mod list;
 mod merge;
 mod photo;
 mod routes;
-mod state;
 mod summary;
 mod trash;
 mod writes;

@@ -5,9 +5,10 @@
 //! address, the node neither fetches it nor redirects to it: the response names the URI, and the
 //! client decides.
 
+use std::sync::Arc;
+
 use axum::{
     body::Body,
-    extract::State,
     http::{HeaderValue, header},
     response::Response,
 };
@@ -15,21 +16,14 @@ use grapevine_api::Photo;
 use grapevine_contacts_model::{
     InvalidPhoto, MAX_PHOTO_BYTES, NewPhoto, PhotoContent, sniffed_image,
 };
-
-use super::{
-    contact::{ContactPath, contact_id},
-    state::ContactsState,
-};
-use crate::{ContactCommand, photo_tag};
 use grapevine_http::{
     openapi::describe::{ConditionalHeaders, SessionTokenHeader},
     problem::{Problem, ProblemKind},
-    request::{
-        api_request::{ApiRequest, ApiResult, PathOf},
-        body::media_type,
-        conditions::tagged_response,
-    },
+    request::{ApiRequest, ApiResult, body::media_type, tagged_response},
 };
+
+use super::contact::{ContactPath, contact_id};
+use crate::{ContactCommand, Contacts, photo_tag};
 
 /// Get the photo of a contact
 ///
@@ -52,11 +46,7 @@ use grapevine_http::{
         )
     )
 )]
-pub(crate) async fn get(
-    State(contacts): ContactsState,
-    PathOf(id): PathOf<String>,
-    request: ApiRequest,
-) -> ApiResult {
+pub(crate) async fn get(contacts: Arc<Contacts>, id: String, request: ApiRequest) -> ApiResult {
     let id = contact_id(&id)?;
     let preconditions = request.preconditions()?;
     let photo = contacts
@@ -115,7 +105,7 @@ pub(crate) async fn get(
         )
     )
 )]
-pub(crate) async fn put(PathOf(id): PathOf<String>, mut request: ApiRequest) -> ApiResult {
+pub(crate) async fn put(id: String, mut request: ApiRequest) -> ApiResult {
     let id = contact_id(&id)?;
     let preconditions = request.preconditions()?;
     let media_type = media_type(request.headers())?.unwrap_or_default();
@@ -140,7 +130,7 @@ pub(crate) async fn put(PathOf(id): PathOf<String>, mut request: ApiRequest) -> 
         (status = 404, description = "")
     )
 )]
-pub(crate) async fn delete(PathOf(id): PathOf<String>, request: ApiRequest) -> ApiResult {
+pub(crate) async fn delete(id: String, request: ApiRequest) -> ApiResult {
     let id = contact_id(&id)?;
     let preconditions = request.preconditions()?;
     request

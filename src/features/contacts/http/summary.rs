@@ -1,17 +1,14 @@
 //! `GET /v1/contacts/summary`: counts the contacts, and lists the groups.
 
-use axum::extract::State;
-use axum::http::StatusCode;
-use grapevine_api::ContactsSummary;
+use std::sync::Arc;
 
-use super::state::ContactsState;
+use grapevine_api::ContactsSummary;
 use grapevine_http::{
     openapi::describe::SessionTokenHeader,
-    request::{
-        api_request::{ApiRequest, ApiResult},
-        body::json,
-    },
+    request::{ApiRequest, ApiResult, ok_json},
 };
+
+use crate::Contacts;
 
 /// Count the contacts, and list the groups
 #[utoipa::path(
@@ -19,10 +16,7 @@ use grapevine_http::{
     params(SessionTokenHeader),
     responses((status = 200, description = "The counts", body = ContactsSummary))
 )]
-pub(crate) async fn get(State(contacts): ContactsState, request: ApiRequest) -> ApiResult {
-    let (caller, session) = (&request.caller, &request.session);
-    json(
-        StatusCode::OK,
-        &contacts.contacts_summary(caller, session).await?,
-    )
+pub(crate) async fn get(contacts: Arc<Contacts>, request: ApiRequest) -> ApiResult {
+    let summary = contacts.contacts_summary(&request.caller, &request.session);
+    ok_json(&summary.await?)
 }

@@ -1,24 +1,23 @@
 //! `/v1/trash`: lists deleted contacts and groups, and restores them.
 
-use axum::{extract::State, http::StatusCode};
+use std::sync::Arc;
+
+use axum::http::StatusCode;
 use grapevine_api::{RestoreBody, RestoreResult, TrashPage};
 use grapevine_crdt::raw::Timestamp;
-use grapevine_model::read_instant;
-use serde::Deserialize;
-use utoipa::IntoParams;
-
-use super::{contact::entity_id, state::ContactsState};
-use crate::TrashSelection;
 use grapevine_http::{
     openapi::describe::SessionTokenHeader,
     problem::Problem,
     request::{
-        api_request::{ApiRequest, ApiResult},
-        body::{json, json_bytes, page_json, to_json, with_token},
-        cursor::{self, ListKind},
-        query::{Cursor, Limit},
+        ApiRequest, ApiResult, Cursor, Limit, ListKind, body::page_json, cursor, json_bytes,
+        ok_json, with_token,
     },
 };
+use grapevine_model::read_instant;
+use serde::Deserialize;
+use utoipa::IntoParams;
+
+use crate::{Contacts, TrashSelection, commands::contact_id};
 
 /// Deleted contacts and groups, the latest deletion first.
 const TRASH: ListKind = ListKind::Feature(0xe0);
@@ -52,24 +51,13 @@ pub(crate) struct TrashQuery {
     params(TrashQuery, SessionTokenHeader),
     responses((status = 200, description = "A page of the trash", body = TrashPage))
 )]
-pub(crate) async fn list(
-    State(contacts): ContactsState,
-    request: ApiRequest<TrashQuery>,
-) -> ApiResult {
+pub(crate) async fn list(contacts: Arc<Contacts>, request: ApiRequest<TrashQuery>) -> ApiResult {
     let query = &request.query;
     let since = query.since.as_deref().map(read_since).transpose()?;
-    let filter = (
-        query.q.as_deref().unwrap_or_default(),
-        since.unwrap_or_default(),
-    );
+    let search = query.q.as_deref().unwrap_or_default();
+    let filter = (search, since.unwrap_or_default());
     let page_request = query.cursor.page(TRASH, query.limit.0)?;
-    let page = contacts.trash(
-        &request.caller,
-        &request.session,
-        filter,
-        page_request,
-        to_json,
-    );
+    let page = contacts.trash(&request.caller, &request.session, filter, page_request);
     let retention = format!(",\"retention_s\":{}", contacts.trash_retention_s());
     let body = page_json(TRASH, page.await?, &retention)?;
     Ok(json_bytes(StatusCode::OK, body))
@@ -88,18 +76,18 @@ pub(crate) async fn list(
         (status = 404, description = "One of the `ids` is not in the trash; nothing is restored")
     )
 )]
-pub(crate) async fn restore(State(contacts): ContactsState, mut request: ApiRequest) -> ApiResult {
+pub(crate) async fn restore(contacts: Arc<Contacts>, mut request: ApiRequest) -> ApiResult {
     let selection = selection(request.json().await?)?;
     let restored = contacts.restore_from_trash(&request.caller, request.session, selection);
     let (mut result, token) = restored.await?;
     result.next = (result.next).map(|next| cursor::write(TRASH, next.as_bytes()));
-    Ok(with_token(json(StatusCode::OK, &result)?, &token))
+    Ok(with_token(ok_json(&result)?, &token))
 }
 
 fn selection(body: RestoreBody) -> Result<TrashSelection, Problem> {
     match (body.ids, body.since, body.cursor) {
         (Some(ids), None, None) => {
-            let ids = ids.into_iter().map(entity_id);
+            let ids = ids.into_iter().map(contact_id);
             Ok(TrashSelection::Ids(ids.collect::<Result<_, _>>()?))
         }
         (None, Some(since), cursor) => Ok(TrashSelection::Since {

@@ -2,16 +2,15 @@
 
 use grapevine_api::WriteBody;
 use grapevine_contacts_model::ContactDraft;
-use grapevine_model::{Collection, EntityId};
-use grapevine_service::{Command, Reply, ServiceError};
-use uuid::Uuid;
-
-use super::contact::{contact_id, entity_id};
-use crate::{ContactCommand, ContactReply};
 use grapevine_http::{
     batch::{read, required},
-    request::{body::to_json, idempotency, outcome::WriteOutcome},
+    request::{outcome::WriteOutcome, to_json},
 };
+use grapevine_model::EntityId;
+use grapevine_service::{Command, Reply, ServiceError};
+
+use super::contact::{contact_id, new_id};
+use crate::{ContactCommand, ContactReply};
 
 pub(super) fn parse(
     collection: &str,
@@ -24,11 +23,8 @@ pub(super) fn parse(
             let contact = required("contact", body.contact.take())?;
             let request = key.map(|_| blake3::hash(contact.to_string().as_bytes()).into());
             let draft = Box::new(ContactDraft::new(None, read(contact)?)?);
-            let id = key.map_or_else(Uuid::now_v7, |key| {
-                idempotency::derived_id(Collection::Contacts, key)
-            });
             let command = ContactCommand::Create { draft, request };
-            (entity_id(id.hyphenated().to_string())?, command.into())
+            (new_id(key)?, command.into())
         }
         ("contacts", "put" | "patch" | "delete") => {
             let id = contact_id(&required("key", body.key.take())?)?;

@@ -44,26 +44,17 @@ impl AddressParts {
         self.0
     }
 
-    /// Checks the parts that a client sent. `at` returns the path of a field for error messages.
-    pub(super) fn checked(
-        mut parts: [Option<String>; Self::COUNT],
-        at: impl Fn(&str) -> String,
-    ) -> Result<Self, InvalidField> {
+    /// Checks the parts that a client sent.
+    pub(super) fn checked(mut parts: [Option<String>; Self::COUNT]) -> Result<Self, InvalidField> {
+        let rule = TextRule::lines(MAX_ADDRESS_PART_CHARS);
         for (name, part) in Self::PARTS.into_iter().zip(&mut parts) {
-            *part = checked(part.take(), at(name), Self::check)?;
+            *part = checked(part.take(), name, |text| rule.check_not_blank(text))?;
         }
         Self::from_parts(parts).ok_or_else(|| {
-            let detail = format!(
-                "is missing: give at least one of {}",
-                Self::PARTS.join(", ")
-            );
-            InvalidField::new(at(Self::PARTS[Self::STREET]), detail)
+            let names = Self::PARTS.join(", ");
+            let detail = format!("is missing: give at least one of {names}");
+            InvalidField::new(Self::PARTS[Self::STREET], detail)
         })
-    }
-
-    /// Checks one part; the error says what is wrong with it.
-    pub(super) fn check(text: &str) -> Result<(), String> {
-        TextRule::lines(MAX_ADDRESS_PART_CHARS).check_not_blank(text)
     }
 
     /// The address as one text, as an element stores it.
@@ -89,12 +80,11 @@ mod tests {
 
     #[test]
     fn parts_are_bounded_and_come_back_from_a_content() {
-        let at = |part: &str| format!("addresses[0].{part}");
         let read = |given: &[(&str, &str)]| {
             let part = |name: &str| given.iter().find(|(part, _)| *part == name);
             let parts =
                 AddressParts::PARTS.map(|name| part(name).map(|(_, text)| (*text).to_owned()));
-            AddressParts::checked(parts, at)
+            AddressParts::checked(parts)
         };
         let parts = read(&[
             ("street", "St James's Square 12\n2nd floor"),
@@ -103,10 +93,10 @@ mod tests {
         let parts = parts.expect("the address is valid");
         assert_eq!(AddressParts::from_content(&parts.content()), parts);
         for (part, text, field) in [
-            ("street", "", "addresses[0].street"),
-            ("country", &*"x".repeat(513), "addresses[0].country"),
-            ("region", "a\u{1f}b", "addresses[0].region"),
-            ("region", " ", "addresses[0].region"),
+            ("street", "", "street"),
+            ("country", &*"x".repeat(513), "country"),
+            ("region", "a\u{1f}b", "region"),
+            ("region", " ", "region"),
         ] {
             let error = read(&[(part, text)]).expect_err("the address is invalid");
             assert_eq!(error.field, field);

@@ -1,7 +1,9 @@
 //! The names of the attributes in which a contact is stored. Elements and raw properties have names
 //! of their own.
 
-use grapevine_crdt::raw::{Entity, FieldKey};
+use grapevine_crdt::raw::{Entity, Field, FieldCell, FieldKey, LwwMap, Value};
+use grapevine_util::codec;
+use serde::Serialize;
 
 pub(super) use grapevine_model::{Attributes, visible_attributes as visible};
 
@@ -60,19 +62,41 @@ pub(super) fn is_bookkeeping(attribute: &str) -> bool {
 
 /// Returns true if `entity` shows a contact.
 pub(super) fn is_contact(entity: &Entity) -> bool {
-    entity.is_visible()
-        && entity
-            .field(&FieldKey::Attribute(KIND.to_owned()))
-            .is_none()
+    entity.is_visible() && stored_field(entity, KIND).is_none()
 }
 
 /// Returns the attributes that `entity` shows, or showed before it was deleted.
 pub(super) fn last_values(entity: &Entity) -> Attributes {
     let values = entity.fields().filter_map(|(key, field)| {
-        Some((
-            key.attribute()?.to_owned(),
-            field.winner().bytes()?.to_vec(),
-        ))
+        let (name, bytes) = (key.attribute()?, field.winner().bytes()?);
+        Some((name.to_owned(), bytes.to_vec()))
     });
     values.collect()
+}
+
+/// Returns the field of the attribute `name`, also if it or the entity is deleted.
+pub(super) fn stored_field<'a>(entity: &'a Entity, name: &str) -> Option<&'a Field> {
+    entity.field(&FieldKey::Attribute(name.to_owned()))
+}
+
+/// Returns the text of the attribute `name`, if `entity` shows it.
+pub(super) fn visible_text(entity: &Entity, name: &str) -> Option<String> {
+    Some(String::from_utf8_lossy(LwwMap::new(entity).get(name)?).into_owned())
+}
+
+/// Encodes the value of an attribute. It begins with the byte `format`.
+pub(super) fn encode_value(format: u8, value: &impl Serialize) -> Vec<u8> {
+    codec::encode_versioned(format, value).expect("a contact is within the limit of the codec")
+}
+
+/// Returns the cells of one write. If they only delete, `touched` is added to record the time of
+/// the edit, because tombstones are garbage-collected.
+pub(super) fn with_edit_time(entity: &Entity, mut cells: Vec<FieldCell>) -> Vec<FieldCell> {
+    if let Some(FieldCell { cell, .. }) = cells.first()
+        && cells.iter().all(|it| it.cell.value == Value::Tombstone)
+    {
+        let touched = LwwMap::new(entity).set(TOUCHED, &[], cell.dot, cell.rank.time());
+        cells.extend(touched);
+    }
+    cells
 }

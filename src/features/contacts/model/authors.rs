@@ -16,7 +16,7 @@ use grapevine_crdt::raw::{
 };
 use grapevine_util::codec;
 
-use super::attributes::{AUTHORS, KIND};
+use super::attributes::{AUTHORS, KIND, encode_value, stored_field};
 
 const FORMAT: u8 = 1;
 /// The prefix of the name of a marker. The author follows.
@@ -27,12 +27,9 @@ const MARKER_PREFIX: &str = "author/";
 pub fn add_author(entity: &Entity, cells: &mut Vec<FieldCell>, author: &str) {
     let kind = FieldKey::Attribute(KIND.to_owned());
     let is_contact = entity.field(&kind).is_none() && cells.iter().all(|cell| cell.field != kind);
-    let Some(dot) = cells.first().map(|first| first.cell.dot) else {
+    let Some(dot) = cells.first().filter(|_| is_contact).map(|it| it.cell.dot) else {
         return;
     };
-    if !is_contact {
-        return;
-    }
     let values = cells.iter().filter(|cell| cell.cell.bytes().is_some());
     let Some(rank) = values.map(|value| value.cell.rank).max() else {
         return cells.push(marker(dot, author));
@@ -43,15 +40,13 @@ pub fn add_author(entity: &Entity, cells: &mut Vec<FieldCell>, author: &str) {
     let mut authors = authors(entity);
     authors.retain(|dot, _| in_use.contains(dot));
     authors.insert(dot, author.to_owned());
-    let bytes = codec::encode_versioned(FORMAT, &authors);
-    let bytes = bytes.expect("the authors are smaller than the limit of the codec");
     let stored = entity.field(&key);
     let cell = Cell {
         rank,
         dot,
         // Without the removals: the other cells say whether the writer knew of them.
         seen: stored.map(Field::seen).unwrap_or_default(),
-        value: Value::Bytes(bytes),
+        value: Value::Bytes(encode_value(FORMAT, &authors)),
     };
     // A write has one cell for each field, and a restore writes all attributes again.
     cells.retain(|cell| cell.field != key);
@@ -69,7 +64,7 @@ pub(crate) fn author_of(entity: &Entity, dot: Dot) -> Option<String> {
 }
 
 fn authors(entity: &Entity) -> BTreeMap<Dot, String> {
-    let field = entity.field(&FieldKey::Attribute(AUTHORS.to_owned()));
+    let field = stored_field(entity, AUTHORS);
     let values = field.into_iter().flat_map(Field::cells);
     let decode = |bytes| codec::decode_versioned::<BTreeMap<Dot, String>>(FORMAT, bytes).ok();
     values

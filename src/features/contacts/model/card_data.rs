@@ -2,18 +2,20 @@
 //! the same card in another cluster.
 
 use grapevine_api::{CardData, CardProperty};
-use grapevine_crdt::raw::{Entity, FieldCell, LwwMap};
+use grapevine_crdt::raw::{Entity, FieldCell};
 
 use super::{
-    attributes::{self, CARD_NAME, CARD_UID, MERGED_PREFIX},
+    attributes::{self, CARD_NAME, CARD_UID, MERGED_PREFIX, visible_text},
     cards::contact_of_card,
     edits::{WriteStamp, diff},
     raw_property::{
         MAX_RAW_BYTES, MAX_RAW_PROPERTIES, MAX_RAW_PROPERTY_BYTES, RAW_PREFIX, RawProperty,
+        is_within_limits,
     },
     rules::InvalidField,
+    uid::id_of_uid,
+    vcard::lines::is_boundary,
 };
-use crate::uid::id_of_uid;
 
 /// Maximum number of bytes of the `UID`, and of each text of a property apart from its line.
 const MAX_TEXT_BYTES: usize = 1_024;
@@ -21,10 +23,6 @@ const MAX_TEXT_BYTES: usize = 1_024;
 /// Returns the card data of a contact.
 #[must_use]
 pub fn read(entity: &Entity) -> CardData {
-    let text = |name| {
-        let bytes = LwwMap::new(entity).get(name)?;
-        Some(String::from_utf8_lossy(bytes).into_owned())
-    };
     let properties = RawProperty::read_all(entity).into_iter();
     let properties = properties.map(|(attribute, raw)| CardProperty {
         id: attribute[RAW_PREFIX.len()..].to_owned(),
@@ -35,8 +33,8 @@ pub fn read(entity: &Entity) -> CardData {
         field: raw.field,
     });
     CardData {
-        name: text(CARD_NAME),
-        uid: text(CARD_UID),
+        name: visible_text(entity, CARD_NAME),
+        uid: visible_text(entity, CARD_UID),
         properties: properties.collect(),
     }
 }
@@ -88,8 +86,7 @@ fn check(id: &str, data: &CardData) -> Result<(), InvalidField> {
     if !data.uid.iter().all(is_short) {
         return Err(InvalidField::new("uid", short));
     }
-    let bytes: usize = data.properties.iter().map(|it| it.line.len()).sum();
-    if data.properties.len() > MAX_RAW_PROPERTIES || bytes > MAX_RAW_BYTES {
+    if !is_within_limits(data.properties.iter().map(|it| it.line.len())) {
         let detail = format!("must be at most {MAX_RAW_PROPERTIES}, with {MAX_RAW_BYTES} bytes");
         return Err(InvalidField::new("properties", detail));
     }
@@ -114,11 +111,8 @@ fn check(id: &str, data: &CardData) -> Result<(), InvalidField> {
 /// Returns false for a line that would begin or end a card in an export. A value may have line
 /// breaks, as an `AGENT` of vCard 2.1 does: an export escapes them.
 fn is_property(line: &str) -> bool {
-    let is_delimiter = ["BEGIN:VCARD", "END:VCARD"]
-        .iter()
-        .any(|it| line.trim().eq_ignore_ascii_case(it));
     let has_name = line
         .split_once(':')
         .is_some_and(|(head, _)| !head.contains('\n'));
-    line.len() <= MAX_RAW_PROPERTY_BYTES && has_name && !is_delimiter
+    line.len() <= MAX_RAW_PROPERTY_BYTES && has_name && !is_boundary(line.trim().as_bytes())
 }

@@ -11,22 +11,21 @@
 //! conflicts of the field, on every node.
 
 use grapevine_crdt::raw::{
-    Cell, Dot, Entity, FieldCell, FieldKey, LwwMap, Rank, ReplicaId, Timestamp, Value,
+    Cell, Dot, Entity, FieldCell, LwwMap, Rank, ReplicaId, Timestamp, Value,
 };
 use grapevine_model::short_hash;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value as Json, json};
 
 use super::{
-    attributes::{TOUCHED, is_bookkeeping, is_contact},
+    attributes::{is_bookkeeping, is_contact, stored_field, with_edit_time},
     authors::author_of,
     element::{Element, Kind},
     membership::Membership,
-    name_parts::NameParts,
-    photo::view::{self as photo, PHOTO},
+    name_parts::{NameParts, NamePartsExt as _},
+    photo::{view as photo, view::PHOTO},
     raw_property::{RAW_PREFIX, RawProperty},
 };
-use crate::name_parts::NamePartsExt as _;
 
 /// One write to a field of a contact, as users see it.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -78,13 +77,10 @@ pub fn conflicts(entity: &Entity) -> Vec<Conflict> {
         return Vec::new();
     }
     let mut found = Vec::new();
-    for (key, field) in entity.fields() {
+    for (key, field) in entity.fields().filter(|(_, it)| !it.conflicts().is_empty()) {
         let Some(name) = key.attribute().filter(|name| !is_bookkeeping(name)) else {
             continue;
         };
-        if field.conflicts().is_empty() {
-            continue;
-        }
         let (api_field, element) = split_named(name, field.cells().filter_map(Cell::bytes));
         let winner = Version::read(entity, name, field.winner());
         for cell in field.conflicts() {
@@ -133,7 +129,7 @@ pub fn settle(
 ) -> Option<Vec<FieldCell>> {
     let conflict = conflicts(entity).into_iter().find(|found| found.id == id)?;
     let name = conflict.position.attribute;
-    let field = entity.field(&FieldKey::Attribute(name.clone()))?;
+    let field = stored_field(entity, &name)?;
     let chosen_dot = match settlement {
         Settlement::Choose => conflict.position.order.0.1,
         Settlement::Dismiss => field.winner().dot,
@@ -142,12 +138,7 @@ pub fn settle(
     let map = LwwMap::new(entity);
     Some(match chosen.bytes() {
         Some(bytes) => map.set(&name, bytes, dot, time),
-        // Tombstones are garbage-collected, so `touched` records the time of the edit.
-        None => [
-            map.unset(&name, dot, time),
-            map.set(TOUCHED, &[], dot, time),
-        ]
-        .concat(),
+        None => with_edit_time(entity, map.unset(&name, dot, time)),
     })
 }
 
@@ -176,22 +167,17 @@ impl Version {
     }
 }
 
-/// Splits the name of an attribute into field and element.
-pub(super) fn split(attribute: &str) -> (&str, Option<&str>) {
-    if attribute == PHOTO {
-        return (photo::FIELD, None);
-    }
-    attribute
-        .split_once('/')
-        .map_or((attribute, None), |(field, element)| (field, Some(element)))
-}
-
-/// Like [`split`], but the element of a membership is the name of the group in its `values`.
+/// Splits the name of an attribute into field and element. The element of a membership is the name
+/// of the group in its `values`.
 pub(super) fn split_named<'a, 'v>(
     attribute: &'a str,
     mut values: impl Iterator<Item = &'v [u8]>,
 ) -> (&'a str, Option<String>) {
-    let (field, element) = split(attribute);
+    let (field, element) = match attribute.split_once('/') {
+        _ if attribute == PHOTO => (photo::FIELD, None),
+        Some((field, element)) => (field, Some(element)),
+        None => (attribute, None),
+    };
     let group = values.find_map(|bytes| Membership::decode(attribute, bytes)?.name.text);
     (field, group.or_else(|| element.map(str::to_owned)))
 }

@@ -11,66 +11,52 @@
 //!
 //! This module must not know how contacts are stored, sent or requested.
 
-use std::collections::BTreeSet;
-
 use grapevine_api::{Email, NameParts, Phone, PostalAddress, Url};
 use grapevine_crdt::raw::{Entity, FieldKey, LwwMap, Timestamp, Value};
 use grapevine_model::{EntityVersion, rfc3339};
 
 use super::{
     address_parts::AddressParts,
-    attributes::{CREATED, REQUEST, SCALARS, is_contact},
+    attributes::{CREATED, SCALARS, is_contact, stored_field},
     conflicts::conflicts,
+    draft::ContactDraft,
     element::{Element, ElementDraft, Kind},
     membership::Membership,
+    name_parts::NamePartsExt as _,
     photo::view as photo,
     raw_property::RawProperty,
 };
-use crate::name_parts::NamePartsExt as _;
 
-pub use grapevine_api::{Contact, Entry};
+pub use grapevine_api::Contact;
 
 /// Reads the contact `id` from `entity`; `None` if it is hidden.
 #[must_use]
 pub fn read_contact(id: &str, entity: &Entity) -> Option<Contact> {
-    if !is_contact(entity) {
-        return None;
-    }
-    let attributes: Vec<_> = LwwMap::new(entity).iter().collect();
-    let get = |name: &str| Some(attributes.iter().find(|(it, _)| *it == name)?.1);
-    let text = |name: &str| get(name).map(|bytes| String::from_utf8_lossy(bytes).into_owned());
+    let draft = read_draft(entity)?;
     let updated = updated(entity);
-    let created = get(CREATED).and_then(decode_time).unwrap_or(updated);
-    let [
-        name,
-        nickname,
-        organization,
-        department,
-        title,
-        birthday,
-        address,
-        note,
-    ] = SCALARS.map(text);
+    let updated_at = rfc3339(updated);
+    let created = stored_field(entity, CREATED).and_then(|it| decode_time(it.winner().bytes()?));
+    let created_at = created.filter(|it| *it != updated).map(rfc3339);
     let raw = RawProperty::read_all(entity);
     Some(Contact {
         id: id.to_owned(),
-        name: name.unwrap_or_default(),
-        name_parts: get(NameParts::FIELD).and_then(NameParts::decode),
-        nickname,
-        phones: elements(entity, Kind::Phone),
-        emails: elements(entity, Kind::Email),
-        urls: elements(entity, Kind::Url),
-        addresses: elements(entity, Kind::Address),
-        organization,
-        department,
-        title,
-        birthday,
-        address,
-        note,
-        groups: groups(entity).into_iter().collect(),
+        name: draft.name,
+        name_parts: draft.name_parts,
+        nickname: draft.nickname,
+        phones: draft.phones.into_iter().map(phone).collect(),
+        emails: draft.emails.into_iter().map(email).collect(),
+        urls: draft.urls.into_iter().map(url).collect(),
+        addresses: draft.addresses.into_iter().map(address).collect(),
+        organization: draft.organization,
+        department: draft.department,
+        title: draft.title,
+        birthday: draft.birthday,
+        address: draft.address,
+        note: draft.note,
+        groups: draft.groups.into_iter().collect(),
         photo: photo::visible_photo(id, &raw),
-        created_at: rfc3339(created),
-        updated_at: rfc3339(updated),
+        created_at: created_at.unwrap_or_else(|| updated_at.clone()),
+        updated_at,
         revived: entity.is_revived(),
         conflicts: conflicts(entity).len(),
         vcard: raw.into_iter().map(|(_, raw)| raw.property).collect(),
@@ -78,133 +64,77 @@ pub fn read_contact(id: &str, entity: &Entity) -> Option<Contact> {
     })
 }
 
-/// Returns the entries of one kind, in order.
+/// Returns the draft that writes the contact in `entity` as it is; `None` if it is hidden.
 #[must_use]
-pub(crate) fn entries(contact: &Contact, kind: Kind) -> Vec<Entry> {
-    match kind {
-        Kind::Phone => contact.phones.iter().cloned().map(Entry::Phone).collect(),
-        Kind::Email => contact.emails.iter().cloned().map(Entry::Email).collect(),
-        Kind::Url => contact.urls.iter().cloned().map(Entry::Url).collect(),
-        Kind::Address => contact
-            .addresses
-            .iter()
-            .cloned()
-            .map(Entry::Address)
-            .collect(),
-    }
-}
-
-/// Returns the drafts that would write the list as it is.
-#[must_use]
-pub(super) fn element_drafts(contact: &Contact, kind: Kind) -> Vec<ElementDraft> {
-    entries(contact, kind)
-        .into_iter()
-        .map(ElementDraft::from)
-        .collect()
-}
-
-fn elements<T: From<Element>>(entity: &Entity, kind: Kind) -> Vec<T> {
-    let elements = Element::read_all(entity, kind).into_iter();
-    elements.map(T::from).collect()
-}
-
-impl From<Element> for Phone {
-    fn from(element: Element) -> Self {
-        Self {
-            id: element.id,
-            label: element.label,
-            number: element.content,
-            e164: element.e164,
+pub fn read_draft(entity: &Entity) -> Option<ContactDraft> {
+    let mut draft = is_contact(entity).then(ContactDraft::default)?;
+    let mut elements = Vec::new();
+    for (name, bytes) in LwwMap::new(entity).iter() {
+        if SCALARS.contains(&name) {
+            draft.set_scalar(name, Some(String::from_utf8_lossy(bytes).into_owned()));
+        } else if let Some((kind, id)) = Kind::from_attribute(name) {
+            elements.extend(Element::decode(id, bytes).map(|element| (kind, element)));
+        } else if name == NameParts::FIELD {
+            draft.name_parts = NameParts::decode(bytes);
+        } else if let Some(membership) = Membership::decode(name, bytes) {
+            draft.groups.extend(membership.name.text);
         }
     }
+    // The sort is stable, so elements at the same position stay in the order of their ids.
+    elements.sort_by_key(|(_, element)| element.order);
+    for (kind, element) in elements {
+        draft.elements_mut(kind).push(element.into());
+    }
+    Some(draft)
 }
 
-impl From<Element> for Email {
-    fn from(element: Element) -> Self {
-        Self {
-            id: element.id,
-            label: element.label,
-            address: element.content,
-        }
+fn phone(element: ElementDraft) -> Phone {
+    Phone {
+        id: element.id.unwrap_or_default(),
+        label: element.label,
+        number: element.content,
+        e164: element.e164,
     }
 }
 
-impl From<Element> for Url {
-    fn from(element: Element) -> Self {
-        Self {
-            id: element.id,
-            label: element.label,
-            url: element.content,
-        }
+fn email(element: ElementDraft) -> Email {
+    Email {
+        id: element.id.unwrap_or_default(),
+        label: element.label,
+        address: element.content,
     }
 }
 
-impl From<Element> for PostalAddress {
-    fn from(element: Element) -> Self {
-        let parts = AddressParts::from_content(&element.content);
-        let [
-            po_box,
-            extended,
-            street,
-            locality,
-            region,
-            postal_code,
-            country,
-        ] = parts.into_parts();
-        Self {
-            id: element.id,
-            label: element.label,
-            street,
-            locality,
-            region,
-            postal_code,
-            country,
-            po_box,
-            extended,
-        }
+fn url(element: ElementDraft) -> Url {
+    Url {
+        id: element.id.unwrap_or_default(),
+        label: element.label,
+        url: element.content,
     }
 }
 
-/// The draft that writes the entry as it is.
-impl From<Entry> for ElementDraft {
-    fn from(entry: Entry) -> Self {
-        let (id, label, content, e164) = match entry {
-            Entry::Phone(it) => (it.id, it.label, it.number, it.e164),
-            Entry::Email(it) => (it.id, it.label, it.address, None),
-            Entry::Url(it) => (it.id, it.label, it.url, None),
-            Entry::Address(it) => {
-                let parts = [
-                    it.po_box,
-                    it.extended,
-                    it.street,
-                    it.locality,
-                    it.region,
-                    it.postal_code,
-                    it.country,
-                ];
-                let parts = AddressParts::from_parts(parts).unwrap_or_default();
-                (it.id, it.label, parts.content(), None)
-            }
-        };
-        Self {
-            id: Some(id),
-            label,
-            content,
-            e164,
-        }
+fn address(element: ElementDraft) -> PostalAddress {
+    let parts = AddressParts::from_content(&element.content);
+    let [
+        po_box,
+        extended,
+        street,
+        locality,
+        region,
+        postal_code,
+        country,
+    ] = parts.into_parts();
+    PostalAddress {
+        id: element.id.unwrap_or_default(),
+        label: element.label,
+        street,
+        locality,
+        region,
+        postal_code,
+        country,
+        po_box,
+        extended,
     }
-}
-
-/// The names of the shown groups, sorted.
-pub(super) fn groups(entity: &Entity) -> BTreeSet<String> {
-    let memberships = Membership::read_all(entity);
-    memberships.filter_map(|it| it.name.text).collect()
-}
-
-/// The hash of the request that created the contact. [`Creation`](super::Creation) depends on it.
-#[must_use]
-pub(super) fn request(entity: &Entity) -> Option<&[u8]> {
-    LwwMap::new(entity).get(REQUEST)
 }
 
 pub(super) fn encode_time(time: Timestamp) -> Vec<u8> {

@@ -2,26 +2,21 @@
 
 use std::collections::BTreeSet;
 
-use grapevine_api::{AddressBody, ContactBody, EmailBody, PhoneBody, UrlBody};
+use grapevine_api::{AddressBody, Contact, ContactBody, EmailBody, PhoneBody, UrlBody};
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
 use serde_json::{Map, Value, json};
 
 use super::{
     address_parts::AddressParts,
     attributes::{NAME, SCALARS},
-    contact::Contact,
     element::{ElementDraft, Kind},
-    name_parts::NameParts,
+    name_parts::{NameParts, NamePartsExt as _},
     photo::view as photo,
     rules::{
         InvalidField, MAX_ELEMENT_ID_CHARS, MAX_ELEMENTS, MAX_EMAIL_CHARS, MAX_GROUP_CHARS,
         MAX_LABEL_CHARS, MAX_NUMBER_CHARS, MAX_URL_CHARS, TextRule, check_birthday, checked,
         contact_key, scalar_rule,
     },
-};
-use crate::{
-    contact::{element_drafts, entries},
-    name_parts::NamePartsExt as _,
 };
 
 const OTHER_ID: &str = "must be the id in the path, or missing: an id never changes";
@@ -74,10 +69,10 @@ impl ContactDraft {
         let scalar = |field, text| checked(text, field, |text| check_scalar(field, text));
         let mut draft = Self {
             name_parts: body.name_parts.map_or(Ok(None), NameParts::checked)?,
-            phones: elements(Kind::Phone, body.phones)?,
-            emails: elements(Kind::Email, body.emails)?,
-            urls: elements(Kind::Url, body.urls)?,
-            addresses: elements(Kind::Address, body.addresses)?,
+            phones: elements(Kind::Phone, body.phones, phone)?,
+            emails: elements(Kind::Email, body.emails, email)?,
+            urls: elements(Kind::Url, body.urls, url)?,
+            addresses: elements(Kind::Address, body.addresses, address)?,
             groups: groups(body.groups)?,
             name: scalar("name", body.name)?.unwrap_or_default(),
             nickname: scalar("nickname", body.nickname)?,
@@ -92,13 +87,11 @@ impl ContactDraft {
         if let (true, Some(parts)) = (draft.name.is_empty(), &draft.name_parts) {
             draft.name = parts.composed();
         }
+        if draft.name.is_empty() {
+            return Err(InvalidField::new(NAME, "is missing"));
+        }
         if draft.name.trim().is_empty() {
-            let detail = if draft.name.is_empty() {
-                "is missing"
-            } else {
-                "must not be blank"
-            };
-            return Err(InvalidField::new(NAME, detail));
+            return Err(InvalidField::new(NAME, "must not be blank"));
         }
         Ok(draft)
     }
@@ -112,13 +105,17 @@ impl ContactDraft {
     /// but `"photo": null` deletes the photo. An object in place of a list patches its entries by
     /// id.
     pub fn patched(current: &Contact, patch: &Value) -> Result<Self, InvalidField> {
-        let mut patch = patch.clone();
+        if !patch.is_object() {
+            return Err(InvalidField::new("body", "must be an object"));
+        }
+        let (mut target, mut patch) = (json!(current), patch.clone());
         for kind in Kind::ALL {
             if let Some(Value::Object(changes)) = patch.get(kind.list()) {
-                patch[kind.list()] = patch_entries(current, kind, changes)?.into();
+                patch[kind.list()] = patch_entries(&target, kind, changes)?.into();
             }
         }
-        let mut draft = Self::new(Some(&current.id), patched(current, &patch)?)?;
+        merge_patch(&mut target, &patch);
+        let mut draft = Self::from_json(Some(&current.id), &target)?;
         draft.removes_photo = patch.get(photo::FIELD).is_some_and(Value::is_null);
         Ok(draft)
     }
@@ -225,18 +222,19 @@ pub(super) fn check_content(kind: Kind, text: &str) -> Result<(), String> {
         Kind::Phone => MAX_NUMBER_CHARS,
         Kind::Email => MAX_EMAIL_CHARS,
         Kind::Url => MAX_URL_CHARS,
-        Kind::Address => return check_address(text),
+        // Its parts were checked one by one.
+        Kind::Address => return Ok(()),
     };
     TextRule::line(max_chars).check_not_blank(text)
 }
 
-/// Returns `text` as the content of an element, but not of an address with parts; `None` if it is
-/// not valid. A phone number that is too long is cut. An e-mail or web address is not, because it
-/// would no longer work.
+/// Returns `text` as the content of an element; `None` if it is not valid. A phone number that is
+/// too long is cut. An e-mail or web address is not, because it would no longer work.
 pub(super) fn fit_content(kind: Kind, text: &str) -> Option<String> {
     let max_chars = match kind {
         Kind::Phone => MAX_NUMBER_CHARS,
-        Kind::Email | Kind::Url | Kind::Address => usize::MAX,
+        Kind::Email | Kind::Url => usize::MAX,
+        Kind::Address => return Some(text.to_owned()),
     };
     let text = TextRule::line(max_chars).fit(text)?;
     check_content(kind, &text).is_ok().then_some(text)
@@ -265,15 +263,6 @@ pub(super) fn fit_group(text: &str) -> Option<String> {
     TextRule::line(MAX_GROUP_CHARS).fit(text)
 }
 
-fn check_address(content: &str) -> Result<(), String> {
-    let address = AddressParts::from_content(content);
-    let mut parts = address.parts().into_iter().flatten().peekable();
-    if parts.peek().is_none() {
-        return Err("must have at least one part".to_owned());
-    }
-    parts.try_for_each(AddressParts::check)
-}
-
 pub(super) fn check_group(text: &str) -> Result<(), String> {
     TextRule::line(MAX_GROUP_CHARS).check_not_blank(text)
 }
@@ -298,32 +287,17 @@ fn merge_patch(target: &mut Value, patch: &Value) {
     }
 }
 
-/// Applies the JSON merge patch `patch` (RFC 7396) to the JSON of `current`, and reads the result.
-fn patched<T: DeserializeOwned>(
-    current: &impl Serialize,
-    patch: &Value,
-) -> Result<T, InvalidField> {
-    if !patch.is_object() {
-        return Err(InvalidField::new("body", "must be an object"));
-    }
-    let target = serde_json::to_value(current);
-    let mut target = target.map_err(|error| InvalidField::new("body", error.to_string()))?;
-    merge_patch(&mut target, patch);
-    read_json(&target, "")
-}
-
 /// Returns a list of `contact` after `changes`, which has a merge patch for each entry id. `null`
 /// removes an entry, and a new id adds one at the end.
 fn patch_entries(
-    contact: &Contact,
+    contact: &Value,
     kind: Kind,
     changes: &Map<String, Value>,
 ) -> Result<Vec<Value>, InvalidField> {
     check_length(kind.list(), changes.len(), "")?;
-    let entries = entries(contact, kind).into_iter();
-    let mut entries: Vec<Value> = entries.map(|entry| json!(entry)).collect();
+    let mut entries = contact[kind.list()].as_array().cloned().unwrap_or_default();
     for (id, change) in changes {
-        let at = inside(kind.list(), id);
+        let at = format!("{}.{id}", kind.list());
         check_element_id(id).map_err(|detail| InvalidField::new(at.as_str(), detail))?;
         if change.is_null() {
             entries.retain(|entry| entry["id"] != *id);
@@ -340,7 +314,7 @@ fn patch_entries(
         merge_patch(&mut entries[index], change);
         if element(&entries[index], kind, &at)?.id.as_ref() != Some(id) {
             let detail = "must be the key of the entry, or missing: an id never changes";
-            return Err(InvalidField::new(inside(&at, "id"), detail));
+            return Err(InvalidField::new(format!("{at}.id"), detail));
         }
     }
     Ok(entries)
@@ -348,15 +322,7 @@ fn patch_entries(
 
 /// Reads a value from JSON. `at` is its path for error messages; it is empty for a whole body.
 pub(super) fn read_json<T: DeserializeOwned>(json: &Value, at: &str) -> Result<T, InvalidField> {
-    serde_path_to_error::deserialize(json).map_err(|error| {
-        let mut invalid = InvalidField::from(error);
-        invalid.field = match (at, invalid.field.as_str()) {
-            ("", _) => invalid.field,
-            (at, "body") => at.to_owned(),
-            (at, field) => inside(at, field),
-        };
-        invalid
-    })
+    serde_path_to_error::deserialize(json).map_err(|error| inside(at, error.into()))
 }
 
 fn check_length(field: &str, items: usize, advice: &str) -> Result<(), InvalidField> {
@@ -367,69 +333,53 @@ fn check_length(field: &str, items: usize, advice: &str) -> Result<(), InvalidFi
     Ok(())
 }
 
-fn elements<T: ElementBody>(kind: Kind, items: Vec<T>) -> Result<Vec<ElementDraft>, InvalidField> {
+fn elements<T>(
+    kind: Kind,
+    items: Vec<T>,
+    check: fn(T) -> Result<ElementDraft, InvalidField>,
+) -> Result<Vec<ElementDraft>, InvalidField> {
     check_length(kind.list(), items.len(), "")?;
-    let mut ids = BTreeSet::new();
-    let mut drafts = Vec::new();
+    let mut drafts: Vec<ElementDraft> = Vec::new();
     for (index, item) in items.into_iter().enumerate() {
-        let at = format!("{}[{index}]", kind.list());
-        let draft = item.checked(&at)?;
-        if draft.id.as_ref().is_some_and(|id| !ids.insert(id.clone())) {
-            return Err(InvalidField::new(format!("{at}.id"), "is used twice"));
+        let in_item = |error| inside(&format!("{}[{index}]", kind.list()), error);
+        let draft = check(item).map_err(in_item)?;
+        if draft.id.is_some() && drafts.iter().any(|other| other.id == draft.id) {
+            return Err(in_item(InvalidField::new("id", "is used twice")));
         }
         drafts.push(draft);
     }
     Ok(drafts)
 }
 
-/// An element as a client sends it.
-trait ElementBody: DeserializeOwned {
-    /// Checks the element. `at` is its path for error messages; it is empty if the element was sent
-    /// alone.
-    fn checked(self, at: &str) -> Result<ElementDraft, InvalidField>;
+fn phone(body: PhoneBody) -> Result<ElementDraft, InvalidField> {
+    draft(body.id, body.label, line(Kind::Phone, body.number)?)
 }
 
-impl ElementBody for PhoneBody {
-    fn checked(self, at: &str) -> Result<ElementDraft, InvalidField> {
-        let number = line(Kind::Phone, self.number, at)?;
-        draft(self.id, self.label, number, at)
-    }
+fn email(body: EmailBody) -> Result<ElementDraft, InvalidField> {
+    draft(body.id, body.label, line(Kind::Email, body.address)?)
 }
 
-impl ElementBody for EmailBody {
-    fn checked(self, at: &str) -> Result<ElementDraft, InvalidField> {
-        let address = line(Kind::Email, self.address, at)?;
-        draft(self.id, self.label, address, at)
-    }
+fn url(body: UrlBody) -> Result<ElementDraft, InvalidField> {
+    draft(body.id, body.label, line(Kind::Url, body.url)?)
 }
 
-impl ElementBody for UrlBody {
-    fn checked(self, at: &str) -> Result<ElementDraft, InvalidField> {
-        let url = line(Kind::Url, self.url, at)?;
-        draft(self.id, self.label, url, at)
-    }
-}
-
-impl ElementBody for AddressBody {
-    fn checked(self, at: &str) -> Result<ElementDraft, InvalidField> {
-        let parts = [
-            self.po_box,
-            self.extended,
-            self.street,
-            self.locality,
-            self.region,
-            self.postal_code,
-            self.country,
-        ];
-        let parts = AddressParts::checked(parts, |part| inside(at, part))?;
-        draft(self.id, self.label, parts.content(), at)
-    }
+fn address(body: AddressBody) -> Result<ElementDraft, InvalidField> {
+    let parts = [
+        body.po_box,
+        body.extended,
+        body.street,
+        body.locality,
+        body.region,
+        body.postal_code,
+        body.country,
+    ];
+    draft(body.id, body.label, AddressParts::checked(parts)?.content())
 }
 
 /// Checks the number, the e-mail address or the web address of an element.
-fn line(kind: Kind, text: String, at: &str) -> Result<String, InvalidField> {
-    let field = inside(at, kind.fields()[0]);
-    let text = checked(Some(text), field.as_str(), |text| check_content(kind, text))?;
+fn line(kind: Kind, text: String) -> Result<String, InvalidField> {
+    let field = kind.fields()[0];
+    let text = checked(Some(text), field, |text| check_content(kind, text))?;
     text.ok_or_else(|| InvalidField::new(field, "is missing"))
 }
 
@@ -437,35 +387,35 @@ fn draft(
     id: Option<String>,
     label: Option<String>,
     content: String,
-    at: &str,
 ) -> Result<ElementDraft, InvalidField> {
     let check_label = |text: &str| TextRule::line(MAX_LABEL_CHARS).check(text);
     Ok(ElementDraft {
-        id: checked(id, inside(at, "id"), check_element_id)?,
-        label: checked(label, inside(at, "label"), check_label)?,
+        id: checked(id, "id", check_element_id)?,
+        label: checked(label, "label", check_label)?,
         content,
         e164: None,
     })
 }
 
-/// Reads an element from JSON, and checks it. `at` is its path for error messages; it is empty if
-/// the element was sent alone.
+/// Reads an element from JSON, and checks it. `at` is its path for error messages.
 pub(super) fn element(json: &Value, kind: Kind, at: &str) -> Result<ElementDraft, InvalidField> {
-    match kind {
-        Kind::Phone => read_json::<PhoneBody>(json, at)?.checked(at),
-        Kind::Email => read_json::<EmailBody>(json, at)?.checked(at),
-        Kind::Url => read_json::<UrlBody>(json, at)?.checked(at),
-        Kind::Address => read_json::<AddressBody>(json, at)?.checked(at),
-    }
+    let draft = match kind {
+        Kind::Phone => phone(read_json(json, at)?),
+        Kind::Email => email(read_json(json, at)?),
+        Kind::Url => url(read_json(json, at)?),
+        Kind::Address => address(read_json(json, at)?),
+    };
+    draft.map_err(|error| inside(at, error))
 }
 
-/// Returns the path of `field` in `at`; `at` is empty if the element was sent alone.
-fn inside(at: &str, field: &str) -> String {
-    if at.is_empty() {
-        field.to_owned()
-    } else {
-        format!("{at}.{field}")
-    }
+/// Puts the path `at` before the field of `error`.
+fn inside(at: &str, mut error: InvalidField) -> InvalidField {
+    error.field = match (at, error.field.as_str()) {
+        ("", _) => error.field,
+        (at, "body") => at.to_owned(),
+        (at, field) => format!("{at}.{field}"),
+    };
+    error
 }
 
 /// Checks `text` as the id of an element. The error says what is wrong with it.
@@ -489,27 +439,4 @@ fn groups(names: Vec<String>) -> Result<BTreeSet<String>, InvalidField> {
             .map_err(|detail| InvalidField::new(format!("groups[{index}]"), detail))?;
     }
     Ok(names.into_iter().collect())
-}
-
-/// The draft that writes the contact as it is.
-impl From<&Contact> for ContactDraft {
-    fn from(contact: &Contact) -> Self {
-        Self {
-            name: contact.name.clone(),
-            name_parts: contact.name_parts.clone(),
-            nickname: contact.nickname.clone(),
-            organization: contact.organization.clone(),
-            department: contact.department.clone(),
-            title: contact.title.clone(),
-            birthday: contact.birthday.clone(),
-            address: contact.address.clone(),
-            note: contact.note.clone(),
-            phones: element_drafts(contact, Kind::Phone),
-            emails: element_drafts(contact, Kind::Email),
-            urls: element_drafts(contact, Kind::Url),
-            addresses: element_drafts(contact, Kind::Address),
-            groups: contact.groups.iter().cloned().collect(),
-            removes_photo: false,
-        }
-    }
 }

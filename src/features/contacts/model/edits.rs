@@ -1,26 +1,26 @@
 //! Edits of contacts: computes the cells of one write from the current and the wanted state. Only
 //! what [differs](difference) is written.
 
-use grapevine_crdt::raw::{Dot, Entity, FieldCell, LwwMap, Timestamp, Value, VersionVector};
+use grapevine_crdt::raw::{Dot, Entity, FieldCell, LwwMap, Timestamp, VersionVector};
 use grapevine_model::{Difference, difference, merged};
 use serde::{Deserialize, Serialize};
 
 use super::{
     Region,
     attributes::{
-        ADDED_PREFIX, AUTHORS, Attributes, CARD_NAME, CARD_UID, CREATED, MERGED_PREFIX,
-        RECEIPT_PREFIX, REQUEST, SCALARS, SOURCE, TOUCHED,
+        AUTHORS, Attributes, CREATED, REQUEST, SCALARS, SOURCE, is_bookkeeping, stored_field,
+        with_edit_time,
     },
-    contact::{Contact, encode_time, request},
+    contact::{Contact, encode_time},
     draft::ContactDraft,
     element::{Element, Kind, arrange},
     membership::Membership,
-    name_parts::NameParts,
+    name_parts::{NameParts, NamePartsExt as _},
     photo::view::photos,
     raw_property::RAW_PREFIX,
+    read_contact,
     trash::deletion_mark,
 };
-use crate::{name_parts::NamePartsExt as _, read_contact};
 
 /// The dot and the time of a write, and the data that its cells depend on.
 #[derive(Clone, Copy, Debug)]
@@ -48,6 +48,9 @@ pub enum Change {
     Unchanged,
 }
 
+/// The cells of one write, and their effect.
+pub type ContactEdit = (Vec<FieldCell>, Change);
+
 /// The result of an idempotent request to create a contact.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Creation {
@@ -64,11 +67,7 @@ pub enum Creation {
 /// Replaces the fields of the contact with `draft`. If the contact is visible, its photo and the
 /// vCard properties that are kept for export stay.
 #[must_use]
-pub fn put(
-    entity: &Entity,
-    draft: &ContactDraft,
-    stamp: WriteStamp<'_>,
-) -> (Vec<FieldCell>, Change) {
+pub fn put(entity: &Entity, draft: &ContactDraft, stamp: WriteStamp<'_>) -> ContactEdit {
     let mut target = draft_attributes(entity, draft, stamp.region);
     if entity.is_visible() {
         keep(entity, &mut target, &[RAW_PREFIX, SOURCE, REQUEST]);
@@ -91,7 +90,7 @@ pub fn create(
     stamp: WriteStamp<'_>,
 ) -> Creation {
     if entity.is_visible() {
-        return if request(entity) == Some(request_hash) {
+        return if LwwMap::new(entity).get(REQUEST) == Some(request_hash) {
             Creation::Repeated
         } else {
             Creation::KeyReused
@@ -148,18 +147,14 @@ pub(super) fn draft_attributes(
     if let Some(parts) = &draft.name_parts {
         target.insert(NameParts::FIELD.to_owned(), parts.encode());
     }
-    for kind in Kind::ALL {
+    let has_elements = |kind| !draft.elements(kind).is_empty();
+    for kind in Kind::ALL.into_iter().filter(|it| has_elements(*it)) {
         let stored = Element::read_all(entity, kind);
         let arranged = arrange(&stored, draft.elements(kind), kind, region);
         target.extend(arranged.into_iter().map(|element| element.encode(kind)));
     }
     // The memberships in deleted groups stay, because a group can be restored.
-    let stays = |it: &Membership| {
-        it.name
-            .text
-            .as_ref()
-            .is_none_or(|it| draft.groups.contains(it))
-    };
+    let stays = |it: &Membership| it.name.text.iter().all(|it| draft.groups.contains(it));
     let stored = Membership::read_all(entity).filter(stays);
     let requested = draft.groups.iter().map(|it| Membership::named(entity, it));
     target.extend(stored.chain(requested).map(|it| it.encode()));
@@ -178,41 +173,30 @@ pub(super) fn keep(entity: &Entity, target: &mut Attributes, prefixes: &[&str]) 
 
 /// Returns the cells of the write `stamp` after which `entity` shows only `target` and the
 /// bookkeeping.
-pub(super) fn diff(
-    entity: &Entity,
-    mut target: Attributes,
-    stamp: WriteStamp<'_>,
-) -> (Vec<FieldCell>, Change) {
+pub(super) fn diff(entity: &Entity, mut target: Attributes, stamp: WriteStamp<'_>) -> ContactEdit {
     let map = LwwMap::new(entity);
     let visible = entity.is_visible();
     if visible {
-        let own = [
-            AUTHORS,
-            ADDED_PREFIX,
-            CREATED,
-            TOUCHED,
-            MERGED_PREFIX,
-            RECEIPT_PREFIX,
-            CARD_NAME,
-            CARD_UID,
-        ];
-        keep(entity, &mut target, &own);
+        // The caller decides whether `source` and `request` stay.
+        let is_retained = |name: &str| is_bookkeeping(name) && ![SOURCE, REQUEST].contains(&name);
+        for (name, bytes) in map.iter().filter(|(name, _)| is_retained(name)) {
+            target
+                .entry(name.to_owned())
+                .or_insert_with(|| bytes.to_vec());
+        }
     } else {
         // A restored contact keeps the time of its creation.
         let created = target.entry(CREATED.to_owned());
         created.or_insert_with(|| encode_time(stamp.time));
         // The cell that names the author replaces this one, and must not change the version.
-        if let Some((_, authors)) = entity.attributes(AUTHORS).next() {
+        if let Some(authors) = stored_field(entity, AUTHORS) {
             let bytes = authors.winner().bytes();
             target.extend(bytes.map(|bytes| (AUTHORS.to_owned(), bytes.to_vec())));
         }
     }
-    let Difference { set, deleted } = difference(entity, &target, stamp.dot, stamp.time);
-    let mut cells = [set, deleted].concat();
-    if cells.iter().all(|cell| cell.cell.value == Value::Tombstone) && !cells.is_empty() {
-        // Tombstones are garbage-collected, so `touched` records the time of the edit.
-        cells.extend(map.set(TOUCHED, &[], stamp.dot, stamp.time));
-    }
+    let Difference { mut set, deleted } = difference(entity, &target, stamp.dot, stamp.time);
+    set.extend(deleted);
+    let mut cells = with_edit_time(entity, set);
     if let (false, Some(collected)) = (cells.is_empty(), stamp.collected) {
         cells.extend(map.clear(collected, stamp.dot));
     }

@@ -12,7 +12,7 @@ use grapevine_util::codec;
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value, json};
 
-use super::{Region, address_parts::AddressParts, phone_parser::e164};
+use super::{Region, address_parts::AddressParts, attributes::encode_value, phone_parser::e164};
 
 const FORMAT: u8 = 1;
 /// The distance between the positions of neighbours, so that other elements fit between them.
@@ -43,6 +43,16 @@ impl Kind {
             .find_map(|kind| Some((kind, name.strip_prefix(kind.prefix())?)))
     }
 
+    /// Returns the kind whose list is the field `name` of a contact.
+    pub(super) fn from_list(name: &str) -> Option<Self> {
+        Self::ALL.into_iter().find(|kind| kind.list() == name)
+    }
+
+    /// Returns the name of the attribute of the element `id`.
+    pub(super) fn attribute(self, id: &str) -> String {
+        [self.prefix(), id].concat()
+    }
+
     /// The prefix of the names of its attributes.
     pub(super) const fn prefix(self) -> &'static str {
         match self {
@@ -67,15 +77,6 @@ impl Kind {
             Self::Email => &["address"],
             Self::Url => &["url"],
             Self::Address => &AddressParts::PARTS,
-        }
-    }
-
-    /// Returns the number `content` in international form, if it is a phone number that can be
-    /// read.
-    fn reading(self, content: &str, region: Option<Region>) -> Option<String> {
-        match self {
-            Self::Phone => e164(content, region),
-            Self::Email | Self::Url | Self::Address => None,
         }
     }
 
@@ -126,11 +127,30 @@ pub(crate) struct ElementDraft {
     pub(crate) e164: Option<String>,
 }
 
+/// The draft that writes the element as it is.
+impl From<Element> for ElementDraft {
+    fn from(element: Element) -> Self {
+        Self {
+            id: Some(element.id),
+            label: element.label,
+            content: element.content,
+            e164: element.e164,
+        }
+    }
+}
+
 impl Element {
     /// The elements that `entity` shows, in order.
     pub(super) fn read_all(entity: &Entity, kind: Kind) -> Vec<Self> {
-        let mut elements: Vec<_> = LwwMap::new(entity)
-            .iter()
+        Self::from_attributes(LwwMap::new(entity).iter(), kind)
+    }
+
+    /// The elements among `attributes`, in order.
+    pub(super) fn from_attributes<'a>(
+        attributes: impl Iterator<Item = (&'a str, &'a [u8])>,
+        kind: Kind,
+    ) -> Vec<Self> {
+        let mut elements: Vec<_> = attributes
             .filter_map(|(name, bytes)| Self::decode(name.strip_prefix(kind.prefix())?, bytes))
             .collect();
         elements.sort_by(|a, b| (a.order, &a.id).cmp(&(b.order, &b.id)));
@@ -139,9 +159,7 @@ impl Element {
 
     /// Returns the name and the value of its attribute.
     pub(super) fn encode(&self, kind: Kind) -> (String, Vec<u8>) {
-        let bytes = codec::encode_versioned(FORMAT, self)
-            .expect("an element is far smaller than the limit of the codec");
-        (format!("{}{}", kind.prefix(), self.id), bytes)
+        (kind.attribute(&self.id), encode_value(FORMAT, self))
     }
 
     pub(super) fn decode(id: &str, bytes: &[u8]) -> Option<Self> {
@@ -161,10 +179,8 @@ impl Element {
         let same = |element: &&Self| element.id == id && element.content == draft.content;
         let e164 = match stored.iter().find(same) {
             Some(element) => element.e164.clone(),
-            None => draft
-                .e164
-                .clone()
-                .or_else(|| kind.reading(&draft.content, region)),
+            None if kind == Kind::Phone && draft.e164.is_none() => e164(&draft.content, region),
+            None => draft.e164.clone(),
         };
         Self {
             id,
@@ -186,12 +202,7 @@ pub(super) fn arrange(
     region: Option<Region>,
 ) -> Vec<Element> {
     let ids = identify(stored, drafts, kind);
-    let old_order = |id: &str| {
-        stored
-            .iter()
-            .find(|element| element.id == id)
-            .map(|e| e.order)
-    };
+    let old_order = |id: &str| Some(stored.iter().find(|it| it.id == id)?.order);
     let mut retained: Vec<Option<i64>> = Vec::with_capacity(ids.len());
     let mut highest = None;
     for id in &ids {
@@ -227,10 +238,7 @@ fn identify(stored: &[Element], drafts: &[ElementDraft], kind: Kind) -> Vec<Stri
     let mut ids: Vec<Option<String>> = drafts.iter().map(|draft| draft.id.clone()).collect();
     let mut taken: BTreeSet<String> = ids.iter().flatten().cloned().collect();
     for same_label in [true, false] {
-        for (draft, id) in drafts.iter().zip(&mut ids) {
-            if id.is_some() {
-                continue;
-            }
+        for (draft, id) in drafts.iter().zip(&mut ids).filter(|(_, id)| id.is_none()) {
             let like = stored.iter().find(|element| {
                 element.content == draft.content
                     && (!same_label || element.label == draft.label)

@@ -6,7 +6,9 @@
 //!
 //! Law: folding a text twice gives the same result as folding it once.
 
-use unicode_normalization::{UnicodeNormalization, char::canonical_combining_class};
+use std::borrow::Cow;
+
+use unicode_normalization::{UnicodeNormalization, char::canonical_combining_class, is_nfc};
 
 /// Canonical combining classes of marks that belong to their letter: nukta, the voicing marks of
 /// kana, and virama.
@@ -26,18 +28,15 @@ pub(crate) const TABLES: [(u8, u8, u8); 2] = [
 /// Folds a text. The result has no control characters, and single spaces between words.
 pub(super) fn fold(text: &str) -> String {
     let mut folded = String::with_capacity(text.len());
-    let decomposed: Option<String> = (!text.is_ascii()).then(|| text.nfkd().collect());
-    let letters = match decomposed {
-        Some(text) => text
-            .chars()
-            .filter(|c| !is_dropped(*c))
-            .flat_map(char::to_lowercase)
-            .collect(),
-        None => text.to_ascii_lowercase(),
+    let letters = if text.is_ascii() {
+        Cow::Borrowed(text)
+    } else {
+        let decomposed = text.nfkd().filter(|c| !is_dropped(*c));
+        decomposed.flat_map(char::to_lowercase).collect()
     };
     for c in letters.chars().filter(|c| !is_dropped(*c)) {
         if c.is_ascii_graphic() {
-            folded.push(c);
+            folded.push(c.to_ascii_lowercase());
         } else if let Some(letters) = plain(c) {
             folded.push_str(letters);
         } else if !c.is_whitespace() && !c.is_control() {
@@ -152,6 +151,14 @@ fn digit(c: char) -> Option<char> {
         _ => return None,
     };
     char::from_digit(u32::from(c) - zero, 10)
+}
+
+/// Returns `text` with composed characters (NFC).
+pub(super) fn composed(text: String) -> String {
+    if text.is_ascii() || is_nfc(&text) {
+        return text;
+    }
+    text.nfc().collect()
 }
 
 #[cfg(test)]

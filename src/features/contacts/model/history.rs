@@ -8,6 +8,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use bytes::Bytes;
 use grapevine_crdt::raw::{Entity, Field, FieldCell, LwwMap, ReplicaId};
 use serde::{Deserialize, Serialize};
 use serde_json::Value as Json;
@@ -27,12 +28,14 @@ pub use grapevine_api::{ChangeKind, FieldChange};
 /// One change of a contact, with the values that it replaced.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ContactVersion {
-    by: ReplicaId,
-    author: Option<String>,
+    /// The replica id of the writer.
+    pub by: ReplicaId,
+    /// The name of the access token that made the change.
+    pub author: Option<String>,
     was_visible: bool,
     is_visible: bool,
     /// The old values of the changed attributes; `None` if an attribute did not exist.
-    before: BTreeMap<String, Option<Vec<u8>>>,
+    before: BTreeMap<String, Option<Bytes>>,
 }
 
 impl ContactVersion {
@@ -45,12 +48,12 @@ impl ContactVersion {
         }
         let (old, new) = (LwwMap::new(before), LwwMap::new(after));
         let names: BTreeSet<&str> = old.iter().chain(new.iter()).map(|(name, _)| name).collect();
-        let changed: BTreeMap<String, Option<Vec<u8>>> = names
+        let changed: BTreeMap<String, Option<Bytes>> = names
             .into_iter()
             .filter(|name| *name != AUTHORS && old.get(name) != new.get(name))
             // The name belongs to the group. After an undo, it would be written again.
             .filter(|name| !Membership::is_rename(name, old.get(name), new.get(name)))
-            .map(|name| (name.to_owned(), old.get(name).map(<[u8]>::to_vec)))
+            .map(|name| (name.to_owned(), old.get(name).map(Bytes::copy_from_slice)))
             .collect();
         let is_hidden = |name: &String| is_bookkeeping(name) && !name.starts_with(ADDED_PREFIX);
         if changed.keys().all(is_hidden) {
@@ -64,18 +67,6 @@ impl ContactVersion {
             is_visible: after.is_visible(),
             before: changed,
         })
-    }
-
-    /// The replica id of the writer.
-    #[must_use]
-    pub const fn by(&self) -> ReplicaId {
-        self.by
-    }
-
-    /// The name of the access token that made the change.
-    #[must_use]
-    pub fn author(&self) -> Option<&str> {
-        self.author.as_deref()
     }
 
     /// If the change is a merge or the undo of one, returns the id of the other contact, and
@@ -104,40 +95,40 @@ impl ContactVersion {
         let mut fields = Vec::new();
         for (name, before) in &self.before {
             let after = match before {
-                Some(bytes) => visible.insert(name.clone(), bytes.clone()),
+                Some(bytes) => visible.insert(name.clone(), bytes.to_vec()),
                 None => visible.remove(name),
             };
+            let (before, after) = (before.as_deref(), after.as_deref());
             if let (Some(other), ChangeKind::Edited) =
                 (name.strip_prefix(ADDED_PREFIX), self.kind())
             {
-                let name = |bytes: Option<&Vec<u8>>| {
-                    let record = bytes.and_then(|bytes| MergeRecord::decode(bytes));
+                let name = |bytes: Option<&[u8]>| {
+                    let record = bytes.and_then(MergeRecord::decode);
                     record.map_or(Json::Null, |record| record.name.into())
                 };
                 fields.push(FieldChange {
                     field: "merged".to_owned(),
                     element: Some(other.to_owned()),
-                    before: name(before.as_ref()),
-                    after: name(after.as_ref()),
+                    before: name(before),
+                    after: name(after),
                 });
             }
             if is_bookkeeping(name) {
                 continue;
             }
-            let value = |bytes: Option<&Vec<u8>>| match bytes {
+            let value = |bytes: Option<&[u8]>| match bytes {
                 None => Json::Null,
                 // A photo is shown without its bytes, because a history has many versions and
                 // photos are large.
                 Some(bytes) if name == PHOTO => photo::brief(json_value(name, bytes)),
                 Some(bytes) => json_value(name, bytes),
             };
-            let (field, element) =
-                split_named(name, before.iter().chain(&after).map(Vec::as_slice));
+            let (field, element) = split_named(name, before.into_iter().chain(after));
             fields.push(FieldChange {
                 field: field.to_owned(),
                 element,
-                before: value(before.as_ref()),
-                after: value(after.as_ref()),
+                before: value(before),
+                after: value(after),
             });
         }
         fields
@@ -187,7 +178,7 @@ pub fn restore(
     if let (false, Some(version)) = (target.contains_key(NAME), remembered) {
         let before = version.before.iter();
         target = before
-            .filter_map(|(name, bytes)| Some((name.clone(), bytes.clone()?)))
+            .filter_map(|(name, bytes)| Some((name.clone(), bytes.as_ref()?.to_vec())))
             .collect();
     }
     let known = target.contains_key(NAME) && !entity.is_visible();

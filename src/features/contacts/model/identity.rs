@@ -16,22 +16,20 @@
 use std::collections::BTreeSet;
 
 use serde::{Deserialize, Serialize};
-use unicode_normalization::{UnicodeNormalization as _, is_nfc};
 
 use super::{
     attributes::SCALARS,
-    contact::Contact,
     draft::ContactDraft,
     element::Kind,
-    fold::{fold, words},
-    name_parts::NameParts,
-    phone_digits::PhoneDigits,
+    fold::{composed, fold, words},
+    name_parts::{NameParts, NamePartsExt as _},
+    phone_digits::phone_key,
     rules::contact_key,
-    vcard::{lines::head, text::split_unquoted},
-};
-use crate::{
-    name_parts::NamePartsExt as _,
     uid::{SUM_BYTES, derived, first, sum_of},
+    vcard::{
+        lines::head,
+        text::{is_one_of, split_unquoted},
+    },
 };
 
 pub use super::uid::id_of_uid;
@@ -77,10 +75,7 @@ impl CardText {
     pub(super) fn add_line(&mut self, line: &str, bytes: Option<&[u8]>) {
         let end = line.find([':', ';']).unwrap_or(line.len());
         let name = line[..end].rsplit('.').next().unwrap_or_default().trim();
-        if FILE_PROPERTIES
-            .iter()
-            .any(|it| it.eq_ignore_ascii_case(name))
-        {
+        if is_one_of(name, &FILE_PROPERTIES) {
             return;
         }
         if bytes.is_none() && line[end..].starts_with(';') {
@@ -213,27 +208,21 @@ fn person(draft: &ContactDraft) -> u128 {
 /// Normalizes a text, so that the composition of characters and the line breaks do not matter.
 fn normal(text: &str) -> String {
     let words: Vec<&str> = text.split_whitespace().collect();
-    let text = words.join(" ");
-    if is_nfc(&text) {
-        text
-    } else {
-        text.nfc().collect()
-    }
+    composed(words.join(" "))
 }
 
 /// Whether a card with the id of `current` may belong to the same person. One file (`in_one_file`)
 /// has one card for each person, so two names that do not match are two people. Otherwise a person
 /// may have a new name or a new number, but not both.
 #[must_use]
-pub fn is_same_person(current: &Contact, card: &ContactDraft, in_one_file: bool) -> bool {
-    let current = ContactDraft::from(current);
+pub fn is_same_person(current: &ContactDraft, card: &ContactDraft, in_one_file: bool) -> bool {
     let names = |it: &ContactDraft| {
         let parts = it.name_parts.iter().flat_map(NameParts::parts).flatten();
         let texts = [it.name.as_str()].into_iter().chain(parts).map(fold);
         let words = texts.flat_map(|text| words(&text).map(str::to_owned).collect::<Vec<_>>());
         words.collect::<BTreeSet<String>>()
     };
-    let (current_names, card_names) = (names(&current), names(card));
+    let (current_names, card_names) = (names(current), names(card));
     if current_names.is_subset(&card_names) || card_names.is_subset(&current_names) {
         return true;
     }
@@ -241,14 +230,11 @@ pub fn is_same_person(current: &Contact, card: &ContactDraft, in_one_file: bool)
         return false;
     }
     let addresses = |it: &ContactDraft| {
-        let phones = it.phones.iter().map(|phone| {
-            let digits = PhoneDigits::new(&phone.content);
-            digits.match_key.unwrap_or_else(|| fold(&phone.content))
-        });
+        let phones = it.phones.iter().map(|phone| phone_key(&phone.content));
         let emails = it.emails.iter().map(|email| fold(&email.content));
         phones.chain(emails).collect::<BTreeSet<String>>()
     };
-    let (current_addresses, card_addresses) = (addresses(&current), addresses(card));
+    let (current_addresses, card_addresses) = (addresses(current), addresses(card));
     current_addresses.is_empty()
         || card_addresses.is_empty()
         || !current_addresses.is_disjoint(&card_addresses)

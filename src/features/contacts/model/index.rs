@@ -8,7 +8,7 @@
 //!
 //! Law: the rows depend only on what the contact shows. A deleted contact has one row, in the trash.
 
-use std::collections::BTreeSet;
+use std::{collections::BTreeSet, ops::Bound};
 
 use bytes::Bytes;
 use grapevine_crdt::raw::{Entity, LwwMap};
@@ -20,12 +20,11 @@ use super::{
     element::{Element, Kind},
     fold::{cut, fold, inner_words, words},
     membership::Membership,
-    name_parts::NameParts,
+    name_parts::{NameParts, NamePartsExt as _},
     order::order_rows,
     phone_digits::{PhoneDigits, significant},
     trash::{Deletion, sort_key},
 };
-use crate::name_parts::NamePartsExt as _;
 
 /// Names are sorted by this many bytes of their folded form, then by id.
 pub(crate) const MAX_SORT_BYTES: usize = 128;
@@ -74,29 +73,19 @@ pub enum IndexList {
 }
 
 impl IndexList {
-    /// The first byte of its rows.
-    #[must_use]
-    pub(crate) const fn tag(self) -> u8 {
-        self as u8
-    }
-
     /// Returns the prefix of the rows whose first part is `part`. If `open`, the first part may
     /// also be longer.
     #[must_use]
     pub fn start(self, part: &str, open: bool) -> Vec<u8> {
-        let mut key = vec![self.tag()];
-        key.extend_from_slice(part.as_bytes());
-        if !open {
-            key.push(0);
-        }
-        key
+        let end: &[u8] = if open { &[] } else { &[0] };
+        [&[self as u8], part.as_bytes(), end].concat()
     }
 
     /// The row of `parts`, the last of which is the id.
     fn row(self, parts: &[&str]) -> Bytes {
         let mut row = Vec::with_capacity(parts.iter().map(|part| 1 + part.len()).sum());
         for part in parts {
-            row.push(if row.is_empty() { self.tag() } else { 0 });
+            row.push(if row.is_empty() { self as u8 } else { 0 });
             row.extend_from_slice(part.as_bytes());
         }
         row.into()
@@ -218,7 +207,7 @@ impl ContactTerms {
             } else if let Some(membership) = Membership::decode(attribute, bytes) {
                 groups.extend(membership.name.text);
             } else if let Some(id) = attribute.strip_prefix(MERGED_PREFIX) {
-                merged.push(id);
+                merged.push(id.to_owned());
             } else if let Some(phone) = element(attribute, bytes, Kind::Phone) {
                 phones.push(phone);
             } else if let Some(email) = element(attribute, bytes, Kind::Email) {
@@ -239,11 +228,7 @@ impl ContactTerms {
         let mut terms = Self {
             name: sorted.to_owned(),
             name_words: words(sorted).map(|word| term(word).to_owned()).collect(),
-            merged: merged
-                .into_iter()
-                .filter(|id| is_part(id))
-                .map(str::to_owned)
-                .collect(),
+            merged: merged.into_iter().filter(|id| is_part(id)).collect(),
             ..Self::default()
         };
         if sorted.len() < name.len() {
@@ -258,8 +243,11 @@ impl ContactTerms {
         terms.add_words(&organization);
         for phone in phones {
             let digits = PhoneDigits::new(&phone.content);
-            let read = phone.e164.as_deref().map(PhoneDigits::new);
-            let read = read.unwrap_or_default();
+            // A number that was written in international form has all its readings already.
+            let e164 = phone
+                .e164
+                .filter(|it| digits.match_key.as_ref() != Some(it));
+            let read = e164.as_deref().map(PhoneDigits::new).unwrap_or_default();
             let same = read.match_key.or(digits.match_key);
             terms
                 .phones
@@ -320,10 +308,9 @@ impl ContactTerms {
     }
 
     /// Returns the index rows of the contact `id`.
-    fn rows(&self, id: &str) -> BTreeSet<Bytes> {
-        let mut rows = BTreeSet::new();
+    fn rows(&self, id: &str) -> Vec<Bytes> {
         let name = self.name.as_str();
-        rows.insert(IndexList::Names.row(&[name, id]));
+        let mut rows = vec![IndexList::Names.row(&[name, id])];
         for (list, firsts) in [
             (IndexList::NameWords, &self.name_words),
             (IndexList::OtherWords, &self.other_words),
@@ -345,10 +332,7 @@ impl ContactTerms {
 /// Returns the words of a set that begin with `word`, sorted.
 pub fn starts<'a>(words: &'a BTreeSet<String>, word: &'a str) -> impl Iterator<Item = &'a str> {
     words
-        .range::<str, _>((
-            core::ops::Bound::Included(word),
-            core::ops::Bound::Unbounded,
-        ))
+        .range::<str, _>((Bound::Included(word), Bound::Unbounded))
         .map(String::as_str)
         .take_while(move |found| found.starts_with(word))
 }
@@ -362,10 +346,8 @@ pub fn name_words(name: &str) -> impl Iterator<Item = &str> {
 /// leading zeros, because these depend on where it is dialled from.
 pub(super) fn term(word: &str) -> &str {
     let is_number = word.bytes().all(|byte| byte.is_ascii_digit());
-    cut(
-        if is_number { significant(word) } else { word },
-        MAX_WORD_BYTES,
-    )
+    let word = if is_number { significant(word) } else { word };
+    cut(word, MAX_WORD_BYTES)
 }
 
 fn element(attribute: &str, bytes: &[u8], kind: Kind) -> Option<Element> {
@@ -375,8 +357,9 @@ fn element(attribute: &str, bytes: &[u8], kind: Kind) -> Option<Element> {
 /// Returns the index rows of the contact `id`.
 #[must_use]
 pub(crate) fn contact_rows(id: &str, entity: &Entity) -> BTreeSet<Bytes> {
-    if let Some(deletion) = Deletion::from_entity(entity) {
-        return [IndexList::Trash.row(&[&sort_key(deletion.at), id])].into();
+    if !entity.is_visible() {
+        let row = |it: Deletion| IndexList::Trash.row(&[&sort_key(it.at), id]);
+        return Deletion::from_entity(entity).map(row).into_iter().collect();
     }
     let Some(terms) = ContactTerms::from_entity(entity) else {
         return group_rows(id, entity);
@@ -386,10 +369,10 @@ pub(crate) fn contact_rows(id: &str, entity: &Entity) -> BTreeSet<Bytes> {
     for membership in Membership::read_all(entity).take(MAX_INDEXED_ELEMENTS) {
         let (group, name) = (membership.group(), membership.name);
         if is_part(&group) && name.text.as_deref().is_none_or(is_part) {
-            rows.insert(IndexList::Memberships.row(&[&group, &name.to_index(), id]));
+            rows.push(IndexList::Memberships.row(&[&group, &name.to_index(), id]));
         }
     }
-    rows
+    rows.into_iter().collect()
 }
 
 /// Returns the index rows of the card `id` of a group; none if it is not one.
@@ -445,7 +428,7 @@ mod tests {
         let found = rows.iter().filter_map(|row| IndexRow::read(row));
         found
             .filter(|row| row.list != IndexList::Memberships)
-            .map(|row| format!("{} {}|{}|{}", row.list.tag(), row.first, row.name, row.id))
+            .map(|row| format!("{} {}|{}|{}", row.list as u8, row.first, row.name, row.id))
             .collect()
     }
 

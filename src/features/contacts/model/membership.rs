@@ -15,8 +15,10 @@ use grapevine_crdt::raw::{Dot, Entity, FieldCell, FieldKey, LwwMap, Timestamp, V
 use grapevine_util::codec;
 use serde::{Deserialize, Serialize};
 
-use super::attributes::GROUP_PREFIX;
-use crate::uid::id_of_uid;
+use super::{
+    attributes::{GROUP_PREFIX, encode_value, stored_field, with_edit_time},
+    uid::id_of_uid,
+};
 
 const FORMAT: u8 = 1;
 /// The mark before the id of a group in a key. No name has it.
@@ -106,7 +108,7 @@ impl Membership {
         let name_key = format!("{GROUP_PREFIX}{name}");
         let id_keys = (1..u32::MAX).map(|attempt| id_key(&group_id(name, attempt)));
         let is_free = |key: &String| {
-            let field = entity.field(&FieldKey::Attribute(key.clone()));
+            let field = stored_field(entity, key);
             let stored = field.and_then(|field| Self::decode(key, field.winner().bytes()?));
             stored.is_none_or(|stored| stored.has_name(name))
         };
@@ -165,10 +167,7 @@ impl Membership {
     /// Returns the name and the value of its attribute.
     pub(crate) fn encode(&self) -> (String, Vec<u8>) {
         let is_plain = Self::decode(&self.attribute, &[]).as_ref() == Some(self);
-        let bytes = (!is_plain).then(|| {
-            codec::encode_versioned(FORMAT, self)
-                .expect("a membership is far smaller than the limit of the codec")
-        });
+        let bytes = (!is_plain).then(|| encode_value(FORMAT, self));
         (self.attribute.clone(), bytes.unwrap_or_default())
     }
 }
@@ -288,17 +287,12 @@ impl MembershipChange {
             Self::Enter(name) => set(Membership::in_group(entity, group, name.clone()), time),
             Self::Leave => {
                 let left = stored.flat_map(|it| map.unset(&it.attribute, dot, time));
-                let mut cells: Vec<FieldCell> = left.collect();
-                if !cells.is_empty() {
-                    // Tombstones are garbage-collected, so `touched` records the time of the edit.
-                    cells.extend(map.set(super::attributes::TOUCHED, &[], dot, time));
-                }
-                cells
+                with_edit_time(entity, left.collect())
             }
             Self::Rename(name) => {
                 let outdated = stored.filter(|it| name.replaces(&it.name));
                 let updated = outdated.flat_map(|it| {
-                    let field = entity.field(&FieldKey::Attribute(it.attribute.clone()));
+                    let field = stored_field(entity, &it.attribute);
                     let membership = Membership {
                         attribute: it.attribute,
                         name: name.clone(),

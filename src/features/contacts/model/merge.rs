@@ -13,19 +13,20 @@ use serde::{Deserialize, Serialize};
 
 use super::{
     attributes::{
-        ADDED_PREFIX, Attributes, CARD_UID, GROUP_PREFIX, MERGED_PREFIX, REQUEST, SOURCE, TOUCHED,
+        ADDED_PREFIX, Attributes, CARD_UID, GROUP_PREFIX, MERGED_PREFIX, REQUEST, SOURCE,
+        encode_value, visible_text, with_edit_time,
     },
-    contact::Contact,
+    contact::read_draft,
     draft::ContactDraft,
     edits::{WriteStamp, diff, draft_attributes, keep},
     element::{ElementDraft, Kind},
     fold::fold,
     membership::Membership,
-    phone_digits::PhoneDigits,
-    raw_property::{MAX_RAW_BYTES, MAX_RAW_PROPERTIES, RAW_PREFIX, RawProperty},
+    phone_digits::phone_key,
+    raw_property::{RAW_PREFIX, RawProperty, is_within_limits},
     rules::InvalidField,
+    uid::id_of_uid,
 };
-use crate::{read_contact, uid::id_of_uid};
 
 /// The maximum number of merged contacts that one contact remembers.
 pub(crate) const MAX_MERGED: usize = 100;
@@ -49,27 +50,21 @@ pub(super) struct MergeRecord {
 impl MergeRecord {
     const FORMAT: u8 = 1;
 
-    fn new([current, other]: [Contact; 2], entity: &Entity, target: &Attributes) -> Self {
+    fn new([current, other]: [ContactDraft; 2], entity: &Entity, target: &Attributes) -> Self {
         let added = target
             .iter()
             .filter(|(name, _)| !name.starts_with(GROUP_PREFIX));
         let added = added.filter(|(name, _)| LwwMap::new(entity).get(name).is_none());
         let added = added.map(|(name, bytes)| (name.clone(), short_hash(bytes)));
-        let groups = other.groups.into_iter();
         Self {
             name: other.name,
             added: added.collect(),
-            groups: groups.filter(|it| !current.groups.contains(it)).collect(),
+            groups: other.groups.difference(&current.groups).cloned().collect(),
         }
     }
 
     pub(super) fn decode(bytes: &[u8]) -> Option<Self> {
         codec::decode_versioned(Self::FORMAT, bytes).ok()
-    }
-
-    fn encode(&self) -> Vec<u8> {
-        codec::encode_versioned(Self::FORMAT, self)
-            .expect("a record is far smaller than the limit of the codec")
     }
 }
 
@@ -83,8 +78,7 @@ pub fn merge_into(
     other: &Entity,
     stamp: WriteStamp<'_>,
 ) -> Result<Vec<FieldCell>, InvalidField> {
-    let both = (read_contact("", entity), read_contact(other_id, other));
-    let (Some(current), Some(second)) = both else {
+    let (Some(current), Some(second)) = (read_draft(entity), read_draft(other)) else {
         return Ok(Vec::new());
     };
     let mut target = draft_attributes(entity, &merge_drafts(&current, &second)?, stamp.region);
@@ -103,14 +97,9 @@ pub fn merge_into(
     let raw = target
         .iter()
         .filter(|(name, _)| name.starts_with(RAW_PREFIX));
-    let (lines, bytes) = raw.fold((0, 0), |(lines, bytes), (_, value)| {
-        (lines + 1, bytes + value.len())
-    });
-    if lines > MAX_RAW_PROPERTIES || bytes > MAX_RAW_BYTES {
-        return Err(InvalidField::new(
-            "vcard",
-            "has too many or too large properties for one contact",
-        ));
+    if !is_within_limits(raw.map(|(_, value)| value.len())) {
+        let detail = "has too many or too large properties for one contact";
+        return Err(InvalidField::new("vcard", detail));
     }
     // Remembers the vCards from which the other contact, and those merged into it, were imported.
     // If one of them is imported again, it finds this contact.
@@ -122,14 +111,13 @@ pub fn merge_into(
     let names = [(format!("{MERGED_PREFIX}{other_id}"), source)].into_iter();
     let names = names.chain(by_other.map(|(name, source)| (name.to_owned(), source)));
     let free = MAX_MERGED.saturating_sub(merged_into(entity).count());
-    target.extend(
-        names
-            .take(free)
-            .map(|(name, source)| (name, source.to_vec())),
-    );
+    for (name, source) in names.take(free) {
+        target.insert(name, source.to_vec());
+    }
     if free > 0 {
         let record = MergeRecord::new([current, second], entity, &target);
-        target.insert(format!("{ADDED_PREFIX}{other_id}"), record.encode());
+        let record = encode_value(MergeRecord::FORMAT, &record);
+        target.insert(format!("{ADDED_PREFIX}{other_id}"), record);
     }
     Ok(diff(entity, target, stamp).0)
 }
@@ -149,14 +137,8 @@ pub fn unmerge(entity: &Entity, other_id: &str, stamp: WriteStamp<'_>) -> Vec<Fi
     let removed = map.iter().filter(|(name, bytes)| {
         always.iter().any(|it| it == name) || added.get(*name) == Some(&short_hash(bytes))
     });
-    let mut cells: Vec<FieldCell> = removed
-        .flat_map(|(name, _)| map.unset(name, stamp.dot, stamp.time))
-        .collect();
-    if !cells.is_empty() {
-        // Tombstones are garbage-collected, so `touched` records the time of the edit.
-        cells.extend(map.set(TOUCHED, &[], stamp.dot, stamp.time));
-    }
-    cells
+    let cells = removed.flat_map(|(name, _)| map.unset(name, stamp.dot, stamp.time));
+    with_edit_time(entity, cells.collect())
 }
 
 /// Returns the cells after which the cards of the contact `other_id` no longer belong to `entity`.
@@ -173,8 +155,7 @@ pub fn release_merged(entity: &Entity, other_id: &str, stamp: WriteStamp<'_>) ->
 /// one.
 #[must_use]
 pub fn is_alias(entity: &Entity, id: &str) -> bool {
-    let uid = LwwMap::new(entity).get(CARD_UID);
-    uid.is_some_and(|uid| id_of_uid(&String::from_utf8_lossy(uid)) == id)
+    visible_text(entity, CARD_UID).is_some_and(|uid| id_of_uid(&uid) == id)
 }
 
 /// Whether `other` was merged into the contact that `entity` shows.
@@ -190,12 +171,12 @@ pub(super) fn merged_into(entity: &Entity) -> impl Iterator<Item = &str> {
         .filter_map(|(name, _)| name.strip_prefix(MERGED_PREFIX))
 }
 
-fn merge_drafts(current: &Contact, other: &Contact) -> Result<ContactDraft, InvalidField> {
-    let (mut draft, other) = (ContactDraft::from(current), ContactDraft::from(other));
+fn merge_drafts(own: &ContactDraft, other: &ContactDraft) -> Result<ContactDraft, InvalidField> {
+    let mut draft = own.clone();
     if draft.name.trim().is_empty() {
         draft.name.clone_from(&other.name);
     }
-    draft.complete_from(&other);
+    draft.complete_from(other);
     for kind in Kind::ALL {
         add_new(kind, draft.elements_mut(kind), other.elements(kind));
     }
@@ -217,12 +198,7 @@ fn add_new(kind: Kind, stored: &mut Vec<ElementDraft>, others: &[ElementDraft]) 
 fn comparison_key(kind: Kind, element: &ElementDraft) -> String {
     let content = &element.content;
     match kind {
-        Kind::Phone => {
-            let number = element.e164.as_ref().unwrap_or(content);
-            PhoneDigits::new(number)
-                .match_key
-                .unwrap_or_else(|| fold(number))
-        }
+        Kind::Phone => phone_key(element.e164.as_ref().unwrap_or(content)),
         Kind::Email | Kind::Address => fold(content),
         // The path of a URL is case-sensitive.
         Kind::Url => content.to_owned(),

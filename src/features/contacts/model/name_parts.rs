@@ -4,7 +4,10 @@
 use grapevine_util::codec;
 use unicode_normalization::UnicodeNormalization as _;
 
-use super::rules::{InvalidField, MAX_LINE_CHARS, MAX_NAME_CHARS, TextRule, checked};
+use super::{
+    attributes::encode_value,
+    rules::{InvalidField, MAX_LINE_CHARS, MAX_NAME_CHARS, TextRule},
+};
 
 pub use grapevine_api::NameParts;
 
@@ -61,17 +64,14 @@ impl NamePartsExt for NameParts {
     }
 
     fn checked(self) -> Result<Option<Self>, InvalidField> {
-        let mut parts = [
-            self.family,
-            self.given,
-            self.additional,
-            self.prefix,
-            self.suffix,
-        ];
-        let check = |text: &str| TextRule::line(MAX_LINE_CHARS).check_not_blank(text);
-        for (name, part) in Self::PARTS.into_iter().zip(&mut parts) {
-            *part = checked(part.take(), format!("{}.{name}", Self::FIELD), check)?;
+        for (name, part) in Self::PARTS.into_iter().zip(self.parts()) {
+            if let Some(text) = part.filter(|text| !text.is_empty())
+                && let Err(detail) = TextRule::line(MAX_LINE_CHARS).check_not_blank(text)
+            {
+                return Err(InvalidField::new(format!("{}.{name}", Self::FIELD), detail));
+            }
         }
+        let parts = self.parts().map(|part| part.map(str::to_owned));
         Ok(Self::from_parts(parts))
     }
 
@@ -91,8 +91,7 @@ impl NamePartsExt for NameParts {
     }
 
     fn encode(&self) -> Vec<u8> {
-        codec::encode_versioned(FORMAT, self)
-            .expect("a name is far smaller than the limit of the codec")
+        encode_value(FORMAT, self)
     }
 
     fn decode(bytes: &[u8]) -> Option<Self> {

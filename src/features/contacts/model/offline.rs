@@ -16,6 +16,7 @@ use super::{
     contact_key, edits,
     patch::{self, ContactPatch},
     trash::deletion_mark,
+    uid::{derived, first},
 };
 
 /// An offline edit of a contact.
@@ -92,9 +93,7 @@ fn create(edit: &Map<String, Value>, id: Uuid) -> Result<Operation, String> {
 /// Returns the key of a contact that the edit `id` creates without giving one.
 fn created_key(id: Uuid) -> String {
     let hash = blake3::derive_key("grapevine 2025 offline contact", id.as_bytes());
-    let mut bytes = [0; 16];
-    bytes.copy_from_slice(&hash[..16]);
-    Uuid::new_v8(bytes).hyphenated().to_string()
+    derived(u128::from_be_bytes(first(&hash.into())))
 }
 
 impl OfflineOperation for Operation {
@@ -140,10 +139,8 @@ impl OfflineOperation for Operation {
                 {
                     return (Vec::new(), EditOutcome::Gone);
                 }
-                (
-                    edits::put(entity, draft, stamp).0,
-                    EditOutcome::Applied(Vec::new()),
-                )
+                let (cells, _) = edits::put(entity, draft, stamp);
+                (cells, EditOutcome::Applied(Vec::new()))
             }),
             Self::Remove if !offline.entity.is_visible() => (Vec::new(), EditOutcome::AlreadyThere),
             Self::Remove => traced(offline, trace, dot, || {

@@ -16,10 +16,13 @@ use icu_collator::{
     options::{CollatorOptions, Strength},
 };
 use icu_locale_core::Locale;
-use unicode_normalization::{UnicodeNormalization as _, is_nfc};
+use unicode_normalization::UnicodeNormalization as _;
 
-use super::{attributes::NAME, name_parts::NameParts};
-use crate::name_parts::NamePartsExt as _;
+use super::{
+    attributes::{NAME, visible_text},
+    fold::composed,
+    name_parts::{NameParts, NamePartsExt as _},
+};
 
 /// The first byte of the rows.
 const TAG: u8 = 9;
@@ -50,10 +53,8 @@ impl SortBy {
     /// Reads the value of a request parameter.
     #[must_use]
     pub fn from_name(name: &str) -> Option<Self> {
-        let known = ["name", "family", "given"].into_iter().zip(Self::ALL);
-        known
-            .into_iter()
-            .find_map(|(known, by)| (known == name).then_some(by))
+        let mut known = ["name", "family", "given"].into_iter().zip(Self::ALL);
+        known.find_map(|(known, by)| (known == name).then_some(by))
     }
 }
 
@@ -171,10 +172,8 @@ impl ContactOrder {
         let text = &texts(entity)[self.by as usize];
         let language = self.locale.language.map(usize::from);
         let own = language.filter(|language| own_languages(text).contains(language));
-        sort_key(
-            &own.map_or_else(|| key(0, text), |own| own_key(own, text)),
-            id,
-        )
+        let key = own.map_or_else(|| key(0, text), |own| own_key(own, text));
+        [&key[..], &[0], id.as_bytes()].concat()
     }
 }
 
@@ -239,11 +238,8 @@ pub(super) fn order_rows(id: &str, entity: &Entity) -> Vec<Bytes> {
         for by in SortBy::ALL {
             if texts[by as usize] == *text {
                 rows.extend(keys.iter().map(|(key, languages)| {
-                    let sort_key = sort_key(key, id);
-                    let languages = languages.to_le_bytes();
-                    [&[TAG, by as u8], &sort_key[..], &[0], &languages]
-                        .concat()
-                        .into()
+                    let (list, languages) = ([TAG, by as u8], languages.to_le_bytes());
+                    Bytes::from([&list, &key[..], &[0], id.as_bytes(), &[0], &languages].concat())
                 }));
             }
         }
@@ -268,17 +264,10 @@ fn keys(text: &str) -> BTreeMap<Vec<u8>, u16> {
     keys
 }
 
-fn sort_key(key: &[u8], id: &str) -> Vec<u8> {
-    [key, &[0], id.as_bytes()].concat()
-}
-
 /// Returns the texts by which a contact is sorted, in the order of [`SortBy::ALL`].
 fn texts(entity: &Entity) -> [String; 3] {
+    let name = visible_text(entity, NAME).unwrap_or_default();
     let map = LwwMap::new(entity);
-    let name = map
-        .get(NAME)
-        .map(String::from_utf8_lossy)
-        .unwrap_or_default();
     let parts = map.get(NameParts::FIELD).and_then(NameParts::decode);
     let parts = parts.unwrap_or_default();
     let [family, given, additional, ..] = parts.parts();
@@ -288,14 +277,7 @@ fn texts(entity: &Entity) -> [String; 3] {
     };
     let by_family = joined([family, given, additional]);
     let by_given = joined([given, additional, family]);
-    [None, by_family, by_given].map(|text| {
-        let text = text.unwrap_or_else(|| name.clone().into_owned());
-        if is_nfc(&text) {
-            text
-        } else {
-            text.nfc().collect()
-        }
-    })
+    [None, by_family, by_given].map(|text| composed(text.unwrap_or_else(|| name.clone())))
 }
 
 /// Returns the languages that may sort `text` differently from most languages. The others certainly

@@ -13,14 +13,13 @@ use super::{
     attributes::{Attributes, GROUP_PREFIX, NAME, SCALARS, TOUCHED},
     conflicts,
     draft::{check_element_id, check_group, check_scalar, element, read_json},
-    element::{Element, ElementDraft, Kind},
+    element::{Element, Kind},
     membership::Membership,
-    name_parts::NameParts,
+    name_parts::{NameParts, NamePartsExt as _},
     partial_edit::PartialEdit,
     raw_property::RAW_PREFIX,
     rules::{InvalidField, MAX_ELEMENTS, checked},
 };
-use crate::name_parts::NamePartsExt as _;
 
 /// The change of one attribute.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -46,12 +45,14 @@ impl Change {
             Self::Delete | Self::Group(..) => (None, offline.seen.clone()),
             Self::EditElement(kind, id, edit) => {
                 let (json, seen) = edit.apply(attribute, offline);
-                let draft = ElementDraft {
-                    id: Some(id.clone()),
-                    ..element(&json, *kind, &format!("{}.{id}", kind.list()))?
-                };
-                let bytes = encode_element(offline.entity, (*kind, region), &draft, position);
-                (Some(bytes), seen)
+                let draft = element(&json, *kind, &format!("{}.{id}", kind.list()))?;
+                let stored = Element::read_all(offline.entity, *kind);
+                // An existing element keeps its position.
+                let existing = stored.iter().find(|element| element.id == *id);
+                let order = existing.map_or(position, |element| element.order);
+                let edited =
+                    Element::drafted((id.clone(), order), &draft, &stored, (*kind, region));
+                (Some(edited.encode(*kind).1), seen)
             }
             Self::EditNameParts(edit) => {
                 let (json, seen) = edit.apply(attribute, offline);
@@ -77,39 +78,19 @@ impl ContactPatch {
             .ok_or_else(|| InvalidField::new("patch", "must be a JSON object"))?;
         let mut changes = Vec::new();
         for (field, value) in object {
-            match field.as_str() {
-                "phones" => elements(Kind::Phone, value, base, &mut changes)?,
-                "emails" => elements(Kind::Email, value, base, &mut changes)?,
-                "urls" => elements(Kind::Url, value, base, &mut changes)?,
-                "addresses" => elements(Kind::Address, value, base, &mut changes)?,
-                "groups" => groups(value, &mut changes)?,
-                NameParts::FIELD if value.is_null() => {
-                    changes.push((field.clone(), Change::Delete));
+            if let Some(kind) = Kind::from_list(field) {
+                for (id, value) in bounded(field, value)? {
+                    changes.push((kind.attribute(id), element_change(kind, id, value, base)?));
                 }
-                NameParts::FIELD => {
-                    let edit = PartialEdit::read(value, base.get(field), field)?;
-                    changes.push((field.clone(), Change::EditNameParts(edit)));
-                }
-                name if SCALARS.contains(&name) => {
-                    let check = |text: &str| check_scalar(name, text);
-                    let change = match checked(read_json(value, name)?, name, check)? {
-                        Some(text) if name == NAME && text.trim().is_empty() => {
-                            return Err(InvalidField::new(NAME, "must not be blank"));
-                        }
-                        Some(text) => Change::Set(text.into_bytes()),
-                        None if name == NAME => {
-                            return Err(InvalidField::new(NAME, "must not be deleted"));
-                        }
-                        None => Change::Delete,
-                    };
-                    changes.push((name.to_owned(), change));
-                }
-                other => {
-                    return Err(InvalidField::new(
-                        other,
-                        "is not a field that can be edited",
+            } else if field == "groups" {
+                for (group, value) in bounded(field, value)? {
+                    changes.push((
+                        format!("{GROUP_PREFIX}{group}"),
+                        group_change(group, value)?,
                     ));
                 }
+            } else {
+                changes.push((field.clone(), field_change(field, value, base)?));
             }
         }
         if changes.is_empty() {
@@ -218,79 +199,72 @@ impl ContactPatch {
 
 /// Describes the value that is shown instead of the one in the edit.
 pub(super) fn later_value(attribute: &str, winner: &Cell) -> WinningEdit {
-    // The name is as in a patch: `phones.3b1f…`.
+    // The name and the value are as in a patch: `phones.3b1f…`.
     let field = match conflicts::split_named(attribute, winner.bytes().into_iter()) {
         (field, Some(element)) => format!("{field}.{element}"),
         (field, None) => field.to_owned(),
     };
+    let value = match winner.bytes() {
+        None => Value::Null,
+        Some(_) if attribute.starts_with(GROUP_PREFIX) => Value::Bool(true),
+        Some(bytes) if attribute.starts_with(RAW_PREFIX) => conflicts::json_value(attribute, bytes),
+        Some(bytes) => conflicts::decoded(attribute, bytes).unwrap_or_default(),
+    };
     WinningEdit {
         field,
-        value: json_value(attribute, winner.bytes()),
+        value,
         at: rfc3339(winner.rank.time()),
         by: winner.dot.replica.to_string(),
     }
 }
 
-/// Returns the value of an element's attribute. An existing element keeps its position.
-fn encode_element(
-    entity: &Entity,
-    (kind, region): (Kind, Option<Region>),
-    draft: &ElementDraft,
-    position: i64,
-) -> Vec<u8> {
-    let id = draft.id.clone().unwrap_or_default();
-    let stored = Element::read_all(entity, kind);
-    let order = stored.iter().find(|element| element.id == id);
-    let order = order.map_or(position, |element| element.order);
-    Element::drafted((id, order), draft, &stored, (kind, region))
-        .encode(kind)
-        .1
+fn field_change(field: &str, value: &Value, base: &Value) -> Result<Change, InvalidField> {
+    let invalid = |detail| Err(InvalidField::new(field, detail));
+    match field {
+        NameParts::FIELD if value.is_null() => Ok(Change::Delete),
+        NameParts::FIELD => {
+            PartialEdit::read(value, base.get(field), field).map(Change::EditNameParts)
+        }
+        _ if !SCALARS.contains(&field) => invalid("is not a field that can be edited"),
+        _ => {
+            let text = read_json(value, field)?;
+            match checked(text, field, |text| check_scalar(field, text))? {
+                Some(text) if field == NAME && text.trim().is_empty() => {
+                    invalid("must not be blank")
+                }
+                Some(text) => Ok(Change::Set(text.into_bytes())),
+                None if field == NAME => invalid("must not be deleted"),
+                None => Ok(Change::Delete),
+            }
+        }
+    }
 }
 
-fn elements(
+fn element_change(
     kind: Kind,
+    id: &str,
     json: &Value,
     base: &Value,
-    changes: &mut Vec<(String, Change)>,
-) -> Result<(), InvalidField> {
-    for (id, value) in bounded(kind.list(), json)? {
-        let at = format!("{}.{id}", kind.list());
-        check_element_id(id).map_err(|detail| InvalidField::new(at.as_str(), detail))?;
-        let name = format!("{}{id}", kind.prefix());
-        let change = if value.is_null() {
-            Change::Delete
-        } else {
-            if value
-                .get("id")
-                .is_some_and(|given| !given.is_null() && given != id)
-            {
-                return Err(InvalidField::new(
-                    at,
-                    "has another id inside: remove it, or make both equal",
-                ));
-            }
-            let edit = PartialEdit::read(value, base[kind.list()].get(id), &at)?;
-            Change::EditElement(kind, id.clone(), edit)
-        };
-        changes.push((name, change));
+) -> Result<Change, InvalidField> {
+    let at = format!("{}.{id}", kind.list());
+    check_element_id(id).map_err(|detail| InvalidField::new(at.as_str(), detail))?;
+    if json.is_null() {
+        return Ok(Change::Delete);
     }
-    Ok(())
+    if !json["id"].is_null() && json["id"] != id {
+        let detail = "has another id inside: remove it, or make both equal";
+        return Err(InvalidField::new(at, detail));
+    }
+    let edit = PartialEdit::read(json, base[kind.list()].get(id), &at)?;
+    Ok(Change::EditElement(kind, id.to_owned(), edit))
 }
 
-fn groups(json: &Value, changes: &mut Vec<(String, Change)>) -> Result<(), InvalidField> {
-    for (group, value) in bounded("groups", json)? {
-        let at = || format!("groups.{group}");
-        check_group(group).map_err(|detail| InvalidField::new(at(), detail))?;
-        let change = match value {
-            Value::Bool(is_member) => Change::Group(group.clone(), *is_member),
-            Value::Null => Change::Group(group.clone(), false),
-            Value::Number(_) | Value::String(_) | Value::Array(_) | Value::Object(_) => {
-                return Err(InvalidField::new(at(), "must be true, false or null"));
-            }
-        };
-        changes.push((format!("{GROUP_PREFIX}{group}"), change));
-    }
-    Ok(())
+fn group_change(group: &str, value: &Value) -> Result<Change, InvalidField> {
+    let invalid = |detail: &str| InvalidField::new(format!("groups.{group}"), detail);
+    check_group(group).map_err(|detail| invalid(&detail))?;
+    let is_member = value.as_bool().or(value.is_null().then_some(false));
+    let is_member = is_member.ok_or_else(|| invalid("must be true, false or null"))?;
+    Ok(Change::Group(group.to_owned(), is_member))
 }
 
 fn bounded<'a>(field: &str, json: &'a Value) -> Result<&'a Map<String, Value>, InvalidField> {
@@ -301,18 +275,4 @@ fn bounded<'a>(field: &str, json: &'a Value) -> Result<&'a Map<String, Value>, I
         return Err(InvalidField::new(field, detail));
     }
     Ok(object)
-}
-
-/// Returns the value of an attribute as in a patch.
-fn json_value(attribute: &str, bytes: Option<&[u8]>) -> Value {
-    let Some(bytes) = bytes else {
-        return Value::Null;
-    };
-    if attribute.starts_with(GROUP_PREFIX) {
-        Value::Bool(true)
-    } else if attribute.starts_with(RAW_PREFIX) {
-        conflicts::json_value(attribute, bytes)
-    } else {
-        conflicts::decoded(attribute, bytes).unwrap_or_default()
-    }
 }

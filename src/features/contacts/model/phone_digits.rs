@@ -26,23 +26,16 @@ impl PhoneDigits {
     /// Reads a number as it was written.
     pub(super) fn new(number: &str) -> Self {
         let mut text = fold(number);
-        let plus = text.trim_start().starts_with('+');
-        if plus {
+        let plus = text.starts_with('+');
+        if plus && text.contains('(') {
             // The zero of `+44 (0)20` is only dialled inside the country.
             text = text.replacen("(0)", " ", 1);
         }
-        let mut digits = String::new();
-        let mut starts = Vec::new();
-        let mut in_digits = false;
-        for c in text.chars() {
-            let is_digit = c.is_ascii_digit();
-            if is_digit && !in_digits {
-                starts.push(digits.len());
-            }
-            if is_digit {
-                digits.push(c);
-            }
-            in_digits = is_digit;
+        let (mut digits, mut starts) = (String::with_capacity(text.len()), Vec::new());
+        let groups = text.split(|c: char| !c.is_ascii_digit());
+        for group in groups.filter(|group| !group.is_empty()) {
+            starts.push(digits.len());
+            digits.push_str(group);
         }
         let international = match (plus, digits.strip_prefix("00")) {
             (true, _) => Some(digits.as_str()),
@@ -64,10 +57,7 @@ impl PhoneDigits {
             .filter(|tail| tail.len() >= MIN_TAIL_DIGITS)
             .take(MAX_STARTS)
             .for_each(&mut add);
-        let same = match international {
-            Some(digits) => format!("+{digits}"),
-            None => digits.clone(),
-        };
+        let same = international.map_or_else(|| digits.clone(), |digits| ["+", digits].concat());
         Self {
             readings,
             match_key: (digits.len() >= MIN_DISTINCT_DIGITS).then_some(same),
@@ -101,6 +91,12 @@ fn country_digits(digits: &str) -> usize {
         | [b'9', b'0'..=b'5' | b'8'] => 2,
         _ => 3,
     }
+}
+
+/// Returns a text that is the same for equal numbers, also for short ones.
+pub(super) fn phone_key(number: &str) -> String {
+    let digits = PhoneDigits::new(number);
+    digits.match_key.unwrap_or_else(|| fold(number))
 }
 
 #[cfg(test)]

@@ -73,7 +73,7 @@ pub(super) fn e164(number: &str, region: Option<Region>) -> Option<String> {
         .and_then(|prefix| digits.strip_prefix(prefix));
     let code = metadata.country_code();
     rest.and_then(|rest| in_use(&format!("{code}{rest}")))
-        .or_else(|| parsed(Some(region.id()), &digits))
+        .or_else(|| parsed(Some(region.0), &digits))
 }
 
 /// Reads the digits after a plus sign. No region is used, because the library would remove that
@@ -108,7 +108,7 @@ fn in_use(digits: &str) -> Option<String> {
         });
         kinds.any(|numbers| is_match(numbers, national))
     });
-    (plain && known).then(|| format!("+{digits}"))
+    (plain && known).then(|| ["+", digits].concat())
 }
 
 /// Like [`Descriptor::is_match`]. That finds its compiled pattern by a hash of the text, which has
@@ -132,24 +132,20 @@ fn is_match(numbers: &'static Descriptor, national: &str) -> bool {
 /// Returns whether the number begins with a plus sign, and its digits without those of an
 /// extension; `None` if it contains characters that no phone number has.
 fn typed(number: &str) -> Option<(bool, String)> {
-    let text: String = fold(number).chars().filter(|c| !is_invisible(*c)).collect();
+    let mut text = fold(number);
+    text.retain(|c| !is_invisible(c));
     let text = text.trim();
     let text = text.strip_prefix("tel:").unwrap_or(text).trim_start();
-    let (mut text, mut plus) = (without_extension(text).to_owned(), false);
-    if let Some(rest) = text.strip_prefix('+') {
+    let text = without_extension(text);
+    let plus = text.starts_with('+');
+    let mut digits = text[usize::from(plus)..].to_owned();
+    if plus && digits.contains('(') {
         // The zero of `+44 (0)20` is only dialled inside the country.
-        text = rest.replacen("(0)", " ", 1);
-        plus = true;
+        digits = digits.replacen("(0)", " ", 1);
     }
-    let mut digits = String::new();
-    for c in text.chars() {
-        if c.is_ascii_digit() {
-            digits.push(c);
-        } else if !is_separator(c) {
-            return None;
-        }
-    }
-    let fits = (1..=MAX_DIGITS + MAX_DIALLED).contains(&digits.len());
+    digits.retain(|c| c.is_ascii_digit() || !is_separator(c));
+    let fits = (1..=MAX_DIGITS + MAX_DIALLED).contains(&digits.len())
+        && digits.bytes().all(|byte| byte.is_ascii_digit());
     fits.then_some((plus, digits))
 }
 

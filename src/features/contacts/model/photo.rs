@@ -28,10 +28,13 @@ use super::{
         image_type::image_type,
         view::{FIELD, PHOTO, PROPERTY, photos},
     },
-    raw_property::{MAX_RAW_BYTES, MAX_RAW_PROPERTIES, MAX_RAW_PROPERTY_BYTES, RawProperty},
+    raw_property::{
+        MAX_RAW_BYTES, MAX_RAW_PROPERTIES, MAX_RAW_PROPERTY_BYTES, RawProperty, is_within_limits,
+    },
     rules::InvalidField,
     vcard::version::CardVersion,
 };
+
 pub use grapevine_api::Photo;
 pub use view::{PhotoContent, content, has_photo};
 
@@ -92,10 +95,8 @@ pub fn set(
     let mut target = without(entity);
     let others = RawProperty::read_all(entity);
     let others = others.iter().filter(|(name, _)| target.contains_key(name));
-    let (lines, bytes) = others.fold((1, photo.0.line.len()), |(lines, bytes), (_, raw)| {
-        (lines + 1, bytes + raw.line.len())
-    });
-    if lines > MAX_RAW_PROPERTIES || bytes > MAX_RAW_BYTES {
+    let all = others.map(|(_, raw)| raw).chain([&photo.0]);
+    if !is_within_limits(all.map(|raw| raw.line.len())) {
         let detail = format!(
             "does not fit: with the properties of the imported card, there are more than {MAX_RAW_PROPERTIES} properties or \
              {MAX_RAW_BYTES} bytes"

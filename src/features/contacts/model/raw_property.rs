@@ -6,7 +6,10 @@ use grapevine_crdt::raw::{Entity, LwwMap};
 use grapevine_util::codec;
 use serde::{Deserialize, Serialize};
 
-use super::element::{Kind, short_id};
+use super::{
+    attributes::encode_value,
+    element::{Kind, short_id},
+};
 
 const FORMAT: u8 = 1;
 /// The prefix of the names of its attributes.
@@ -67,14 +70,23 @@ impl RawProperty {
         (format!("{RAW_PREFIX}{id}"), self.encoded())
     }
 
+    /// Like [`Self::encode`], for a line that follows the lines `before` on its card.
+    pub(super) fn encode_after(&self, before: &[Self]) -> (String, Vec<u8>) {
+        self.encode(before.iter().filter(|it| it.line == self.line).count() as u64)
+    }
+
     /// Returns the value of its attribute.
     pub(super) fn encoded(&self) -> Vec<u8> {
-        codec::encode_versioned(FORMAT, self)
-            .expect("a kept property is far smaller than the limit of the codec")
+        encode_value(FORMAT, self)
     }
 }
 
 /// Returns the attribute for the line of an element whose id does not follow from its content.
 pub(super) fn line_of_element(kind: Kind, id: &str) -> String {
     format!("{RAW_PREFIX}{}{id}", kind.prefix())
+}
+
+/// Returns true if a contact can keep raw properties of these sizes, in bytes.
+pub(super) fn is_within_limits(sizes: impl Iterator<Item = usize> + Clone) -> bool {
+    sizes.clone().count() <= MAX_RAW_PROPERTIES && sizes.sum::<usize>() <= MAX_RAW_BYTES
 }

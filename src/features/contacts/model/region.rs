@@ -9,7 +9,7 @@ use phonenumber::{
 
 /// A country or territory with its own phone numbers, by its ISO 3166-1 code.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Region(country::Id);
+pub struct Region(pub(crate) country::Id);
 
 impl Region {
     /// Returns the region with this two-letter code, in upper or lower case; `None` if there is
@@ -24,12 +24,6 @@ impl Region {
     #[must_use]
     pub fn code(&self) -> &str {
         self.0.as_ref()
-    }
-
-    /// Returns the id that the library for phone numbers uses.
-    #[must_use]
-    pub const fn id(self) -> country::Id {
-        self.0
     }
 
     /// Returns the rules for its phone numbers.

@@ -9,7 +9,7 @@ use grapevine_crdt::raw::{Dot, Entity, Field, FieldCell, FieldKey, LwwMap, Repli
 use grapevine_model::DELETION_PREFIX;
 
 use super::{
-    attributes::{KIND, NAME},
+    attributes::{KIND, NAME, stored_field},
     authors::author_of,
 };
 
@@ -35,7 +35,7 @@ impl Deletion {
         if entity.is_visible() {
             return None;
         }
-        let name = entity.field(&FieldKey::Attribute(NAME.to_owned()));
+        let name = stored_field(entity, NAME);
         let name = name.map(Field::winner)?;
         let marks = entity.attributes(DELETION_PREFIX);
         let marks = marks.map(|(mark, field)| (&mark[DELETION_PREFIX.len()..], field.winner()));
@@ -81,8 +81,5 @@ pub fn sort_key(at: Timestamp) -> String {
 /// Returns true if `entity` is a deleted group.
 #[must_use]
 pub fn is_deleted_group(entity: &Entity) -> bool {
-    !entity.is_visible()
-        && entity
-            .field(&FieldKey::Attribute(KIND.to_owned()))
-            .is_some()
+    !entity.is_visible() && stored_field(entity, KIND).is_some()
 }

@@ -94,7 +94,7 @@ impl CardFile {
         let groups = Groups::read(|| Ok(bytes), charset).unwrap_or_default();
         let mut reader = CardReader::new(bytes, charset, groups)?;
         let mut cards = Vec::new();
-        while let Ok(Some(card)) = reader.next() {
+        while let Ok(Some(card)) = reader.next_card() {
             if cards.len() == max_cards {
                 return Err(UnreadableFile::TooManyCards(max_cards));
             }
@@ -129,11 +129,7 @@ impl<'a> CardReader<'a> {
 
     /// Returns the next card, or the reason why it is rejected; `None` at the end. The outer result
     /// fails only if the reader fails.
-    #[allow(
-        clippy::should_implement_trait,
-        reason = "an iterator continues after an error, but a reader does not"
-    )]
-    pub fn next(&mut self) -> io::Result<Option<Result<Card, RejectedCard>>> {
+    pub fn next_card(&mut self) -> io::Result<Option<Result<Card, RejectedCard>>> {
         let card = self.cards.next()?;
         Ok(card.map(|card| Card::read(card, &self.groups)))
     }
@@ -148,16 +144,13 @@ impl<'a> CardReader<'a> {
 impl Card {
     pub(crate) fn read(raw_card: RawCard, groups: &Groups) -> Result<Self, RejectedCard> {
         if let Some(problem) = raw_card.problem {
-            return Err(RejectedCard {
-                problem,
-                ..RejectedCard::default()
-            });
+            return Err(RejectedCard::new(problem, Vec::new()));
         }
         if let Some(group) = groups.report(&raw_card.lines) {
             return Err(group);
         }
         let version = version(&raw_card.lines);
-        let properties: Vec<Option<Property>> = raw_card
+        let properties: Vec<Option<Property<'_>>> = raw_card
             .lines
             .iter()
             .map(|line| Property::read(&line.text).filter(|_| line.problem.is_none()))
@@ -168,7 +161,7 @@ impl Card {
         for (index, (line, property)) in raw_card.lines.iter().zip(&properties).enumerate() {
             parser.take(index, line, property.as_ref());
         }
-        parser.take_address_labels(&raw_card.lines, &properties);
+        parser.take_address_labels(&properties);
         parser.keep_all(&raw_card.lines);
         if let Some(uid) = &parser.uid {
             let room = MAX_ELEMENTS.saturating_sub(parser.draft.groups.len());
@@ -177,21 +170,15 @@ impl Card {
         }
         if parser.draft.name.is_empty() {
             let Some(name) = fallback_name(&properties) else {
-                return Err(RejectedCard {
-                    problem: "the card needs a name: it has no readable FN, N, ORG, NICKNAME, EMAIL or TEL"
-                        .to_owned(),
-                    rejected: parser.rejected,
-                    ..RejectedCard::default()
-                });
+                let problem =
+                    "the card needs a name: it has no readable FN, N, ORG, NICKNAME, EMAIL or TEL";
+                return Err(RejectedCard::new(problem.to_owned(), parser.rejected));
             };
             parser.draft.name = name;
         }
+        let (text, uid) = (text(&raw_card.lines), parser.uid.as_deref());
         Ok(Self {
-            identity: text(&raw_card.lines).card_identity(
-                parser.own_id,
-                parser.uid.as_deref(),
-                &parser.draft,
-            ),
+            identity: text.card_identity(parser.own_id, uid, &parser.draft),
             uid: parser.uid,
             form,
             draft: parser.draft,

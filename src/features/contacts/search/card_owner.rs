@@ -7,15 +7,14 @@ use grapevine_contacts_model::{
     Card, IndexList,
     cards::is_group_card,
     identity::{id_of_uid, is_same_person},
-    is_alias, read_contact,
+    is_alias, read_draft,
     trash::Deletion,
     vcard::edit::CardOwner,
 };
 use grapevine_crdt::raw::Entity;
-use grapevine_model::{Collection, EntityId};
-use grapevine_store::{Rows, StoreError, read_entity};
+use grapevine_store::{Rows, StoreError};
 
-use super::walk::{after_prefix, walk};
+use super::walk::{stored_contact, walk_prefix};
 
 /// Finds the contact that `card` belongs to, or returns the id of the new contact that it makes.
 /// `in_one_file` means that an earlier card of the same file had the same id.
@@ -29,16 +28,14 @@ pub(crate) fn find_card_owner(
     let identity = &card.identity;
     let new = |id: &String| (CardOwner::new(id.clone()), None);
     if let Some((owner, entity)) = find(rows, &identity.id)? {
-        let Some(namesake) = &identity.namesake else {
+        let namesake = identity.namesake.as_ref();
+        let Some(namesake) = namesake.filter(|_| !owner.knows(&entity, card)) else {
             return Ok((owner, Some(entity)));
         };
-        if owner.knows(&entity, card) {
-            return Ok((owner, Some(entity)));
-        }
         if let Some((other, entity)) = find(rows, namesake)? {
             return Ok((other, Some(entity)));
         }
-        let current = read_contact(&owner.id, &entity);
+        let current = read_draft(&entity);
         let is_same = |current| is_same_person(&current, &card.draft, in_one_file);
         return Ok(if current.is_none_or(is_same) {
             (owner, Some(entity))
@@ -67,7 +64,8 @@ pub fn contact_with_id(rows: &dyn Rows, id: &str) -> Result<Option<String>, Stor
 
 /// Returns the contact `id`, or the contact that it was merged into.
 fn find(rows: &dyn Rows, id: &str) -> Result<Option<(CardOwner, Entity)>, StoreError> {
-    if let Some(entity) = visible(rows, id)? {
+    let entity = stored_contact(rows, id)?;
+    if entity.is_visible() {
         return Ok(Some((CardOwner::new(id.to_owned()), entity)));
     }
     let owner = merged_into(rows, id)?.map(|(into, entity)| {
@@ -82,32 +80,18 @@ pub(crate) fn merged_into(
     rows: &dyn Rows,
     id: &str,
 ) -> Result<Option<(String, Entity)>, StoreError> {
-    let start = IndexList::Merged.start(id, false);
-    let end = after_prefix(&start);
-    walk(rows, &start, &end, &mut |_, row| {
-        let mut found = visible(rows, row.id)?;
-        if found.as_ref().is_some_and(|it| !is_alias(it, id)) && is_deleted_alone(rows, id)? {
-            found = None;
+    walk_prefix(rows, &IndexList::Merged.start(id, false), &mut |_, row| {
+        let entity = stored_contact(rows, row.id)?;
+        if entity.is_visible() && (is_alias(&entity, id) || !is_deleted_alone(rows, id)?) {
+            return Ok(ControlFlow::Break((row.id.to_owned(), entity)));
         }
-        let found = found.map(|entity| (row.id.to_owned(), entity));
-        Ok(found.map_or(ControlFlow::Continue(()), ControlFlow::Break))
+        Ok(ControlFlow::Continue(()))
     })
 }
 
 /// Returns true if the last deletion of the contact was no merge. An edit may have brought it back
 /// after a merge, and the other contact does not know of that.
 fn is_deleted_alone(rows: &dyn Rows, id: &str) -> Result<bool, StoreError> {
-    let deletion = stored(rows, id)?.as_ref().and_then(Deletion::from_entity);
+    let deletion = Deletion::from_entity(&stored_contact(rows, id)?);
     Ok(deletion.is_some_and(|it| it.merged_into.is_none()))
-}
-
-fn visible(rows: &dyn Rows, id: &str) -> Result<Option<Entity>, StoreError> {
-    Ok(stored(rows, id)?.filter(Entity::is_visible))
-}
-
-fn stored(rows: &dyn Rows, id: &str) -> Result<Option<Entity>, StoreError> {
-    let Ok(id) = EntityId::new(Collection::Contacts, id) else {
-        return Ok(None);
-    };
-    read_entity(rows, &id)
 }

@@ -9,7 +9,7 @@ use grapevine_store::{Rows, StoreError};
 use serde::{Deserialize, Serialize};
 
 use super::walk::{
-    Budget, CONTACT_WORK, FoundContact, VisitOutcome, after_prefix, load_contact, walk,
+    Budget, CONTACT_WORK, FoundContact, after_prefix, load_contact, walk, walk_prefix,
 };
 
 /// Maximum number of contacts that one group lists.
@@ -38,17 +38,14 @@ pub struct DuplicateCursor {
 ///
 /// Cost: one index row for each number, address and name, and one seek for each contact that is
 /// listed.
-pub fn list_duplicates<E: From<StoreError>>(
+pub fn list_duplicates(
     rows: &dyn Rows,
     mut after: Option<DuplicateCursor>,
-    visit: &mut dyn FnMut(Duplicates) -> Result<VisitOutcome, E>,
-) -> Result<Option<DuplicateCursor>, E> {
+    visit: &mut dyn FnMut(Duplicates) -> ControlFlow<()>,
+) -> Result<Option<DuplicateCursor>, StoreError> {
     let mut budget = Budget::new();
     let first = after.as_ref().map(|cursor| cursor.reason);
-    for reason in Reason::ALL {
-        if first.is_some_and(|first| reason < first) {
-            continue;
-        }
+    for reason in Reason::ALL.into_iter().filter(|it| Some(*it) >= first) {
         let mut cursor = after.take().unwrap_or(DuplicateCursor {
             reason,
             value: String::new(),
@@ -61,7 +58,7 @@ pub fn list_duplicates<E: From<StoreError>>(
             };
             let groups = read_groups(rows, reason, &value, &mut budget)?;
             for group in groups.into_iter().skip(cursor.visited) {
-                if visit(group)? == VisitOutcome::Full {
+                if visit(group).is_break() {
                     return Ok(Some(cursor));
                 }
                 cursor.visited += 1;
@@ -102,7 +99,7 @@ fn next_shared(
             return Ok(ControlFlow::Break(ScanEnd::Spent(mem::take(&mut current))));
         }
         row.first.clone_into(&mut current);
-        Ok::<_, StoreError>(ControlFlow::Continue(()))
+        Ok(ControlFlow::Continue(()))
     })
 }
 
@@ -115,14 +112,14 @@ fn read_groups(
 ) -> Result<Vec<Duplicates>, StoreError> {
     let start = list(reason).start(value, false);
     let mut contacts = Vec::new();
-    let more = walk(rows, &start, &after_prefix(&start), &mut |_, row| {
+    let more = walk_prefix(rows, &start, &mut |_, row| {
         if contacts.len() == MAX_DUPLICATES_PER_GROUP {
             return Ok(ControlFlow::Break(()));
         }
         budget.spend(CONTACT_WORK);
         let found = load_contact(rows, row.id, budget)?.filter(|found| has(found, reason, value));
-        contacts.extend(found.and_then(|found| read_contact(found.id.key(), &found.entity)));
-        Ok::<_, StoreError>(ControlFlow::Continue(()))
+        contacts.extend(found.and_then(|found| read_contact(row.id, &found.entity)));
+        Ok(ControlFlow::Continue(()))
     })?;
     let name = |contact: &Contact| ContactName {
         id: contact.id.clone(),

@@ -1,6 +1,6 @@
 //! Finds groups and their members in the index.
 
-use std::{collections::BTreeSet, ops::ControlFlow};
+use std::ops::ControlFlow;
 
 use grapevine_contacts_model::{
     IndexList,
@@ -8,10 +8,9 @@ use grapevine_contacts_model::{
     membership::{GroupName, group_id},
 };
 use grapevine_crdt::raw::{Entity, Timestamp};
-use grapevine_model::{Collection, EntityId};
-use grapevine_store::{Rows, StoreError, read_entity};
+use grapevine_store::{Rows, StoreError};
 
-use super::walk::{after_prefix, walk};
+use super::walk::{after_prefix, collect_rows, stored_contact, walk};
 
 /// The number of ids that are always tried for a name. An earlier one may be free again.
 const MIN_ID_ATTEMPTS: u32 = 8;
@@ -24,16 +23,11 @@ pub fn load_group(rows: &dyn Rows, id: &str, entity: &Entity) -> Result<Option<G
     if stored.is_none() && entity.is_visible() {
         return Ok(None);
     }
-    let (mut newest, mut members) = (None, BTreeSet::new());
-    let start = IndexList::Memberships.start(id, false);
-    walk(rows, &start, &after_prefix(&start), &mut |_, row| {
-        if let Some(name) = GroupName::from_index(row.name).and_then(|it| it.text) {
-            newest = Some(name);
-            members.insert(row.id.to_owned());
-        }
-        Ok::<_, StoreError>(ControlFlow::<()>::Continue(()))
+    let copies = collect_rows(rows, &IndexList::Memberships.start(id, false), |row| {
+        Some((GroupName::from_index(row.name)?.text?, row.id.to_owned()))
     })?;
-    let name = stored.and_then(|it| it.text).or(newest);
+    let (mut names, members): (Vec<_>, _) = copies.into_iter().unzip();
+    let name = stored.and_then(|it| it.text).or(names.pop());
     Ok(name.map(|name| Group { name, members }))
 }
 
@@ -54,15 +48,15 @@ pub(crate) fn find_group(
     name: &str,
     unknown_since: Timestamp,
 ) -> Result<(String, GroupName), StoreError> {
-    for id in ids(rows, IndexList::GroupCards, name)? {
-        if let Some(current) = group_of_card(&entity(rows, &id)?) {
+    for id in ids(rows, &IndexList::GroupCards.start(name, false))? {
+        if let Some(current) = group_of_card(&stored_contact(rows, &id)?) {
             return Ok((id, current));
         }
     }
     let (id, has_members) = derived_group(rows, name)?;
     if !has_members {
-        for id in ids(rows, IndexList::FormerGroupNames, name)? {
-            let entity = entity(rows, &id)?;
+        for id in ids(rows, &IndexList::FormerGroupNames.start(name, false))? {
+            let entity = stored_contact(rows, &id)?;
             let is_meant = former_names(&entity).any(|it| it.0 == name && it.1 >= unknown_since);
             if let Some(current) = group_of_card(&entity).filter(|_| is_meant) {
                 return Ok((id, current));
@@ -81,22 +75,17 @@ pub fn derived_group(rows: &dyn Rows, name: &str) -> Result<(String, bool), Stor
             break;
         }
         let id = group_id(name, attempt);
-        let (entity, copies) = (entity(rows, &id)?, name_copies(rows, &id)?);
-        if !entity.is_visible()
-            && copies
-                .iter()
-                .any(|(it, _)| it.text.as_deref() == Some(name))
-        {
+        let (entity, copies) = (stored_contact(rows, &id)?, name_copies(rows, &id)?);
+        let has_name = |(copy, _): &(GroupName, _)| copy.text.as_deref() == Some(name);
+        if !entity.is_visible() && copies.iter().any(has_name) {
             return Ok((id, true));
         }
         if entity.is_empty() && copies.is_empty() {
             free.get_or_insert(id);
         }
     }
-    Ok((
-        free.unwrap_or_else(|| group_id(name, MAX_ID_ATTEMPTS)),
-        false,
-    ))
+    let id = free.unwrap_or_else(|| group_id(name, MAX_ID_ATTEMPTS));
+    Ok((id, false))
 }
 
 /// Returns the ids of the contacts whose copy of the name of `group` is replaced by `name`.
@@ -108,10 +97,7 @@ pub fn outdated_members(
     let mut members = Vec::new();
     for (copy, start) in name_copies(rows, group)? {
         if name.replaces(&copy) {
-            walk(rows, &start, &after_prefix(&start), &mut |_, row| {
-                members.push(row.id.to_owned());
-                Ok::<_, StoreError>(ControlFlow::<()>::Continue(()))
-            })?;
+            members.extend(ids(rows, &start)?);
         }
     }
     Ok(members)
@@ -133,10 +119,8 @@ pub struct RenamedGroup {
 /// Cost: for each stored group, a few seeks in the index.
 pub fn renamed_groups(rows: &dyn Rows) -> Result<Vec<RenamedGroup>, StoreError> {
     let start = IndexList::GroupNames.start("", true);
-    let mut groups = Vec::new();
-    walk(rows, &start, &after_prefix(&start), &mut |_, row| {
-        groups.extend(GroupName::from_index(row.first).map(|name| (row.id.to_owned(), name)));
-        Ok::<_, StoreError>(ControlFlow::<()>::Continue(()))
+    let groups = collect_rows(rows, &start, |row| {
+        Some((row.id.to_owned(), GroupName::from_index(row.first)?))
     })?;
     let mut renamed = Vec::new();
     for (id, name) in groups {
@@ -149,8 +133,8 @@ pub fn renamed_groups(rows: &dyn Rows) -> Result<Vec<RenamedGroup>, StoreError> 
 }
 
 /// Returns the ids of the groups that wait for a contact with this `UID`.
-pub(crate) fn awaiting_groups(rows: &dyn Rows, uid: &str) -> Result<BTreeSet<String>, StoreError> {
-    ids(rows, IndexList::AwaitedMembers, uid)
+pub(crate) fn awaiting_groups(rows: &dyn Rows, uid: &str) -> Result<Vec<String>, StoreError> {
+    ids(rows, &IndexList::AwaitedMembers.start(uid, false))
 }
 
 /// Returns the different names that the members of `group` have for it, each with the prefix of
@@ -160,7 +144,7 @@ fn name_copies(rows: &dyn Rows, group: &str) -> Result<Vec<(GroupName, Vec<u8>)>
     let (mut from, end) = (start.clone(), after_prefix(&start));
     let mut copies = Vec::new();
     while let Some(part) = walk(rows, &from, &end, &mut |_, row| {
-        Ok::<_, StoreError>(ControlFlow::Break(row.name.to_owned()))
+        Ok(ControlFlow::Break(row.name.to_owned()))
     })? {
         let prefix = [&start, part.as_bytes(), &[0]].concat();
         from = after_prefix(&prefix);
@@ -169,28 +153,7 @@ fn name_copies(rows: &dyn Rows, group: &str) -> Result<Vec<(GroupName, Vec<u8>)>
     Ok(copies)
 }
 
-fn entity(rows: &dyn Rows, id: &str) -> Result<Entity, StoreError> {
-    let Ok(id) = EntityId::new(Collection::Contacts, id) else {
-        return Ok(Entity::default());
-    };
-    Ok(read_entity(rows, &id)?.unwrap_or_default())
-}
-
-fn ids(rows: &dyn Rows, list: IndexList, first: &str) -> Result<BTreeSet<String>, StoreError> {
-    let start = list.start(first, false);
-    let mut ids = BTreeSet::new();
-    walk(rows, &start, &after_prefix(&start), &mut |_, row| {
-        ids.insert(row.id.to_owned());
-        Ok::<_, StoreError>(ControlFlow::<()>::Continue(()))
-    })?;
-    Ok(ids)
-}
-
-/// Returns true if any group has a member that no contact has yet.
-pub(crate) fn any_group_awaits(rows: &dyn Rows) -> Result<bool, StoreError> {
-    let start = IndexList::AwaitedMembers.start("", true);
-    let first = walk(rows, &start, &after_prefix(&start), &mut |_, _| {
-        Ok::<_, StoreError>(ControlFlow::Break(()))
-    });
-    Ok(first?.is_some())
+/// Returns the ids in the rows that begin with `prefix`.
+fn ids(rows: &dyn Rows, prefix: &[u8]) -> Result<Vec<String>, StoreError> {
+    collect_rows(rows, prefix, |row| Some(row.id.to_owned()))
 }

@@ -3,13 +3,9 @@
 use std::{collections::VecDeque, ops::ControlFlow};
 
 use grapevine_contacts_model::{ContactOrder, IndexList, OrderRow};
-use grapevine_crdt::raw::Entity;
-use grapevine_model::EntityId;
 use grapevine_store::{Rows, StoreError, Table};
 
-use super::walk::{
-    Budget, CONTACT_WORK, FoundContact, VisitOutcome, after_prefix, load_contact, walk,
-};
+use super::walk::{Budget, CONTACT_WORK, VisitContact, after_prefix, load_contact, walk_prefix};
 
 /// A group of at most this many contacts is read and sorted on request. For a larger group, the
 /// sorted list of all contacts is read and filtered.
@@ -22,20 +18,23 @@ const ROWS_AT_ONCE: usize = 64;
 /// last page.
 ///
 /// Cost: one seek, and one for each contact. For a small group: one for each contact of the group.
-pub fn list_contacts<E: From<StoreError>>(
+pub fn list_contacts(
     rows: &dyn Rows,
     order: ContactOrder,
     group: Option<&str>,
     after: Option<&[u8]>,
-    visit: &mut dyn FnMut(&EntityId, &Entity) -> Result<VisitOutcome, E>,
-) -> Result<Option<Vec<u8>>, E> {
+    visit: &mut VisitContact<'_>,
+) -> Result<Option<Vec<u8>>, StoreError> {
     let mut budget = Budget::new();
     let after = after.unwrap_or_default();
-    let mut sort_keys = match group {
-        Some(group) => SortKeys::for_group(rows, order, group, after, &mut budget)?,
-        None => None,
+    let mut sort_keys = SortKeys {
+        order,
+        buffer: VecDeque::new(),
+        from: Some(OrderRow::after(order.by, after)),
+    };
+    if let Some(group) = group {
+        sort_keys.read_group(rows, group, after, &mut budget)?;
     }
-    .unwrap_or_else(|| SortKeys::all(order, after));
     let mut last = after.to_vec();
     loop {
         let Some(sort_key) = sort_keys.next(rows, &mut budget)? else {
@@ -44,25 +43,16 @@ pub fn list_contacts<E: From<StoreError>>(
         if !budget.spend(CONTACT_WORK) {
             return Ok(Some(last));
         }
-        let contact = contact_at(rows, &sort_key, &mut budget)?
-            .filter(|contact| group.is_none_or(|group| contact.terms.groups.contains(group)));
-        if let Some(contact) = contact
-            && visit(&contact.id, &contact.entity)? == VisitOutcome::Full
+        let id = sort_key.splitn(2, |byte| *byte == 0).nth(1);
+        if let Some(Ok(id)) = id.map(str::from_utf8)
+            && let Some(contact) = load_contact(rows, id, &mut budget)?
+            && group.is_none_or(|group| contact.terms.groups.contains(group))
+            && visit(id, &contact.entity).is_break()
         {
             return Ok(Some(last));
         }
         last = sort_key;
     }
-}
-
-fn contact_at(
-    rows: &dyn Rows,
-    sort_key: &[u8],
-    budget: &mut Budget,
-) -> Result<Option<FoundContact>, StoreError> {
-    let id = sort_key.iter().position(|byte| *byte == 0);
-    let id = id.and_then(|zero| core::str::from_utf8(&sort_key[zero + 1..]).ok());
-    id.map_or(Ok(None), |id| load_contact(rows, id, budget))
 }
 
 /// The sort keys of contacts in sorted order.
@@ -75,48 +65,37 @@ struct SortKeys {
 }
 
 impl SortKeys {
-    fn all(order: ContactOrder, after: &[u8]) -> Self {
-        Self {
-            order,
-            buffer: VecDeque::new(),
-            from: Some(OrderRow::after(order.by, after)),
-        }
-    }
-
-    /// The sort keys of a group's contacts; `None` if the group is too large to be sorted on
-    /// request.
-    fn for_group(
+    /// Reads the sort keys of a group's contacts in place of all others, unless the group is too
+    /// large to be sorted on request.
+    fn read_group(
+        &mut self,
         rows: &dyn Rows,
-        order: ContactOrder,
         group: &str,
         after: &[u8],
         budget: &mut Budget,
-    ) -> Result<Option<Self>, StoreError> {
+    ) -> Result<(), StoreError> {
         let start = IndexList::Groups.start(group, false);
         let mut ids = Vec::new();
-        let full = walk(rows, &start, &after_prefix(&start), &mut |_, row| {
+        let full = walk_prefix(rows, &start, &mut |_, row| {
             if ids.len() == MAX_SORTED {
                 return Ok(ControlFlow::Break(()));
             }
             ids.push(row.id.to_owned());
-            Ok::<_, StoreError>(ControlFlow::Continue(()))
+            Ok(ControlFlow::Continue(()))
         })?;
         if full.is_some() {
-            return Ok(None);
+            return Ok(());
         }
         let mut buffer = Vec::new();
         for id in ids {
             budget.spend(1);
             let sort_key = load_contact(rows, &id, budget)?
-                .map(|contact| order.sort_key(&id, &contact.entity));
+                .map(|contact| self.order.sort_key(&id, &contact.entity));
             buffer.extend(sort_key.filter(|sort_key| sort_key.as_slice() > after));
         }
         buffer.sort_unstable();
-        Ok(Some(Self {
-            order,
-            buffer: buffer.into(),
-            from: None,
-        }))
+        (self.buffer, self.from) = (buffer.into(), None);
+        Ok(())
     }
 
     /// Returns the next sort key; `None` at the end, or if the page has used up its work.
@@ -145,7 +124,7 @@ impl SortKeys {
     fn read(&mut self, rows: &dyn Rows, from: &[u8]) -> Result<(), StoreError> {
         let mut read = 0;
         let end = after_prefix(&OrderRow::after(self.order.by, &[]));
-        rows.scan(Table::Search, from, true, &end, &mut |key, _| {
+        rows.scan(Table::Search.range_after(from, &end), &mut |key, _| {
             read += 1;
             if let Some(row) = OrderRow::read(key).filter(|row| row.is_in(self.order.locale)) {
                 self.buffer.push_back(row.sort_key.to_vec());

@@ -24,14 +24,13 @@ pub use duplicates::{DuplicateCursor, list_duplicates};
 pub use groups::{
     RenamedGroup, derived_group, load_group, next_group, outdated_members, renamed_groups,
 };
-pub(crate) use groups::{any_group_awaits, awaiting_groups, find_group};
+pub(crate) use groups::{awaiting_groups, find_group};
 pub use listing::list_contacts;
 pub(crate) use summary::summarize;
 pub(crate) use trash::list_trash;
 #[cfg(test)]
 pub(crate) use walk::MAX_WORK_PER_PAGE;
-pub use walk::VisitOutcome;
-pub(crate) use walk::read_first_rows;
+pub(crate) use walk::has_rows;
 pub use words::{SearchCursor, search};
 
 #[cfg(test)]

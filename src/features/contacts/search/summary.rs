@@ -6,7 +6,7 @@ use grapevine_api::{ContactsSummary, GroupSize};
 use grapevine_contacts_model::{IndexList, IndexRow};
 use grapevine_store::{Rows, StoreError};
 
-use super::walk::{after_prefix, walk};
+use super::walk::walk_prefix;
 
 /// Maximum number of rows that a summary reads of each list.
 const MAX_COUNTED_ROWS: usize = 1_000_000;
@@ -46,9 +46,9 @@ fn count(
 ) -> Result<bool, StoreError> {
     let start = list.start("", true);
     let mut counted = 0;
-    let stopped = walk(rows, &start, &after_prefix(&start), &mut |_, row| {
+    let stopped = walk_prefix(rows, &start, &mut |_, row| {
         counted += 1;
-        Ok::<_, StoreError>(if counted > MAX_COUNTED_ROWS {
+        Ok(if counted > MAX_COUNTED_ROWS {
             ControlFlow::Break(())
         } else {
             visit(row)

@@ -5,6 +5,7 @@
 use std::{
     cell::Cell,
     collections::{BTreeMap, BTreeSet},
+    ops::ControlFlow,
 };
 
 use grapevine_api::DuplicateReason;
@@ -114,18 +115,15 @@ impl Book {
 }
 
 /// Collects the ids of at most `limit` contacts.
-fn page(
-    limit: usize,
-    ids: &mut Vec<String>,
-) -> impl FnMut(&EntityId, &Entity) -> Result<VisitOutcome, StoreError> {
+fn page(limit: usize, ids: &mut Vec<String>) -> impl FnMut(&str, &Entity) -> ControlFlow<()> {
     let mut count = 0;
     move |id, _| {
         if count == limit {
-            return Ok(VisitOutcome::Full);
+            return ControlFlow::Break(());
         }
         count += 1;
-        ids.push(id.key().to_owned());
-        Ok(VisitOutcome::Yes)
+        ids.push(id.to_owned());
+        ControlFlow::Continue(())
     }
 }
 
@@ -344,12 +342,12 @@ proptest! {
             let mut count = 0;
             let next = list_duplicates(&book.rows, after, &mut |group| {
                 if count == limit {
-                    return Ok::<_, StoreError>(VisitOutcome::Full);
+                    return ControlFlow::Break(());
                 }
                 count += 1;
                 let ids = group.contacts.into_iter().map(|named| named.id).collect();
                 found.push(((group.reason, group.value), ids));
-                Ok(VisitOutcome::Yes)
+                ControlFlow::Continue(())
             });
             after = next.expect("the rows are readable");
             if after.is_none() {
@@ -496,16 +494,12 @@ impl Rows for CountingRows<'_> {
 
     fn scan(
         &self,
-        table: grapevine_store::Table,
-        from: &[u8],
-        exclusive: bool,
-        to: &[u8],
+        range: grapevine_store::RowRange<'_>,
         visit: &mut grapevine_store::Visit<'_>,
     ) -> Result<(), StoreError> {
-        self.rows
-            .scan(table, from, exclusive, to, &mut |key, value| {
-                self.scanned.set(self.scanned.get() + 1);
-                visit(key, value)
-            })
+        self.rows.scan(range, &mut |key, value| {
+            self.scanned.set(self.scanned.get() + 1);
+            visit(key, value)
+        })
     }
 }

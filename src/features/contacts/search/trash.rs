@@ -1,21 +1,17 @@
 //! Deleted contacts and groups, the latest deletion first.
 
-use std::ops::ControlFlow;
-
 use grapevine_contacts_model::{
     IndexList,
     trash::{Deletion, sort_key},
 };
 use grapevine_crdt::raw::{Entity, Timestamp};
-use grapevine_model::{Collection, EntityId};
-use grapevine_store::{Rows, read_entity};
-
-use super::walk::{after_prefix, walk};
 use grapevine_service::{Page, PageBuilder, ServiceError};
+use grapevine_store::Rows;
+
+use super::walk::{after_prefix, stored_contact, walk};
 
 /// Returns the bytes of an item, or `None` to leave it out.
-type Render<'a> =
-    dyn Fn(&EntityId, &Entity, Deletion) -> Result<Option<Vec<u8>>, ServiceError> + 'a;
+type Render<'a> = dyn Fn(&str, &Entity, Deletion) -> Result<Option<Vec<u8>>, ServiceError> + 'a;
 
 /// Fills `page` with what was deleted at `since` or later. `after` is the `next` of the previous
 /// page.
@@ -29,16 +25,13 @@ pub(crate) fn list_trash(
     let from = IndexList::Trash.start(after.unwrap_or_default(), after.is_none());
     let to = after_prefix(&IndexList::Trash.start(&sort_key(since), false));
     walk(rows, &from, &to, &mut |_, row| {
-        let Ok(id) = EntityId::new(Collection::Contacts, row.id) else {
-            return Ok(ControlFlow::Continue(()));
-        };
-        let entity = read_entity(rows, &id)?.unwrap_or_default();
+        let entity = stored_contact(rows, row.id)?;
         let flow = page.take(&format!("{}\0{}", row.first, row.id), || {
             let deletion = Deletion::from_entity(&entity);
-            deletion.map_or(Ok(None), |deletion| render(&id, &entity, deletion))
+            deletion.map_or(Ok(None), |deletion| render(row.id, &entity, deletion))
         });
         page.count(&entity);
-        Ok::<_, ServiceError>(flow)
+        Ok(flow)
     })?;
     page.finish()
 }

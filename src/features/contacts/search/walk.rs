@@ -13,14 +13,9 @@ pub(crate) const MAX_WORK_PER_PAGE: usize = 50_000;
 /// The work of reading a contact.
 pub(super) const CONTACT_WORK: usize = 10;
 
-/// The response of a visitor to a contact.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum VisitOutcome {
-    /// The contact is on the page.
-    Yes,
-    /// The page is full. The contact begins the next page.
-    Full,
-}
+/// Adds the contact with this id to a page. `Break` means that the page is full, and the contact
+/// begins the next one.
+pub(super) type VisitContact<'a> = dyn FnMut(&str, &Entity) -> ControlFlow<()> + 'a;
 
 /// The work that is left for a page.
 #[derive(Debug)]
@@ -41,7 +36,6 @@ impl Budget {
 
 /// The contact that a row names.
 pub(super) struct FoundContact {
-    pub(super) id: EntityId,
     pub(super) entity: Entity,
     pub(super) terms: ContactTerms,
 }
@@ -53,31 +47,26 @@ pub(super) fn load_contact(
     id: &str,
     budget: &mut Budget,
 ) -> Result<Option<FoundContact>, StoreError> {
-    // An invalid id names no contact.
-    let Ok(id) = EntityId::new(Collection::Contacts, id) else {
-        return Ok(None);
-    };
-    let Some(entity) = read_entity(rows, &id)? else {
-        return Ok(None);
-    };
+    let entity = stored_contact(rows, id)?;
     let values = entity.cells().filter_map(|(_, cell)| cell.bytes());
     budget.spend(values.map(<[u8]>::len).sum::<usize>() / 1_024);
-    Ok(ContactTerms::from_entity(&entity).map(|terms| FoundContact { id, entity, terms }))
+    Ok(ContactTerms::from_entity(&entity).map(|terms| FoundContact { entity, terms }))
 }
 
 /// Gets the key of a row and its content. `Break` ends the walk.
-pub(super) type Visit<'a, T, E> = dyn FnMut(&[u8], IndexRow<'_>) -> Result<ControlFlow<T>, E> + 'a;
+pub(super) type Visit<'a, T> =
+    dyn FnMut(&[u8], IndexRow<'_>) -> Result<ControlFlow<T>, StoreError> + 'a;
 
 /// Calls `visit` for each index row with `from <= key < to`, until it breaks.
 /// Returns the value of the break, or `None` at the end of the range.
-pub(super) fn walk<T, E: From<StoreError>>(
+pub(super) fn walk<T>(
     rows: &dyn Rows,
     from: &[u8],
     to: &[u8],
-    visit: &mut Visit<'_, T, E>,
-) -> Result<Option<T>, E> {
+    visit: &mut Visit<'_, T>,
+) -> Result<Option<T>, StoreError> {
     let mut ended = Ok(None);
-    rows.scan(Table::Search, from, false, to, &mut |key, _| {
+    rows.scan(Table::Search.range(from, to), &mut |key, _| {
         let Some(row) = IndexRow::read(key) else {
             return ControlFlow::Continue(());
         };
@@ -87,19 +76,47 @@ pub(super) fn walk<T, E: From<StoreError>>(
             Err(error) => ended = Err(error),
         }
         ControlFlow::Break(())
-    })
-    .map_err(E::from)?;
+    })?;
     ended
 }
 
-/// Reads the start of `list`. With a layout, that fetches a short list as a whole, and later
-/// lookups in it need no calls.
-pub(crate) fn read_first_rows(rows: &dyn Rows, list: IndexList) -> Result<(), StoreError> {
+/// Like [`walk`], for the rows that begin with `prefix`.
+pub(super) fn walk_prefix<T>(
+    rows: &dyn Rows,
+    prefix: &[u8],
+    visit: &mut Visit<'_, T>,
+) -> Result<Option<T>, StoreError> {
+    walk(rows, prefix, &after_prefix(prefix), visit)
+}
+
+/// Returns what `read` makes of each row that begins with `prefix`.
+pub(super) fn collect_rows<T>(
+    rows: &dyn Rows,
+    prefix: &[u8],
+    read: fn(IndexRow<'_>) -> Option<T>,
+) -> Result<Vec<T>, StoreError> {
+    let mut items = Vec::new();
+    walk_prefix::<()>(rows, prefix, &mut |_, row| {
+        items.extend(read(row));
+        Ok(ControlFlow::Continue(()))
+    })?;
+    Ok(items)
+}
+
+/// Returns true if `list` is not empty. With a layout, that fetches a short list as a whole, and
+/// later lookups in it need no calls.
+pub(crate) fn has_rows(rows: &dyn Rows, list: IndexList) -> Result<bool, StoreError> {
     let start = list.start("", true);
-    let end = after_prefix(&start);
-    rows.scan(Table::Search, &start, false, &end, &mut |_, _| {
-        ControlFlow::Break(())
-    })
+    Ok(walk_prefix(rows, &start, &mut |_, _| Ok(ControlFlow::Break(())))?.is_some())
+}
+
+/// Reads the contact or group `id`, also a deleted one. The entity is empty if there is none.
+pub(super) fn stored_contact(rows: &dyn Rows, id: &str) -> Result<Entity, StoreError> {
+    // An invalid id names no contact.
+    let Ok(id) = EntityId::new(Collection::Contacts, id) else {
+        return Ok(Entity::default());
+    };
+    Ok(read_entity(rows, &id)?.unwrap_or_default())
 }
 
 /// Returns the first key after all keys that begin with `prefix`. At least one byte of `prefix`

@@ -16,13 +16,11 @@ use grapevine_contacts_model::{
     ContactQuery, ContactTerms, IndexList, IndexRow,
     index::{name_words, starts},
 };
-use grapevine_crdt::raw::Entity;
-use grapevine_model::EntityId;
 use grapevine_store::{Rows, StoreError};
 use serde::{Deserialize, Serialize};
 
 use super::walk::{
-    Budget, CONTACT_WORK, FoundContact, VisitOutcome, after_prefix, load_contact, walk,
+    Budget, CONTACT_WORK, FoundContact, VisitContact, after_prefix, load_contact, walk, walk_prefix,
 };
 
 /// How many rows of a word are counted to find the rarest word.
@@ -84,13 +82,13 @@ impl Stretch {
 /// Calls `visit` for each contact that `query` finds after `after`, best match first; with a
 /// `group`, only for its contacts. Returns the cursor after which the next page begins, or `None`
 /// if this was the last page.
-pub fn search<E: From<StoreError>>(
+pub fn search(
     rows: &dyn Rows,
     query: &ContactQuery,
     group: Option<&str>,
     after: Option<SearchCursor>,
-    visit: &mut dyn FnMut(&EntityId, &Entity) -> Result<VisitOutcome, E>,
-) -> Result<Option<SearchCursor>, E> {
+    visit: &mut VisitContact<'_>,
+) -> Result<Option<SearchCursor>, StoreError> {
     let mut budget = Budget::new();
     let mut resumed = after;
     for (reading, words) in query.readings().iter().enumerate() {
@@ -103,11 +101,7 @@ pub fn search<E: From<StoreError>>(
             {
                 continue;
             }
-            let stretches = if in_names {
-                &IN_NAMES[..]
-            } else {
-                &EVERYWHERE[..]
-            };
+            let stretches: &[Stretch] = if in_names { &IN_NAMES } else { &EVERYWHERE };
             let cursor = resumed.take().filter(|cursor| {
                 leg == (cursor.reading, !cursor.in_names)
                     && usize::from(cursor.driver) < words.len()
@@ -152,14 +146,12 @@ fn rarest(
     let mut best = (usize::MAX, usize::MAX, 0);
     for (index, word) in words.iter().enumerate() {
         let mut count = 0;
-        for list in [IndexList::NameWords, IndexList::OtherWords] {
-            if !stretches.iter().any(|stretch| stretch.list == list) {
-                continue;
-            }
-            let from = list.start(word, true);
-            let counted = walk(rows, &from, &after_prefix(&from), &mut |_, _| {
+        // Each list has one exact stretch. The count includes the longer words.
+        for stretch in stretches.iter().filter(|stretch| stretch.exact) {
+            let from = stretch.list.start(word, true);
+            let counted = walk_prefix(rows, &from, &mut |_, _| {
                 count += 1;
-                Ok::<_, StoreError>(if count < MAX_COUNTED_ROWS && count <= best.0 {
+                Ok(if count < MAX_COUNTED_ROWS && count <= best.0 {
                     ControlFlow::Continue(())
                 } else {
                     ControlFlow::Break(())
@@ -190,12 +182,12 @@ struct Leg<'a> {
 }
 
 impl Leg<'_> {
-    fn walk<E: From<StoreError>>(
+    fn walk(
         &self,
         mut cursor: SearchCursor,
         budget: &mut Budget,
-        visit: &mut dyn FnMut(&EntityId, &Entity) -> Result<VisitOutcome, E>,
-    ) -> Result<Option<SearchCursor>, E> {
+        visit: &mut VisitContact<'_>,
+    ) -> Result<Option<SearchCursor>, StoreError> {
         let first = usize::from(cursor.stretch);
         for (number, stretch) in self.stretches.iter().enumerate().skip(first) {
             if number > first {
@@ -218,17 +210,16 @@ impl Leg<'_> {
                     if !budget.spend(CONTACT_WORK) {
                         return Ok(ControlFlow::Break(()));
                     }
-                    let contact = load_contact(self.rows, row.id, budget)?;
-                    if let Some(contact) =
-                        contact.filter(|contact| self.shows(&cursor, contact, row))
-                        && visit(&contact.id, &contact.entity)? == VisitOutcome::Full
+                    if let Some(contact) = load_contact(self.rows, row.id, budget)?
+                        && self.shows(&cursor, &contact, row)
+                        && visit(row.id, &contact.entity).is_break()
                     {
                         return Ok(ControlFlow::Break(()));
                     }
                 }
                 cursor.after.clear();
                 cursor.after.extend_from_slice(key);
-                Ok::<_, E>(ControlFlow::Continue(()))
+                Ok(ControlFlow::Continue(()))
             })?;
             if full.is_some() {
                 return Ok(Some(cursor));
@@ -271,14 +262,10 @@ fn first_row<'a>(terms: &'a ContactTerms, driver: &'a str) -> Option<(IndexList,
         let (is_longer, word) = first_of(starts(words, driver), driver)?;
         Some((is_longer, list, word))
     };
-    [
-        first(IndexList::NameWords, &terms.name_words),
-        first(IndexList::OtherWords, &terms.other_words),
-    ]
-    .into_iter()
-    .flatten()
-    .min()
-    .map(|(_, list, word)| (list, word))
+    let in_name = first(IndexList::NameWords, &terms.name_words);
+    let elsewhere = first(IndexList::OtherWords, &terms.other_words);
+    let (_, list, word) = in_name.into_iter().chain(elsewhere).min()?;
+    Some((list, word))
 }
 
 /// Returns the first of `words` that begins with `driver`: the exact word if it is there, else the

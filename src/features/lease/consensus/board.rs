@@ -1,9 +1,6 @@
 //! The leases as one voter knows them, with the times at which they end.
 
-use std::{
-    sync::{Mutex, MutexGuard, PoisonError},
-    time::Instant,
-};
+use std::{sync::Mutex, time::Instant};
 
 use serde::{Deserialize, Serialize};
 use tokio::sync::watch;
@@ -11,6 +8,7 @@ use tokio::sync::watch;
 use super::{
     deadlines::Deadlines,
     leases::{Change, Lease, Leases, Outcome},
+    mutex::lock,
 };
 use crate::token::Token;
 
@@ -57,7 +55,7 @@ impl Board {
     /// Applies a change from the log. [`Self::announce`] has to follow.
     pub(super) fn apply(&self, change: &Change, term: u64) -> Outcome {
         let now_ms = self.now_ms();
-        let Entries { leases, deadlines } = &mut *self.entries();
+        let Entries { leases, deadlines } = &mut *lock(&self.entries);
         let outcome = leases.apply(change, term);
         let mut update = |name: &str| match leases.get(name) {
             Some(lease) => deadlines.begin(name, lease, now_ms),
@@ -76,7 +74,7 @@ impl Board {
     /// Replaces all leases by those of a snapshot.
     pub(super) fn replace(&self, leases: Leases) {
         let now_ms = self.now_ms();
-        let mut entries = self.entries();
+        let mut entries = lock(&self.entries);
         entries.deadlines = Deadlines::default();
         for (name, lease) in leases.after("") {
             entries.deadlines.begin(name, lease, now_ms);
@@ -96,13 +94,13 @@ impl Board {
 
     /// Reads the leases.
     pub(super) fn read<T>(&self, read: impl FnOnce(&Leases) -> T) -> T {
-        read(&self.entries().leases)
+        read(&lock(&self.entries).leases)
     }
 
     /// Returns a lease, if somebody holds it.
     pub(super) fn get(&self, name: &str) -> Option<HeldLease> {
         let now_ms = self.now_ms();
-        let entries = self.entries();
+        let entries = lock(&self.entries);
         let lease = entries.leases.get(name)?;
         Some(held_lease(&entries, name, lease, now_ms))
     }
@@ -110,7 +108,7 @@ impl Board {
     /// Returns at most `limit` leases after `after` whose names begin with `prefix`.
     pub(super) fn list(&self, prefix: &str, after: &str, limit: usize) -> Vec<HeldLease> {
         let now_ms = self.now_ms();
-        let entries = self.entries();
+        let entries = lock(&self.entries);
         let leases = entries.leases.after(after);
         let leases = leases.filter(|(name, _)| name.starts_with(prefix));
         leases
@@ -121,23 +119,21 @@ impl Board {
 
     /// Gives a lease its full time from `requested_ms` on. Returns false if it is lost.
     pub(super) fn renew(&self, name: &str, token: Token, requested_ms: u64) -> bool {
-        self.entries().deadlines.renew(name, token, requested_ms)
+        lock(&self.entries)
+            .deadlines
+            .renew(name, token, requested_ms)
     }
 
     /// Gives every lease its full time again.
     pub(super) fn restart(&self) {
         let now_ms = self.now_ms();
-        self.entries().deadlines.restart(now_ms);
+        lock(&self.entries).deadlines.restart(now_ms);
     }
 
     /// Returns at most `limit` leases whose time is over. From now on they cannot be renewed.
     pub(super) fn expired(&self, limit: usize) -> Vec<(String, Token)> {
         let now_ms = self.now_ms();
-        self.entries().deadlines.expired(now_ms, limit)
-    }
-
-    fn entries(&self) -> MutexGuard<'_, Entries> {
-        self.entries.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.entries).deadlines.expired(now_ms, limit)
     }
 }
 

@@ -17,7 +17,6 @@ use std::{
 use arc_swap::ArcSwapOption;
 use tokio::{
     sync::watch,
-    task::spawn_blocking,
     time::{Instant, timeout_at},
 };
 
@@ -26,7 +25,7 @@ use super::{
     bootstrap::{NodeState, Seat},
     group::{GroupId, Groups, VoterId},
     messages::{Handover, Report},
-    raft::{LeaseFile, Record},
+    raft::{LeaseFile, Record, blocking},
     running_voter::{RunningVoter, VoterContext},
 };
 use crate::mutex::lock;
@@ -336,11 +335,4 @@ fn handover(
         taken_over: leases.taken_over().clone(),
         had_leader: silence.is_some(),
     })
-}
-
-async fn blocking<T: Send + 'static>(
-    work: impl FnOnce() -> Result<T, LeaseFileError> + Send + 'static,
-) -> Result<T, LeaseFileError> {
-    let done = spawn_blocking(work).await;
-    done.unwrap_or(Err(LeaseFileError::Closed))
 }

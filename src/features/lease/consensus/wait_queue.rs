@@ -2,10 +2,12 @@
 
 use std::{
     collections::BTreeMap,
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
+    sync::{Arc, Mutex},
 };
 
 use tokio::sync::OwnedMutexGuard;
+
+use super::mutex::lock;
 
 type Queue = Arc<tokio::sync::Mutex<()>>;
 
@@ -29,20 +31,16 @@ impl WaitQueues {
             name,
             guard: None,
         };
-        let queue = self.queues().entry(name.to_owned()).or_default().clone();
+        let queue = lock(&self.0).entry(name.to_owned()).or_default().clone();
         permit.guard = Some(queue.lock_owned().await);
         permit
-    }
-
-    fn queues(&self) -> MutexGuard<'_, BTreeMap<String, Queue>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
 impl Drop for QueuePermit<'_> {
     fn drop(&mut self) {
         self.guard.take();
-        let mut queues = self.wait_queues.queues();
+        let mut queues = lock(&self.wait_queues.0);
         if let Some(queue) = queues.get(self.name)
             && Arc::strong_count(queue) == 1
         {
@@ -71,6 +69,6 @@ mod tests {
         let second = second.await;
         drop(third);
         drop(second);
-        assert!(wait_queues.queues().is_empty());
+        assert!(lock(&wait_queues.0).is_empty());
     }
 }

@@ -4,14 +4,13 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use grapevine_model::{
-    Collection, EntityId, KEY_COLLECTIONS, Role,
+    Collection, EntityId, KEY_COLLECTIONS,
     kv::{self, DEFAULT_CONTENT_TYPE, EncodedValue, InvalidValue},
     map::{self, FieldValue},
     set::{InvalidSet, MAX_MEMBER_BYTES, SetKey},
 };
-use serde::{Deserialize, Serialize};
-
 use grapevine_service::{Caller, FeatureReply, ServiceError};
+use serde::{Deserialize, Serialize};
 
 use super::{KeyQuery, KeyReply, SetOperation, lookup::at};
 
@@ -187,7 +186,7 @@ impl KeyOperation {
     }
 
     /// Returns the name of the operation in the audit log; `None` if it changes nothing.
-    const fn name(&self) -> Option<&'static str> {
+    pub(super) const fn name(&self) -> Option<&'static str> {
         Some(match self {
             Self::Read(_) | Self::RequireAbsent | Self::Resume(_) => return None,
             Self::Set { .. } | Self::Replace { .. } | Self::Overwrite(..) => "keys set",
@@ -204,7 +203,7 @@ impl KeyOperation {
 
     /// Returns the collection that an access token must allow. `only` is the one that it is limited
     /// to.
-    const fn collection(&self, only: Collection) -> Collection {
+    pub(super) const fn collection(&self, only: Collection) -> Collection {
         match self {
             Self::Read(query) => query.collection(only),
             Self::ChangeFields(_) | Self::CreateField(..) | Self::AddToField(..) => {
@@ -235,7 +234,7 @@ impl KeyOperation {
 
 /// Returns what has the key `id` in `collection`, which is one of [`KEY_COLLECTIONS`]. Of a set, it
 /// is the id that stands for the whole set.
-fn id_in(id: &EntityId, collection: Collection) -> Result<EntityId, ServiceError> {
+pub(super) fn id_in(id: &EntityId, collection: Collection) -> Result<EntityId, ServiceError> {
     match collection {
         Collection::Sets => Ok(SetKey::new(id.key())?.id()),
         other => Ok(at(id, other)),
@@ -246,15 +245,13 @@ impl KeysCommand {
     /// Returns true if the command changes nothing.
     #[must_use]
     pub fn is_read(&self) -> bool {
-        let Self(operations) = self;
-        let mut operations = operations.iter();
+        let mut operations = self.0.iter();
         operations.all(|(_, operation)| matches!(operation, KeyOperation::Read(_)))
     }
 
     /// Returns true if the result for one key depends on another key.
     pub(super) fn is_indivisible(&self) -> bool {
-        let Self(operations) = self;
-        let mut operations = operations.iter().map(|(_, operation)| operation);
+        let mut operations = self.0.iter().map(|(_, operation)| operation);
         operations
             .any(|it| matches!(it, KeyOperation::RequireAbsent) || !it.other_keys().is_empty())
     }
@@ -265,49 +262,17 @@ impl KeysCommand {
         operations.any(|(_, operation)| matches!(operation, KeyOperation::Delete))
     }
 
-    /// Returns the entities that the keys may have, except the members of sets.
-    pub(super) fn stored_entities(&self) -> impl Iterator<Item = EntityId> {
-        let collections = [Collection::Kv, Collection::Maps, Collection::Counters];
-        let ids = self.0.iter().map(|(id, _)| id);
-        ids.flat_map(move |id| collections.map(|collection| at(id, collection)))
-    }
-
-    /// Returns the role that a client needs. `only` is the collection that its access token is
-    /// limited to.
-    pub(super) fn required_role(&self, only: Option<Collection>) -> Role {
-        let Self(operations) = self;
-        let role = |operation: &KeyOperation| match operation {
-            KeyOperation::Read(_) => Role::Read,
-            // As over HTTP, where such a token counts up by one.
-            KeyOperation::Add(1) if only == Some(Collection::Counters) => Role::Add,
-            _ => Role::Write,
-        };
-        let roles = operations.iter().map(|(_, operation)| role(operation));
-        roles.max().unwrap_or(Role::Write)
-    }
-
     /// Refuses a command that the access token does not allow.
     pub(super) fn check_access(&self, caller: &Caller) -> Result<(), ServiceError> {
         let Some(only) = caller.limit().map(|limit| limit.collection) else {
             return Ok(());
         };
-        let Self(operations) = self;
-        operations.iter().try_for_each(|(id, operation)| {
+        self.0.iter().try_for_each(|(id, operation)| {
             let collection = operation.collection(only);
             let is_key = KEY_COLLECTIONS.contains(&collection);
             let collection = if is_key { collection } else { Collection::Kv };
             let mut ids = [id].into_iter().chain(operation.other_keys());
             ids.try_for_each(|id| caller.check(&id_in(id, collection)?))
-        })
-    }
-
-    /// Returns what the command changes, each with the name of the operation.
-    pub(super) fn audited(&self) -> impl Iterator<Item = (EntityId, &'static str)> {
-        let Self(operations) = self;
-        operations.iter().filter_map(|(id, operation)| {
-            let name = operation.name()?;
-            let target = id_in(id, operation.collection(Collection::Kv));
-            Some((target.unwrap_or_else(|_| id.clone()), name))
         })
     }
 }

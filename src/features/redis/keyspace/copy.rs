@@ -3,107 +3,91 @@
 
 use bytes::Bytes;
 use grapevine_model::{
-    Collection, EntityId,
+    EntityId,
     kv::{self, MAX_VALUE_BYTES},
     set::SetKey,
 };
 use grapevine_service::{
-    ServiceError, Writer,
+    ServiceError,
     commands::sets::{self, MAX_CLEARED_MEMBERS},
-    map_edit,
 };
 
 use super::{
     KeyReply, KeyType, SetOperation,
     command::encode,
-    lookup::{KeyEntities, LookupScope, VisibleValue, at},
-    replace::put,
+    lookup::{KeyEntities, LookupScope, VisibleValue},
+    replace::KeyEdit,
 };
 
 type Result<T> = core::result::Result<T, ServiceError>;
 
-/// Runs [`KeyOperation::Copy`](super::KeyOperation::Copy).
-pub(super) fn copy_key(
-    id: &EntityId,
-    (source_id, replaces): (&EntityId, bool),
-    target: &KeyEntities,
-    writer: &mut Writer<'_, '_>,
-) -> Result<KeyReply> {
-    let source = KeyEntities::find(source_id, writer, LookupScope::Visible)?;
-    let visible = source.visible();
-    let expires_ms = visible.expires_ms();
-    let keeps_target = id == source_id || (!replaces && target.visible().key_type().is_some());
-    match &visible {
-        VisibleValue::Nothing => return Ok(KeyReply::Nothing),
-        _ if keeps_target => return Ok(KeyReply::Number(0)),
-        VisibleValue::Value(value) => {
-            let encoded = kv::encode(value.content_type, &value.bytes, expires_ms)?;
-            put(id, encoded, target, writer)?;
-        }
-        VisibleValue::Counter(..) => {
-            put(id, encode(&visible.bytes(), expires_ms)?, target, writer)?;
-        }
-        VisibleValue::Map(map) => {
-            let fields = map.fields().map(|(name, it)| (name.to_owned(), Some(it)));
-            target.clear(id, Some(KeyType::Hash), writer)?;
-            writer.write(&at(id, Collection::Maps), |edit| {
-                let write = map_edit(edit, target.now_ms());
-                Ok((write.put(&fields.collect(), expires_ms), ()))
-            })?;
-        }
-        VisibleValue::Set(_) => {
-            let sources = std::slice::from_ref(source_id);
-            store_combined(id, (SetOperation::Union, sources), target, writer)?;
-            if expires_ms.is_some() {
-                sets::expire(&SetKey::new(id.key())?, expires_ms, writer)?;
+impl KeyEdit<'_, '_, '_> {
+    /// Runs [`KeyOperation::Copy`](super::KeyOperation::Copy).
+    pub(super) fn copy_key(&mut self, source_id: &EntityId, replaces: bool) -> Result<KeyReply> {
+        let source = KeyEntities::find(source_id, self.writer, LookupScope::Visible)?;
+        let visible = source.visible(self.writer)?;
+        let expires_ms = visible.expires_ms();
+        let keeps_target = self.id == source_id || (!replaces && self.visible.key_type().is_some());
+        match &visible {
+            VisibleValue::Nothing => return Ok(KeyReply::Nothing),
+            _ if keeps_target => return Ok(KeyReply::Number(0)),
+            VisibleValue::Value(value) => {
+                let encoded = kv::encode(value.content_type, &value.bytes, expires_ms)?;
+                self.put(encoded)?;
+            }
+            VisibleValue::Counter(..) => {
+                self.put(encode(&visible.bytes(), expires_ms)?)?;
+            }
+            VisibleValue::Map(map) => {
+                let fields = map.fields().map(|(name, it)| (name.to_owned(), Some(it)));
+                self.clear(Some(KeyType::Hash))?;
+                self.write_map(|map| (map.put(&fields.collect(), expires_ms), ()))?;
+            }
+            VisibleValue::Set(_) => {
+                let sources = std::slice::from_ref(source_id);
+                self.store_combined(SetOperation::Union, sources)?;
+                if expires_ms.is_some() {
+                    sets::expire(&SetKey::new(self.id.key())?, expires_ms, self.writer)?;
+                }
             }
         }
+        Ok(KeyReply::Number(1))
     }
-    Ok(KeyReply::Number(1))
-}
 
-/// Runs [`KeyOperation::CopyMember`](super::KeyOperation::CopyMember).
-pub(super) fn copy_member(
-    id: &EntityId,
-    (source_id, member): (&EntityId, &Bytes),
-    target: &KeyEntities,
-    writer: &mut Writer<'_, '_>,
-) -> Result<KeyReply> {
-    let source = KeyEntities::find(source_id, writer, LookupScope::Visible)?;
-    let set = match source.visible() {
-        VisibleValue::Nothing => return Ok(KeyReply::Number(0)),
-        VisibleValue::Set(set) if !target.visible().has_other_type(Some(KeyType::Set)) => set,
-        _ => return Ok(KeyReply::WrongType),
-    };
-    let entity = writer.entity(&set.key.member_id(member))?;
-    let is_member = set.state.contains(&entity);
-    if is_member {
-        target.clear(id, Some(KeyType::Set), writer)?;
-        sets::add(
-            &SetKey::new(id.key())?,
-            std::slice::from_ref(member),
-            writer,
-        )?;
+    /// Runs [`KeyOperation::CopyMember`](super::KeyOperation::CopyMember).
+    pub(super) fn copy_member(&mut self, source_id: &EntityId, member: &Bytes) -> Result<KeyReply> {
+        let source = KeyEntities::find(source_id, self.writer, LookupScope::Visible)?;
+        let set = match source.visible(self.writer)? {
+            VisibleValue::Nothing => return Ok(KeyReply::Number(0)),
+            VisibleValue::Set(set) if !self.visible.has_other_type(Some(KeyType::Set)) => set,
+            _ => return Ok(KeyReply::WrongType),
+        };
+        let entity = self.writer.entity(&set.key.member_id(member))?;
+        let is_member = set.state.contains(&entity);
+        if is_member {
+            self.clear(Some(KeyType::Set))?;
+            let target = SetKey::new(self.id.key())?;
+            sets::add(&target, std::slice::from_ref(member), self.writer)?;
+        }
+        Ok(KeyReply::Number(is_member.into()))
     }
-    Ok(KeyReply::Number(is_member.into()))
-}
 
-/// Runs [`KeyOperation::StoreCombined`](super::KeyOperation::StoreCombined).
-pub(super) fn store_combined(
-    id: &EntityId,
-    (operation, sources): (SetOperation, &[EntityId]),
-    target: &KeyEntities,
-    writer: &mut Writer<'_, '_>,
-) -> Result<KeyReply> {
-    let combined = operation.evaluate(sources.iter(), writer)?;
-    let KeyReply::Members(members) = &combined else {
-        return Ok(combined);
-    };
-    if members.len() as u64 > MAX_CLEARED_MEMBERS || combined.bytes() > MAX_VALUE_BYTES {
-        return Err(sets_too_large());
+    /// Runs [`KeyOperation::StoreCombined`](super::KeyOperation::StoreCombined).
+    pub(super) fn store_combined(
+        &mut self,
+        operation: SetOperation,
+        sources: &[EntityId],
+    ) -> Result<KeyReply> {
+        let combined = operation.evaluate(sources.iter(), self.writer)?;
+        let KeyReply::Members(members) = &combined else {
+            return Ok(combined);
+        };
+        if members.len() as u64 > MAX_CLEARED_MEMBERS || combined.bytes() > MAX_VALUE_BYTES {
+            return Err(sets_too_large());
+        }
+        self.clear(None)?;
+        sets::add(&SetKey::new(self.id.key())?, members, self.writer).map(KeyReply::count)
     }
-    target.clear(id, None, writer)?;
-    sets::add(&SetKey::new(id.key())?, members, writer).map(KeyReply::count)
 }
 
 pub(super) fn sets_too_large() -> ServiceError {

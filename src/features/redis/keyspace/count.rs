@@ -77,10 +77,7 @@ fn count_expired(
     let latest_ms = now_ms.max(snapshot.state().clock().unix_ms());
     for rows in ExpiryRow::due(latest_ms.saturating_add(1), u64::MAX) {
         snapshot.scan(
-            Table::Search,
-            &rows.start,
-            false,
-            &rows.end,
+            Table::Search.range(&rows.start, &rows.end),
             &mut |key, _| {
                 due.extend(ExpiryRow::read(key).and_then(|ExpiryRow { id, .. }| {
                     let group = id.collection().rules().partitioning.group_of(id.key());
@@ -103,7 +100,7 @@ fn count_expired(
         }
         let source = &mut Unlimited { snapshot, now_ms };
         let entities = KeyEntities::find(&id, source, LookupScope::Visible)?;
-        expired += u64::from(is_stored && entities.visible().key_type().is_none());
+        expired += u64::from(is_stored && entities.visible(source)?.key_type().is_none());
     }
     Ok(expired)
 }

@@ -3,38 +3,30 @@
 //! It deletes what this node has observed, page by page. Counters, keys that are bound to a lease,
 //! topics and contacts stay.
 
-use futures_util::future::BoxFuture;
 use grapevine_crdt::raw::OrMap;
 use grapevine_model::{
     Collection, EntityId, Role,
     set::{Member, SetKey},
 };
-
 use grapevine_service::{
-    Caller, Command, KvCommand, MAX_PAGE_LIMIT, MapCommand, Page, PageRequest, Service,
-    ServiceError, Session, SetCommand, Write, Writes,
+    Caller, KvCommand, MAX_PAGE_LIMIT, MapCommand, Page, PageRequest, Service, ServiceError,
+    Session, SetCommand, Write, Writes,
 };
 
 /// Deletes the key-values, maps and sets that `caller` may change. That takes many commits.
 /// After an error, the deletions so far stay.
-pub(crate) fn flush_keys<'a>(
-    service: &'a Service,
-    caller: &'a Caller,
-) -> BoxFuture<'a, Result<(), ServiceError>> {
-    Box::pin(async move {
-        caller.require(Role::Write)?;
-        // The log records it like a change by an admin, so by default.
-        let audited = caller.begin(Role::Admin, "keys flush");
-        let result = async {
-            for collection in [Collection::Kv, Collection::Maps, Collection::Sets] {
-                flush_collection(service, caller, collection).await?;
-            }
-            Ok(())
-        };
-        let result = result.await;
-        audited.end(&result);
-        result
-    })
+pub(crate) async fn flush_keys(service: &Service, caller: &Caller) -> Result<(), ServiceError> {
+    caller.require(Role::Write)?;
+    // The log records it like a change by an admin, so by default.
+    let audited = caller.begin(Role::Admin, "keys flush");
+    let result = async {
+        for collection in [Collection::Kv, Collection::Maps, Collection::Sets] {
+            flush_collection(service, caller, collection).await?;
+        }
+        Ok(())
+    };
+    let result = result.await;
+    audited.record(result)
 }
 
 async fn flush_collection(
@@ -115,21 +107,16 @@ async fn delete_items(
 
 /// Returns the write that deletes an item of [`list_items`].
 fn deletion(collection: Collection, item: &[u8]) -> Result<Write, ServiceError> {
-    let (id, command): (_, Command) = if collection == Collection::Sets {
+    if collection == Collection::Sets {
         let mut parts = item.splitn(2, |byte| *byte == 0);
         let set = SetKey::new(String::from_utf8_lossy(parts.next().unwrap_or_default()))?;
         let members = parts.map(<[u8]>::to_vec).collect();
-        (set.id(), SetCommand::Remove(set, members).into())
-    } else {
-        let id = EntityId::new(collection, String::from_utf8_lossy(item));
-        let command = match collection {
-            Collection::Maps => MapCommand::Delete.into(),
-            _ => KvCommand::Delete.into(),
-        };
-        (
-            id.map_err(|error| ServiceError::key("key", error))?,
-            command,
-        )
-    };
-    Ok(Write::new(id, command))
+        return Ok(Write::new(set.id(), SetCommand::Remove(set, members)));
+    }
+    let id = EntityId::new(collection, String::from_utf8_lossy(item));
+    let id = id.map_err(|error| ServiceError::key("key", error))?;
+    Ok(match collection {
+        Collection::Maps => Write::new(id, MapCommand::Delete),
+        _ => Write::new(id, KvCommand::Delete),
+    })
 }

@@ -1,13 +1,9 @@
 //! Lists of keys, and of the members of a set.
 
 use grapevine_model::{Collection, EntityId, set::SetKey};
-
 use grapevine_service::{Page, PageRequest, Reader, ServiceError};
 
-use super::{
-    KeyType,
-    lookup::{KeyEntities, LookupScope, SnapshotData, at},
-};
+use super::lookup::{KeyEntities, LookupScope, SnapshotData, at};
 
 /// Lists the keys in `collection` that `includes` accepts, each as its bytes. The collection is
 /// one of [`grapevine_model::KEY_COLLECTIONS`]. A key that several collections have is listed in the one that it
@@ -27,7 +23,8 @@ pub(crate) async fn key_names(
         let sets = reader.sets(request, move |set| {
             let id = EntityId::new(Collection::Kv, set.key.as_str());
             let id = id.map_err(|error| ServiceError::key("key", error))?;
-            let is_visible = includes(&set.key) && shows(&owned, &id, collection)?;
+            let is_visible =
+                includes(&set.key) && visible_collection(&owned, &id)? == Some(collection);
             let name = if is_visible { set.key.as_bytes() } else { &[] };
             Ok(name.to_vec())
         });
@@ -40,7 +37,7 @@ pub(crate) async fn key_names(
         .list(collection, request, move |reader, id, entity| {
             let is_visible = includes(id.key())
                 && entity.is_visible()
-                && shows(reader, &at(id, Collection::Kv), collection)?;
+                && visible_collection(reader, &at(id, Collection::Kv))? == Some(collection);
             Ok(is_visible.then(|| id.key().as_bytes().to_vec()))
         })
         .await
@@ -51,24 +48,14 @@ pub(crate) async fn can_be_set(reader: &Reader, set: &SetKey) -> Result<bool, Se
     reader.caller.check(&set.id())?;
     let id = EntityId::new(Collection::Kv, set.text());
     let id = id.map_err(|error| ServiceError::key("key", error))?;
-    let key_type = reader
-        .view
-        .resolve(|| Ok(find(reader, &id)?.visible().key_type()));
-    Ok(key_type
-        .await?
-        .is_none_or(|key_type| key_type == KeyType::Set))
+    let collection = reader.view.resolve(|| visible_collection(reader, &id));
+    Ok(collection.await?.is_none_or(|it| it == Collection::Sets))
 }
 
-/// Returns true if a key shows what `collection` has.
-fn shows(reader: &Reader, id: &EntityId, collection: Collection) -> Result<bool, ServiceError> {
-    let entities = find(reader, id)?;
-    Ok(entities.visible().collection() == Some(collection))
-}
-
-fn find(reader: &Reader, id: &EntityId) -> Result<KeyEntities, ServiceError> {
-    let mut source = SnapshotData {
-        reader,
-        read_bytes: &mut 0,
-    };
-    KeyEntities::find(id, &mut source, LookupScope::Visible)
+/// Returns the collection that has what a key shows.
+fn visible_collection(reader: &Reader, id: &EntityId) -> Result<Option<Collection>, ServiceError> {
+    let read_bytes = &mut 0;
+    let source = &mut SnapshotData { reader, read_bytes };
+    let entities = KeyEntities::find(id, source, LookupScope::Visible)?;
+    Ok(entities.visible(source)?.collection())
 }

@@ -1,15 +1,14 @@
 //! Looks for a key in all collections, and says which type it has.
 
-use grapevine_crdt::raw::{Entity, OrMap, PnCounter, Timestamp};
+use grapevine_crdt::raw::{Entity, PnCounter, Timestamp};
 use grapevine_model::{
     Collection, EntityId, GroupSize,
     kv::KeyValue,
     map::Map,
     set::{SetKey, SetState},
 };
-use grapevine_store::{Rows, group_size};
-
 use grapevine_service::{Reader, ServiceError, Writer, bytes_of, first_members};
+use grapevine_store::{Rows, group_size};
 
 use super::KeyType;
 
@@ -119,11 +118,13 @@ impl KeyData for SnapshotData<'_> {
 }
 
 /// The entities of all collections under one key, without those that the client may not see.
-pub(super) struct KeyEntities {
+pub(super) struct KeyEntities<'a> {
+    id: &'a EntityId,
     pub(super) value: Entity,
     pub(super) map: Entity,
     pub(super) set: Option<SetSummary>,
-    pub(super) counter: Entity,
+    /// `None` if it was not read yet. Most keys have something else to show.
+    pub(super) counter: Option<Entity>,
     now_ms: u64,
 }
 
@@ -161,34 +162,35 @@ pub(super) enum LookupScope {
     OthersThanMap,
 }
 
-impl KeyEntities {
+impl<'a> KeyEntities<'a> {
     /// Looks for the key `id`.
     pub(super) fn find(
-        id: &EntityId,
+        id: &'a EntityId,
         source: &mut impl KeyData,
         needed: LookupScope,
     ) -> Result<Self, ServiceError> {
         let only = source.only();
         let sees = |collection| only.is_none_or(|only| only == collection);
         let mut entities = Self {
+            id,
             value: Entity::default(),
             map: Entity::default(),
             set: None,
-            counter: Entity::default(),
+            counter: None,
             now_ms: source.now_ms(),
         };
         if sees(Collection::Maps) && needed != LookupScope::OthersThanMap {
             entities.map = source.entity(&at(id, Collection::Maps))?;
         }
-        if sees(Collection::Counters) && needed != LookupScope::Visible {
-            entities.counter = source.entity(&at(id, Collection::Counters))?;
+        if needed != LookupScope::Visible {
+            entities.counter = Some(counter(id, source)?);
         }
         let mut size = GroupSize::default();
         if sees(Collection::Sets) {
             size = group_size(source.rows(), id.partition(), Collection::Sets, id.key())?;
         }
-        let has_others =
-            !size.is_empty() || !entities.map.is_empty() || !entities.counter.is_empty();
+        let has_counter = entities.counter.as_ref().is_some_and(|it| !it.is_empty());
+        let has_others = !size.is_empty() || !entities.map.is_empty() || has_counter;
         if sees(Collection::Kv) && (has_others || needed != LookupScope::Others) {
             entities.value = source.entity(id)?;
         }
@@ -201,56 +203,60 @@ impl KeyEntities {
         if !size.is_empty() {
             let key = SetKey::new(id.key())?;
             let state = SetState::new(size, source.entity(&key.id())?, entities.now_ms);
-            let time = match entities.visible() {
-                VisibleValue::Value(_) | VisibleValue::Map(_) if state.size() > 0 => {
-                    set_time(source, &key, &state)?
-                }
-                _ => Timestamp::ZERO,
+            let time = match entities.latest() {
+                Some(_) if state.size() > 0 => set_time(source, &key, &state)?,
+                Some(_) | None => Timestamp::ZERO,
             };
             entities.set = Some(SetSummary { key, state, time });
         }
-        if sees(Collection::Counters)
-            && needed == LookupScope::Visible
-            && OrMap::new(&entities.value)
-                .deadline(entities.now_ms)
-                .is_none()
-        {
-            entities.counter = source.entity(&at(id, Collection::Counters))?;
-        }
+
         Ok(entities)
     }
 
-    /// Returns the latest of the value, the map and the set. A counter is shown if there is nothing
-    /// else.
-    pub(super) fn visible(&self) -> VisibleValue<'_> {
-        let mut value = KeyValue::read(&self.value, self.now_ms).map(VisibleValue::Value);
-        if let Some(only) = value.take_if(|_| self.map.is_empty() && self.set.is_none()) {
-            return only;
+    /// Returns what the key shows. That is its counter only if there is nothing else.
+    pub(super) fn visible(
+        &self,
+        source: &mut impl KeyData,
+    ) -> Result<VisibleValue<'_>, ServiceError> {
+        if let Some(latest) = self.latest() {
+            return Ok(latest);
         }
-        let all = [
-            value,
-            Map::read(&self.map, self.now_ms).map(VisibleValue::Map),
-            self.set
-                .as_ref()
-                .filter(|set| set.state.size() > 0)
-                .map(VisibleValue::Set),
-        ];
-        let latest = all.into_iter().flatten().reduce(|one, other| {
-            if one.time() > other.time() {
-                one
-            } else {
-                other
-            }
-        });
-        latest.unwrap_or_else(|| match PnCounter::new(&self.counter, self.now_ms) {
-            it if it.exists() => VisibleValue::Counter(it.value(), it.expires_ms()),
-            _ => VisibleValue::Nothing,
+        let entity = match &self.counter {
+            Some(entity) => entity,
+            None => &counter(self.id, source)?,
+        };
+        let counter = non_empty(entity).map(|it| PnCounter::new(it, self.now_ms));
+        Ok(match counter {
+            Some(it) if it.exists() => VisibleValue::Counter(it.value(), it.expires_ms()),
+            Some(_) | None => VisibleValue::Nothing,
         })
     }
 
-    pub(super) const fn now_ms(&self) -> u64 {
-        self.now_ms
+    /// Returns the latest of the value, the map and the set.
+    fn latest(&self) -> Option<VisibleValue<'_>> {
+        let value = non_empty(&self.value).and_then(|it| KeyValue::read(it, self.now_ms));
+        let value = value.map(VisibleValue::Value);
+        if self.map.is_empty() && self.set.is_none() {
+            return value;
+        }
+        let map = Map::read(&self.map, self.now_ms).map(VisibleValue::Map);
+        let set = self.set.as_ref().filter(|set| set.state.size() > 0);
+        let all = [value, map, set.map(VisibleValue::Set)].into_iter();
+        all.flatten().max_by(|a, b| a.time().cmp(&b.time()))
     }
+}
+
+/// Reads the counter of a key, unless the client may not see it.
+fn counter(id: &EntityId, source: &mut impl KeyData) -> Result<Entity, ServiceError> {
+    match source.only() {
+        None | Some(Collection::Counters) => source.entity(&at(id, Collection::Counters)),
+        Some(_) => Ok(Entity::default()),
+    }
+}
+
+/// Most entities of a key are empty, and need no view.
+pub(super) fn non_empty(entity: &Entity) -> Option<&Entity> {
+    (!entity.is_empty()).then_some(entity)
 }
 
 impl VisibleValue<'_> {

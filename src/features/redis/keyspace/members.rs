@@ -97,7 +97,8 @@ impl SetOperation {
         for id in keys {
             source.check()?;
             let entities = KeyEntities::find(id, source, LookupScope::Visible)?;
-            if entities.visible().has_other_type(Some(KeyType::Set)) {
+            let visible = entities.visible(source)?;
+            if visible.has_other_type(Some(KeyType::Set)) {
                 return Ok(KeyReply::WrongType);
             }
             sets.push(entities.set.filter(|set| set.state.size() > 0));

@@ -2,23 +2,21 @@
 
 use std::collections::BTreeMap;
 
-use grapevine_crdt::raw::{OrMap, PnCounter};
+use grapevine_crdt::raw::{FieldCell, OrMap, PnCounter};
 use grapevine_model::{
     Collection, EntityId,
     kv::{self, AddError, InvalidValue, MAX_VALUE_BYTES},
     map::{self, FieldValue},
     set::SetKey,
 };
-
-use grapevine_service::{ServiceError, Writer, commands::sets, map_edit};
+use grapevine_service::{ServiceError, Writer, commands::sets};
 
 use super::{
     ExpiryCondition, KeyOperation, KeyReply, KeyType,
     command::encode,
-    copy::{copy_key, copy_member, store_combined},
     lookup::{KeyEntities, LookupScope, VisibleValue, at},
     members::random_members,
-    replace::put,
+    replace::KeyEdit,
 };
 
 type Result<T> = core::result::Result<T, ServiceError>;
@@ -55,70 +53,181 @@ impl KeyOperation {
             _ => LookupScope::All,
         };
         let entities = KeyEntities::find(id, writer, needed)?;
-        let visible = entities.visible();
+        let visible = entities.visible(writer)?;
         let key_type = visible.key_type();
         if visible.has_other_type(self.expected_type()) {
             return Ok(KeyReply::WrongType);
         }
         let is_refused = |exists: Option<bool>| exists.is_some_and(|it| it != key_type.is_some());
-        let replace = |bytes: &[u8], writer: &mut Writer<'_, '_>| {
-            put(id, encode(bytes, visible.expires_ms())?, &entities, writer)?;
-            Ok(KeyReply::count(bytes.len()))
+        let mut key = KeyEdit {
+            id,
+            entities: &entities,
+            visible: &visible,
+            now_ms: writer.context.now_ms,
+            writer,
         };
         match self {
-            Self::Read(query) => query.evaluate(id, &entities, writer),
+            Self::Read(query) => query.evaluate(id, &visible, key.writer),
             Self::RequireAbsent => Ok(key_type.map_or(KeyReply::Done, |_| KeyReply::Nothing)),
             Self::Set { exists, .. } | Self::Replace { exists, .. } if is_refused(*exists) => {
                 Ok(KeyReply::Nothing)
             }
-            Self::Set { encoded, .. } => {
-                put(id, encoded.clone(), &entities, writer).map(|()| KeyReply::Done)
-            }
-            Self::Replace { bytes, .. } => replace(bytes, writer).map(|_| KeyReply::Done),
-            Self::Append(more) => replace(&[&visible.bytes()[..], more].concat(), writer),
+            Self::Set { encoded, .. } => key.put(encoded.clone()).map(|()| KeyReply::Done),
+            Self::Replace { bytes, .. } => key.replace(bytes).map(|_| KeyReply::Done),
+            Self::Append(more) => key.replace(&[&visible.bytes()[..], more].concat()),
             Self::Overwrite(_, part) if part.is_empty() => {
                 Ok(KeyReply::count(visible.bytes().len()))
             }
             Self::Overwrite(offset, part) => {
-                replace(&overwritten(visible.bytes(), *offset, part)?, writer)
+                key.replace(&overwritten(visible.bytes(), *offset, part)?)
             }
-            Self::Add(by) => add(id, *by, &entities, writer),
+            Self::Add(by) => key.add(*by),
             Self::Delete => {
-                entities.clear(id, None, writer)?;
+                key.clear(None)?;
                 Ok(key_type.map_or(KeyReply::Nothing, |_| KeyReply::Done))
             }
             Self::Expire {
                 expires_ms,
                 only_if,
-            } => expire_if(id, (*expires_ms, *only_if), &entities, writer),
-            Self::ChangeFields(changes) => change_fields(id, changes, &entities, writer),
+            } => key.expire_if(*expires_ms, *only_if),
+            Self::ChangeFields(changes) => key.change_fields(changes),
             Self::CreateField(name, _) if matches!(&visible, VisibleValue::Map(map) if map.get(name).is_some()) => {
                 Ok(KeyReply::Number(0))
             }
             Self::CreateField(name, value) => {
                 map::check_field(name)?;
                 let changes = [(name.clone(), Some(FieldValue::Bytes(value.to_vec())))];
-                change_fields(id, &changes.into(), &entities, writer)
+                key.change_fields(&changes.into())
             }
-            Self::AddToField(name, by) => add_to_field(id, (name, *by), &entities, writer),
+            Self::AddToField(name, by) => key.add_to_field(name, *by),
             Self::AddMembers(set, members) => {
-                entities.clear(id, Some(KeyType::Set), writer)?;
-                sets::add(set, members, writer).map(KeyReply::count)
+                key.clear(Some(KeyType::Set))?;
+                sets::add(set, members, key.writer).map(KeyReply::count)
             }
             Self::RemoveMembers(set, members) => {
                 let members = members.iter().map(|member| set.member_id(member));
-                sets::remove(set, members, writer).map(KeyReply::count)
+                sets::remove(set, members, key.writer).map(KeyReply::count)
             }
-            Self::PopMembers(set, count) => pop(set, *count, &visible, writer),
-            Self::Copy { source, replaces } => copy_key(id, (source, *replaces), &entities, writer),
-            Self::CopyMember(source, member) => {
-                copy_member(id, (source, member), &entities, writer)
-            }
-            Self::StoreCombined(operation, sources) => {
-                store_combined(id, (*operation, sources), &entities, writer)
-            }
+            Self::PopMembers(set, count) => key.pop(set, *count),
+            Self::Copy { source, replaces } => key.copy_key(source, *replaces),
+            Self::CopyMember(source, member) => key.copy_member(source, member),
+            Self::StoreCombined(operation, sources) => key.store_combined(*operation, sources),
             Self::Resume(_) => Err(ServiceError::internal("a cursor is no operation")),
         }
+    }
+}
+
+impl KeyEdit<'_, '_, '_> {
+    /// Stores a value that expires when the one before would have expired. Returns its length.
+    fn replace(&mut self, bytes: &[u8]) -> Result<KeyReply> {
+        self.put(encode(bytes, self.visible.expires_ms())?)?;
+        Ok(KeyReply::count(bytes.len()))
+    }
+
+    /// Removes random members, and returns them.
+    fn pop(&mut self, set: &SetKey, count: u64) -> Result<KeyReply> {
+        let count = count.min(self.visible.set().map_or(0, |set| set.state.size()));
+        if count > sets::MAX_CLEARED_MEMBERS {
+            let max = sets::MAX_CLEARED_MEMBERS;
+            let detail = format!("a command can pop at most {max} members");
+            return Err(ServiceError::too_large(None, detail));
+        }
+        let members = random_members(self.visible.set(), count.cast_signed(), self.writer)?;
+        sets::remove(set, members.iter().map(|it| set.member_id(it)), self.writer)?;
+        Ok(KeyReply::Members(members))
+    }
+
+    /// Changes when a key expires, if it exists and the condition holds.
+    fn expire_if(&mut self, expires_ms: Option<u64>, only_if: ExpiryCondition) -> Result<KeyReply> {
+        if only_if.holds(self.visible.expires_ms(), expires_ms) {
+            return self.expire(expires_ms);
+        }
+        let is_persist = expires_ms.is_none() && only_if == ExpiryCondition::Expires;
+        let KeyEntities { value, map, .. } = self.entities;
+        if is_persist && value.binding().or(map.binding()).is_none() {
+            // A part of the key may expire, or another node may set a lifetime now.
+            self.expire(None)?;
+        }
+        Ok(KeyReply::Nothing)
+    }
+
+    /// Sets or deletes fields. The result is the number of those that it creates or deletes.
+    fn change_fields(
+        &mut self,
+        changes: &BTreeMap<String, Option<FieldValue>>,
+    ) -> Result<KeyReply> {
+        let (count, deletes_nothing) = self.write_map(|map| {
+            let is_changed =
+                |(name, value): &(&String, &Option<_>)| map.get(name).is_some() != value.is_some();
+            let count = changes.iter().filter(is_changed).count();
+            let deletes_nothing = count == 0 && changes.values().all(Option::is_none);
+            (map.change(changes), (count, deletes_nothing))
+        })?;
+        if !deletes_nothing {
+            self.clear(Some(KeyType::Hash))?;
+        }
+        Ok(KeyReply::count(count))
+    }
+
+    /// Adds to the number in a field.
+    fn add_to_field(&mut self, name: &str, by: i64) -> Result<KeyReply> {
+        map::check_field(name)?;
+        let reply = self.write_map(|map| addition(map.add(name, by)))?;
+        if matches!(reply, KeyReply::Number(_)) {
+            self.clear(Some(KeyType::Hash))?;
+        }
+        Ok(reply)
+    }
+
+    /// Adds to a number, or counts on a counter.
+    fn add(&mut self, by: i64) -> Result<KeyReply> {
+        let only_counters = self.writer.context.only == Some(Collection::Counters);
+        if only_counters || matches!(self.visible, VisibleValue::Counter(..)) {
+            return self.count(by);
+        }
+        let reply = self.writer.write(self.id, |edit| {
+            let result = kv::add(edit.entity, by, self.now_ms, edit.dot, edit.time);
+            Ok(addition(result))
+        })?;
+        if matches!(reply, KeyReply::Number(_)) {
+            self.clear(Some(KeyType::String))?;
+        }
+        Ok(reply)
+    }
+
+    /// Counts on a counter, up or down.
+    fn count(&mut self, by: i64) -> Result<KeyReply> {
+        let id = at(self.id, Collection::Counters);
+        self.writer.write(&id, |edit| {
+            let counter = PnCounter::new(edit.entity, self.now_ms);
+            let Ok(after) = counter.value().saturating_add(by.into()).try_into() else {
+                return Ok((Vec::new(), KeyReply::NotAdded(AddError::OutOfRange)));
+            };
+            let cells = counter.add(by.into(), None, edit.dot, edit.time)?;
+            Ok((cells, KeyReply::Number(after)))
+        })
+    }
+
+    /// Changes when an existing key expires.
+    fn expire(&mut self, expires_ms: Option<u64>) -> Result<KeyReply> {
+        match self.visible {
+            VisibleValue::Value(_) => self.writer.write(self.id, |edit| {
+                let map = OrMap::new(edit.entity);
+                let mut write = map.write(edit.dot, edit.time, self.now_ms);
+                Ok((write.expire(expires_ms.into()).finish(), ()))
+            })?,
+            VisibleValue::Map(_) => self.write_map(|map| (map.expire(expires_ms), ()))?,
+            VisibleValue::Set(set) => sets::expire(&set.key, expires_ms, self.writer)?,
+            VisibleValue::Counter(..) => {
+                let id = at(self.id, Collection::Counters);
+                self.writer.write(&id, |edit| {
+                    let counter = PnCounter::new(edit.entity, self.now_ms);
+                    Ok((counter.expire(expires_ms.into(), edit.dot, edit.time), ()))
+                })?;
+            }
+            VisibleValue::Nothing => return Ok(KeyReply::Nothing),
+        }
+        Ok(KeyReply::Done)
     }
 }
 
@@ -133,160 +242,14 @@ fn overwritten(mut bytes: Vec<u8>, offset: usize, part: &[u8]) -> Result<Vec<u8>
     Ok(bytes)
 }
 
-/// Removes random members, and returns them.
-fn pop(
-    set: &SetKey,
-    count: u64,
-    visible: &VisibleValue<'_>,
-    writer: &mut Writer<'_, '_>,
-) -> Result<KeyReply> {
-    let count = count.min(visible.set().map_or(0, |set| set.state.size()));
-    if count > sets::MAX_CLEARED_MEMBERS {
-        let max = sets::MAX_CLEARED_MEMBERS;
-        let detail = format!("a command can pop at most {max} members");
-        return Err(ServiceError::too_large(None, detail));
+/// Returns the cells and the result of an addition. One that has failed writes nothing.
+fn addition(
+    result: core::result::Result<(Vec<FieldCell>, i64), AddError>,
+) -> (Vec<FieldCell>, KeyReply) {
+    match result {
+        Ok((cells, number)) => (cells, KeyReply::Number(number)),
+        Err(error) => (Vec::new(), KeyReply::NotAdded(error)),
     }
-    let members = random_members(visible.set(), count.cast_signed(), writer)?;
-    sets::remove(set, members.iter().map(|it| set.member_id(it)), writer)?;
-    Ok(KeyReply::Members(members))
-}
-
-/// Changes when a key expires, if it exists and the condition holds.
-fn expire_if(
-    id: &EntityId,
-    (expires_ms, only_if): (Option<u64>, ExpiryCondition),
-    entities: &KeyEntities,
-    writer: &mut Writer<'_, '_>,
-) -> Result<KeyReply> {
-    let visible = entities.visible();
-    if only_if.holds(visible.expires_ms(), expires_ms) {
-        return expire(id, expires_ms, entities, writer);
-    }
-    let is_persist = expires_ms.is_none() && only_if == ExpiryCondition::Expires;
-    if is_persist
-        && entities
-            .value
-            .binding()
-            .or(entities.map.binding())
-            .is_none()
-    {
-        // A part of the key may expire, or another node may set a lifetime now.
-        expire(id, None, entities, writer)?;
-    }
-    Ok(KeyReply::Nothing)
-}
-
-/// Sets or deletes fields. The result is the number of those that it creates or deletes.
-fn change_fields(
-    id: &EntityId,
-    changes: &BTreeMap<String, Option<FieldValue>>,
-    entities: &KeyEntities,
-    writer: &mut Writer<'_, '_>,
-) -> Result<KeyReply> {
-    let now_ms = entities.now_ms();
-    let (count, deletes_nothing) = writer.write(&at(id, Collection::Maps), |edit| {
-        let write = map_edit(edit, now_ms);
-        let is_changed =
-            |(name, value): &(&String, &Option<_>)| write.get(name).is_some() != value.is_some();
-        let count = changes.iter().filter(is_changed).count();
-        let deletes_nothing = count == 0 && changes.values().all(Option::is_none);
-        Ok((write.change(changes), (count, deletes_nothing)))
-    })?;
-    if !deletes_nothing {
-        entities.clear(id, Some(KeyType::Hash), writer)?;
-    }
-    Ok(KeyReply::count(count))
-}
-
-/// Adds to the number in a field.
-fn add_to_field(
-    id: &EntityId,
-    (name, by): (&str, i64),
-    entities: &KeyEntities,
-    writer: &mut Writer<'_, '_>,
-) -> Result<KeyReply> {
-    map::check_field(name)?;
-    let now_ms = entities.now_ms();
-    let reply = writer.write(&at(id, Collection::Maps), |edit| {
-        Ok(match map_edit(edit, now_ms).add(name, by) {
-            Ok((cells, number)) => (cells, KeyReply::Number(number)),
-            Err(error) => (Vec::new(), KeyReply::NotAdded(error)),
-        })
-    })?;
-    if matches!(reply, KeyReply::Number(_)) {
-        entities.clear(id, Some(KeyType::Hash), writer)?;
-    }
-    Ok(reply)
-}
-
-/// Adds to a number, or counts on a counter.
-fn add(
-    id: &EntityId,
-    by: i64,
-    entities: &KeyEntities,
-    writer: &mut Writer<'_, '_>,
-) -> Result<KeyReply> {
-    let only_counters = writer.context.only == Some(Collection::Counters);
-    if only_counters || matches!(entities.visible(), VisibleValue::Counter(..)) {
-        return count(&at(id, Collection::Counters), by, writer);
-    }
-    let now_ms = entities.now_ms();
-    let reply = writer.write(id, |edit| {
-        Ok(
-            match kv::add(edit.entity, by, now_ms, edit.dot, edit.time) {
-                Ok((cells, number)) => (cells, KeyReply::Number(number)),
-                Err(error) => (Vec::new(), KeyReply::NotAdded(error)),
-            },
-        )
-    })?;
-    if matches!(reply, KeyReply::Number(_)) {
-        entities.clear(id, Some(KeyType::String), writer)?;
-    }
-    Ok(reply)
-}
-
-/// Counts on a counter, up or down.
-fn count(id: &EntityId, by: i64, writer: &mut Writer<'_, '_>) -> Result<KeyReply> {
-    let now_ms = writer.context.now_ms;
-    writer.write(id, |edit| {
-        let counter = PnCounter::new(edit.entity, now_ms);
-        let Ok(after) = counter.value().saturating_add(by.into()).try_into() else {
-            return Ok((Vec::new(), KeyReply::NotAdded(AddError::OutOfRange)));
-        };
-        let cells = counter.add(by.into(), None, edit.dot, edit.time)?;
-        Ok((cells, KeyReply::Number(after)))
-    })
-}
-
-/// Changes when an existing key expires.
-fn expire(
-    id: &EntityId,
-    expires_ms: Option<u64>,
-    entities: &KeyEntities,
-    writer: &mut Writer<'_, '_>,
-) -> Result<KeyReply> {
-    let now_ms = entities.now_ms();
-    match entities.visible() {
-        VisibleValue::Value(_) => writer.write(id, |edit| {
-            let map = OrMap::new(edit.entity);
-            let cells = map
-                .write(edit.dot, edit.time, now_ms)
-                .expire(expires_ms.into())
-                .finish();
-            Ok((cells, ()))
-        })?,
-        VisibleValue::Map(_) => writer.write(&at(id, Collection::Maps), |edit| {
-            let cells = map_edit(edit, now_ms).expire(expires_ms);
-            Ok((cells, ()))
-        })?,
-        VisibleValue::Set(set) => sets::expire(&set.key, expires_ms, writer)?,
-        VisibleValue::Counter(..) => writer.write(&at(id, Collection::Counters), |edit| {
-            let counter = PnCounter::new(edit.entity, now_ms);
-            Ok((counter.expire(expires_ms.into(), edit.dot, edit.time), ()))
-        })?,
-        VisibleValue::Nothing => return Ok(KeyReply::Nothing),
-    }
-    Ok(KeyReply::Done)
 }
 
 impl ExpiryCondition {

@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 
 use super::{
     KeyReply, KeyType, SetOperation,
-    lookup::{KeyData, KeyEntities, VisibleValue},
+    lookup::{KeyData, VisibleValue},
     members::random_members,
     random::{choose, sample},
 };
@@ -76,15 +76,14 @@ impl KeyQuery {
     pub(super) fn evaluate(
         &self,
         id: &EntityId,
-        entities: &KeyEntities,
+        visible: &VisibleValue<'_>,
         source: &mut impl KeyData,
     ) -> Result<KeyReply, ServiceError> {
-        let visible = entities.visible();
         let key_type = visible.key_type();
         if visible.has_other_type(self.expected_type()) {
             return Ok(KeyReply::WrongType);
         }
-        let map = match &visible {
+        let map = match visible {
             VisibleValue::Map(map) => Some(map),
             VisibleValue::Value(_)
             | VisibleValue::Set(_)
@@ -137,7 +136,7 @@ impl KeyQuery {
             Self::Length => KeyReply::count(visible.bytes().len()),
             Self::Ttl => {
                 let left = visible.expires_ms();
-                KeyReply::Ttl(left.map(|at| at.saturating_sub(entities.now_ms())))
+                KeyReply::Ttl(left.map(|at| at.saturating_sub(source.now_ms())))
             }
             Self::Type => key_type.map_or(KeyReply::Nothing, KeyReply::Type),
         })
@@ -172,9 +171,6 @@ fn random_fields(
             .map(|(name, it)| (name.to_owned(), it.into_bytes()))
             .collect())
     };
-    choose(
-        (size, count),
-        sample,
-        |(name, value): &(String, Vec<u8>)| name.len() + value.len(),
-    )
+    let bytes_of = |(name, value): &(String, Vec<u8>)| name.len() + value.len();
+    choose((size, count), sample, bytes_of)
 }

@@ -1,66 +1,74 @@
 //! Replaces what a key has, whatever its type.
 
-use grapevine_crdt::raw::{OrMap, PnCounter};
+use grapevine_crdt::raw::{Entity, FieldCell, OrMap, PnCounter};
 use grapevine_model::{
     Collection, EntityId,
     kv::{self, EncodedValue},
+    map::MapEdit,
 };
 use grapevine_service::{ServiceError, Writer, commands::sets, delete_value, map_edit};
 
 use super::{
     KeyType,
-    lookup::{KeyEntities, at},
+    lookup::{KeyEntities, VisibleValue, at, non_empty},
 };
 
 type Result<T> = core::result::Result<T, ServiceError>;
 
-/// Stores an encoded value, and removes what the other collections hold under the key.
-pub(super) fn put(
-    id: &EntityId,
-    encoded: EncodedValue,
-    entities: &KeyEntities,
-    writer: &mut Writer<'_, '_>,
-) -> Result<()> {
-    entities.clear(id, Some(KeyType::String), writer)?;
-    writer.write(id, |edit| {
-        let cells = kv::put(edit.entity, encoded, edit.dot, edit.time);
-        Ok((cells, ()))
-    })
+/// A key that an operation changes, with its state before that operation.
+pub(super) struct KeyEdit<'a, 'b, 'c> {
+    pub(super) id: &'a EntityId,
+    pub(super) entities: &'a KeyEntities<'a>,
+    pub(super) visible: &'a VisibleValue<'a>,
+    pub(super) now_ms: u64,
+    pub(super) writer: &'a mut Writer<'b, 'c>,
 }
 
-impl KeyEntities {
+impl KeyEdit<'_, '_, '_> {
+    /// Writes the cells that `decide` returns to the map of the key.
+    pub(super) fn write_map<T>(
+        &mut self,
+        decide: impl FnOnce(MapEdit<'_>) -> (Vec<FieldCell>, T),
+    ) -> Result<T> {
+        let id = at(self.id, Collection::Maps);
+        self.writer
+            .write(&id, |edit| Ok(decide(map_edit(edit, self.now_ms))))
+    }
+
+    /// Stores an encoded value, and removes what the other collections hold under the key.
+    pub(super) fn put(&mut self, encoded: EncodedValue) -> Result<()> {
+        self.clear(Some(KeyType::String))?;
+        self.writer.write(self.id, |edit| {
+            let cells = kv::put(edit.entity, encoded, edit.dot, edit.time);
+            Ok((cells, ()))
+        })
+    }
+
     /// Deletes what the collections hold under the key, but not what has the type `retained`.
-    pub(super) fn clear(
-        &self,
-        id: &EntityId,
-        retained: Option<KeyType>,
-        writer: &mut Writer<'_, '_>,
-    ) -> Result<()> {
+    pub(super) fn clear(&mut self, retained: Option<KeyType>) -> Result<()> {
+        let has_data = |entity| non_empty(entity).is_some_and(|it| OrMap::new(it).has_data());
+        let entities = self.entities;
         // A deletion of the key also counts against a value that has not arrived yet.
         let deletes_unknown = retained.is_none()
-            && self.value.binding().is_none()
-            && writer
-                .context
-                .only
-                .is_none_or(|only| only == Collection::Kv);
-        if deletes_unknown
-            || (retained != Some(KeyType::String) && OrMap::new(&self.value).has_data())
-        {
-            delete_value(id, writer, |_| Ok(()))?;
+            && entities.value.binding().is_none()
+            && matches!(self.writer.context.only, None | Some(Collection::Kv));
+        if deletes_unknown || (retained != Some(KeyType::String) && has_data(&entities.value)) {
+            delete_value(self.id, self.writer, |_| Ok(()))?;
         }
-        if self.counter.is_visible() {
-            writer.write(&at(id, Collection::Counters), |edit| {
-                let counter = PnCounter::new(edit.entity, self.now_ms());
+        if entities.counter.as_ref().is_some_and(Entity::is_visible) {
+            let id = at(self.id, Collection::Counters);
+            self.writer.write(&id, |edit| {
+                let counter = PnCounter::new(edit.entity, self.now_ms);
                 Ok((counter.delete(edit.dot, edit.time), ()))
             })?;
         }
-        if retained != Some(KeyType::Hash) && OrMap::new(&self.map).has_data() {
-            writer.write(&at(id, Collection::Maps), |edit| {
-                Ok((map_edit(edit, self.now_ms()).delete(), ()))
-            })?;
+        if retained != Some(KeyType::Hash) && has_data(&entities.map) {
+            self.write_map(|map| (map.delete(), ()))?;
         }
-        if let Some(set) = self.set.as_ref().filter(|_| retained != Some(KeyType::Set)) {
-            sets::clear(&set.key, &set.state, writer)?;
+        if let Some(set) = &entities.set
+            && retained != Some(KeyType::Set)
+        {
+            sets::clear(&set.key, &set.state, self.writer)?;
         }
         Ok(())
     }

@@ -12,8 +12,9 @@ use grapevine_service::{
 
 use super::{
     KeyOperation, KeyReply, KeysCommand, KeysReply,
+    command::id_in,
     copy::sets_too_large,
-    lookup::{KeyData, KeyEntities, LookupScope, SnapshotData},
+    lookup::{KeyData as _, KeyEntities, LookupScope, SnapshotData, at},
 };
 
 /// The tag under which a command on keys is sent to another node.
@@ -49,7 +50,12 @@ impl FeatureCommand for KeysCommand {
     }
 
     fn changes(&self, _id: &EntityId) -> Vec<(EntityId, &'static str)> {
-        self.audited().collect()
+        let changes = self.0.iter().filter_map(|(id, operation)| {
+            let name = operation.name()?;
+            let target = id_in(id, operation.collection(Collection::Kv));
+            Some((target.unwrap_or_else(|_| id.clone()), name))
+        });
+        changes.collect()
     }
 
     fn run(
@@ -84,7 +90,7 @@ impl FeatureCommand for KeysCommand {
             KeyOperation::Read(query) => {
                 source.check()?;
                 let entities = KeyEntities::find(id, &mut source, LookupScope::Visible)?;
-                query.evaluate(id, &entities, &mut source)
+                query.evaluate(id, &entities.visible(&mut source)?, &mut source)
             }
             _ => Err(ServiceError::internal("a read must change nothing")),
         }));
@@ -92,7 +98,14 @@ impl FeatureCommand for KeysCommand {
     }
 
     fn role(&self, only: Option<Collection>) -> Role {
-        self.required_role(only)
+        let role = |operation: &KeyOperation| match operation {
+            KeyOperation::Read(_) => Role::Read,
+            // As over HTTP, where such a token counts up by one.
+            KeyOperation::Add(1) if only == Some(Collection::Counters) => Role::Add,
+            _ => Role::Write,
+        };
+        let roles = self.0.iter().map(|(_, operation)| role(operation));
+        roles.max().unwrap_or(Role::Write)
     }
 
     fn authorize(&self, _id: &EntityId, caller: &Caller) -> Result<(), ServiceError> {
@@ -100,7 +113,10 @@ impl FeatureCommand for KeysCommand {
     }
 
     fn entities<'a>(&'a self, _id: &'a EntityId) -> Box<dyn Iterator<Item = EntityId> + 'a> {
-        Box::new(self.stored_entities())
+        // The members of sets are left out.
+        let collections = [Collection::Kv, Collection::Maps, Collection::Counters];
+        let ids = self.0.iter().map(|(id, _)| id);
+        Box::new(ids.flat_map(move |id| collections.map(|collection| at(id, collection))))
     }
 
     fn can_share(&self) -> bool {

@@ -11,7 +11,7 @@ use std::{
     time::Duration,
 };
 
-use grapevine_model::{Collection, Since, Topic, TopicEntity, read_topic_key};
+use grapevine_model::{Collection, Position, Topic, TopicEntity, read_topic_key};
 use grapevine_store::{Commit, Snapshot, State};
 use grapevine_util::clock::WallClock;
 use tokio::{
@@ -45,35 +45,8 @@ impl Feed {
     /// Subscribes to the changes of `subject` from now on. The events may have other collections
     /// too.
     pub(crate) fn subscribe(&self, service: &Arc<Service>, subject: FeedSubject) -> Events {
-        self.with_channels(service, |channels| {
-            match (&mut channels.followers, subject) {
-                (None, FeedSubject::Changes(_)) => channels.watchers.subscribe(),
-                (None, FeedSubject::Messages(topic)) => {
-                    let channel = channels.topics.entry(topic);
-                    channel
-                        .or_insert_with(|| Sender::new(TOPIC_EVENTS))
-                        .subscribe()
-                }
-                (Some(followers), subject) => {
-                    if let Some(channel) = followers.get(&subject) {
-                        return channel.subscribe();
-                    }
-                    let (sender, events) = broadcast::channel(match subject {
-                        FeedSubject::Changes(_) => WATCH_EVENTS,
-                        FeedSubject::Messages(_) => TOPIC_EVENTS,
-                    });
-                    let start = FollowerStart::from(service.checkpoints.positions().view());
-                    followers.insert(subject.clone(), sender.clone());
-                    Follower::spawn(Arc::clone(service), subject, sender, &start);
-                    events
-                }
-            }
-        })
-    }
-
-    /// Starts the task if it does not run.
-    fn with_channels<T>(&self, service: &Arc<Service>, take: impl FnOnce(&mut Channels) -> T) -> T {
         let mut channels = lock(&self.channels);
+        // The first listener starts the task.
         let channels = channels.get_or_insert_with(|| {
             let commits = service.store.watch(MAX_WAITING_COMMITS);
             let task = FeedTask::new(self, service);
@@ -92,7 +65,28 @@ impl Feed {
                 followers,
             }
         });
-        take(channels)
+        match (&mut channels.followers, subject) {
+            (None, FeedSubject::Changes(_)) => channels.watchers.subscribe(),
+            (None, FeedSubject::Messages(topic)) => {
+                let channel = channels.topics.entry(topic);
+                channel
+                    .or_insert_with(|| Sender::new(TOPIC_EVENTS))
+                    .subscribe()
+            }
+            (Some(followers), subject) => {
+                if let Some(channel) = followers.get(&subject) {
+                    return channel.subscribe();
+                }
+                let (sender, events) = broadcast::channel(match subject {
+                    FeedSubject::Changes(_) => WATCH_EVENTS,
+                    FeedSubject::Messages(_) => TOPIC_EVENTS,
+                });
+                let start = FollowerStart::from(service.checkpoints.positions().view());
+                followers.insert(subject.clone(), sender.clone());
+                Follower::spawn(service, subject, sender, &start);
+                events
+            }
+        }
     }
 }
 
@@ -204,12 +198,7 @@ impl FeedTask {
             losses: 0,
         };
         for (subject, sender) in &followers {
-            Follower::spawn(
-                Arc::clone(&service),
-                subject.clone(),
-                sender.clone(),
-                &start,
-            );
+            Follower::spawn(&service, subject.clone(), sender.clone(), &start);
         }
         channels.followers = Some(followers);
     }
@@ -242,14 +231,12 @@ impl FeedTask {
                 self.unsent.push(change);
             }
         }
-        let mut keep = |items, position| {
-            let changes = Event::Changes(Arc::new(Changes::new(items, position)));
-            self.waiting.keep(snapshot.group(), changes)
-        };
+
         for (topic, messages) in topics {
             if let Some(channel) = channels.topics.get(&topic) {
                 let position = position_at(&self.positions, snapshot);
-                let _no_listener = channel.send(keep(messages, position));
+                let changes = Event::Changes(Arc::new(Changes::new(messages, position)));
+                let _no_listener = channel.send(self.waiting.keep(snapshot.group(), changes));
             }
         }
         if is_watched && commit.ids.iter().any(|id| id.collection().is_of_users()) {
@@ -318,5 +305,5 @@ impl FeedTask {
 /// Returns the position of a client that has received everything in `snapshot`.
 fn position_at(positions: &Positions, snapshot: &Arc<Snapshot>) -> Option<String> {
     let position = positions.at(&CutView::local(Arc::clone(snapshot)));
-    position.map(|position| Since::Position(position).to_text())
+    position.map(Position::to_text)
 }

@@ -13,7 +13,7 @@ use std::{
 use bytes::Bytes;
 use futures_util::future::{BoxFuture, join_all};
 use grapevine_model::{EntityId, PartitionSet};
-use grapevine_store::{Rows, StoreError, Table, Visit, read_entity};
+use grapevine_store::{RowRange, Rows, StoreError, Table, Visit, read_entity};
 use tokio::{runtime::Handle, time::Instant};
 use uuid::Uuid;
 
@@ -163,28 +163,37 @@ impl ClusterRows {
     }
 
     /// Fetches rows that `read` will need: at most `first` in the first round, and twice as many in
-    /// each further one. Returns the result of `read` if it missed no row in the end.
-    pub(crate) async fn read_ahead<T>(
+    /// each further one. Returns true if `read` missed no row in the end.
+    pub(crate) async fn read_ahead(
         &self,
         first: usize,
-        read: impl Fn() -> T,
-    ) -> Result<Option<T>, ServiceError> {
+        mut read: impl FnMut(),
+    ) -> Result<bool, ServiceError> {
         for round in 0..MAX_READ_AHEAD_ROUNDS {
-            let misses = match self.speculate(&read) {
-                (result, misses) if misses.is_empty() => return Ok(Some(result)),
-                (_, misses) => misses,
-            };
+            let ((), misses) = self.speculate(&mut read);
+            if misses.is_empty() {
+                return Ok(true);
+            }
             if self.state().cache.bytes >= MAX_CACHE_BYTES {
                 break;
             }
             let max_queries = first.saturating_mul(1 << round.saturating_sub(1));
             self.fetch(misses, max_queries.min(MAX_QUERIES)).await?;
         }
-        Ok(None)
+        Ok(false)
+    }
+
+    /// Like [`Self::read_ahead`], on the thread of a long read.
+    pub(crate) fn read_ahead_blocking(
+        &self,
+        first: usize,
+        read: &mut dyn FnMut(),
+    ) -> Result<bool, ServiceError> {
+        self.block_on(self.read_ahead(first, read))
     }
 
     /// Waits for `future` on the thread of a long read.
-    pub(crate) fn block_on<T>(
+    fn block_on<T>(
         &self,
         future: impl Future<Output = Result<T, ServiceError>>,
     ) -> Result<T, ServiceError> {
@@ -301,16 +310,13 @@ impl ClusterRows {
                 None => Attempts::new(self.replicas.router()),
             };
             loop {
-                let (routes, unreachable) =
-                    match (&self.coordinator_routes, attempts.choose(partitions)) {
-                        (None, (_, unreachable)) if !unreachable.is_empty() => {
-                            attempts.plan(partitions).await
-                        }
-                        (_, plan) => plan,
-                    };
+                let (mut routes, mut unreachable) = attempts.choose(partitions);
+                if self.coordinator_routes.is_none() && !unreachable.is_empty() {
+                    (routes, unreachable) = attempts.plan(partitions).await;
+                }
                 if let Some(first) = unreachable.iter().next() {
                     if self.coordinator_routes.is_none() {
-                        return Err(attempts.no_replica(first));
+                        return Err(self.replicas.router().no_replica(first));
                     }
                     let mut state = self.state();
                     state.unreachable = state.unreachable.union(unreachable);
@@ -353,7 +359,7 @@ impl ClusterRows {
         });
         let mut all: Vec<_> = queries.iter().map(|_| Some(Vec::new())).collect();
         let mut has_failed = false;
-        self.replicas.router().counts.read_rounds.add(1);
+        self.replicas.router().counts.read_rounds.inc();
         for (store, partitions, indexes, response, took) in join_all(calls).await {
             let mut pages = match response {
                 Ok(RowPages(pages)) => pages.into_iter(),
@@ -402,28 +408,14 @@ impl Rows for ClusterRows {
     }
 
     /// Except in the search index, `from` and `to` must be in one partition.
-    fn scan(
-        &self,
-        table: Table,
-        from: &[u8],
-        exclusive: bool,
-        to: &[u8],
-        visit: &mut Visit<'_>,
-    ) -> Result<(), StoreError> {
-        let from = [from, &[0][..usize::from(exclusive)]].concat();
-        self.walk(&RowSource::Table(table), (&from, to), visit)
+    fn scan(&self, range: RowRange<'_>, visit: &mut Visit<'_>) -> Result<(), StoreError> {
+        let from = [range.from, &[0][..usize::from(range.exclusive)]].concat();
+        self.walk(&RowSource::Table(range.table), (&from, range.to), visit)
     }
 
-    fn scan_reversed(
-        &self,
-        table: Table,
-        from: &[u8],
-        exclusive: bool,
-        to: &[u8],
-        visit: &mut Visit<'_>,
-    ) -> Result<(), StoreError> {
-        let from = [from, &[0][..usize::from(exclusive)]].concat();
-        let source = RowSource::Reversed(table, from.into(), Bytes::copy_from_slice(to));
+    fn scan_reversed(&self, range: RowRange<'_>, visit: &mut Visit<'_>) -> Result<(), StoreError> {
+        let from = [range.from, &[0][..usize::from(range.exclusive)]].concat();
+        let source = RowSource::Reversed(range.table, from.into(), range.to.to_vec().into());
         self.walk(&source, (&[], &[]), &mut |key, value| {
             restored(key).map_or(ControlFlow::Continue(()), |key| visit(&key, value))
         })

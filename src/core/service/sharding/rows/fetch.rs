@@ -6,9 +6,11 @@ use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use grapevine_crdt::raw::Entity;
 use grapevine_model::{Collection, EntityId, PartitionId, PartitionSet, Partitioning, Schema};
-use grapevine_store::{Listing, Rows, Snapshot, StoreError, Table, list_groups};
+use grapevine_store::{
+    Listing, Rows, Snapshot, StoreError, Table, break_on_error, list_groups, run_blocking,
+};
 use grapevine_util::codec;
-use tokio::{sync::Semaphore, task::spawn_blocking};
+use tokio::sync::Semaphore;
 use uuid::Uuid;
 
 use super::{
@@ -61,7 +63,7 @@ impl Call for RowsCall {
         }
         let permit = REPLICA_READS.acquire().await;
         let snapshot = service.store.snapshot();
-        let pages = spawn_blocking(move || {
+        let pages = run_blocking(move || {
             let _permit = permit;
             self.read(&snapshot, schema)
         });
@@ -152,19 +154,19 @@ impl RowPageBuilder {
         let partition = |key: &[u8]| key.first().copied().map(PartitionId::new);
         match source {
             RowSource::Table(Table::Search) => {
-                snapshot.scan(Table::Search, from, false, to, &mut |key, value| {
+                snapshot.scan(Table::Search.range(from, to), &mut |key, value| {
                     let entity = self.schema.indexed_entity(key);
                     self.add(entity.map(|id| id.partition()), key, value)
                 })
             }
-            RowSource::Table(table) => snapshot.scan(*table, from, false, to, &mut |key, value| {
+            RowSource::Table(table) => snapshot.scan(table.range(from, to), &mut |key, value| {
                 self.add(partition(key), key, value)
             }),
             RowSource::Reversed(table, first, end) => {
                 // The key `from` is included, so the end is just after it.
                 let resumed = restored(from).map(|key| [&key[..], &[0]].concat());
                 let end = resumed.as_deref().unwrap_or(end);
-                snapshot.scan_reversed(*table, first, false, end, &mut |key, value| {
+                snapshot.scan_reversed(table.range(first, end), &mut |key, value| {
                     self.add(partition(key), &inverted(key), value)
                 })
             }
@@ -196,21 +198,16 @@ impl RowPageBuilder {
     ) -> Result<(), StoreError> {
         let after = resume_after(from);
         let (after, mut encoded) = (after.as_deref(), Ok(()));
-        let mut visit = |id: EntityId, entity: Entity| match codec::encode(&entity) {
-            Ok(value) => self.add_and_stop_after(id.partition(), id.key().as_bytes(), &value),
-            Err(error) => {
-                encoded = Err(error);
-                ControlFlow::Break(())
-            }
+        let mut visit = |id: EntityId, entity: Entity| {
+            let (partition, key) = (id.partition(), id.key().as_bytes());
+            let flow =
+                codec::encode(&entity).map(|it| self.add_and_stop_after(partition, key, &it));
+            break_on_error(flow, &mut encoded)
         };
         if only_conflicting {
             snapshot.list_conflicting(collection, after, &mut visit)?;
         } else {
-            let listing = Listing {
-                collection,
-                prefix,
-                after,
-            };
+            let listing = Listing::new(collection, prefix, after);
             snapshot.list(&listing, &mut visit)?;
         }
         Ok(encoded?)

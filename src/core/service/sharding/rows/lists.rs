@@ -3,7 +3,7 @@
 use std::ops::ControlFlow;
 
 use grapevine_crdt::raw::Entity;
-use grapevine_model::{EntityId, PartitionId, Partitioning};
+use grapevine_model::{EntityId, Partitioning};
 use grapevine_store::{Listing, StoreError, Table};
 use grapevine_util::codec;
 
@@ -42,7 +42,7 @@ impl ClusterRows {
     pub(crate) fn list_groups(
         &self,
         listing: &Listing<'_>,
-        visit: &mut dyn FnMut(&str, PartitionId) -> ControlFlow<()>,
+        visit: &mut dyn FnMut(&str) -> ControlFlow<()>,
     ) -> Result<(), StoreError> {
         let (collection, prefix, after) = (listing.collection, listing.prefix, listing.after);
         let Partitioning::Groups { separator, .. } = collection.rules().partitioning else {
@@ -51,12 +51,10 @@ impl ClusterRows {
         let from = after.map_or_else(String::new, |name| format!("{name}{separator}\0"));
         let prefix = prefix.to_owned();
         let source = RowSource::Groups { collection, prefix };
-        self.walk(&source, (from.as_bytes(), &[]), &mut |key, value| {
+        self.walk(&source, (from.as_bytes(), &[]), &mut |key, _| {
             let key = String::from_utf8_lossy(key);
-            match (key.strip_suffix(separator), value) {
-                (Some(name), [partition]) => visit(name, PartitionId::new(*partition)),
-                _ => ControlFlow::Continue(()),
-            }
+            let name = key.strip_suffix(separator);
+            name.map_or(ControlFlow::Continue(()), &mut *visit)
         })
     }
 }

@@ -37,16 +37,13 @@ impl Engine {
             return;
         }
         self.issue_report(step, Urgency::Prompt);
-        let ours = step
-            .view
-            .replica()
-            .and_then(|us| self.reports.stored.get(&us));
-        let Some(report) = ours.map(|stored| stored.report.clone()) else {
+        let ours = step.view.replica().and_then(|us| self.reports.get(us));
+        let Some(report) = ours else {
             return;
         };
         for replica in peers {
             if let Some(peer) = self.peers.up(*replica) {
-                peer.relay.record_known(&report);
+                peer.relay.record_known(report);
                 step.send(*replica, Message::Reports(vec![report.clone()]));
             }
         }
@@ -89,13 +86,10 @@ impl Engine {
         if replicas.is_empty() || age_ms < self.pause_ms(replicas.len()) {
             return;
         }
-        let ours = step
-            .view
-            .replica()
-            .and_then(|us| self.reports.stored.get(&us));
+        let ours = step.view.replica().and_then(|us| self.reports.get(us));
         // This report must not hide news that all peers have to get.
         let is_due = |last: &Report| !self.has_news(step, last) && last.root != step.view.root();
-        if ours.is_some_and(|stored| is_due(&stored.report)) {
+        if ours.is_some_and(is_due) {
             self.make_report(step, Urgency::Routine);
             self.reports.broadcast.reported_ms = step.now.monotonic_ms;
         }
@@ -103,15 +97,11 @@ impl Engine {
 
     /// Returns the least time between two reports of changed partitions.
     pub(in crate::engine) fn status_pause_ms(&self) -> u64 {
-        let (peers, period_ms) = (
-            self.peers.all_up().len() as u64,
-            self.config.report_period_ms,
-        );
+        let peers = self.peers.all_up().len() as u64;
+        let period_ms = self.config.report_period_ms;
         let pause_ms = period_ms.saturating_mul((peers + 1) * peers) / STATUS_REPORTS_PER_PERIOD;
-        pause_ms.clamp(
-            period_ms / 10,
-            period_ms.saturating_mul(MAX_STATUS_PAUSE_PERIODS),
-        )
+        let max_ms = period_ms.saturating_mul(MAX_STATUS_PAUSE_PERIODS);
+        pause_ms.clamp(period_ms / 10, max_ms)
     }
 
     /// Returns the least time between two reports of writes to this many peers.

@@ -125,7 +125,7 @@ impl Engine {
 
     fn sources(&self) -> Vec<BootstrapSource> {
         let source = |replica| {
-            let report = self.reports.stored.get(&replica)?.report.shards.as_ref()?;
+            let report = self.reports.get(replica)?.shards.as_ref()?;
             let partitions = self.bootstrap_source(replica);
             (!partitions.is_empty()).then(|| BootstrapSource {
                 replica,
@@ -183,7 +183,7 @@ impl Engine {
         let mut sources = sources
             .iter()
             .filter(|it| it.partitions.contains(partition));
-        let source = if let Some(pull) = self.pulls.interrupted(partition) {
+        let source = if let Some(pull) = self.pulls.interrupted.get(&partition) {
             let source = sources.find(|source| source.replica == pull.peer);
             if source.is_none() && step.now.monotonic_ms < pull.requested_ms + RESUMED_WITHIN_MS {
                 return;

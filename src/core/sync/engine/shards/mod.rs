@@ -22,7 +22,7 @@ use grapevine_crdt::raw::{ReplicaId, Timestamp};
 use grapevine_model::{Claim, Op, PartitionId, PartitionSet, StoredLayout, Transition};
 use uuid::Uuid;
 
-use super::{core::Engine, state::tickets::Purpose, step::Step};
+use super::{core::Engine, state::tickets::Purpose, step::Step, view::is_blank};
 use crate::ShardStatus;
 
 /// No bootstrap or purge begins for this long after the store refused one, in milliseconds.
@@ -74,12 +74,8 @@ impl Engine {
         }
         let is_outside = layout.is_some_and(|it| it.member(self.config.store).is_none());
         // A new node may have stopped after it stored the layout, and before it dropped anything.
-        let is_blank = |partition| {
-            let state = step.view.partition(partition);
-            state.vector.is_empty() && state.unclaimed == 0
-        };
         let is_new = self.shards.inventory.present.includes(PartitionSet::USER)
-            && PartitionSet::USER.iter().all(is_blank);
+            && PartitionSet::USER.iter().all(|it| is_blank(step.view, it));
         if (self.shards.was_unsharded || is_new) && is_outside {
             self.release_empty(step);
         }
@@ -107,7 +103,7 @@ impl Engine {
     pub(super) fn forget_moves(&mut self, peer: ReplicaId) {
         (self.shards.confirmations).retain(|(releaser, _), _| *releaser != peer);
         for release in self.shards.releases.values_mut() {
-            release.restart();
+            release.request = None;
         }
         self.shards.record_change();
     }
@@ -120,7 +116,7 @@ impl Engine {
     ) {
         self.shards.committing.insert(partition);
         let op = Op::from_claim(partition, Claim::Transition(transition));
-        self.apply(step, Purpose::Transition(partition), op, Timestamp::ZERO);
+        self.apply(step, Purpose::Transition, op, Timestamp::ZERO);
     }
 
     /// Handles the end of a transition. The store shows its result.

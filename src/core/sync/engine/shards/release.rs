@@ -20,6 +20,7 @@ use crate::{
         peer::PullReason,
         state::shards::{ConfirmationRequest, Release},
         step::Step,
+        view::is_blank,
     },
 };
 
@@ -39,11 +40,7 @@ impl Engine {
     /// Drops the partitions without data. The node is new, so no owner depends on it.
     pub(super) fn release_empty(&mut self, step: &mut Step<'_>) {
         for partition in PartitionSet::USER.iter() {
-            let state = step.view.partition(partition);
-            if self.shards.inventory.present.contains(partition)
-                && state.vector.is_empty()
-                && state.unclaimed == 0
-            {
+            if self.shards.inventory.present.contains(partition) && is_blank(step.view, partition) {
                 self.begin_release(step, partition);
                 self.commit_release(step, partition);
             }

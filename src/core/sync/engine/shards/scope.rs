@@ -107,9 +107,9 @@ impl Engine {
             self.abandon(id);
         }
         self.rejoin
-            .take_if(|it| it.is_from(replica) && !scope.contains(it.partition));
+            .take_if(|it| it.peer == replica && !scope.contains(it.partition));
         self.repair
-            .take_if(|it| it.is_from(replica) && !scope.contains(it.partition));
+            .take_if(|it| it.peer == replica && !scope.contains(it.partition));
         self.divergences.retain(replica, scope);
     }
 
@@ -137,8 +137,7 @@ impl Engine {
             first[partition.index()] = Some(view.summary(partition).into());
         }
         let reachable = self.topology.reachable();
-        let reports =
-            reachable.filter_map(|it| self.reports.stored.get(&it)?.report.shards.as_ref());
+        let reports = reachable.filter_map(|it| self.reports.get(it)?.shards.as_ref());
         for (partition, summary) in reports.flat_map(crate::ShardReport::summaries) {
             if *first[partition.index()].get_or_insert(summary) != summary {
                 disputed.insert(partition);

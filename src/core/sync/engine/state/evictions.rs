@@ -75,12 +75,7 @@ impl Evictions {
     /// Returns true if this node and the peer were both evicted, and only by stores that are
     /// evicted themselves. This happens when two halves of the cluster evict each other.
     pub(crate) fn are_halves(&self, us: Uuid, peer: Uuid) -> bool {
-        let outside = |store| {
-            self.evicted
-                .get(&store)
-                .is_none_or(|by| self.is_outside(by))
-        };
-        !outside(us) && !outside(peer)
+        self.is_inside(us) && self.is_inside(peer)
     }
 
     /// Returns true if all of these evictions are already known.

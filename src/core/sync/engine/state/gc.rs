@@ -18,11 +18,9 @@ pub(crate) const BEHIND_AFTER_MS: u64 = 90_000;
 type Partitions = Vec<Arc<PartitionState>>;
 
 /// The state of garbage collection.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(crate) struct GcState {
-    /// The partition of the member list.
-    pub(crate) member_list: PartitionId,
-    /// The version vector of that partition when the member list was last read.
+    /// The version vector of the member list's partition when the list was last read.
     pub(crate) read: VersionVector,
     /// The version vector of that partition when the newest eviction took effect.
     pub(crate) evictions: VersionVector,
@@ -62,31 +60,6 @@ pub(crate) struct GcState {
     pub(crate) found: BTreeMap<ReplicaId, BlockCause>,
 }
 
-impl Default for GcState {
-    fn default() -> Self {
-        Self {
-            member_list: PartitionId::member_list(),
-            read: VersionVector::default(),
-            evictions: VersionVector::default(),
-            after_evictions: Ticket(0),
-            members: None,
-            alone: false,
-            met: false,
-            in_flight: None,
-            snapshot: None,
-            past_snapshots: [None, None],
-            past_snapshot_ms: 0,
-            next: 0,
-            due_ms: 0,
-            done: BTreeMap::new(),
-            stable: BTreeMap::new(),
-            has_new_stable: false,
-            blocked: BTreeMap::new(),
-            found: BTreeMap::new(),
-        }
-    }
-}
-
 impl GcState {
     pub(crate) fn record_stable(&mut self, partition: PartitionId, stable: &VersionVector) {
         let before = self.stable.insert(partition, stable.clone());
@@ -108,7 +81,7 @@ impl GcState {
     /// From now on, a report counts only if its origin has settled with all that this node has of the
     /// member list.
     pub(crate) fn require_member_list(&mut self, view: &dyn View) {
-        self.evictions = view.partition(self.member_list).vector.clone();
+        self.evictions = view.partition(PartitionId::member_list()).vector.clone();
     }
 
     pub(crate) const fn has_member_list(&self) -> bool {

@@ -6,10 +6,12 @@ use grapevine_crdt::raw::ReplicaId;
 use grapevine_model::{PARTITIONS, PartitionId};
 use uuid::Uuid;
 
-use crate::engine::{
-    peer::{Peer, PullReason},
-    pull::Pull,
-    types::PageId,
+use crate::{
+    PageId,
+    engine::{
+        peer::{Peer, PullReason},
+        pull::Pull,
+    },
 };
 
 /// All running pulls, by id.
@@ -48,10 +50,6 @@ impl Pulls {
         self.interrupted.remove(&partition);
     }
 
-    pub(crate) fn interrupted(&self, partition: PartitionId) -> Option<&Pull> {
-        self.interrupted.get(&partition)
-    }
-
     /// Returns the pulls that have all pages, and wait for the horizon of their peer.
     pub(crate) fn awaiting_horizon(&self) -> Vec<u64> {
         let waiting = self
@@ -69,13 +67,9 @@ impl Pulls {
     }
 
     /// Returns the pull that waits for this page.
-    pub(crate) fn awaited(
-        &mut self,
-        peer: ReplicaId,
-        (id, page, partition): PageId,
-    ) -> Option<&mut Pull> {
-        let pull = self.in_flight.get_mut(&id);
-        pull.filter(|pull| pull.awaits(peer, partition, page))
+    pub(crate) fn awaited(&mut self, peer: ReplicaId, id: PageId) -> Option<&mut Pull> {
+        let pull = self.in_flight.get_mut(&id.pull);
+        pull.filter(|pull| pull.awaits(peer, id))
     }
 
     pub(crate) fn is_pulling(&self, partition: PartitionId) -> bool {

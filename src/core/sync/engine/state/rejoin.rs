@@ -5,8 +5,9 @@ use grapevine_model::{
     EntityCells, EntityId, Frontier, HashedVector, Op, PartitionId, RejoinBuilder, StatePage,
 };
 
-use crate::engine::{
-    request_encoding::RequestEncoding, step::Step, types::PageId, validate, violation::Violation,
+use crate::{
+    PageId,
+    engine::{request_encoding::RequestEncoding, step::Step, validate, violation::Violation},
 };
 
 /// The transfer of a peer's whole state of a partition.
@@ -36,16 +37,10 @@ pub(crate) struct RejoinSession {
 }
 
 impl RejoinSession {
-    pub(crate) fn is_from(&self, peer: ReplicaId) -> bool {
-        self.peer == peer
-    }
-
-    pub(crate) fn awaits(&self, peer: ReplicaId, (id, page, partition): PageId) -> bool {
+    pub(crate) fn awaits(&self, peer: ReplicaId, id: PageId) -> bool {
         self.is_request_in_flight
-            && self.id == id
             && self.peer == peer
-            && self.partition == partition
-            && self.next_page.checked_sub(1) == Some(page)
+            && id.is_last_of(self.id, self.next_page, self.partition)
     }
 
     /// Checks that a page is a valid response to the last request.
@@ -65,10 +60,7 @@ impl RejoinSession {
         }
         let mut after = self.cursor.as_ref();
         for entity in &page.entities {
-            if after.is_some_and(|after| *after >= entity.id) {
-                return Err(Violation::Order(entity.id.clone()));
-            }
-            after = Some(&entity.id);
+            validate::ascending(&mut after, &entity.id)?;
             validate::state(partition, entity, announced, step.view)?;
         }
         match &page.next {

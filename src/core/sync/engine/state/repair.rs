@@ -6,12 +6,14 @@ use grapevine_crdt::raw::{ReplicaId, Timestamp};
 use grapevine_model::{EntityCells, EntityId, ListingPage, PartitionId};
 
 use crate::{
-    Message,
-    engine::{Now, step::Step, types::PageId, validate, violation::Violation},
+    Message, PageId,
+    engine::{
+        Now,
+        step::Step,
+        validate::{self, MAX_IDS_FETCHED},
+        violation::Violation,
+    },
 };
-
-/// Maximum number of entities in one request.
-pub(crate) const MAX_IDS_FETCHED: usize = 1_000;
 
 /// Maximum number of entries in one page of a listing.
 pub const MAX_ENTRIES_LISTED: usize = 10_000;
@@ -47,43 +49,32 @@ pub(crate) struct RepairSession {
 }
 
 impl RepairSession {
-    pub(crate) fn is_from(&self, peer: ReplicaId) -> bool {
-        self.peer == peer
+    pub(crate) fn awaits(&self, peer: ReplicaId, id: PageId, phase: RepairPhase) -> bool {
+        self.phase == phase
+            && self.peer == peer
+            && id.is_last_of(self.id, self.next_page, self.partition)
     }
 
-    pub(crate) fn awaits(
-        &self,
-        peer: ReplicaId,
-        (id, page, partition): PageId,
-        phase: RepairPhase,
-    ) -> bool {
-        self.phase == phase
-            && self.id == id
-            && self.peer == peer
-            && self.partition == partition
-            && self.next_page.checked_sub(1) == Some(page)
+    pub(crate) const fn waits_for_peer(&self) -> bool {
+        matches!(self.phase, RepairPhase::Listing | RepairPhase::Cells)
     }
 
     /// Returns the next request.
     pub(crate) fn next_request(&mut self, now: Now) -> Message {
-        let page = self.next_page;
-        self.next_page = page.saturating_add(1);
+        let id = PageId::new(self.id, self.next_page, self.partition);
+        self.next_page = id.page.saturating_add(1);
         self.progress_ms = now.monotonic_ms;
         if self.ids.is_empty() {
             self.phase = RepairPhase::Listing;
             return Message::List {
-                pull: self.id,
-                page,
-                partition: self.partition,
+                id,
                 cursor: self.cursor.clone(),
             };
         }
         self.phase = RepairPhase::Cells;
         self.ids_requested = self.ids.len().min(MAX_IDS_FETCHED);
         Message::Fetch {
-            pull: self.id,
-            page,
-            partition: self.partition,
+            id,
             ids: self.ids[..self.ids_requested].to_vec(),
         }
     }
@@ -96,10 +87,7 @@ impl RepairSession {
         let mut after = self.cursor.as_ref();
         for (id, _) in &listing.entries {
             validate::cursor(partition, Some(id))?;
-            if after.is_some_and(|after| after >= id) {
-                return Err(Violation::Order(id.clone()));
-            }
-            after = Some(id);
+            validate::ascending(&mut after, id)?;
         }
         match &listing.next {
             Some(next) if after != Some(next) || listing.entries.is_empty() => {
@@ -123,10 +111,7 @@ impl RepairSession {
         let requested: BTreeSet<&EntityId> = self.ids[..handled].iter().collect();
         let mut after = None;
         for entity in entities {
-            if after.is_some_and(|after| after >= &entity.id) {
-                return Err(Violation::Order(entity.id.clone()));
-            }
-            after = Some(&entity.id);
+            validate::ascending(&mut after, &entity.id)?;
             if !requested.contains(&entity.id) {
                 return Err(Violation::NotRequested(entity.id.clone()));
             }

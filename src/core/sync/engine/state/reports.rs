@@ -52,6 +52,11 @@ pub(crate) struct Reports {
 }
 
 impl Reports {
+    /// Returns the newest report of an incarnation.
+    pub(crate) fn get(&self, origin: ReplicaId) -> Option<&Report> {
+        self.stored.get(&origin).map(|stored| &stored.report)
+    }
+
     /// Makes this node report at the next tick.
     pub(crate) fn request(&mut self, urgency: Urgency) {
         self.due = self.due.max(Some(urgency));

@@ -12,7 +12,7 @@ use uuid::Uuid;
 use crate::ShardStatus;
 
 /// The state of sharding.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(crate) struct Shards {
     pub(crate) layout: Option<Arc<StoredLayout>>,
     /// The partitions of each store that owns any.
@@ -39,26 +39,6 @@ pub(crate) struct Shards {
     pub(crate) confirmations: BTreeMap<(ReplicaId, PartitionId), Confirmation>,
 }
 
-impl Default for Shards {
-    fn default() -> Self {
-        Self {
-            layout: None,
-            owned: BTreeMap::new(),
-            inventory: Inventory::FULL,
-            was_unsharded: false,
-            is_due: false,
-            version: 0,
-            committing: PartitionSet::EMPTY,
-            retry_ms: 0,
-            releases: BTreeMap::new(),
-            releasing: PartitionSet::EMPTY,
-            postponed: BTreeMap::new(),
-            released_by: BTreeMap::new(),
-            confirmations: BTreeMap::new(),
-        }
-    }
-}
-
 impl Shards {
     pub(crate) fn layout_id(&self) -> Option<LayoutId> {
         self.layout.as_ref().map(|stored| stored.id)
@@ -83,10 +63,6 @@ impl Shards {
         self.inventory.bootstrapping.contains(partition)
     }
 
-    pub(crate) const fn releasing(&self) -> PartitionSet {
-        self.releasing
-    }
-
     /// Lets the moves go on at the end of this step.
     pub(crate) const fn wake(&mut self) {
         self.is_due = true;
@@ -103,13 +79,6 @@ impl Shards {
 pub(crate) struct Release {
     pub(crate) began_ms: u64,
     pub(crate) request: Option<ConfirmationRequest>,
-}
-
-impl Release {
-    /// Forgets the confirmations so far.
-    pub(crate) fn restart(&mut self) {
-        self.request = None;
-    }
 }
 
 /// The request to confirm one state of the partition.

@@ -11,53 +11,36 @@ use crate::engine::Ticket;
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Purpose {
     /// A page of the pull with this id.
-    Page(u64, PartitionId),
+    Page(u64),
     /// The last page of the pull with this id, with the claim.
-    Claim(u64, PartitionId),
+    Claim(u64),
     /// A push.
-    Push(ReplicaId, PartitionId),
+    Push(ReplicaId),
     /// The cells of a push that cannot be claimed yet.
-    EarlyPush(ReplicaId, PartitionId),
+    EarlyPush(ReplicaId),
     /// A page of the rejoin with this id.
-    StatePage(u64, PartitionId),
+    StatePage(u64),
     /// The last operation of the rejoin with this id.
-    Rejoin(u64, PartitionId),
+    Rejoin(u64),
     /// Entities that the repair with this id fetched.
-    Repair(u64, PartitionId),
+    Repair(u64),
     /// A change of the presence of a partition, other than the end of a pull.
-    Transition(PartitionId),
+    Transition,
 }
 
 impl Purpose {
-    /// Returns true if the operation can add cells to `partition` that a peer has collected in the
-    /// meantime.
-    pub(crate) fn brings(self, partition: PartitionId) -> bool {
-        match self {
-            Self::Page(_, target)
-            | Self::Claim(_, target)
-            | Self::Push(_, target)
-            | Self::EarlyPush(_, target)
-            | Self::StatePage(_, target)
-            | Self::Rejoin(_, target)
-            | Self::Transition(target) => target == partition,
-            // A repair merges only writes that are already covered, so it adds nothing to an empty
-            // partition.
-            Self::Repair(..) => false,
-        }
+    /// Returns true if the operation can add cells that a peer has collected in the meantime.
+    pub(crate) const fn brings(self) -> bool {
+        // A repair merges only writes that are already covered, so it adds nothing to an empty
+        // partition.
+        !matches!(self, Self::Repair(_))
     }
 
-    /// Returns true if the operation can add cells to `partition` that were read before a write
+    /// Returns true if the operation can add cells that were read before a write
     /// became causally stable. A push cannot: its writer made the new writes after it had reported
     /// its vector, so it had seen everything that the report covers.
-    pub(crate) fn brings_older(self, partition: PartitionId) -> bool {
-        match self {
-            Self::Page(_, target)
-            | Self::Claim(_, target)
-            | Self::StatePage(_, target)
-            | Self::Rejoin(_, target)
-            | Self::Repair(_, target) => target == partition,
-            Self::Push(..) | Self::EarlyPush(..) | Self::Transition(_) => false,
-        }
+    pub(crate) const fn brings_older(self) -> bool {
+        !matches!(self, Self::Push(_) | Self::EarlyPush(_) | Self::Transition)
     }
 }
 
@@ -67,7 +50,7 @@ impl Purpose {
 #[derive(Debug, Default)]
 pub(crate) struct Tickets {
     pub(crate) next: u64,
-    pub(crate) open: BTreeMap<Ticket, Purpose>,
+    pub(crate) open: BTreeMap<Ticket, (PartitionId, Purpose)>,
     /// The pushes that are forwarded to other peers once they are stored.
     pub(crate) forwarded: BTreeMap<Ticket, CommitRecord>,
 }
@@ -76,6 +59,12 @@ impl Tickets {
     /// Returns the ticket of the next operation.
     pub(crate) const fn next(&self) -> Ticket {
         Ticket(self.next)
+    }
+
+    /// Returns the purposes of the operations of one partition.
+    pub(crate) fn purposes(&self, partition: PartitionId) -> impl Iterator<Item = Purpose> {
+        let open = self.open.values();
+        open.filter_map(move |(target, purpose)| (*target == partition).then_some(*purpose))
     }
 
     /// Returns true if all operations before `ticket` have ended.

@@ -33,9 +33,9 @@ fn holding(entries: &[(ReplicaId, u64)]) -> Bench {
 /// as `vector`.
 fn pull_request(vector: CompactVector, theirs: &[(ReplicaId, u64)]) -> Message {
     let mut pull = pull(0, theirs, theirs, None);
-    if let Message::Pull {
+    if let Message::Pull(DeltaRequest {
         vector: reported, ..
-    } = &mut pull
+    }) = &mut pull
     {
         *reported = vector;
     }
@@ -44,9 +44,7 @@ fn pull_request(vector: CompactVector, theirs: &[(ReplicaId, u64)]) -> Message {
 
 fn unknown(page: u32, holds: &[(ReplicaId, u64)]) -> Message {
     Message::Unknown {
-        pull: 0,
-        page,
-        partition: partition(),
+        id: PageId::new(0, page, partition()),
         unclaimed: false,
         table: Table::new(&vector(holds), [US, ANN]),
     }
@@ -54,7 +52,7 @@ fn unknown(page: u32, holds: &[(ReplicaId, u64)]) -> Message {
 
 fn vector_of(command: &EngineCommand) -> &CompactVector {
     match command {
-        EngineCommand::Send(ANN, Message::Pull { vector, .. }) => vector,
+        EngineCommand::Send(ANN, Message::Pull(DeltaRequest { vector, .. })) => vector,
         other => panic!("{other:?}"),
     }
 }
@@ -116,7 +114,11 @@ fn a_repeated_request_for_a_first_page_reports_a_vector_too() {
         pull_request(CompactVector::naming(&hashed(&theirs), []), &theirs),
     );
     let mut again = pull_request(CompactVector::whole(&vector(&theirs)), &theirs);
-    if let Message::Pull { page, .. } = &mut again {
+    if let Message::Pull(DeltaRequest {
+        id: PageId { page, .. },
+        ..
+    }) = &mut again
+    {
         *page = 1;
     }
     let response = bench.receive(ANN, again);
@@ -134,7 +136,7 @@ fn a_base_with_a_false_hash_is_refused() {
     let mut bench = holding(&past());
     let theirs = &past()[..50];
     let mut pull = pull(0, theirs, theirs, None);
-    if let Message::Pull { base, .. } = &mut pull {
+    if let Message::Pull(DeltaRequest { base, .. }) = &mut pull {
         // A guess would decode it as our whole vector.
         *base = CompactVector::naming(&hashed(&past()[..99]), []);
     }
@@ -168,11 +170,11 @@ fn an_answer_with_a_false_hash_is_requested_again_in_full_and_only_once() {
             again[..],
             [EngineCommand::Send(
                 ANN,
-                Message::Pull {
-                    page: 1,
+                Message::Pull(DeltaRequest {
+                    id: PageId { page: 1, .. },
                     hints: EncodingHints { whole: true, .. },
                     ..
-                }
+                })
             )]
         ),
         "{again:?}"
@@ -233,7 +235,13 @@ fn a_frontier_that_cannot_be_decoded_is_requested_in_full() {
     assert!(
         matches!(
             again[..],
-            [EngineCommand::Send(ANN, Message::Pull { page: 1, .. })]
+            [EngineCommand::Send(
+                ANN,
+                Message::Pull(DeltaRequest {
+                    id: PageId { page: 1, .. },
+                    ..
+                })
+            )]
         ),
         "{again:?}"
     );

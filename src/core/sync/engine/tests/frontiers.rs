@@ -12,9 +12,7 @@ fn collected() -> Bench {
 
 fn behind(ours: &[(ReplicaId, u64)], collected: &[(ReplicaId, u64)]) -> Message {
     Message::Behind {
-        pull: 0,
-        page: 0,
-        partition: partition(),
+        id: PageId::new(0, 0, partition()),
         vector: CompactVector::whole(&vector(ours)),
         frontier: compact_frontier(collected),
     }

@@ -5,12 +5,12 @@ use std::collections::BTreeSet;
 use super::*;
 
 fn member_list(members: &[ReplicaId]) -> Event {
-    Event::MemberList {
+    Event::MemberList(MemberListRead {
         members: Arc::new(members.iter().copied().collect::<BTreeSet<_>>()),
         evicted: Arc::default(),
         read: VersionVector::default(),
         alone: false,
-    }
+    })
 }
 
 impl Bench {
@@ -123,12 +123,12 @@ fn nothing_is_collected_before_a_member_was_met_unless_there_are_no_seeds() {
     assert_eq!(bench.cycle(), [], "the member list is not known yet");
     bench.step(member_list(&[US]));
     assert_eq!(bench.cycle(), []);
-    bench.step(Event::MemberList {
+    bench.step(Event::MemberList(MemberListRead {
         members: Arc::new(BTreeSet::from([US])),
         evicted: Arc::default(),
         read: VersionVector::default(),
         alone: true,
-    });
+    }));
     assert_eq!(bench.cycle(), collect(&[(US, 5)]));
 }
 
@@ -271,7 +271,7 @@ fn a_report_from_before_an_eviction_does_not_count_if_the_eviction_came_in_parts
             by: uuid::Uuid::nil(),
             mark: 0,
         };
-        bench.step(Event::MemberList {
+        bench.step(Event::MemberList(MemberListRead {
             members: Arc::new(members.iter().copied().collect()),
             evicted: Arc::new([(uuid::Uuid::max(), [by].into())].into()),
             read: bench
@@ -280,7 +280,7 @@ fn a_report_from_before_an_eviction_does_not_count_if_the_eviction_came_in_parts
                 .vector
                 .clone(),
             alone: false,
-        });
+        }));
     };
     bench.step(Event::PeerDown(BOB));
     let before = report(&mut bench);

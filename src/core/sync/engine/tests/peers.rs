@@ -53,7 +53,7 @@ fn the_number_of_pulls_is_bounded_and_the_others_wait() {
     let next = bench.receive(ANN, Message::Reports(Vec::new()));
     assert!(next.iter().any(|command| matches!(
         command,
-        EngineCommand::Send(ANN, Message::Pull { partition, .. }) if partition.get() == 5
+        EngineCommand::Send(ANN, Message::Pull(request)) if request.id.partition.get() == 5
     )));
 }
 
@@ -136,11 +136,11 @@ fn an_interrupted_pull_starts_again_if_it_cannot_go_on() {
                 &commands[..],
                 [EngineCommand::Send(
                     ANN,
-                    Message::Pull {
-                        page: 0,
+                    Message::Pull(DeltaRequest {
+                        id: PageId { page: 0, .. },
                         cursor: None,
                         ..
-                    }
+                    })
                 )]
             ),
             "{commands:?}"

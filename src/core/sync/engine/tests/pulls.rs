@@ -152,9 +152,7 @@ fn late_repeated_and_foreign_pages_are_ignored() {
 fn a_pull_that_covers_more_than_ours_is_answered_with_a_page_and_a_pull() {
     let mut bench = Bench::with_peers(&[ANN]);
     let request = PullRequest {
-        pull: 0,
-        page: 0,
-        partition: partition(),
+        id: PageId::new(0, 0, partition()),
         base: vector(&[(ANN, 3)]),
         cursor: None,
         vector_encoding: vector_encoding(&[(ANN, 3)]),
@@ -175,7 +173,7 @@ fn two_nodes_with_cells_that_nobody_can_claim_stop_pulling_from_each_other() {
     open.unclaimed = 1;
     bench.view.0.set(partition(), open);
     let mut theirs = pull(0, &[], &[], None);
-    if let Message::Pull { open, .. } = &mut theirs {
+    if let Message::Pull(DeltaRequest { open, .. }) = &mut theirs {
         *open = true;
     }
     let commands = bench.receive(ANN, theirs);
@@ -237,11 +235,14 @@ fn a_stalled_pull_is_abandoned_and_started_again_by_a_probe() {
         again.as_slice(),
         [EngineCommand::Send(
             ANN,
-            Message::Pull {
-                pull: 1,
-                page: 0,
+            Message::Pull(DeltaRequest {
+                id: PageId {
+                    pull: 1,
+                    page: 0,
+                    ..
+                },
                 ..
-            }
+            })
         )]
     ));
 }

@@ -6,9 +6,7 @@ use super::*;
 
 fn behind(theirs: &[(ReplicaId, u64)], collected: &[(ReplicaId, u64)]) -> Message {
     Message::Behind {
-        pull: 0,
-        page: 0,
-        partition: partition(),
+        id: PageId::new(0, 0, partition()),
         vector: CompactVector::whole(&vector(theirs)),
         frontier: compact_frontier(collected),
     }
@@ -16,9 +14,7 @@ fn behind(theirs: &[(ReplicaId, u64)], collected: &[(ReplicaId, u64)]) -> Messag
 
 fn rejoin_pull(page: u32, ours: &[(ReplicaId, u64)], cursor: Option<EntityId>) -> Message {
     Message::RejoinPull {
-        pull: 1,
-        page,
-        partition: partition(),
+        id: PageId::new(1, page, partition()),
         vector: CompactVector::whole(&vector(ours)),
         cursor,
         hints: EncodingHints {
@@ -53,9 +49,7 @@ fn state(
     next: Option<EntityId>,
 ) -> Message {
     Message::State {
-        pull: 1,
-        page,
-        partition: partition(),
+        id: PageId::new(1, page, partition()),
         clock: clock(),
         state: CompactState {
             entities,
@@ -295,9 +289,7 @@ fn invalid_states_are_refused() {
     let mut bench = returned();
     bench.receive(ANN, summaries(&[(ANN, 5)]));
     let above = Message::Behind {
-        pull: 1,
-        page: 0,
-        partition: partition(),
+        id: PageId::new(1, 0, partition()),
         vector: CompactVector::whole(&vector(&[(ANN, 5)])),
         frontier: compact_frontier(&[(ANN, 6)]),
     };
@@ -310,9 +302,7 @@ fn a_request_for_the_whole_state_is_served() {
     let [one, _] = two();
     let commands = bench.receive(ANN, rejoin_pull(0, &[(ANN, 1)], Some(one.clone())));
     let request = StateRequest {
-        pull: 1,
-        page: 0,
-        partition: partition(),
+        id: PageId::new(1, 0, partition()),
         cursor: Some(one),
         vector_encoding: vector_encoding(&[(ANN, 1)]),
     };

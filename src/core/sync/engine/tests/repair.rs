@@ -15,27 +15,21 @@ fn diverged() -> Bench {
 
 fn list(pull: u64, page: u32, cursor: Option<EntityId>) -> Message {
     Message::List {
-        pull,
-        page,
-        partition: partition(),
+        id: PageId::new(pull, page, partition()),
         cursor,
     }
 }
 
 fn listing(page: u32, entries: Vec<(EntityId, u128)>, next: Option<EntityId>) -> Message {
     Message::Listing {
-        pull: 0,
-        page,
-        partition: partition(),
+        id: PageId::new(0, page, partition()),
         listing: ListingPage { entries, next },
     }
 }
 
 fn cells(page: u32, handled: u32, entities: Vec<EntityCells>) -> Message {
     Message::Cells {
-        pull: 0,
-        page,
-        partition: partition(),
+        id: PageId::new(0, page, partition()),
         clock: clock(),
         handled,
         entities,
@@ -44,9 +38,7 @@ fn cells(page: u32, handled: u32, entities: Vec<EntityCells>) -> Message {
 
 fn fetch(page: u32, ids: Vec<EntityId>) -> Message {
     Message::Fetch {
-        pull: 0,
-        page,
-        partition: partition(),
+        id: PageId::new(0, page, partition()),
         ids,
     }
 }
@@ -166,19 +158,11 @@ fn an_answer_with_data_that_was_not_requested_is_refused() {
 fn requests_for_entities_and_listings_are_served() {
     let mut bench = diverged();
     let commands = bench.receive(ANN, fetch(3, vec![id()]));
-    let request = FetchRequest {
-        pull: 0,
-        page: 3,
-        partition: partition(),
-        ids: vec![id()],
-    };
-    assert_eq!(
-        commands,
-        [EngineCommand::Serve(ANN, Request::Cells(request))]
-    );
+    let request = Request::Cells(PageId::new(0, 3, partition()), vec![id()]);
+    assert_eq!(commands, [EngineCommand::Serve(ANN, request)]);
     let commands = bench.receive(ANN, list(0, 0, Some(id())));
     assert!(matches!(
         commands[..],
-        [EngineCommand::Serve(ANN, Request::List(_))]
+        [EngineCommand::Serve(ANN, Request::List(..))]
     ));
 }

@@ -1,10 +1,10 @@
 //! The settings of the address book as a whole: the name that programs show. It is in the
 //! collection of contacts, under a key that no contact can have.
 
-use grapevine_crdt::raw::{Entity, FieldCell, LwwMap};
+use grapevine_crdt::raw::{Entity, FieldCell};
 
 use crate::{
-    attributes::{Attributes, KIND, NAME},
+    attributes::{Attributes, KIND, NAME, visible_text},
     edits::{WriteStamp, diff},
     rules::{InvalidField, MAX_NAME_CHARS, TextRule},
 };
@@ -15,8 +15,7 @@ pub const BOOK_KEY: &str = "!";
 /// Returns the name of the address book, if somebody gave it one.
 #[must_use]
 pub fn book_name(settings: &Entity) -> Option<String> {
-    let name = LwwMap::new(settings).get(NAME);
-    name.map(|name| String::from_utf8_lossy(name).into_owned())
+    visible_text(settings, NAME)
 }
 
 /// Returns the cells of the write `stamp` that gives the address book this name, or takes its name

@@ -41,11 +41,7 @@ pub(super) struct CardChanges<'a> {
 impl<'a> CardChanges<'a> {
     /// Compares the attributes `sent` with `read`.
     pub(super) fn new(read: &'a CardRead, sent: &Attributes) -> Self {
-        let seen = match read {
-            CardRead::Version(tag) => tag.facts.clone(),
-            CardRead::Nothing | CardRead::Unknown => Facts::new(),
-        };
-        let sent = facts(sent);
+        let (seen, sent) = (read.facts(), facts(sent));
         Self { read, seen, sent }
     }
 
@@ -148,7 +144,7 @@ impl<'a> CardChanges<'a> {
 
     fn list(&self, kind: Kind, stored: &[Element], sent: &[ElementDraft]) -> Vec<ElementDraft> {
         let fact_of = |it: &Element| element_fact(kind, it.label.as_deref(), &it.content);
-        let attribute = |it: &Element| format!("{}{}", kind.prefix(), it.id);
+        let attribute = |it: &Element| kind.attribute(&it.id);
         let stored_facts: BTreeSet<Fact> = stored.iter().map(fact_of).collect();
         // The stored elements that are not on the card.
         let mut others: Vec<&Element> = stored.iter().collect();
@@ -161,7 +157,7 @@ impl<'a> CardChanges<'a> {
                 // Somebody else has edited or deleted it.
                 Some(seen) => {
                     let edited = others.iter().position(|it| slot(&attribute(it)) == *seen);
-                    list.extend(edited.map(|index| unchanged(others.remove(index))));
+                    list.extend(edited.map(|index| others.remove(index).clone().into()));
                 }
                 None => {
                     added.push(list.len());
@@ -191,7 +187,7 @@ impl<'a> CardChanges<'a> {
             });
         }
         others.retain(|it| !self.is_deleted(fact_of(it)));
-        list.extend(others.into_iter().map(unchanged));
+        list.extend(others.into_iter().cloned().map(ElementDraft::from));
         list
     }
 }
@@ -201,9 +197,7 @@ impl<'a> CardChanges<'a> {
 pub(super) fn link_lines(stored: &Attributes, target: &mut Attributes) {
     let owner = |(name, bytes): (&String, &Vec<u8>)| {
         let raw = RawProperty::from_attribute(name, bytes)?;
-        let kind = Kind::ALL
-            .into_iter()
-            .find(|it| raw.field.as_deref() == Some(it.list()))?;
+        let kind = Kind::from_list(raw.field.as_deref()?)?;
         let draft = reread(&raw, &[])?;
         let content = &draft.elements(kind).first()?.content;
         let mut elements = read_elements(target, kind).into_iter();
@@ -224,21 +218,7 @@ pub(super) fn link_lines(stored: &Attributes, target: &mut Attributes) {
 
 /// Returns the elements of one kind, in order.
 fn read_elements(attributes: &Attributes, kind: Kind) -> Vec<Element> {
-    let elements = attributes
-        .iter()
-        .filter_map(|(name, bytes)| Element::decode(name.strip_prefix(kind.prefix())?, bytes));
-    let mut elements: Vec<Element> = elements.collect();
-    elements.sort_by(|a, b| (a.order, &a.id).cmp(&(b.order, &b.id)));
-    elements
-}
-
-fn unchanged(element: &Element) -> ElementDraft {
-    ElementDraft {
-        id: Some(element.id.clone()),
-        label: element.label.clone(),
-        content: element.content.clone(),
-        e164: element.e164.clone(),
-    }
+    Element::from_attributes(attributes.iter().map(|it| (&it.0[..], &it.1[..])), kind)
 }
 
 /// Returns true if the line has no conflicts of its own: it is generated, or a field has its value.

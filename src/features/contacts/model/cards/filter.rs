@@ -2,7 +2,7 @@
 //! values.
 
 use crate::vcard::{
-    lines::head,
+    lines::split_line,
     text::{split_unquoted, unescaped},
 };
 
@@ -140,8 +140,7 @@ fn holds(all: bool, mut conditions: impl Iterator<Item = bool>) -> bool {
 
 /// Splits a line into the name of its property, its parameters and its value.
 fn parts(line: &str) -> Option<(String, &str, &str)> {
-    let head = head(line.as_bytes())?.len();
-    let (head, value) = (&line[..head], &line[head + 1..]);
+    let (head, value) = split_line(line)?;
     let (name, parameters) = head.split_once(';').unwrap_or((head, ""));
     let name = name.rsplit('.').next()?;
     Some((name.to_ascii_uppercase(), parameters, value))

@@ -7,11 +7,10 @@
 
 use std::collections::BTreeSet;
 
-use grapevine_crdt::raw::{Entity, FieldCell, FieldKey, LwwMap, Timestamp};
+use grapevine_crdt::raw::{Entity, FieldCell, LwwMap, Timestamp};
 use serde::{Deserialize, Serialize};
 
 use super::{
-    TAG_PROPERTY,
     changes::CardChanges,
     name::own_name,
     program::CardSender,
@@ -21,9 +20,10 @@ use super::{
 use crate::{
     attributes::{
         AWAITED_PREFIX, Attributes, CARD_NAME, CARD_UID, FORMER_PREFIX, KIND, NAME, last_values,
+        stored_field, visible_text,
     },
     draft::fit_group,
-    edits::{Change, WriteStamp, diff},
+    edits::{ContactEdit, WriteStamp, diff},
     membership::GroupName,
     raw_property::{MAX_RAW_PROPERTIES, RawProperty},
     uid::{id_of_uid, parse_uuid},
@@ -31,7 +31,7 @@ use crate::{
         groups::{group_name, is_group, named},
         parser::uid_and_id,
         text::{escaped, push_line},
-        valid::ValidLines,
+        valid::{TAG_PROPERTY, ValidLines},
         version::CardVersion,
     },
 };
@@ -156,12 +156,7 @@ pub struct GroupWrite {
 impl GroupWrite {
     /// Returns the cells that merge the card into the group `id`.
     #[must_use]
-    pub fn cells(
-        &self,
-        id: &str,
-        entity: &Entity,
-        stamp: WriteStamp<'_>,
-    ) -> (Vec<FieldCell>, Change) {
+    pub fn cells(&self, id: &str, entity: &Entity, stamp: WriteStamp<'_>) -> ContactEdit {
         let read = self.sender.read(entity);
         let (new, mut stored) = (self.sent.attributes(), last_values(entity));
         if let Some(name) = self.current_name.as_ref().filter(|_| !entity.is_visible()) {
@@ -199,23 +194,19 @@ fn remember_name(entity: &Entity, target: &mut Attributes, former: &str) {
     for (_, oldest) in stored.iter().rev().skip(MAX_FORMER_NAMES - 1) {
         target.remove(*oldest);
     }
-    let current = target.get(NAME).cloned().unwrap_or_default();
-    target.remove(&format!(
-        "{FORMER_PREFIX}{}",
-        String::from_utf8_lossy(&current)
-    ));
+    let current = String::from_utf8_lossy(target.get(NAME).map_or(&[], Vec::as_slice));
+    let attribute = format!("{FORMER_PREFIX}{current}");
+    target.remove(&attribute);
     target.insert(format!("{FORMER_PREFIX}{former}"), Vec::new());
 }
 
 /// Returns the name of the group whose stored card `entity` is; `None` for a contact.
 #[must_use]
 pub fn group_of_card(entity: &Entity) -> Option<GroupName> {
-    let name = LwwMap::new(entity)
-        .get(NAME)
-        .filter(|_| is_group_card(entity))?;
-    let field = entity.field(&FieldKey::Attribute(NAME.to_owned()))?;
+    let name = visible_text(entity, NAME).filter(|_| is_group_card(entity))?;
+    let field = stored_field(entity, NAME)?;
     Some(GroupName {
-        text: Some(String::from_utf8_lossy(name).into_owned()),
+        text: Some(name),
         since: field.winner().rank.time(),
     })
 }
@@ -223,7 +214,7 @@ pub fn group_of_card(entity: &Entity) -> Option<GroupName> {
 /// Returns true if `entity` is the stored card of a group, also a deleted one.
 #[must_use]
 pub fn is_group_card(entity: &Entity) -> bool {
-    let kind = entity.field(&FieldKey::Attribute(KIND.to_owned()));
+    let kind = stored_field(entity, KIND);
     kind.is_some_and(|kind| kind.winner().bytes() == Some(GROUP))
 }
 
@@ -254,8 +245,8 @@ pub fn stop_awaiting(entity: &Entity, uid: &str, stamp: WriteStamp<'_>) -> Vec<F
 /// Returns the `UID` on the card of the contact `id`.
 #[must_use]
 pub fn uid_of_card(id: &str, entity: &Entity) -> String {
-    if let Some(uid) = LwwMap::new(entity).get(CARD_UID) {
-        return String::from_utf8_lossy(uid).into_owned();
+    if let Some(uid) = visible_text(entity, CARD_UID) {
+        return uid;
     }
     let raw = RawProperty::read_all(entity);
     let raw = raw.iter().find(|(_, raw)| raw.property == "UID");
@@ -318,12 +309,10 @@ impl Group {
             let uid = parse_uuid(uid).map_or(uid, |_| uid.trim_start_matches(URN));
             lines.push(format!("{apple}MEMBER:{URN}{uid}"));
         }
-        lines.push(format!("{TAG_PROPERTY}:{}", tag.to_text()));
-        lines.push("END:VCARD".to_owned());
         let mut text = String::new();
         for line in &lines {
             push_line(&mut text, line);
         }
-        text
+        tag.end_card(text)
     }
 }

@@ -18,8 +18,7 @@ mod tag;
 
 use grapevine_crdt::raw::Entity;
 
-use super::vcard::{export::export_card, text::push_line, version::CardVersion};
-use crate::vcard::valid::TAG_PROPERTY;
+use super::vcard::{export::export_card, version::CardVersion};
 
 pub use book::{BOOK_KEY, book_name, name_book};
 pub use filter::{CardFilter, MatchKind, ParameterFilter, PropertyFilter, TextMatch};
@@ -30,10 +29,8 @@ pub use group::{
 pub use name::{MAX_CARD_NAME_BYTES, card_name, contact_of_card};
 pub use program::{CardCondition, CardSender, Program};
 pub use put::CardWrite;
-pub use sent::SentCard;
-pub use sent::has_uid;
-pub use tag::CardRead;
-pub use tag::CardTag;
+pub use sent::{SentCard, has_uid};
+pub use tag::{CardRead, CardTag};
 
 /// Returns the contact `id` as a card of `version` that names its own `tag`; `None` if `entity` is
 /// hidden.
@@ -45,11 +42,8 @@ pub fn served_card(
     version: CardVersion,
 ) -> Option<String> {
     let mut text = export_card(id, entity, version)?;
-    let end = text.len() - "END:VCARD\r\n".len();
-    text.truncate(end);
-    push_line(&mut text, &format!("{TAG_PROPERTY}:{}", tag.to_text()));
-    push_line(&mut text, "END:VCARD");
-    Some(text)
+    text.truncate(text.len() - "END:VCARD\r\n".len());
+    Some(tag.end_card(text))
 }
 
 #[cfg(test)]

@@ -5,10 +5,10 @@
 //! Most programs name a card after its `UID`. The id is then the same as if the card had been
 //! imported from a file.
 
-use grapevine_crdt::raw::{Entity, FieldKey};
+use grapevine_crdt::raw::Entity;
 
 use crate::{
-    attributes::CARD_NAME,
+    attributes::{CARD_NAME, stored_field},
     rules::contact_key,
     uid::{id_of_uid, parse_uuid},
 };
@@ -40,7 +40,7 @@ pub fn contact_of_card(name: &str) -> Option<String> {
 /// gone.
 #[must_use]
 pub fn card_name(id: &str, entity: &Entity) -> String {
-    let chosen = entity.field(&FieldKey::Attribute(CARD_NAME.to_owned()));
+    let chosen = stored_field(entity, CARD_NAME);
     let chosen = chosen.and_then(|field| core::str::from_utf8(field.winner().bytes()?).ok());
     chosen
         .filter(|name| contact_of_card(name).as_deref() == Some(id))

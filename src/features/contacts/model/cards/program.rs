@@ -6,14 +6,14 @@
 
 use std::{borrow::Cow, collections::BTreeSet};
 
-use grapevine_crdt::raw::{Dot, Entity, Field, FieldCell, FieldKey, LwwMap};
+use grapevine_crdt::raw::{Dot, Entity, Field, FieldCell, FieldKey, LwwMap, VersionVector};
 use grapevine_model::EntityVersion;
 use grapevine_util::codec;
 use serde::{Deserialize, Serialize};
 
 use super::tag::{CardRead, CardTag, Fact, Facts, hash};
 use crate::{
-    attributes::{AUTHORS, RECEIPT_PREFIX, TOUCHED, is_contact},
+    attributes::{AUTHORS, RECEIPT_PREFIX, TOUCHED, encode_value, is_contact, stored_field},
     edits::WriteStamp,
     membership::Membership,
 };
@@ -248,6 +248,12 @@ impl CardSender {
         self.returned.iter().chain(condition)
     }
 
+    /// Returns the number of writes that the program had read and that `vector` does not have.
+    #[must_use]
+    pub fn lacking(&self, vector: &VersionVector) -> u64 {
+        self.tags().map(|tag| tag.version.lacking(vector)).sum()
+    }
+
     /// Returns the card that the program sent last; an empty one if there is no receipt.
     pub(super) fn last_sent(&self, entity: &Entity) -> CardTag {
         let receipt = self.receipt(entity);
@@ -276,8 +282,7 @@ impl CardSender {
         if is_useless || (cells.is_empty() && is_stored) {
             return;
         }
-        let bytes = codec::encode_versioned(FORMAT, &receipt);
-        let bytes = bytes.expect("a receipt is smaller than its card");
+        let bytes = encode_value(FORMAT, &receipt);
         let (own, map) = (self.program.receipt_attribute(), LwwMap::new(entity));
         let mut new = map.set(&own, &bytes, stamp.dot, stamp.time);
         let others = entity.attributes(RECEIPT_PREFIX);
@@ -293,8 +298,7 @@ impl CardSender {
     }
 
     fn receipt(&self, entity: &Entity) -> Option<(Receipt, Dot)> {
-        let key = FieldKey::Attribute(self.program.receipt_attribute());
-        let field = entity.field(&key)?;
+        let field = stored_field(entity, &self.program.receipt_attribute())?;
         Some((Receipt::decode(field)?, field.winner().dot))
     }
 

@@ -20,7 +20,7 @@ use crate::{
         Attributes, CARD_NAME, CARD_UID, GROUP_PREFIX, MERGED_PREFIX, NAME, is_bookkeeping,
         last_values,
     },
-    edits::{Change, WriteStamp, diff},
+    edits::{ContactEdit, WriteStamp, diff},
     element::Kind,
     name_parts::{NameParts, NamePartsExt as _},
     photo::view::is_photo,
@@ -76,12 +76,7 @@ impl CardWrite {
     /// Returns the cells that merge the card into the contact `id`. A deleted contact comes back
     /// with all that others had added since the program read it.
     #[must_use]
-    pub fn cells(
-        &self,
-        id: &str,
-        entity: &Entity,
-        stamp: WriteStamp<'_>,
-    ) -> (Vec<FieldCell>, Change) {
+    pub fn cells(&self, id: &str, entity: &Entity, stamp: WriteStamp<'_>) -> ContactEdit {
         let stored = last_values(entity);
         let resent = self.resent(id, entity, &stored).map(CardRead::Version);
         let read = resent.or_else(|| self.foreign_read.clone());

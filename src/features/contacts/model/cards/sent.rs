@@ -7,13 +7,11 @@ use encoding_rs::WINDOWS_1252;
 use grapevine_crdt::raw::{Entity, LwwMap};
 use serde::{Deserialize, Serialize};
 
-use super::{
-    TAG_PROPERTY,
-    tag::{CardTag, facts},
-};
+use super::tag::{CardTag, facts};
 use crate::{
-    Contact, Region,
+    Region,
     attributes::{Attributes, CARD_UID},
+    contact::read_draft,
     edits::draft_attributes,
     identity::is_same_person,
     name_parts::{NameParts, NamePartsExt as _},
@@ -27,7 +25,7 @@ use crate::{
         lines::{Line, RawCard, RawCards},
         property::Property,
         text::escaped,
-        valid::UNREADABLE,
+        valid::{TAG_PROPERTY, UNREADABLE},
         version::CardVersion,
     },
 };
@@ -103,8 +101,8 @@ impl SentCard {
 
     /// Returns true if the card may describe the same person as `contact`.
     #[must_use]
-    pub fn describes(&self, contact: &Contact) -> bool {
-        is_same_person(contact, &self.card.draft, false)
+    pub fn describes(&self, contact: &Entity) -> bool {
+        read_draft(contact).is_some_and(|it| is_same_person(&it, &self.card.draft, false))
     }
 
     /// Removes the `UID`, because another person has it.
@@ -176,12 +174,9 @@ impl SentCard {
             if is_photo(raw) && !has_photo {
                 has_photo = true;
                 attributes.insert(PHOTO.to_owned(), raw.encoded());
-                continue;
+            } else {
+                attributes.extend([raw.encode_after(&card.raw[..index])]);
             }
-            let before = card.raw[..index].iter();
-            let repetition = before.filter(|other| other.line == raw.line).count();
-            let (name, bytes) = raw.encode(repetition as u64);
-            attributes.insert(name, bytes);
         }
         attributes
     }

@@ -20,12 +20,14 @@ use grapevine_util::codec;
 use serde::{Deserialize, Serialize};
 
 use crate::{
-    attributes::{AWAITED_PREFIX, Attributes, FORMER_PREFIX, GROUP_PREFIX, KIND, is_bookkeeping},
+    attributes::{
+        AWAITED_PREFIX, Attributes, FORMER_PREFIX, GROUP_PREFIX, KIND, encode_value, is_bookkeeping,
+    },
     element::{Element, Kind},
     membership::Membership,
     photo::{parser::PhotoSource, view::is_photo},
     raw_property::{RAW_PREFIX, RawProperty},
-    vcard::{convert::line_in, version::CardVersion},
+    vcard::{convert::line_in, text::push_line, valid::TAG_PROPERTY, version::CardVersion},
 };
 
 const FORMAT: u8 = 2;
@@ -72,19 +74,15 @@ impl CardTag {
             return self.clone();
         }
         let digests = Some((self.content_digest(), hash(&[&self.version.to_text()])));
-        let shortest = Self {
+        let mut compact = Self {
+            version: self.version.clone(),
             digests,
             ..Self::default()
         };
-        let with_version = Self {
-            version: self.version.clone(),
-            ..shortest.clone()
-        };
-        if fits(&with_version) {
-            with_version
-        } else {
-            shortest
+        if !fits(&compact) {
+            compact.version = EntityVersion::default();
         }
+        compact
     }
 
     /// Reverses [`Self::compact`] if one of the `known` cards has the same content.
@@ -108,7 +106,7 @@ impl CardTag {
 
     fn content_digest(&self) -> Fact {
         let all: Vec<Fact> = self.facts.keys().chain(&self.members).copied().collect();
-        hash_bytes(&[all.as_flattened()])
+        hash(&[all.as_flattened()])
     }
 
     /// Returns true if both cards say the same.
@@ -137,10 +135,7 @@ impl CardTag {
 
     /// Gives each fact the attribute that it has in `stored`, else the one that it had in `read`.
     pub(super) fn update_slots(&mut self, read: &CardRead, stored: &Attributes) {
-        let mut known = match read {
-            CardRead::Version(tag) => tag.facts.clone(),
-            CardRead::Nothing | CardRead::Unknown => Facts::new(),
-        };
+        let mut known = read.facts();
         known.extend(facts(stored));
         for (fact, slot) in &mut self.facts {
             *slot = *known.get(fact).unwrap_or(slot);
@@ -160,15 +155,13 @@ impl CardTag {
     /// Writes the tag as text, in visible ASCII without quotes.
     #[must_use]
     pub fn to_text(&self) -> String {
-        let bytes = codec::encode_versioned(FORMAT, self);
-        BASE64_URL_SAFE_NO_PAD
-            .encode(bytes.expect("a tag is far smaller than the limit of the codec"))
+        BASE64_URL_SAFE_NO_PAD.encode(encode_value(FORMAT, self))
     }
 
-    /// The version of the contact that the program had read.
-    #[must_use]
-    pub const fn version(&self) -> &EntityVersion {
-        &self.version
+    /// Adds this tag and the last line to the `text` of a card.
+    pub(super) fn end_card(&self, mut text: String) -> String {
+        push_line(&mut text, &format!("{TAG_PROPERTY}:{}", self.to_text()));
+        text + "END:VCARD\r\n"
     }
 }
 
@@ -205,18 +198,14 @@ pub(super) fn fact(attribute: &str, bytes: &[u8]) -> Option<Fact> {
         return None;
     }
     if let Some((kind, id)) = Kind::from_attribute(attribute) {
-        let element = Element::decode(id, bytes)?;
-        return Some(element_fact(
-            kind,
-            element.label.as_deref(),
-            &element.content,
-        ));
+        let Element { label, content, .. } = Element::decode(id, bytes)?;
+        return Some(element_fact(kind, label.as_deref(), &content));
     }
     if let Some(membership) = Membership::decode(attribute, bytes) {
         return Some(hash(&[GROUP_PREFIX, &membership.name.text?]));
     }
     if !attribute.starts_with(RAW_PREFIX) {
-        return Some(hash_bytes(&[attribute.as_bytes(), bytes]));
+        return Some(hash(&[attribute.as_bytes(), bytes]));
     }
     let raw = RawProperty::decode(bytes).filter(|raw| raw.property != "UID")?;
     if is_photo(&raw) {
@@ -231,15 +220,10 @@ pub(super) fn fact(attribute: &str, bytes: &[u8]) -> Option<Fact> {
     Some(hash(&[RAW_PREFIX, &line_in(&raw, CardVersion::V3)]))
 }
 
-pub(super) fn hash(parts: &[&str]) -> Fact {
-    let parts: Vec<&[u8]> = parts.iter().map(|part| part.as_bytes()).collect();
-    hash_bytes(&parts)
-}
-
-fn hash_bytes(parts: &[&[u8]]) -> Fact {
+pub(super) fn hash(parts: &[impl AsRef<[u8]>]) -> Fact {
     let mut hasher = blake3::Hasher::new();
     for part in parts {
-        hasher.update(part).update(&[0xff]);
+        hasher.update(part.as_ref()).update(&[0xff]);
     }
     let hash = hasher.finalize();
     let first = hash.as_bytes().first_chunk();
@@ -258,6 +242,14 @@ pub enum CardRead {
 }
 
 impl CardRead {
+    /// Returns the facts that the program is known to have read.
+    pub(super) fn facts(&self) -> Facts {
+        match self {
+            Self::Version(tag) => tag.facts.clone(),
+            Self::Nothing | Self::Unknown => Facts::new(),
+        }
+    }
+
     /// Returns true if the program had read that the contact `id` is a member of the group.
     #[must_use]
     pub fn has_member(&self, id: &str) -> bool {

@@ -5,7 +5,8 @@ use proptest::prelude::*;
 
 use super::*;
 use crate::{
-    Change, Contact, ContactDraft, WriteStamp, conflicts::conflicts, edits::put, read_contact,
+    Change, Contact, ContactDraft, WriteStamp, conflicts::conflicts, contact::read_draft,
+    edits::put, read_contact, vcard::valid::TAG_PROPERTY,
 };
 
 const NAME: &str = "9d2b61f0-4a7c-3e58-b1c6-d0937f5e2a84.vcf";
@@ -73,7 +74,7 @@ impl Fixture {
 
     /// Somebody else edits the contact.
     fn edit(&mut self, edit: impl FnOnce(&mut ContactDraft)) {
-        let mut draft = ContactDraft::from(&self.contact());
+        let mut draft = read_draft(&self.entity).expect("the contact is visible");
         edit(&mut draft);
         let stamp = self.stamp();
         for cell in put(&self.entity, &draft, stamp).0 {
@@ -148,7 +149,7 @@ proptest! {
             }
         }
         fixture.put(&card, &read);
-        let draft = ContactDraft::from(&fixture.contact());
+        let draft = read_draft(&fixture.entity).expect("the contact is visible");
         let conflicts = conflicts(&fixture.entity);
         for (index, (field, _)) in FIELDS.into_iter().enumerate() {
             let expected = match (phone[index], others[index]) {

@@ -72,7 +72,11 @@ pub fn check_csv(mut reader: impl BufRead) -> io::Result<Result<CsvShape, Invali
         let bytes = buffer.len();
         reader.consume(bytes);
     }
-    Ok(checker.finish().map(|()| CsvShape {
+    if checker.state == State::Quoted {
+        let problem = "the quote that opens here is never closed";
+        return Ok(Err(invalid(checker.quote, problem)));
+    }
+    Ok(Ok(CsvShape {
         delimiter,
         has_sep_line,
     }))
@@ -164,16 +168,6 @@ impl Checker {
         } else {
             // Count characters, not bytes: skip the continuation bytes of UTF-8.
             self.column += u64::from(byte & 0xc0 != 0x80);
-        }
-        Ok(())
-    }
-
-    fn finish(self) -> Result<(), InvalidCsv> {
-        if self.state == State::Quoted {
-            return Err(invalid(
-                self.quote,
-                "the quote that opens here is never closed",
-            ));
         }
         Ok(())
     }

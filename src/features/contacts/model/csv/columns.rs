@@ -2,8 +2,8 @@
 
 use std::collections::BTreeMap;
 
-use super::days::DayOrder;
-use crate::{address_parts::AddressParts, element::Kind};
+use super::{days::DayOrder, export::ADDRESS_COLUMNS};
+use crate::{address_parts::AddressParts, attributes::SCALARS, element::Kind};
 
 /// The index of the name prefix in vCard's `N`.
 const PREFIX: usize = 3;
@@ -55,15 +55,13 @@ impl ColumnMap {
                 None => (field.trim(), None),
             };
             let slot = format!("map {}", map.len());
-            let column = match (field, label) {
+            let column = match (field, label.as_deref()) {
                 ("-", None) => None,
-                ("phone", label) => Some(Column::Element(Kind::Phone, slot, label)),
-                ("email", label) => Some(Column::Element(Kind::Email, slot, label)),
-                ("url", label) => Some(Column::Element(Kind::Url, slot, label)),
-                ("birthday", Some(order)) => {
-                    let order = DayOrder::from_name(&order).ok_or_else(wrong)?;
-                    Some(Column::Birthday(Some(order)))
-                }
+                ("phone", _) => Some(Column::Element(Kind::Phone, slot, label)),
+                ("email", _) => Some(Column::Element(Kind::Email, slot, label)),
+                ("url", _) => Some(Column::Element(Kind::Url, slot, label)),
+                ("birthday", Some("mdy")) => Some(Column::Birthday(Some(DayOrder::MonthFirst))),
+                ("birthday", Some("dmy")) => Some(Column::Birthday(Some(DayOrder::DayFirst))),
                 (field, None) => Some(own(field).ok_or_else(wrong)?),
                 (_, Some(_)) => return Err(wrong()),
             };
@@ -102,13 +100,7 @@ fn key(name: &str) -> String {
 fn own(field: &str) -> Option<Column> {
     Some(match field {
         "id" => Column::Id,
-        "name" => Column::Scalar("name"),
-        "nickname" => Column::Scalar("nickname"),
-        "organization" => Column::Scalar("organization"),
-        "department" => Column::Scalar("department"),
-        "title" => Column::Scalar("title"),
         "birthday" => Column::Birthday(None),
-        "note" => Column::Scalar("note"),
         "address" => Column::Address("address".to_owned(), None),
         "groups" => Column::Groups,
         "family" => Column::NamePart(0),
@@ -116,7 +108,7 @@ fn own(field: &str) -> Option<Column> {
         "middle" => Column::NamePart(2),
         "prefix" => Column::NamePart(PREFIX),
         "suffix" => Column::NamePart(4),
-        _ => return None,
+        _ => Column::Scalar(SCALARS.into_iter().find(|it| *it == field)?),
     })
 }
 
@@ -178,17 +170,11 @@ fn numbered(key: &str) -> Option<Column> {
     let (slot, what) = key.split_once(" - ")?;
     let (list, _) = slot.rsplit_once(' ')?;
     if list == "address" {
+        let is_column = |name: &&str| name.eq_ignore_ascii_case(what);
         let part = match what {
             "formatted" => None,
-            "po box" => Some(0),
-            "extended address" => Some(1),
-            "street" => Some(2),
-            "city" => Some(3),
-            "region" => Some(4),
-            "postal code" => Some(5),
-            "country" => Some(6),
             "label" | "type" => return Some(Column::Label(Kind::Address, slot.to_owned())),
-            _ => return None,
+            _ => Some(ADDRESS_COLUMNS.iter().position(is_column)?),
         };
         return Some(Column::Address(slot.to_owned(), part));
     }

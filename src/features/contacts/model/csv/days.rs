@@ -12,15 +12,6 @@ pub enum DayOrder {
 }
 
 impl DayOrder {
-    /// Reads the order from a column map.
-    pub(crate) fn from_name(name: &str) -> Option<Self> {
-        match name {
-            "mdy" => Some(Self::MonthFirst),
-            "dmy" => Some(Self::DayFirst),
-            _ => None,
-        }
-    }
-
     /// Returns the order of `text` if only one is possible. The whole column has the same order.
     pub(crate) fn detect(text: &str) -> Option<Self> {
         let [first, second, _] = numbers(text)?;

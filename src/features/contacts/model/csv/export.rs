@@ -4,12 +4,7 @@ use csv::{Terminator, WriterBuilder};
 use grapevine_crdt::raw::Entity;
 
 use super::formula::guarded;
-use crate::{
-    address_parts::AddressParts,
-    contact::element_drafts,
-    element::{ElementDraft, Kind},
-    read_contact,
-};
+use crate::{address_parts::AddressParts, contact::read_draft, element::ElementDraft};
 
 /// How many phones, e-mail addresses and web addresses have their own columns. The last columns
 /// hold all further ones.
@@ -17,7 +12,7 @@ const ELEMENTS: usize = 5;
 /// How many postal addresses have their own columns.
 const ADDRESSES: usize = 3;
 /// The columns of one address, in the order of vCard's `ADR`.
-const ADDRESS_COLUMNS: [&str; AddressParts::COUNT] = [
+pub(super) const ADDRESS_COLUMNS: [&str; AddressParts::COUNT] = [
     "PO Box",
     "Extended Address",
     "Street",
@@ -71,12 +66,16 @@ pub fn csv_header() -> Vec<u8> {
 /// Returns the contact `id` as a line of an export; `None` if `entity` is hidden.
 #[must_use]
 pub fn export_row(id: &str, entity: &Entity) -> Option<Vec<u8>> {
-    let contact = read_contact(id, entity)?;
+    let contact = read_draft(entity)?;
     let or_empty = |text: Option<String>| text.unwrap_or_default();
-    let elements = Kind::ALL.map(|kind| element_drafts(&contact, kind));
+    let mut groups = Vec::from_iter(contact.groups);
+    if groups.len() == 1 {
+        // A single group gets a separator too, so that a `;` in its name does not split it.
+        groups.push(String::new());
+    }
     let parts = contact.name_parts.unwrap_or_default();
     let mut cells = vec![
-        contact.id,
+        id.to_owned(),
         contact.name,
         or_empty(parts.family),
         or_empty(parts.given),
@@ -90,25 +89,15 @@ pub fn export_row(id: &str, entity: &Entity) -> Option<Vec<u8>> {
         or_empty(contact.birthday),
         or_empty(contact.address),
         or_empty(contact.note),
-        // A single group gets a separator too, so that a `;` in its name does not split it.
-        contact.groups.join(SEPARATOR)
-            + if contact.groups.len() == 1 {
-                SEPARATOR
-            } else {
-                ""
-            },
+        groups.join(SEPARATOR),
     ];
-    for (kind, elements) in Kind::ALL.into_iter().zip(elements) {
-        match kind {
-            Kind::Phone | Kind::Email | Kind::Url => {
-                push_elements(&mut cells, elements, ELEMENTS, |content| vec![content]);
-            }
-            Kind::Address => push_elements(&mut cells, elements, ADDRESSES, |content| {
-                let parts = AddressParts::from_content(&content).into_parts();
-                parts.map(Option::unwrap_or_default).into()
-            }),
-        }
+    for elements in [contact.phones, contact.emails, contact.urls] {
+        push_elements(&mut cells, elements, ELEMENTS, |content| vec![content]);
     }
+    push_elements(&mut cells, contact.addresses, ADDRESSES, |content| {
+        let parts = AddressParts::from_content(&content).into_parts();
+        parts.map(Option::unwrap_or_default).into()
+    });
     Some(line(&cells))
 }
 

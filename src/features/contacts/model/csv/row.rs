@@ -2,10 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use super::{
-    columns::Column,
-    days::{self, DayOrder},
-};
+use super::{columns::Column, days};
 use crate::{
     address_parts::AddressParts,
     draft::{ContactDraft, check_scalar, fit_content, fit_label, without_star},
@@ -50,7 +47,6 @@ pub(crate) struct Row {
     draft: ContactDraft,
     id: Option<String>,
     name_parts: [Option<String>; NameParts::PARTS.len()],
-    days: Option<DayOrder>,
     /// Year, month and day, from separate columns.
     birthday: [Option<String>; 3],
     /// The addresses, in the order of their columns.
@@ -62,20 +58,12 @@ pub(crate) struct Row {
 }
 
 impl Row {
-    /// An empty row of a file in which dates have this order.
-    pub(crate) fn in_order(days: Option<DayOrder>) -> Self {
-        Self {
-            days,
-            ..Self::default()
-        }
-    }
-
     pub(crate) fn take(&mut self, name: &str, column: &Column, text: &str) {
         self.used.push(name.to_owned());
         match column {
             Column::Id => self.id = Some(text.to_owned()),
             Column::Scalar(field) => self.scalar(name, field, text),
-            Column::Birthday(order) => match days::read(text, order.or(self.days)) {
+            Column::Birthday(order) => match days::read(text, *order) {
                 Ok(day) => self.draft.birthday = day,
                 Err(problem) => self.reject(name, problem),
             },
@@ -183,13 +171,10 @@ impl Row {
         self.draft.name_parts = NameParts::from_parts(std::mem::take(&mut self.name_parts));
         if self.draft.name.is_empty() {
             let Some(name) = self.fallback_name() else {
-                return Err(RejectedCard {
-                    problem: format!(
-                        "line {line} needs a name, an organization, an e-mail address or a phone number"
-                    ),
-                    rejected: self.rejected,
-                    ..RejectedCard::default()
-                });
+                let problem = format!(
+                    "line {line} needs a name, an organization, an e-mail address or a phone number"
+                );
+                return Err(RejectedCard::new(problem, self.rejected));
             };
             self.draft.name = name;
         }
@@ -226,11 +211,7 @@ impl Row {
         if list.len() == MAX_ELEMENTS {
             return self.reject(column, format!("has more than {MAX_ELEMENTS} items"));
         }
-        let content = match kind {
-            Kind::Address => Some(content.to_owned()),
-            Kind::Phone | Kind::Email | Kind::Url => fit_content(kind, content),
-        };
-        match content {
+        match fit_content(kind, content) {
             Some(content) => list.push(ElementDraft {
                 label: fit_label(label),
                 content,

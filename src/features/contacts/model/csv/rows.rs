@@ -25,8 +25,6 @@ pub struct RowReader<'a> {
     columns: Vec<Option<Column>>,
     /// The declared charset of the file, unless it is UTF-8.
     charset: Option<&'static Encoding>,
-    /// The order of day and month in birthdays, if it is known.
-    days: Option<DayOrder>,
 }
 
 impl<'a> RowReader<'a> {
@@ -62,12 +60,8 @@ impl<'a> RowReader<'a> {
         }
         let texts = record.iter().map(|name| core::str::from_utf8(name));
         let header: Result<Vec<String>, _> = texts.map(|text| text.map(str::to_owned)).collect();
-        let header = header.map_err(|_| {
-            invalid(
-                (1, 1),
-                "the header is not UTF-8: declare the charset of the file",
-            )
-        })?;
+        let detail = "the header is not UTF-8: declare the charset of the file";
+        let header = header.map_err(|_| invalid((1, 1), detail))?;
         if let Some(missing) = map.missing(&header) {
             let detail =
                 format!("the column map names {missing:?}, but the header has no such column");
@@ -84,7 +78,6 @@ impl<'a> RowReader<'a> {
             header,
             columns,
             charset: None,
-            days: None,
         })
     }
 
@@ -112,12 +105,14 @@ impl<'a> RowReader<'a> {
 
     /// Sets the declared charset of the file, and the order that [`Self::day_order`] found.
     #[must_use]
-    pub fn with(self, charset: Option<&'static Encoding>, days: Option<DayOrder>) -> Self {
-        Self {
-            charset: charset.filter(|charset| *charset != UTF_8),
-            days,
-            ..self
+    pub fn with(mut self, charset: Option<&'static Encoding>, days: Option<DayOrder>) -> Self {
+        self.charset = charset.filter(|charset| *charset != UTF_8);
+        for column in &mut self.columns {
+            if let Some(Column::Birthday(order)) = column {
+                *order = order.or(days);
+            }
         }
+        self
     }
 
     /// The columns whose meaning is unknown. They are not imported.
@@ -130,11 +125,7 @@ impl<'a> RowReader<'a> {
 
     /// Returns the next row, or the reason why it is rejected; `None` at the end. The outer result
     /// fails only if the reader fails.
-    #[allow(
-        clippy::should_implement_trait,
-        reason = "an iterator continues after an error, but a reader does not"
-    )]
-    pub fn next(&mut self) -> io::Result<Option<Result<Card, RejectedCard>>> {
+    pub fn next_card(&mut self) -> io::Result<Option<Result<Card, RejectedCard>>> {
         let mut record = ByteRecord::new();
         // Spreadsheets write empty rows. Skip them.
         while record.iter().all(<[u8]>::is_empty) {
@@ -147,10 +138,7 @@ impl<'a> RowReader<'a> {
     }
 
     fn row(&self, line: u64, record: &ByteRecord) -> Result<Card, RejectedCard> {
-        let refused = |problem: String| RejectedCard {
-            problem,
-            ..RejectedCard::default()
-        };
+        let refused = |problem: String| RejectedCard::new(problem, Vec::new());
         // Rows may be shorter than the header, because Outlook leaves out empty cells at the end.
         let mut beyond = record.iter().skip(self.header.len());
         if beyond.any(|cell| !cell.is_empty()) {
@@ -160,7 +148,7 @@ impl<'a> RowReader<'a> {
                 self.header.len()
             )));
         }
-        let mut row = Row::in_order(self.days);
+        let mut row = Row::default();
         let mut cells = CardText::default();
         for (index, (name, cell)) in self.header.iter().zip(record).enumerate() {
             let text = core::str::from_utf8(cell).map_err(|_| {

@@ -23,7 +23,7 @@ fn read(text: &str, map: &str) -> Result<Vec<Result<Card, RejectedCard>>, Invali
     let bytes = BufReader::with_capacity(7, text.as_bytes());
     let mut reader = RowReader::new(RowReader::decoded(bytes, None), shape, &map)?;
     let mut rows = Vec::new();
-    while let Some(row) = reader.next().expect("memory can be read") {
+    while let Some(row) = reader.next_card().expect("memory can be read") {
         rows.push(row);
     }
     Ok(rows)
@@ -88,7 +88,7 @@ fn rejected_rows_are_reported_with_their_line() {
     let mut reader =
         RowReader::new(decoded, shape, &ColumnMap::default()).expect("the header is valid");
     let row = reader
-        .next()
+        .next_card()
         .expect("memory can be read")
         .expect("there is a row");
     assert!(
@@ -261,7 +261,7 @@ proptest! {
             let file = [b"Name,Phone\n", &bytes[..]].concat();
             let decoded = RowReader::decoded(&file[..], None);
             let mut reader = RowReader::new(decoded, shape, &ColumnMap::default());
-            while let Ok(Ok(Some(_))) = reader.as_mut().map(RowReader::next) {}
+            while let Ok(Ok(Some(_))) = reader.as_mut().map(RowReader::next_card) {}
         }
     }
 }

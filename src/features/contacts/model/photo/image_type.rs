@@ -16,26 +16,19 @@ pub(crate) fn image_type(text: &str) -> Option<String> {
 /// Returns the type of an image that begins with `bytes`; `None` if it is unknown.
 #[must_use]
 pub fn sniffed(bytes: &[u8]) -> Option<&'static str> {
-    let brand = || bytes.get(4..12).unwrap_or_default();
-    if bytes.starts_with(b"\x89PNG\r\n\x1a\n") {
-        Some("image/png")
-    } else if bytes.starts_with(b"\xff\xd8\xff") {
-        Some("image/jpeg")
-    } else if bytes.starts_with(b"GIF87a") || bytes.starts_with(b"GIF89a") {
-        Some("image/gif")
-    } else if bytes.starts_with(b"RIFF") && bytes.get(8..12) == Some(b"WEBP") {
-        Some("image/webp")
-    } else if bytes.starts_with(b"II*\0") || bytes.starts_with(b"MM\0*") {
-        Some("image/tiff")
-    } else if [b"ftypheic", b"ftypheix"].iter().any(|it| brand() == *it) {
-        Some("image/heic")
-    } else if brand() == b"ftypavif" {
-        Some("image/avif")
-    } else if bytes.starts_with(b"BM") {
-        Some("image/bmp")
-    } else {
-        None
-    }
+    let has = |at: usize, mark: &[u8]| bytes.get(at..at + mark.len()) == Some(mark);
+    let types = [
+        ("image/png", has(0, b"\x89PNG\r\n\x1a\n")),
+        ("image/jpeg", has(0, b"\xff\xd8\xff")),
+        ("image/gif", has(0, b"GIF87a") || has(0, b"GIF89a")),
+        ("image/webp", has(0, b"RIFF") && has(8, b"WEBP")),
+        ("image/tiff", has(0, b"II*\0") || has(0, b"MM\0*")),
+        ("image/heic", has(4, b"ftypheic") || has(4, b"ftypheix")),
+        ("image/avif", has(4, b"ftypavif")),
+        ("image/bmp", has(0, b"BM")),
+    ];
+    let (media_type, _) = types.into_iter().find(|(_, matches)| *matches)?;
+    Some(media_type)
 }
 
 #[cfg(test)]

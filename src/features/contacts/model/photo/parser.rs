@@ -12,9 +12,12 @@ use crate::{
     raw_property::RawProperty,
     rules::MAX_URL_CHARS,
     vcard::{
-        lines::{Head, head},
+        lines::{Head, split_line},
         media_types::media_type_named,
-        text::{BROKEN_ENCODING, TOLERANT_BASE64, readable, split_unquoted, unescaped},
+        text::{
+            BROKEN_ENCODING, TOLERANT_BASE64, begins, is_one_of, readable, split_unquoted,
+            unescaped,
+        },
     },
 };
 
@@ -22,6 +25,8 @@ use crate::{
 const UNKNOWN_TYPE: &str = "application/octet-stream";
 /// How many base64 characters are decoded to recognize the type of an image.
 const SNIFFED_CHARS: usize = 24;
+/// How many base64 characters are checked at once. A multiple of 4.
+const CHECKED_CHARS: usize = 4_096;
 
 /// The problem of invalid base64 data.
 pub(crate) const BROKEN: &str = "the base64 data is invalid";
@@ -41,12 +46,10 @@ pub(crate) enum PhotoSource<'a> {
 
 impl<'a> PhotoSource<'a> {
     pub(crate) fn parse(raw: &'a RawProperty) -> Self {
-        let line = raw.line.as_str();
-        let Some(head_text) = head(line.as_bytes()).and_then(|it| core::str::from_utf8(it).ok())
-        else {
+        let Some((head_text, value)) = split_line(&raw.line) else {
             return Self::Unreadable("the property has no value");
         };
-        let value = line[head_text.len() + 1..].trim();
+        let value = value.trim();
         let encoded = Head::read(head_text.as_bytes());
         let value = if encoded.quoted_printable {
             let text = readable(value, encoded.charset.as_deref());
@@ -55,15 +58,11 @@ impl<'a> PhotoSource<'a> {
             Cow::Borrowed(value)
         };
         let declared = split_unquoted(head_text, ';').skip(1).find_map(declared);
-        let is = |scheme: &str| {
-            let start = value.get(..scheme.len());
-            start.is_some_and(|start| start.eq_ignore_ascii_case(scheme))
-        };
         if value.is_empty() {
             Self::Unreadable("the photo is empty")
-        } else if is("data:") {
+        } else if begins(&value, "data:") {
             Self::data(value, declared)
-        } else if is("http://") || is("https://") {
+        } else if begins(&value, "http://") || begins(&value, "https://") {
             Self::elsewhere(unescaped(&value))
         } else if encoded.base64
             || head_text.contains(BROKEN_ENCODING)
@@ -109,13 +108,10 @@ impl<'a> PhotoSource<'a> {
     }
 
     fn inline(base64: Cow<'a, str>, declared: Option<String>) -> Self {
-        let is_spaced = base64.bytes().any(|byte| byte.is_ascii_whitespace());
-        let base64 = if is_spaced {
-            Cow::Owned(base64.split_ascii_whitespace().collect())
-        } else {
-            base64
-        };
         let bytes = match decoded_len(&base64) {
+            None if base64.bytes().any(|byte| byte.is_ascii_whitespace()) => {
+                return Self::inline(base64.split_ascii_whitespace().collect(), declared);
+            }
             None => return Self::Unreadable(BROKEN),
             Some(0) => return Self::Unreadable("the photo is empty"),
             Some(bytes) => bytes,
@@ -135,10 +131,7 @@ impl<'a> PhotoSource<'a> {
 fn declared(parameter: &str) -> Option<String> {
     let (name, values) = parameter.split_once('=').unwrap_or(("TYPE", parameter));
     let name = name.trim();
-    if !["TYPE", "MEDIATYPE"]
-        .iter()
-        .any(|it| name.eq_ignore_ascii_case(it))
-    {
+    if !is_one_of(name, &["TYPE", "MEDIATYPE"]) {
         return None;
     }
     values
@@ -162,9 +155,13 @@ fn decoded_len(base64: &str) -> Option<usize> {
         1 => return None,
         rest => 4 - rest,
     };
-    let is_digit = |byte: u8| byte.is_ascii_alphanumeric() || byte == b'+' || byte == b'/';
+    // The decoder checks digits faster than a loop. Padding in the middle gives too few bytes.
+    let mut buffer = [0; CHECKED_CHARS];
+    let is_valid =
+        |chunk: &[u8]| TOLERANT_BASE64.decode_slice(chunk, &mut buffer) == Ok(chunk.len() * 3 / 4);
+    let mut chunks = digits.as_bytes().chunks(CHECKED_CHARS);
     let is_padded = base64.len() - digits.len() <= max_padding;
-    (is_padded && digits.bytes().all(is_digit)).then_some(digits.len() * 3 / 4)
+    (is_padded && chunks.all(is_valid)).then_some(digits.len() * 3 / 4)
 }
 
 /// Decodes `base64`; `None` if it is invalid.
@@ -178,6 +175,14 @@ mod tests {
     use proptest::prelude::*;
 
     use super::*;
+
+    #[test]
+    fn long_data_is_valid_unless_it_has_padding_in_the_middle() {
+        let start = "A".repeat(CHECKED_CHARS - 1);
+        let bytes = CHECKED_CHARS / 4 * 3 + 1;
+        assert_eq!(decoded_len(&format!("{start}AAA==")), Some(bytes));
+        assert_eq!(decoded_len(&format!("{start}=AA==")), None);
+    }
 
     proptest! {
         #[test]

@@ -2,10 +2,10 @@
 //! 3.0, and in the parameter `LABEL` of an empty `ADR` in vCard 4.0 (RFC 6350, appendix A.2).
 
 use super::{
-    fields::{WHOLE_ADDRESS, begins, label},
-    lines::head,
+    fields::{WHOLE_ADDRESS, label},
+    lines::split_line,
     property::Property,
-    text::{escaped, split_unquoted, unescaped},
+    text::{begins, escaped, split_unquoted, unescaped},
     version::CardVersion,
 };
 use crate::{element::ElementDraft, raw_property::RawProperty};
@@ -41,7 +41,7 @@ pub(crate) fn repeats(label: Option<&str>, addresses: &[ElementDraft]) -> bool {
 
 /// Returns the text in the parameter `LABEL` of a line.
 pub(crate) fn parameter_text(line: &str) -> Option<String> {
-    let head = &line[..head(line.as_bytes())?.len()];
+    let (head, _) = split_line(line)?;
     let value = split_unquoted(head, ';')
         .skip(1)
         .find_map(parameter_value)?;
@@ -58,8 +58,8 @@ fn parameter_value(parameter: &str) -> Option<&str> {
 
 /// Converts a `line` with such an address to the form of `version`; `None` if it has this form.
 pub(crate) fn converted(line: &str, version: CardVersion) -> Option<String> {
-    let end = head(line.as_bytes())?.len();
-    let mut parts = split_unquoted(&line[..end], ';');
+    let (head, value) = split_line(line)?;
+    let mut parts = split_unquoted(head, ';');
     let name = parts.next()?;
     let (group, name) = name.split_at(name.rfind('.').map_or(0, |dot| dot + 1));
     let others = parts.filter(|it| parameter_value(it).is_none());
@@ -69,7 +69,7 @@ pub(crate) fn converted(line: &str, version: CardVersion) -> Option<String> {
             format!("{group}{LABEL}{others}:{}", escaped(&parameter_text(line)?))
         }
         (CardVersion::V4, true) => {
-            let text = unescaped(&line[end + 1..]).replace('\\', "\\\\");
+            let text = unescaped(value).replace('\\', "\\\\");
             let text = text
                 .replace('^', "^^")
                 .replace('"', "^'")
@@ -78,5 +78,5 @@ pub(crate) fn converted(line: &str, version: CardVersion) -> Option<String> {
         }
         (CardVersion::V3, true) | (CardVersion::V4, false) => return None,
     };
-    head(line.as_bytes()).is_some().then_some(line)
+    split_line(&line).is_some().then_some(line)
 }

@@ -7,10 +7,10 @@
 use super::{
     address_label::{self, LABEL},
     fields::{OMIT_YEAR, day_line, read_day},
-    lines::{Head, head},
+    lines::{Head, split_line},
     media_types::{MEDIA_TYPES, media_type_named},
     property::Property,
-    text::{BROKEN_ENCODING, escaped, readable, split_unquoted},
+    text::{BROKEN_ENCODING, begins, escaped, is_one_of, readable, split_unquoted},
     version::CardVersion,
 };
 use crate::raw_property::RawProperty;
@@ -30,13 +30,9 @@ pub(crate) fn line_in(raw: &RawProperty, version: CardVersion) -> String {
     if address_label::is_source(raw) {
         line = address_label::converted(&line, version).unwrap_or(line);
     }
-    if raw.version == version.name() {
-        return line;
-    }
-    let Some(head) = head(line.as_bytes()) else {
+    let Some((head, value)) = split_line(&line).filter(|_| raw.version != version.name()) else {
         return line;
     };
-    let (head, value) = (&line[..head.len()], &line[head.len() + 1..]);
     let head = preferred(head, version);
     match raw.property.as_str() {
         "GEO" => format!("{head}:{}", geo_in(value, version)),
@@ -139,12 +135,10 @@ fn time_line(head: &str, value: &str, version: CardVersion) -> Option<String> {
 /// Returns the line of `raw`, with encoded text and data written as in `version`.
 fn text_in(raw: &RawProperty, version: CardVersion) -> String {
     let line = &*raw.line.replacen(BROKEN_ENCODING, ";ENCODING=", 1);
-    let Some(head_text) = head(line.as_bytes()).and_then(|head| core::str::from_utf8(head).ok())
-    else {
+    let Some((head_text, value)) = split_line(line) else {
         return one_line(line);
     };
     let encoded = Head::read(head_text.as_bytes());
-    let value = &line[head_text.len() + 1..];
     let mut parts = split_unquoted(head_text, ';');
     let name = parts.next().unwrap_or_default();
     if name.trim().eq_ignore_ascii_case("AGENT") {
@@ -164,17 +158,12 @@ fn text_in(raw: &RawProperty, version: CardVersion) -> String {
     }
     let mut written = name.to_owned();
     let mut media_type = None;
-    for parameter in parts {
-        let parameter = parameter.trim();
-        let Some(parameter) = convert_parameter(parameter, is_old) else {
-            continue;
-        };
+    for parameter in parts.filter_map(|it| convert_parameter(it.trim(), is_old)) {
         if to_data && let Some(found) = media_type_of(&parameter) {
             media_type = Some(found);
             continue;
         }
-        written.push(';');
-        written.push_str(&parameter);
+        written.extend([";", &parameter]);
     }
     let value = if encoded.quoted_printable {
         readable(value, encoded.charset.as_deref())
@@ -185,11 +174,9 @@ fn text_in(raw: &RawProperty, version: CardVersion) -> String {
         let known = MEDIA_TYPES.iter().find(|(_, known)| *known == media_type);
         written.push_str(";ENCODING=b");
         if let Some((name, _)) = known {
-            written.push_str(";TYPE=");
-            written.push_str(name);
+            written.extend([";TYPE=", name]);
         } else if !media_type.is_empty() {
-            written.push_str(";MEDIATYPE=");
-            written.push_str(media_type);
+            written.extend([";MEDIATYPE=", media_type]);
         }
         data.to_owned()
     } else {
@@ -213,11 +200,7 @@ fn reads_as(line: &str) -> Option<Vec<String>> {
 
 /// Returns the media type and the base64 data of a `data:` URI.
 pub(crate) fn data(value: &str) -> Option<(&str, &str)> {
-    let rest = value.trim();
-    let scheme = rest.get(..5)?;
-    if !scheme.eq_ignore_ascii_case("data:") {
-        return None;
-    }
+    let rest = Some(value.trim()).filter(|it| begins(it, "data:"))?;
     let (media_type, data) = rest[5..].split_once(";base64")?;
     let data = data.strip_prefix("\\,").or(data.strip_prefix(','))?;
     let plain = |text: &str| !text.contains([':', ';', ',', '"', '\\']);
@@ -246,29 +229,25 @@ fn convert_parameter(parameter: &str, is_old: bool) -> Option<String> {
 /// Returns the media type that a parameter names.
 pub(crate) fn media_type_of(parameter: &str) -> Option<&'static str> {
     let (name, value) = parameter.split_once('=')?;
-    let is_type = name.eq_ignore_ascii_case("TYPE") || name.eq_ignore_ascii_case("MEDIATYPE");
-    is_type.then(|| media_type_named(value)).flatten()
+    media_type_named(value).filter(|_| is_one_of(name, &["TYPE", "MEDIATYPE"]))
 }
 
 /// Removes line breaks from a line. An `AGENT` of vCard 2.1 contains a whole card, which becomes
 /// text.
 fn one_line(line: &str) -> String {
-    if line.contains('\n') {
-        match line.split_once(':') {
-            Some((head, value)) => {
-                format!("{head}:{}", escaped(value.trim_start_matches(['\r', '\n'])))
-            }
-            None => escaped(line),
+    match line.split_once(':') {
+        _ if !line.contains('\n') => line.to_owned(),
+        Some((head, value)) => {
+            format!("{head}:{}", escaped(value.trim_start_matches(['\r', '\n'])))
         }
-    } else {
-        line.to_owned()
+        None => escaped(line),
     }
 }
 
 /// Returns the line `raw` with the same parameters and another `text`.
 pub(crate) fn with_label_text(raw: &RawProperty, text: &str) -> Option<RawProperty> {
     let line = line_in(raw, CardVersion::V3);
-    let head = &line[..head(line.as_bytes())?.len()];
+    let (head, _) = split_line(&line)?;
     Some(RawProperty {
         property: LABEL.to_owned(),
         version: CardVersion::V3.name().to_owned(),

@@ -7,15 +7,14 @@ use serde::{Deserialize, Serialize};
 use super::{Card, CardForm, export::export_card, text_of, version::CardVersion};
 use crate::{
     attributes::{Attributes, MERGED_PREFIX, REQUEST, SOURCE},
-    contact::Contact,
+    contact::read_draft,
     draft::ContactDraft,
-    edits::{Change, WriteStamp, diff, draft_attributes, keep},
+    edits::{Change, ContactEdit, WriteStamp, diff, draft_attributes, keep},
     element::{ElementDraft, Kind},
     identity::{ImportedCards, is_among, was_last},
     merge::SINGLE,
     photo::view::{is_photo, photos},
     raw_property::{MAX_RAW_BYTES, MAX_RAW_PROPERTIES, RAW_PREFIX, RawProperty},
-    read_contact,
     rules::InvalidField,
 };
 
@@ -37,11 +36,10 @@ impl CardOwner {
 
     /// The attribute in which the contact remembers the cards that were imported under this id.
     fn attribute(&self) -> String {
-        let merged = self.merged.as_ref();
-        merged.map_or_else(
-            || SOURCE.to_owned(),
-            |merged| format!("{MERGED_PREFIX}{merged}"),
-        )
+        match &self.merged {
+            Some(merged) => format!("{MERGED_PREFIX}{merged}"),
+            None => SOURCE.to_owned(),
+        }
     }
 
     /// Returns true if the contact `entity` already has all cards of `source`. Then importing the
@@ -85,7 +83,7 @@ pub fn import(
     card: &Card,
     (holder, source): (&CardOwner, &ImportedCards),
     stamp: WriteStamp<'_>,
-) -> Result<(Vec<FieldCell>, Change), InvalidField> {
+) -> Result<ContactEdit, InvalidField> {
     let attribute = holder.attribute();
     let stored = LwwMap::new(entity).get(&attribute).unwrap_or_default();
     let Some(sources) = source.joined(stored) else {
@@ -93,16 +91,13 @@ pub fn import(
     };
     let repaired = was_last(stored, &card.identity).then(|| without(entity, &attribute));
     let base = repaired.as_ref().unwrap_or(entity);
-    let current = read_contact(&holder.id, base);
+    let current = read_draft(base);
     let joined = current.map(|current| joined(&current, &card.draft, holder.merged.is_some()));
     let joined = joined.transpose()?;
     let draft = joined.as_ref().unwrap_or(&card.draft);
     let mut target = draft_attributes(entity, draft, stamp.region);
     for (index, raw) in card.raw.iter().enumerate() {
-        let before = card.raw[..index].iter();
-        let repetition = before.filter(|other| other.line == raw.line).count();
-        let (name, bytes) = raw.encode(repetition as u64);
-        target.insert(name, bytes);
+        target.extend([raw.encode_after(&card.raw[..index])]);
     }
     target.insert(attribute, sources);
     if let Some(text_id) = card.identity.remembered_text() {
@@ -168,15 +163,14 @@ fn is_same_for_users(id: &str, entity: &Entity, cells: &[FieldCell], card: &Card
 /// Combines `current` and `card`. If both have a value, `current_wins` says whether that of
 /// `current` or that of `card` stays.
 fn joined(
-    current: &Contact,
+    current: &ContactDraft,
     card: &ContactDraft,
     current_wins: bool,
 ) -> Result<ContactDraft, InvalidField> {
-    let current = ContactDraft::from(current);
     let (first, second) = if current_wins {
-        (&current, card)
+        (current, card)
     } else {
-        (card, &current)
+        (card, current)
     };
     let mut draft = first.clone();
     draft.complete_from(second);
@@ -215,7 +209,7 @@ pub fn import_alone(
     entity: &Entity,
     card: &Card,
     stamp: WriteStamp<'_>,
-) -> Result<(Vec<FieldCell>, Change), InvalidField> {
+) -> Result<ContactEdit, InvalidField> {
     let mut source = ImportedCards::default();
     source.add(&card.identity);
     let holder = CardOwner::new(card.identity.id.clone());

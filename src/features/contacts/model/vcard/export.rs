@@ -7,7 +7,7 @@
 
 use std::collections::BTreeSet;
 
-use grapevine_crdt::raw::{Entity, LwwMap};
+use grapevine_crdt::raw::Entity;
 
 use super::{
     address_label,
@@ -23,21 +23,20 @@ use super::{
 };
 use crate::{
     address_parts::AddressParts,
-    attributes::{CARD_UID, DEPARTMENT, ORGANIZATION, SCALARS},
+    attributes::{CARD_UID, DEPARTMENT, ORGANIZATION, SCALARS, visible_text},
+    contact::read_draft,
     draft::ContactDraft,
     element::{ElementDraft, Kind, began_as},
     name_parts::{NameParts, NamePartsExt as _},
     raw_property::{RawProperty, line_of_element},
-    read_contact,
 };
 
 /// Returns the contact `id` as a card of `version`; `None` if `entity` is hidden.
 #[must_use]
 pub fn export_card(id: &str, entity: &Entity, version: CardVersion) -> Option<String> {
-    let contact = ContactDraft::from(&read_contact(id, entity)?);
+    let contact = read_draft(entity)?;
     let (names, raw): (Vec<_>, Vec<_>) = with_unique_labels(entity, &contact).into_iter().unzip();
-    let uid = LwwMap::new(entity).get(CARD_UID);
-    let uid = uid.map(String::from_utf8_lossy);
+    let uid = visible_text(entity, CARD_UID);
     let mut export = Export::new((id, uid.as_deref()), &contact, (&names, &raw), version);
     export.begin();
     for (index, raw) in raw.iter().enumerate() {
@@ -89,7 +88,10 @@ struct Export<'a> {
     raw: &'a [RawProperty],
     version: CardVersion,
     roles: Vec<LineRole>,
-    lists: Vec<List>,
+    /// The lists, in the order of [`Kind::ALL`].
+    lists: [List; 4],
+    /// The labels of line groups, with the names of the groups.
+    labels: Vec<(String, String)>,
     /// Scalars, and the parts of the name, that a raw line covers.
     covered: BTreeSet<&'static str>,
     /// Scalars whose value is joined from several raw lines.
@@ -116,7 +118,8 @@ impl<'a> Export<'a> {
             raw,
             version,
             roles: Vec::with_capacity(raw.len()),
-            lists: Kind::ALL.map(|kind| List::new(contact, kind)).into(),
+            lists: Kind::ALL.map(|kind| List::new(contact, kind)),
+            labels: raw_labels(raw),
             covered: BTreeSet::new(),
             joined: joined(contact, raw),
             valid: ValidLines::new(version),
@@ -124,9 +127,8 @@ impl<'a> Export<'a> {
             line_groups: raw.iter().filter_map(line_group).collect(),
             text: String::new(),
         };
-        let labels = raw_labels(raw);
         for (index, line) in raw.iter().enumerate() {
-            let role = export.role_of(index, line, &labels);
+            let role = export.role_of(index, line);
             if role == LineRole::Field {
                 export.valid.insert(&line.property);
             }
@@ -134,22 +136,18 @@ impl<'a> Export<'a> {
         }
         for (index, name) in names.iter().enumerate() {
             if export.roles[index] == LineRole::Outdated {
-                export.find_edited_element((index, name), &labels);
+                export.find_edited_element(index, name);
             }
         }
         export
     }
 
     /// Makes the outdated line `index` the origin of the element that was read from it.
-    fn find_edited_element(
-        &mut self,
-        (index, name): (usize, &str),
-        labels: &[(String, String)],
-    ) -> Option<()> {
+    fn find_edited_element(&mut self, index: usize, name: &str) -> Option<()> {
         let raw = &self.raw[index];
         let field = raw.field.as_deref()?;
         let list = self.lists.iter_mut().find(|it| it.kind.list() == field)?;
-        let draft = reread(raw, labels)?;
+        let draft = reread(raw, &self.labels)?;
         let old = draft.elements(list.kind).first()?;
         let position = (0..list.items.len()).find(|position| {
             let id = list.items[*position].id.as_deref().unwrap_or_default();
@@ -192,30 +190,20 @@ impl<'a> Export<'a> {
         self.line(&origin.unwrap_or_default().line(name, value));
     }
 
-    fn role_of(
-        &mut self,
-        index: usize,
-        raw: &RawProperty,
-        labels: &[(String, String)],
-    ) -> LineRole {
-        let Some(field) = &raw.field else {
-            return if raw.property == "UID" {
-                self.role_of_id(raw)
-            } else {
-                LineRole::Extra
-            };
+    fn role_of(&mut self, index: usize, raw: &RawProperty) -> LineRole {
+        let field = match raw.field.as_deref() {
+            None if raw.property != "UID" => return LineRole::Extra,
+            None | Some("id") => return self.role_of_id(raw),
+            Some(field) => field,
         };
-        if field == "id" {
-            return self.role_of_id(raw);
-        }
         let is_shadowed = |it| address_label::is_shadowed(it, &self.contact.addresses);
         if address_label::is_source(raw) && self.raw.iter().any(is_shadowed) {
             return LineRole::Outdated;
         }
-        let Some(draft) = reread(raw, labels) else {
+        let Some(draft) = reread(raw, &self.labels) else {
             return LineRole::Outdated;
         };
-        if let Some(scalar) = SCALARS.into_iter().find(|scalar| scalar == field) {
+        if let Some(scalar) = SCALARS.into_iter().find(|scalar| *scalar == field) {
             if self.joined.contains(scalar) {
                 self.covered.insert(scalar);
                 return LineRole::Field;
@@ -380,8 +368,7 @@ impl<'a> Export<'a> {
             }
             LineRole::Outdated => {}
             LineRole::Element(kind, position) => {
-                let list = self.lists.iter().position(|list| list.kind == kind);
-                let list = list.expect("every kind has a list");
+                let list = kind as usize;
                 self.elements(list, position + 1);
                 if !self.lists[list].has_lines_left() {
                     // Write the rest before the raw lines that were beyond the limit of elements.
@@ -397,12 +384,8 @@ impl<'a> Export<'a> {
         while self.lists[list].written < end {
             let position = self.lists[list].written;
             self.lists[list].written += 1;
-            let line = self.lists[list].lines[position];
-            match line {
-                Some(index) => {
-                    let line = line_in(&self.raw[index], self.version);
-                    self.line(&line);
-                }
+            match self.lists[list].lines[position] {
+                Some(index) => self.line(&line_in(&self.raw[index], self.version)),
                 None => self.element(list, position),
             }
         }

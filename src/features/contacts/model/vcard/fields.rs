@@ -1,7 +1,7 @@
 //! Reads and writes single properties of a card: labels, dates, addresses and names.
 
 use super::{
-    lines::head,
+    lines::split_line,
     property::{NOT_LABELS, Property},
     text::split_unquoted,
     version::CardVersion,
@@ -42,7 +42,7 @@ pub(crate) fn organization_parts<'a>(
 }
 
 /// Returns the labels of groups (`item1.X-ABLabel`) with the names of the groups.
-pub(crate) fn labels(properties: &[Option<Property>]) -> Vec<(String, String)> {
+pub(crate) fn labels(properties: &[Option<Property<'_>>]) -> Vec<(String, String)> {
     properties
         .iter()
         .flatten()
@@ -55,7 +55,10 @@ pub(crate) fn labels(properties: &[Option<Property>]) -> Vec<(String, String)> {
 }
 
 /// Returns the label of an element, and whether it holds all information of the parameters.
-pub(crate) fn label(property: &Property, labels: &[(String, String)]) -> (Option<String>, bool) {
+pub(crate) fn label(
+    property: &Property<'_>,
+    labels: &[(String, String)],
+) -> (Option<String>, bool) {
     let (types, all) = property.types();
     let types: Vec<&str> = types.iter().map(String::as_str).collect();
     let text = label_of_types(&types);
@@ -83,8 +86,7 @@ pub(crate) const OMIT_YEAR: &str = "X-APPLE-OMIT-YEAR";
 
 /// Returns the date of a line, in any form that programs write.
 pub(crate) fn day_of(line: &str) -> Option<String> {
-    let head = head(line.as_bytes())?;
-    let (head, value) = (&line[..head.len()], &line[head.len() + 1..]);
+    let (head, value) = split_line(line)?;
     let omitted = split_unquoted(head, ';').find_map(|parameter| {
         let (name, year) = parameter.split_once('=')?;
         name.eq_ignore_ascii_case(OMIT_YEAR).then_some(year)
@@ -101,10 +103,7 @@ pub(crate) fn read_day<'a>(text: &'a str, omitted: Option<&str>) -> Option<(Stri
     let (date, time) = text.split_at(end);
     let is_number = |text: &str| !text.is_empty() && text.bytes().all(|byte| byte.is_ascii_digit());
     let (year, month, day) = if let Some(rest) = date.strip_prefix("--") {
-        let (month, day) = match rest.split_once('-') {
-            Some(parts) => parts,
-            None => rest.split_at_checked(2)?,
-        };
+        let (month, day) = rest.split_once('-').or(rest.split_at_checked(2))?;
         (NO_YEAR, month, day)
     } else if let Some((year, rest)) = date.split_once('-') {
         let (month, day) = rest.split_once('-')?;
@@ -144,12 +143,6 @@ pub(crate) fn basic_day(day: &str) -> String {
     }
 }
 
-/// Whether `line` begins with `start`, such as [`WHOLE_ADDRESS`] or [`WHOLE_NAME`], in any case.
-pub(crate) fn begins(line: &str, start: &str) -> bool {
-    let found = line.get(..start.len());
-    found.is_some_and(|found| found.eq_ignore_ascii_case(start))
-}
-
 /// Returns an address as older versions stored it: as one text.
 pub(crate) fn address_text(raw: &RawProperty) -> Option<String> {
     let property = Property::read(&raw.line)?;
@@ -166,7 +159,7 @@ pub(crate) fn address_text(raw: &RawProperty) -> Option<String> {
 /// returns the text to store. `None` if one part does not fit. Further parts, which later standards
 /// added, are ignored.
 pub(crate) fn fit_parts<const PARTS: usize>(
-    property: &Property,
+    property: &Property<'_>,
     fit: impl Fn(usize, &str) -> Option<String>,
 ) -> Option<[Option<String>; PARTS]> {
     let mut parts = [const { None }; PARTS];
@@ -178,13 +171,13 @@ pub(crate) fn fit_parts<const PARTS: usize>(
 }
 
 /// Returns the parts of the name in an `N` property.
-pub(crate) fn name_parts(property: &Property) -> Option<NameParts> {
+pub(crate) fn name_parts(property: &Property<'_>) -> Option<NameParts> {
     let rule = TextRule::line(MAX_LINE_CHARS);
     NameParts::from_parts(fit_parts(property, |_, text| rule.fit(text))?)
 }
 
 /// Returns a name for a card without `FN`: from `N`, else from another property that identifies it.
-pub(crate) fn fallback_name(properties: &[Option<Property>]) -> Option<String> {
+pub(crate) fn fallback_name(properties: &[Option<Property<'_>>]) -> Option<String> {
     let named = |name: &'static str| {
         let properties = properties.iter().flatten();
         properties.filter(move |property| property.name == name)
@@ -198,10 +191,5 @@ pub(crate) fn fallback_name(properties: &[Option<Property>]) -> Option<String> {
         .map(|parts| parts.composed())
         .into_iter()
         .chain(others);
-    candidates.find_map(|text| fit_name(&text))
-}
-
-/// Returns `text` as a valid name; `None` if nothing is left of it.
-pub(crate) fn fit_name(text: &str) -> Option<String> {
-    scalar_rule("name").fit(text)
+    candidates.find_map(|text| scalar_rule("name").fit(&text))
 }

@@ -14,7 +14,7 @@ use grapevine_api::RejectedProperty;
 
 use super::{
     decoder::decoded,
-    lines::{Line, RawCards, head},
+    lines::{Line, RawCards, split_line},
     property::Property,
     rejected::RejectedCard,
 };
@@ -78,10 +78,7 @@ impl Groups {
 
     /// Marks the person of a card as present, if a group names this person.
     fn find(&mut self, lines: &[Line]) {
-        let uid = lines.iter().find_map(|line| {
-            let (name, _) = named(line)?;
-            (name == "UID").then(|| Property::read(&line.text)?.first())?
-        });
+        let uid = first_values(lines, "UID").next();
         let id = uid.filter(|_| !is_group(lines)).map(|uid| id_of_uid(&uid));
         if let Some(member) = id.and_then(|id| self.members.get_mut(&id)) {
             member.is_there = true;
@@ -106,14 +103,11 @@ impl Groups {
         if report.group.is_none() {
             "the group has no name".clone_into(&mut report.problem);
         }
-        for line in lines {
-            let Some((name, _)) = named(line) else {
-                continue;
-            };
+        for (name, value) in lines.iter().filter_map(named) {
             let problem = if name == MEMBER {
-                let mut ids = members(core::slice::from_ref(line));
-                let is_there = |id: String| self.members.get(&id).is_some_and(|it| it.is_there);
-                (!ids.any(is_there)).then_some("no other card in the file has this UID")
+                let member = self.members.get(&id_of_uid(value));
+                let is_missing = !member.is_some_and(|it| it.is_there);
+                is_missing.then_some("no other card in the file has this UID")
             } else {
                 let is_known = OF_GROUPS.contains(&name.as_str());
                 (!is_known).then_some("only the name and the members of a group are imported")
@@ -151,8 +145,7 @@ fn has_members(mut reader: impl BufRead) -> io::Result<bool> {
 
 /// Returns the name of a line's property, without Apple's prefix, and its value.
 pub(crate) fn named(line: &Line) -> Option<(String, &str)> {
-    let head = head(line.text.as_bytes())?.len();
-    let (head, value) = (&line.text[..head], &line.text[head + 1..]);
+    let (head, value) = split_line(&line.text)?;
     let name = head.split(';').next()?;
     let name = name.rsplit('.').next()?.trim().to_ascii_uppercase();
     let name = name.strip_prefix(APPLE).map(str::to_owned).unwrap_or(name);
@@ -165,13 +158,7 @@ pub(crate) fn is_group(lines: &[Line]) -> bool {
 }
 
 pub(crate) fn group_name(lines: &[Line]) -> Option<String> {
-    let named_by = |target: &str| {
-        lines.iter().find_map(|line| {
-            let is_it = named(line).is_some_and(|(name, _)| name == target);
-            let property = is_it.then(|| Property::read(&line.text))??;
-            fit_group(&property.first()?)
-        })
-    };
+    let named_by = |name| first_values(lines, name).find_map(|text| fit_group(&text));
     if !is_group(lines) {
         return None;
     }
@@ -183,4 +170,11 @@ fn members(lines: &[Line]) -> impl Iterator<Item = String> {
     let named = lines.iter().filter_map(named);
     let members = named.filter(|(name, _)| name == MEMBER);
     members.map(|(_, uid)| id_of_uid(uid))
+}
+
+/// Returns the first value of each property with this name.
+fn first_values(lines: &[Line], name: &str) -> impl Iterator<Item = String> {
+    let has_name = move |line: &&Line| named(line).is_some_and(|(found, _)| found == name);
+    let lines = lines.iter().filter(has_name);
+    lines.filter_map(|line| Property::read(&line.text)?.first())
 }

@@ -31,6 +31,11 @@ pub enum UnreadableFile {
     TooManyCards(usize),
 }
 
+/// Returns the charset with this name.
+pub fn read_charset(label: &str) -> Result<&'static Encoding, UnreadableFile> {
+    Encoding::for_label(label.as_bytes()).ok_or_else(|| UnreadableFile::Charset(label.to_owned()))
+}
+
 /// The lines of a card, without its `BEGIN` and `END`.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct RawCard {
@@ -69,12 +74,7 @@ impl<'a> RawCards<'a> {
         reader: impl BufRead + Send + 'a,
         charset: Option<&str>,
     ) -> Result<Self, UnreadableFile> {
-        let declared = charset
-            .map(|label| {
-                Encoding::for_label(label.as_bytes())
-                    .ok_or_else(|| UnreadableFile::Charset(label.to_owned()))
-            })
-            .transpose()?;
+        let declared = charset.map(read_charset).transpose()?;
         // Lines are decoded one by one later. Only charsets that are not compatible with ASCII must
         // be decoded first, because their line breaks cannot be found otherwise.
         let (reader, is_decoded) = decoded(reader, declared, |it| !it.is_ascii_compatible());
@@ -249,18 +249,16 @@ fn continues_base64(line: &[u8], next: &[u8]) -> bool {
         && head(line).is_some_and(|head| Head::read(head).base64)
 }
 
-fn is_boundary(line: &[u8]) -> bool {
+/// Whether the line begins or ends a card.
+pub(crate) fn is_boundary(line: &[u8]) -> bool {
     is_line(line, b"BEGIN:VCARD") || is_line(line, b"END:VCARD")
 }
 
 /// Returns the part up to the colon of an `AGENT` whose card begins on the same line.
 fn agent_with_card(line: &[u8]) -> Option<&[u8]> {
     let name = line.split(|byte| b":;".contains(byte)).next()?;
-    if !name
-        .rsplit(|byte| *byte == b'.')
-        .next()?
-        .eq_ignore_ascii_case(b"AGENT")
-    {
+    let name = name.rsplit(|byte| *byte == b'.').next()?;
+    if !name.eq_ignore_ascii_case(b"AGENT") {
         return None;
     }
     let (head, value) = line.split_at(head(line)?.len() + 1);
@@ -279,6 +277,12 @@ pub(crate) fn head(line: &[u8]) -> Option<&[u8]> {
         *byte == b':' && !quoted
     })?;
     Some(&line[..end])
+}
+
+/// Splits a line into its [`head`] and its value.
+pub(crate) fn split_line(line: &str) -> Option<(&str, &str)> {
+    let end = head(line.as_bytes())?.len();
+    Some((&line[..end], &line[end + 1..]))
 }
 
 /// The parameters of a line that describe the encoding of its value.
@@ -326,10 +330,9 @@ impl RawCard {
     }
 
     fn extend_agent(&mut self, line: &[u8]) {
-        if !self.fits(line) {
-            return;
-        }
-        if let Some(agent) = self.lines.last_mut() {
+        if self.fits(line)
+            && let Some(agent) = self.lines.last_mut()
+        {
             agent.text.push('\n');
             agent.text.push_str(&String::from_utf8_lossy(line));
         }

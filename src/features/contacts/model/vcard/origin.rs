@@ -2,7 +2,11 @@
 //! them with the new value, so a corrected phone number is still the preferred one.
 
 use super::{
-    convert::line_in, lines::head, property::NOT_LABELS, text::split_unquoted, version::CardVersion,
+    convert::line_in,
+    lines::split_line,
+    property::NOT_LABELS,
+    text::{is_one_of, split_unquoted},
+    version::CardVersion,
 };
 use crate::raw_property::RawProperty;
 
@@ -23,14 +27,13 @@ impl Origin {
     /// Reads `raw` for a card of `version`. `has_new_value` is false if only the label has changed.
     pub(super) fn new(raw: &RawProperty, version: CardVersion, has_new_value: bool) -> Self {
         let line = line_in(raw, version);
-        let end = head(line.as_bytes()).map_or(0, <[u8]>::len);
-        let mut parts = split_unquoted(&line[..end], ';');
+        let (head, _) = split_line(&line).unwrap_or_default();
+        let mut parts = split_unquoted(head, ';');
         let group = parts.next().and_then(|name| name.split_once('.'));
         let is_outdated = |parameter: &str| {
             let (name, _) = parameter.split_once('=').unwrap_or((parameter, ""));
-            let name = name.trim().to_ascii_uppercase();
-            OF_ENCODING.contains(&name.as_str())
-                || (has_new_value && OF_VALUE.contains(&name.as_str()))
+            let name = name.trim();
+            is_one_of(name, &OF_ENCODING) || (has_new_value && is_one_of(name, &OF_VALUE))
         };
         let parameters = parts.filter(|parameter| !is_outdated(parameter));
         Self {
@@ -61,8 +64,7 @@ impl Origin {
             None => name.to_owned(),
         };
         for parameter in &self.parameters {
-            line.push(';');
-            line.push_str(parameter);
+            line.extend([";", parameter]);
         }
         format!("{line}:{value}")
     }

@@ -8,12 +8,12 @@ use super::{
     RejectedProperty,
     address_label::{self, LABEL},
     fields::{
-        UNIT_SEPARATOR, WHOLE_ADDRESS, WHOLE_NAME, basic_day, begins, day_of, fit_name, fit_parts,
-        label, labels, name_parts, organization_parts,
+        UNIT_SEPARATOR, WHOLE_ADDRESS, WHOLE_NAME, basic_day, day_of, fit_parts, label, labels,
+        name_parts, organization_parts,
     },
     lines::Line,
     property::Property,
-    text::structured,
+    text::{begins, structured},
 };
 use crate::{
     address_parts::AddressParts,
@@ -74,7 +74,7 @@ impl CardParser {
     }
 
     /// Reads the line at `index`, or reports why it is rejected.
-    pub(crate) fn take(&mut self, index: usize, line: &Line, property: Option<&Property>) {
+    pub(crate) fn take(&mut self, index: usize, line: &Line, property: Option<&Property<'_>>) {
         let Some(property) = property else {
             let problem = line.problem.clone();
             self.rejected.push(RejectedProperty {
@@ -88,7 +88,7 @@ impl CardParser {
         if property.name == "VERSION" {
             return; // every raw line has the version
         }
-        let mapped = self.map(&line.text, property);
+        let mapped = self.map(property);
         if mapped.is_some() {
             self.taken_names.push(name.clone());
         }
@@ -96,14 +96,14 @@ impl CardParser {
     }
 
     /// Reads the addresses that the card has only as text. All other lines must have been read.
-    pub(crate) fn take_address_labels(&mut self, lines: &[Line], properties: &[Option<Property>]) {
+    pub(crate) fn take_address_labels(&mut self, properties: &[Option<Property<'_>>]) {
         if self.draft.address.is_some() {
             return;
         }
         let mut read = core::mem::take(&mut self.read);
         for (index, name, mapped) in read.iter_mut().filter(|it| it.2.is_none()) {
             let property = properties[*index].as_ref();
-            *mapped = property.and_then(|it| self.address_label(&lines[*index].text, it));
+            *mapped = property.and_then(|it| self.address_label(it));
             self.taken_names
                 .extend(mapped.as_ref().map(|_| name.clone()));
         }
@@ -111,9 +111,9 @@ impl CardParser {
     }
 
     /// Reads an address that the line has only as text. Several are joined.
-    fn address_label(&mut self, line: &str, property: &Property) -> Option<FieldMapping> {
+    fn address_label(&mut self, property: &Property<'_>) -> Option<FieldMapping> {
         let text = match property.name.as_str() {
-            "ADR" if property.is_empty() => address_label::parameter_text(line)?,
+            "ADR" if property.is_empty() => address_label::parameter_text(property.line)?,
             LABEL => property.components().join(";"),
             _ => return None,
         };
@@ -133,52 +133,46 @@ impl CardParser {
     }
 
     /// Reads a raw line that became a field before.
-    fn map_again(&mut self, raw: &RawProperty, property: &Property) -> Option<FieldMapping> {
-        let mapped = self.map(&raw.line, property);
-        mapped.or_else(|| self.address_label(&raw.line, property))
+    fn map_again(&mut self, raw: &RawProperty) -> Option<FieldMapping> {
+        self.version.clone_from(&raw.version);
+        let property = &Property::read(&raw.line)?;
+        let mapped = self.map(property);
+        mapped.or_else(|| self.address_label(property))
     }
 
     /// Keeps the lines that have no field, or whose field does not hold all of their information.
     pub(crate) fn keep_all(&mut self, lines: &[Line]) {
         for (index, name, mapped) in core::mem::take(&mut self.read) {
-            let is_joined = |mapped: &FieldMapping| self.joined.contains(mapped.field);
-            if mapped
-                .as_ref()
-                .is_none_or(|it| !it.complete || is_joined(it))
-            {
-                self.keep(
-                    index,
-                    name,
-                    &lines[index],
-                    mapped.map(|mapped| mapped.field),
-                );
+            let field = mapped.as_ref().map(|it| it.field);
+            if mapped.is_none_or(|it| !it.complete || self.joined.contains(it.field)) {
+                self.keep(index, name, &lines[index], field);
             }
         }
     }
 
     /// Writes the property to its field. Returns `None` if it has no field, or if the field has a
     /// value already.
-    fn map(&mut self, line: &str, property: &Property) -> Option<FieldMapping> {
+    fn map(&mut self, property: &Property<'_>) -> Option<FieldMapping> {
         match property.name.as_str() {
-            "FN" if self.draft.name.is_empty() => self.name(line, property),
+            "FN" if self.draft.name.is_empty() => self.name(property),
             // vCard 3.0 requires an `N`, even for a name without parts.
-            "N" if begins(line, WHOLE_NAME) || (property.plain && property.is_empty()) => {
+            "N" if begins(property.line, WHOLE_NAME) || (property.plain && property.is_empty()) => {
                 Some(FieldMapping::new("name", true))
             }
             "N" if self.draft.name_parts.is_none() => self.name_parts(property),
-            "TITLE" => self.scalar("title", line, property),
-            "NOTE" => self.scalar("note", line, property),
-            "NICKNAME" => self.scalar("nickname", line, property),
-            "ORG" => self.organization(line, property),
-            "BDAY" => self.birthday(line, property),
-            "ADR" if begins(line, WHOLE_ADDRESS) => self.whole_address(property),
+            "TITLE" => self.scalar("title", property),
+            "NOTE" => self.scalar("note", property),
+            "NICKNAME" => self.scalar("nickname", property),
+            "ORG" => self.organization(property),
+            "BDAY" => self.birthday(property),
+            "ADR" if begins(property.line, WHOLE_ADDRESS) => self.whole_address(property),
             "ADR" => self.address(property),
-            "TEL" => self.element(Kind::Phone, "tel:", line, property),
-            "EMAIL" => self.element(Kind::Email, "mailto:", line, property),
+            "TEL" => self.element(Kind::Phone, "tel:", property),
+            "EMAIL" => self.element(Kind::Email, "mailto:", property),
             // Binary data is not a URL.
             "URL" if property.is_binary() => None,
-            "URL" => self.element(Kind::Url, "", line, property),
-            "CATEGORIES" => self.groups(line, property),
+            "URL" => self.element(Kind::Url, "", property),
+            "CATEGORIES" => self.groups(property),
             "UID" if self.uid.is_none() => {
                 let uid = property.first()?;
                 let canonical = parse_uuid(&uid).is_some_and(|id| id == uid);
@@ -195,16 +189,14 @@ impl CardParser {
         }
     }
 
-    fn name(&mut self, line: &str, property: &Property) -> Option<FieldMapping> {
+    fn name(&mut self, property: &Property<'_>) -> Option<FieldMapping> {
         let text = property.first()?;
-        self.draft.name = fit_name(&text)?;
-        Some(FieldMapping::new(
-            "name",
-            self.draft.name == text && self.has_only_text(line, property),
-        ))
+        self.draft.name = scalar_rule("name").fit(&text)?;
+        let complete = self.draft.name == text && self.has_only_text(property);
+        Some(FieldMapping::new("name", complete))
     }
 
-    fn name_parts(&mut self, property: &Property) -> Option<FieldMapping> {
+    fn name_parts(&mut self, property: &Property<'_>) -> Option<FieldMapping> {
         let parts = name_parts(property)?;
         let complete = property.plain && self.is_written_as(property, &parts.parts());
         self.draft.name_parts = Some(parts);
@@ -212,7 +204,7 @@ impl CardParser {
     }
 
     /// Whether an export would write these parts exactly as the value of the property.
-    fn is_written_as(&self, property: &Property, parts: &[Option<&str>]) -> bool {
+    fn is_written_as(&self, property: &Property<'_>, parts: &[Option<&str>]) -> bool {
         let written = structured(parts);
         let original = property.value.trim_end_matches(';');
         let escapes = self.version == "2.1" && original.contains('\\');
@@ -220,16 +212,11 @@ impl CardParser {
     }
 
     /// Reads a scalar. If a card has it in several lines, the contact has one text that joins them.
-    fn scalar(
-        &mut self,
-        field: &'static str,
-        line: &str,
-        property: &Property,
-    ) -> Option<FieldMapping> {
+    fn scalar(&mut self, field: &'static str, property: &Property<'_>) -> Option<FieldMapping> {
         let texts = property.components();
         let text = texts.iter().find(|text| !text.is_empty())?;
         let fitted = scalar_rule(field).fit(text)?;
-        let complete = fitted == *text && texts.len() == 1 && self.has_only_text(line, property);
+        let complete = fitted == *text && texts.len() == 1 && self.has_only_text(property);
         if self.draft.join_scalar(field, fitted)? {
             self.joined.insert(field);
         }
@@ -237,7 +224,7 @@ impl CardParser {
     }
 
     /// Reads the organization, and the units after it as the department.
-    fn organization(&mut self, line: &str, property: &Property) -> Option<FieldMapping> {
+    fn organization(&mut self, property: &Property<'_>) -> Option<FieldMapping> {
         let texts = property.components();
         let (name, units) = texts.split_first()?;
         let units = units.iter().filter(|unit| !unit.is_empty());
@@ -245,7 +232,7 @@ impl CardParser {
         let name = scalar_rule(ORGANIZATION).fit(name);
         let department = scalar_rule(DEPARTMENT).fit(&units.join(UNIT_SEPARATOR));
         let written = organization_parts(name.as_deref(), department.as_deref());
-        let complete = written == texts && self.has_only_text(line, property);
+        let complete = written == texts && self.has_only_text(property);
         let is_further = self.draft.organization.is_some() || self.draft.department.is_some();
         let mut is_taken = false;
         for (field, text) in [(ORGANIZATION, name), (DEPARTMENT, department)] {
@@ -257,19 +244,19 @@ impl CardParser {
         is_taken.then_some(FieldMapping::new(ORGANIZATION, complete))
     }
 
-    fn birthday(&mut self, line: &str, property: &Property) -> Option<FieldMapping> {
+    fn birthday(&mut self, property: &Property<'_>) -> Option<FieldMapping> {
         if self.draft.birthday.is_some() {
             return None;
         }
-        let day = day_of(line)?;
-        let is_written = |day: &str| line.ends_with(&format!(":{day}"));
+        let day = day_of(property.line)?;
+        let is_written = |day: &str| property.line.ends_with(&format!(":{day}"));
         let complete = property.plain && (is_written(&day) || is_written(&basic_day(&day)));
         self.draft.birthday = Some(day);
         Some(FieldMapping::new("birthday", complete))
     }
 
     /// Reads an address without parts, as an export wrote it.
-    fn whole_address(&mut self, property: &Property) -> Option<FieldMapping> {
+    fn whole_address(&mut self, property: &Property<'_>) -> Option<FieldMapping> {
         let parts = fit_parts::<{ AddressParts::COUNT }>(property, |index, text| {
             let is_street = index == AddressParts::STREET;
             is_street.then(|| scalar_rule("address").fit(text))?
@@ -283,7 +270,7 @@ impl CardParser {
         Some(FieldMapping::new("address", complete))
     }
 
-    fn address(&mut self, property: &Property) -> Option<FieldMapping> {
+    fn address(&mut self, property: &Property<'_>) -> Option<FieldMapping> {
         let rule = TextRule::lines(MAX_ADDRESS_PART_CHARS);
         let parts = fit_parts(property, |_, text| rule.fit(text))?;
         let parts = AddressParts::from_parts(parts)?;
@@ -296,26 +283,20 @@ impl CardParser {
         &mut self,
         kind: Kind,
         scheme: &str,
-        line: &str,
-        property: &Property,
+        property: &Property<'_>,
     ) -> Option<FieldMapping> {
         let text = property.first()?;
-        let bare = match text.get(..scheme.len()) {
-            Some(start) if start.eq_ignore_ascii_case(scheme) => &text[scheme.len()..],
-            Some(_) | None => text.as_str(),
-        };
-        let content = fit_content(kind, bare)?;
-        let is_complete = content == text && !(self.version == "2.1" && line.contains('\\'));
-        let is_complete_label = self.push(kind, content, property)?;
-        Some(FieldMapping::new(
-            kind.list(),
-            is_complete_label && is_complete,
-        ))
+        let bare = text.get(scheme.len()..).filter(|_| begins(&text, scheme));
+        let content = fit_content(kind, bare.unwrap_or(&text))?;
+        let is_complete =
+            content == text && !(self.version == "2.1" && property.line.contains('\\'));
+        let complete = self.push(kind, content, property)? && is_complete;
+        Some(FieldMapping::new(kind.list(), complete))
     }
 
     /// Adds an element with the label of `property`, and returns whether the label holds all
     /// information of the parameters. `None` if there are too many elements.
-    fn push(&mut self, kind: Kind, content: String, property: &Property) -> Option<bool> {
+    fn push(&mut self, kind: Kind, content: String, property: &Property<'_>) -> Option<bool> {
         let elements = self.draft.elements_mut(kind);
         if elements.len() == MAX_ELEMENTS {
             return None;
@@ -329,7 +310,7 @@ impl CardParser {
         Some(is_complete)
     }
 
-    fn groups(&mut self, line: &str, property: &Property) -> Option<FieldMapping> {
+    fn groups(&mut self, property: &Property<'_>) -> Option<FieldMapping> {
         let components = property.components();
         let names: Vec<String> = components
             .iter()
@@ -340,55 +321,45 @@ impl CardParser {
         if names.is_empty() || groups.len() + new > MAX_ELEMENTS {
             return None;
         }
-        let complete = names == components && self.has_only_text(line, property);
+        let complete = names == components && self.has_only_text(property);
         self.draft.groups.extend(names);
         Some(FieldMapping::new("groups", complete))
     }
 
     /// Whether the line has no information besides the text of the property.
-    fn has_only_text(&self, line: &str, property: &Property) -> bool {
+    fn has_only_text(&self, property: &Property<'_>) -> bool {
         // vCard 2.1 has no escaping, so a backslash is an ordinary character there. It is read
         // as an escape all the same, so the line must be kept.
-        property.plain && !(self.version == "2.1" && line.contains('\\'))
+        property.plain && !(self.version == "2.1" && property.line.contains('\\'))
     }
 
     fn keep(&mut self, index: usize, property: String, line: &Line, field: Option<&str>) {
         let bytes = line.text.len();
         let problem = if bytes > MAX_RAW_PROPERTY_BYTES {
-            Some(format!(
-                "the property has {bytes} bytes, but at most {MAX_RAW_PROPERTY_BYTES} are kept"
-            ))
+            format!("the property has {bytes} bytes, but at most {MAX_RAW_PROPERTY_BYTES} are kept")
         } else if self.raw_bytes + bytes > MAX_RAW_BYTES {
-            Some(format!(
-                "the card is too large: at most {MAX_RAW_BYTES} bytes are kept"
-            ))
+            format!("the card is too large: at most {MAX_RAW_BYTES} bytes are kept")
         } else if self.raw.len() == MAX_RAW_PROPERTIES {
-            Some(format!(
-                "the card has too many properties: at most {MAX_RAW_PROPERTIES} are kept"
-            ))
+            format!("the card has too many properties: at most {MAX_RAW_PROPERTIES} are kept")
         } else {
-            None
-        };
-        if let Some(problem) = problem {
-            self.rejected.push(RejectedProperty { property, problem });
+            self.raw_bytes += bytes;
+            self.raw.push(RawProperty {
+                order: u32::try_from(index).unwrap_or(u32::MAX),
+                property,
+                version: self.version.clone(),
+                line: line.text.clone(),
+                field: field.map(str::to_owned),
+            });
             return;
-        }
-        self.raw_bytes += bytes;
-        self.raw.push(RawProperty {
-            order: u32::try_from(index).unwrap_or(u32::MAX),
-            property,
-            version: self.version.clone(),
-            line: line.text.clone(),
-            field: field.map(str::to_owned),
-        });
+        };
+        self.rejected.push(RejectedProperty { property, problem });
     }
 }
 
 /// Reads the raw line again, and returns the field that it becomes. `labels` are those of its card.
 pub(crate) fn reread(raw: &RawProperty, labels: &[(String, String)]) -> Option<ContactDraft> {
-    let property = Property::read(&raw.line)?;
-    let mut parser = CardParser::new(raw.version.clone(), labels.to_vec());
-    parser.map_again(raw, &property)?;
+    let mut parser = CardParser::new(String::new(), labels.to_vec());
+    parser.map_again(raw)?;
     Some(parser.draft)
 }
 
@@ -396,18 +367,15 @@ pub(crate) fn reread(raw: &RawProperty, labels: &[(String, String)]) -> Option<C
 pub(crate) fn reread_all<'a>(raw: impl Iterator<Item = &'a RawProperty>) -> ContactDraft {
     let mut parser = CardParser::new(String::new(), Vec::new());
     for raw in raw {
-        parser.version.clone_from(&raw.version);
-        if let Some(property) = Property::read(&raw.line) {
-            parser.map_again(raw, &property);
-        }
+        parser.map_again(raw);
     }
     parser.draft
 }
 
 /// Returns the labels of groups in the raw lines of a card.
 pub(crate) fn raw_labels(raw: &[RawProperty]) -> Vec<(String, String)> {
-    let read = |raw: &RawProperty| Property::read(&raw.line);
-    labels(&raw.iter().map(read).collect::<Vec<_>>())
+    let properties = raw.iter().map(|raw| Property::read(&raw.line));
+    labels(&properties.collect::<Vec<_>>())
 }
 
 /// Returns the `UID` in the line `raw`, and the id that is derived from it.

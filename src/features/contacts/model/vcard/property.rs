@@ -7,7 +7,7 @@ use base64::Engine as _;
 use encoding_rs::{Encoding, UTF_8, WINDOWS_1252};
 
 use super::{
-    lines::{Head, head},
+    lines::{Head, split_line},
     text::{
         TOLERANT_BASE64, from_quoted_printable, readable, split_escaped, split_unquoted, unescaped,
         unescaped_with_returns,
@@ -26,23 +26,25 @@ pub(super) const NOT_LABELS: [&str; 7] = [
 
 /// A property of a card.
 #[derive(Clone, Debug)]
-pub(crate) struct Property {
+pub(crate) struct Property<'a> {
+    /// The whole unfolded line.
+    pub(crate) line: &'a str,
     /// The name in upper case, without the group.
     pub(crate) name: String,
     /// Lines of one group belong together, such as `item1.TEL` and `item1.X-ABLabel`.
     pub(crate) group: Option<String>,
-    parameters: String,
+    parameters: &'a str,
     head: Head,
     /// The text after the colon.
-    pub(crate) value: String,
+    pub(crate) value: &'a str,
     /// Whether the part before the colon is only the name.
     pub(crate) plain: bool,
 }
 
-impl Property {
+impl<'a> Property<'a> {
     /// Reads an unfolded line.
-    pub(crate) fn read(line: &str) -> Option<Self> {
-        let (head_text, value) = line.split_at(head(line.as_bytes())?.len());
+    pub(crate) fn read(line: &'a str) -> Option<Self> {
+        let (head_text, value) = split_line(line)?;
         let (name, parameters) = head_text.split_once(';').unwrap_or((head_text, ""));
         let (group, name) = match name.split_once('.') {
             Some((group, name)) => (Some(group.trim().to_owned()), name),
@@ -51,11 +53,12 @@ impl Property {
         let name = name.trim().to_ascii_uppercase();
         let is_property = !matches!(name.as_str(), "" | "BEGIN" | "END");
         is_property.then(|| Self {
+            line,
             name,
             group,
-            parameters: parameters.to_owned(),
+            parameters,
             head: Head::read(head_text.as_bytes()),
-            value: value[1..].to_owned(),
+            value,
             plain: !head_text.contains([';', '.']),
         })
     }
@@ -65,9 +68,9 @@ impl Property {
     pub(crate) fn parts(&self) -> Vec<String> {
         // Decode the value as an export writes it, because both must give the same result.
         let value = if self.head.quoted_printable {
-            readable(&self.value, self.head.charset.as_deref())
+            readable(self.value, self.head.charset.as_deref())
         } else {
-            self.value.clone()
+            self.value.to_owned()
         };
         split_escaped(&value, ';')
             .map(|part| {
@@ -163,7 +166,7 @@ impl Property {
         let unfinished = self.value.strip_suffix('=');
         unfinished
             .filter(|_| self.head.quoted_printable)
-            .unwrap_or(&self.value)
+            .unwrap_or(self.value)
     }
 
     /// Decodes one component. It stays as it is if it is not encoded as declared.
@@ -251,7 +254,8 @@ mod tests {
             ("TEL;TYPE=\"boat,cell\"", "cell", false),
             ("TEL;TYPE=HOME,TYPE=VOICE", "home voice", false),
         ] {
-            let property = Property::read(&format!("{head}:1")).expect("the line is a property");
+            let line = format!("{head}:1");
+            let property = Property::read(&line).expect("the line is a property");
             let (found, all) = property.types();
             assert_eq!((found.join(" ").as_str(), all), (types, is_all), "{head}");
         }

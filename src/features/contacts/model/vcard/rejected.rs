@@ -14,3 +14,14 @@ pub struct RejectedCard {
     /// The properties that were not used, each with the reason.
     pub rejected: Vec<RejectedProperty>,
 }
+
+impl RejectedCard {
+    /// A card with this `problem`, and the properties that were rejected before it was found.
+    pub(crate) fn new(problem: String, rejected: Vec<RejectedProperty>) -> Self {
+        Self {
+            problem,
+            rejected,
+            ..Self::default()
+        }
+    }
+}

@@ -6,7 +6,7 @@
 use std::{cmp::Reverse, collections::BTreeSet};
 
 use base64::Engine as _;
-use grapevine_crdt::raw::{Entity, FieldKey};
+use grapevine_crdt::raw::Entity;
 
 use super::{
     convert::line_in,
@@ -14,7 +14,7 @@ use super::{
     text::{BROKEN_ENCODING, TOLERANT_BASE64, escaped},
     version::CardVersion,
 };
-use crate::{ContactDraft, RawProperty, element::Kind};
+use crate::{ContactDraft, RawProperty, attributes::stored_field, element::Kind};
 
 /// The property with the tag of a card. A program that keeps unknown properties returns it with its
 /// edit.
@@ -71,10 +71,8 @@ impl ValidLines {
         }
         // The same value in another language or calendar does not count (RFC 6350, section 5.4).
         let is_alternative = self.version == CardVersion::V4 && line.contains(";ALTID=");
-        match (
-            self.insert(&raw.property) || is_alternative,
-            raw.property.as_str(),
-        ) {
+        let is_allowed = self.insert(&raw.property) || is_alternative;
+        match (is_allowed, raw.property.as_str()) {
             (_, TAG_PROPERTY) | (false, "PRODID" | "REV") => return None,
             (false, _) => line.insert_str(name.find('.').map_or(0, |dot| dot + 1), "X-"),
             (true, _) => {}
@@ -159,16 +157,12 @@ fn affinity(
         })
     });
     let [line_write, label_write] = [line_name, label_name].map(|name| {
-        let field = entity.field(&FieldKey::Attribute(name.clone()));
+        let field = stored_field(entity, name);
         field.map(|it| (it.winner().rank, it.winner().dot))
     });
     let distance = label.order.abs_diff(line.order.saturating_add(1));
-    (
-        is_shown,
-        line_write == label_write,
-        Reverse(distance),
-        label_write,
-    )
+    let is_same_write = line_write == label_write;
+    (is_shown, is_same_write, Reverse(distance), label_write)
 }
 
 /// Returns a prefix that is not among `used`, and adds it.

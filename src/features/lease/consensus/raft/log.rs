@@ -27,12 +27,18 @@ pub(super) fn storage_error(error: &LeaseFileError) -> io::Error {
 }
 
 /// Runs `work` on a thread for blocking work, because it waits for the disk.
+pub(crate) async fn blocking<T: Send + 'static>(
+    work: impl FnOnce() -> Result<T, LeaseFileError> + Send + 'static,
+) -> Result<T, LeaseFileError> {
+    let done = spawn_blocking(work).await;
+    done.unwrap_or(Err(LeaseFileError::Closed))
+}
+
+/// The same, with an error for `openraft`.
 pub(super) async fn on_disk<T: Send + 'static>(
     work: impl FnOnce() -> Result<T, LeaseFileError> + Send + 'static,
 ) -> Result<T, io::Error> {
-    let done = spawn_blocking(work).await;
-    let done = done.unwrap_or(Err(LeaseFileError::Closed));
-    done.map_err(|error| storage_error(&error))
+    blocking(work).await.map_err(|error| storage_error(&error))
 }
 
 impl RaftLogReader<Types> for Log {

@@ -13,10 +13,8 @@ mod witness;
 
 pub use file::LeaseFileError;
 pub(super) use file::{LeaseFile, Record};
-pub(super) use log::Log;
-pub(super) use machine::Machine;
-pub(super) use machine::Raft;
+pub(super) use log::{Log, blocking};
+pub(super) use machine::{Machine, Raft};
 pub(super) use network::Network;
-pub(super) use types::MinIndexes;
-pub(super) use types::{Snapshot, SnapshotMeta, Types, Vote};
+pub(super) use types::{MinIndexes, Snapshot, SnapshotMeta, Types, Vote};
 pub(super) use witness::Witness;
