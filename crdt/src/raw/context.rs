@@ -5,9 +5,9 @@
 //! earlier writes to that field, or what replaced them. Do not read it as a
 //! [`VersionVector`](crate::raw::VersionVector): it says nothing about other entities of the partition.
 
-use std::{cmp::Reverse, collections::BTreeMap};
+use std::{cmp::Reverse, fmt};
 
-use serde::{Deserialize, Serialize, Serializer};
+use serde::{Deserialize, Deserializer, Serialize, Serializer, de};
 
 use crate::raw::{Dot, Malformed, ReplicaId, Seq};
 
@@ -26,8 +26,7 @@ const MAX_INSERTED_DOTS: usize = 16;
 /// assert!(seen.covers(Dot::new(replica, Seq::new(2))));
 /// assert!(!seen.covers(Dot::new(replica, Seq::new(4))));
 /// ```
-#[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Deserialize)]
-#[serde(try_from = "BTreeMap<ReplicaId, Seq>")]
+#[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct CausalContext(
     /// Sorted by replica. Every cell has a context, and nearly all have at most one dot.
     Vec<Dot>,
@@ -103,17 +102,29 @@ impl Serialize for CausalContext {
     }
 }
 
-impl TryFrom<BTreeMap<ReplicaId, Seq>> for CausalContext {
-    type Error = Malformed;
+impl<'de> Deserialize<'de> for CausalContext {
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        deserializer.deserialize_map(DotsVisitor)
+    }
+}
 
-    fn try_from(entries: BTreeMap<ReplicaId, Seq>) -> Result<Self, Malformed> {
-        let mut dots = Vec::with_capacity(entries.len());
-        for (replica, seq) in entries {
+struct DotsVisitor;
+
+impl<'de> de::Visitor<'de> for DotsVisitor {
+    type Value = CausalContext;
+
+    fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("a map from replica ids to sequence numbers")
+    }
+
+    fn visit_map<A: de::MapAccess<'de>>(self, mut map: A) -> Result<CausalContext, A::Error> {
+        let mut dots = Vec::new();
+        while let Some((replica, seq)) = map.next_entry()? {
             if seq == Seq::ZERO {
-                return Err(Malformed::ZeroSeq);
+                return Err(de::Error::custom(Malformed::ZeroSeq));
             }
             dots.push(Dot::new(replica, seq));
         }
-        Ok(Self(dots))
+        Ok(CausalContext::from_unsorted(dots))
     }
 }

@@ -1,6 +1,7 @@
 //! The HTTP API, version 1: one file per resource, on top of the service.
 //!
-//! `router` lists the handlers. [`serve`] runs them on a listener. Each handler carries its own API
+//! `router` lists the handlers, and `route_table` finds the one for a request. `handler` reads its
+//! arguments. [`serve`] runs the handlers on a listener. Each handler carries its own API
 //! description (see `describe`); `openapi` and `docs` serve it. Every error is an RFC 9457 problem,
 //! made in `problem`. The service checks conditions (`If-Match`, `If-None-Match`) together with the
 //! write that they guard, in one atomic step. Reads use snapshots and never wait for writes.

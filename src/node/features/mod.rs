@@ -3,7 +3,7 @@
 //!
 //! A node uses the features that were compiled in and that [`NodeConfig::features`] names. `checks`
 //! finds them, `running` starts and stops them, and `routes` adds their HTTP routes. `contacts` has
-//! the details of the address book.
+//! the details of the address book, and `redis` has the threads of the Redis server.
 
 #![cfg_attr(
     not(all(

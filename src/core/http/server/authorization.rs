@@ -1,4 +1,4 @@
-//! The part of authorization that only HTTP knows. It checks every request before it is routed.
+//! The part of authorization that only HTTP knows. It checks a request before its handler runs.
 //!
 //! It reads the access token, lets the service admit the client, and protects a node without tokens
 //! from web pages. What a client may do is decided by the service, in each of its operations.

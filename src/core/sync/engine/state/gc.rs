@@ -30,7 +30,7 @@ pub(crate) struct GcState {
     pub(crate) members: Option<Arc<BTreeSet<ReplicaId>>>,
     /// True if this node has no seeds, so it need not meet a member before it collects.
     pub(crate) alone: bool,
-    /// True if this node has met a member since its start. See `Engine::met`.
+    /// True if this node has met a member since its start. See `Engine::has_met_member`.
     pub(crate) met: bool,
     /// The partition that is being collected.
     pub(crate) in_flight: Option<PartitionId>,
