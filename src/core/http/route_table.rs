@@ -82,9 +82,10 @@ impl PathRoutes {
         call.map(move |result| {
             let mut response = result.unwrap_or_else(Problem::into_response);
             if is_head {
-                let size = response.body().size_hint().exact();
-                let length = size.map(|size| (header::CONTENT_LENGTH, size.into()));
-                response.headers_mut().extend(length);
+                if let Some(size) = response.body().size_hint().exact() {
+                    let length = response.headers_mut().entry(header::CONTENT_LENGTH);
+                    length.or_insert(size.into());
+                }
                 *response.body_mut() = Body::empty();
             }
             response
