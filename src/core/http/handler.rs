@@ -61,7 +61,7 @@ where
     }
 }
 
-/// What a handler can take besides its request.
+/// An argument of a handler, besides its request.
 pub trait Argument<F>: Sized {
     /// Reads the argument. A problem is the response, and the handler does not run.
     fn read(feature: &Arc<F>, request: &mut RoutedRequest) -> Result<Self, Problem>;

@@ -94,9 +94,9 @@ impl PathRoutes {
 
     fn call_handler(&self, request: RoutedRequest, is_head: bool) -> HandlerCall {
         let method = &request.parts.method;
-        let wanted = if is_head { &Method::GET } else { method };
+        let route_method = if is_head { &Method::GET } else { method };
         let find = |method| self.routes.iter().find(|it| it.method.as_ref() == method);
-        if let Some(route) = find(Some(wanted)).or_else(|| find(None)) {
+        if let Some(route) = find(Some(route_method)).or_else(|| find(None)) {
             return (route.handler)(request);
         }
         let path = request.parts.uri.path();

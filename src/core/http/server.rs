@@ -109,7 +109,7 @@ pub fn serve(
     })
 }
 
-/// What all connections share.
+/// The state that all connections share.
 struct ServerContext {
     state: Arc<HttpState>,
     routes: RouteTable,

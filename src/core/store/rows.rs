@@ -104,7 +104,7 @@ pub struct RowRange<'a> {
     pub table: Table,
     /// The lower bound.
     pub from: &'a [u8],
-    /// Whether the row with the key `from` is left out.
+    /// True if the row with the key `from` is left out.
     pub exclusive: bool,
     /// The upper bound, which is left out. If it is empty, there is no upper bound.
     pub to: &'a [u8],

@@ -160,7 +160,7 @@ pub struct DeltaRequest {
     pub base: CompactVector,
     /// The position in the log after which the page starts.
     pub cursor: Option<Cursor>,
-    /// What the sender knows already, so that the response can be short.
+    /// Hints at the state that the sender has, so that the response can be short.
     pub hints: EncodingHints,
 }
 
@@ -219,7 +219,7 @@ pub enum Message {
         vector: CompactVector,
         /// The entity after which the page starts.
         cursor: Option<EntityId>,
-        /// What the sender knows already, so that the response can be short.
+        /// Hints at the state that the sender has, so that the response can be short.
         hints: EncodingHints,
     },
     /// The sender knows no vector with the hash in the request. The request must be repeated,

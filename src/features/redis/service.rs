@@ -21,7 +21,7 @@ use super::{
 
 /// The maximum number of arguments of a command.
 const MAX_ARGUMENTS: usize = 65_536;
-/// What a command may have beside its largest argument.
+/// The bytes that a command may have beside its largest argument.
 const MORE_BYTES: usize = 64 * 1_024;
 /// The maximum number of long replies, such as that of `KEYS`, that are made at a time.
 const MAX_LONG_REPLIES: usize = 4;

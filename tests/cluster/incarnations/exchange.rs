@@ -117,22 +117,29 @@ impl Side {
         match request {
             Request::Page(requested) => {
                 let (partition, cursor) = (requested.id.partition, requested.cursor);
-                let of = state.partition(partition);
-                let page = read_delta(&self.rows, partition, of, &requested.base, cursor, BUDGET);
-                requested.response(clock, of, page.expect(readable))
+                let partition_state = state.partition(partition);
+                let page = read_delta(
+                    &self.rows,
+                    partition,
+                    partition_state,
+                    &requested.base,
+                    cursor,
+                    BUDGET,
+                );
+                requested.response(clock, partition_state, page.expect(readable))
             }
             Request::State(requested) => {
                 let (vector, cursor) = (requested.vector(), requested.cursor.as_ref());
-                let of = state.partition(requested.id.partition);
+                let partition_state = state.partition(requested.id.partition);
                 let page = read_state(
                     &self.rows,
                     requested.id.partition,
-                    of,
+                    partition_state,
                     vector,
                     cursor,
                     BUDGET,
                 );
-                requested.response(clock, of, page.expect(readable))
+                requested.response(clock, partition_state, page.expect(readable))
             }
             Request::List(..) | Request::Cells(..) => panic!("no repair is due"),
         }

@@ -38,6 +38,6 @@ pub struct PeerReport {
     pub clock_offset_ms: Option<i64>,
     /// The number of bytes that wait to be sent to it.
     pub waiting_bytes: usize,
-    /// What the engine knows of it.
+    /// Its status in the sync engine.
     pub status: PeerStatus,
 }

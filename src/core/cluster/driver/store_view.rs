@@ -1,4 +1,4 @@
-//! What the engine reads of the store.
+//! The sync engine's view of the store.
 
 use std::sync::Arc;
 

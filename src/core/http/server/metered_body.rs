@@ -24,7 +24,7 @@ use grapevine_server::{AcquireFuture, ArrivalDeadline, Reservation};
 use hyper::body::{Frame, SizeHint};
 use tokio::time::Instant;
 
-/// What a body shares with the server. The memory is free again when both have dropped it.
+/// The limits that a body shares with the server. The memory is freed when both drop them.
 pub(super) struct BodyLimits {
     /// `None` if the handler writes the body to a file.
     pub(super) memory: Option<Reservation>,

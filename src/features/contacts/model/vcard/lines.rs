@@ -249,7 +249,7 @@ fn continues_base64(line: &[u8], next: &[u8]) -> bool {
         && head(line).is_some_and(|head| Head::read(head).base64)
 }
 
-/// Whether the line begins or ends a card.
+/// Returns true if the line begins or ends a card.
 pub(crate) fn is_boundary(line: &[u8]) -> bool {
     is_line(line, b"BEGIN:VCARD") || is_line(line, b"END:VCARD")
 }

@@ -171,13 +171,13 @@ pub(crate) fn readable(value: &str, charset: Option<&str>) -> String {
     text.into_owned()
 }
 
-/// Whether `text` begins with `start`, in any case.
+/// Returns true if `text` begins with `start`, in any case.
 pub(crate) fn begins(text: &str, start: &str) -> bool {
     let found = text.get(..start.len());
     found.is_some_and(|found| found.eq_ignore_ascii_case(start))
 }
 
-/// Whether `name` is among `names`, in any case.
+/// Returns true if `name` is among `names`, in any case.
 pub(crate) fn is_one_of(name: &str, names: &[&str]) -> bool {
     names.iter().any(|it| it.eq_ignore_ascii_case(name))
 }
