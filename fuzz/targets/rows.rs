@@ -2,7 +2,7 @@
 
 use grapevine_crdt::raw::{Entity, VersionVector};
 use grapevine_model::{Collection, CommitRecord, EntityCells, EntityId};
-use grapevine_store::{CommitGroup, MemoryRows, Table, entity_hash, read_entity};
+use grapevine_store::{CommitGroup, MemoryRows, RowValue, Table, entity_hash, read_entity};
 use grapevine_util::codec;
 use serde::{Serialize, de::DeserializeOwned};
 
@@ -31,7 +31,10 @@ fn entity(row: &[u8]) {
     let mut key = vec![id.partition().get(), u8::from(Collection::Kv)];
     key.extend_from_slice(b"key");
     let mut rows = MemoryRows::default();
-    rows.apply([((Table::Entities, key.into()), Some(row.to_vec().into()))]);
+    rows.apply([(
+        (Table::Entities, key.into()),
+        Some(RowValue::Bytes(row.to_vec().into())),
+    )]);
     if let Ok(Some(entity)) = read_entity(&rows, &id) {
         let _visible = entity.is_visible();
         assert!(entity.dots().len() <= row.len());

@@ -5,11 +5,11 @@
 //! earlier writes to that field, or what replaced them. Do not read it as a
 //! [`VersionVector`](crate::raw::VersionVector): it says nothing about other entities of the partition.
 
-use std::{cmp::Reverse, fmt};
+use std::cmp::Reverse;
 
 use serde::{Deserialize, Deserializer, Serialize, Serializer, de};
 
-use crate::raw::{Dot, Malformed, ReplicaId, Seq};
+use crate::raw::{Dot, Malformed, ReplicaId, Seq, pairs};
 
 /// Maximum number of dots that a merge inserts one by one. Each insertion may move all other dots.
 const MAX_INSERTED_DOTS: usize = 16;
@@ -36,8 +36,12 @@ impl CausalContext {
     /// Returns true if the writer had seen the write `dot`.
     #[must_use]
     pub fn covers(&self, dot: Dot) -> bool {
-        self.find(dot.replica)
-            .is_ok_and(|index| self.0[index].seq >= dot.seq)
+        self.get(dot.replica).is_some_and(|it| it.seq >= dot.seq)
+    }
+
+    /// Returns the highest dot of `replica`.
+    pub(crate) fn get(&self, replica: ReplicaId) -> Option<Dot> {
+        self.find(replica).ok().map(|index| self.0[index])
     }
 
     /// Adds one dot. A `seq` of 0 names no write and changes nothing.
@@ -104,27 +108,11 @@ impl Serialize for CausalContext {
 
 impl<'de> Deserialize<'de> for CausalContext {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-        deserializer.deserialize_map(DotsVisitor)
-    }
-}
-
-struct DotsVisitor;
-
-impl<'de> de::Visitor<'de> for DotsVisitor {
-    type Value = CausalContext;
-
-    fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("a map from replica ids to sequence numbers")
-    }
-
-    fn visit_map<A: de::MapAccess<'de>>(self, mut map: A) -> Result<CausalContext, A::Error> {
-        let mut dots = Vec::new();
-        while let Some((replica, seq)) = map.next_entry()? {
-            if seq == Seq::ZERO {
-                return Err(de::Error::custom(Malformed::ZeroSeq));
-            }
-            dots.push(Dot::new(replica, seq));
+        let entries = pairs::deserialize(deserializer)?;
+        if entries.iter().any(|(_, seq)| *seq == Seq::ZERO) {
+            return Err(de::Error::custom(Malformed::ZeroSeq));
         }
-        Ok(CausalContext::from_unsorted(dots))
+        let dots = entries.into_iter().map(|(it, seq)| Dot::new(it, seq));
+        Ok(dots.collect())
     }
 }

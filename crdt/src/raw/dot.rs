@@ -5,7 +5,7 @@
 //! starts at 1 and has no gaps. The partition is not part of the type, because a dot is only
 //! compared with dots of its own partition.
 
-use core::fmt;
+use core::{cmp::Ordering, fmt};
 
 use serde::{Deserialize, Serialize};
 
@@ -22,7 +22,7 @@ use crate::raw::raw_bytes;
 /// let replica = ReplicaId::from_bytes([0xab; 16]);
 /// assert_eq!(replica.to_string(), "abababab-abab-abab-abab-abababababab");
 /// ```
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+#[derive(Clone, Copy, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct ReplicaId(#[serde(with = "raw_bytes")] [u8; 16]);
 
 impl ReplicaId {
@@ -36,6 +36,21 @@ impl ReplicaId {
     #[must_use]
     pub const fn as_bytes(&self) -> &[u8; 16] {
         &self.0
+    }
+}
+
+impl Ord for ReplicaId {
+    /// The order of the bytes. A comparison of numbers needs no function call.
+    #[inline]
+    fn cmp(&self, other: &Self) -> Ordering {
+        u128::from_be_bytes(self.0).cmp(&u128::from_be_bytes(other.0))
+    }
+}
+
+impl PartialOrd for ReplicaId {
+    #[inline]
+    fn partial_cmp(&self, other: &Self) -> Option<Ordering> {
+        Some(self.cmp(other))
     }
 }
 

@@ -6,13 +6,12 @@
 //!
 //! All cells of an entity were written under the same [`Fence`], or under none.
 
-use std::collections::BTreeSet;
-
 use serde::{Deserialize, Serialize};
 
 use crate::raw::{
-    CausalContext, Cell, Dot, Fence, Field, FieldCell, FieldKey, Rank, ReplicaId, Timestamp, Value,
-    VersionVector, shared_fields::SharedFields,
+    CausalContext, Cell, Chunk, Dot, Fence, Field, FieldCell, FieldKey, LARGE_ENTITY_FIELDS, Rank,
+    ReplicaId, Timestamp, Value, VersionVector,
+    shared_fields::{Iter, SharedFields},
 };
 
 /// The fields of one entity. A clone shares them until one of the two changes.
@@ -93,29 +92,43 @@ impl Entity {
     /// Returns the field `key`, or `None` if the entity holds no cell of it.
     #[must_use]
     pub fn field(&self, key: &FieldKey) -> Option<&Field> {
-        self.fields.get(key)
+        self.fields.get(key).map(|(_, field)| field)
     }
 
     /// Returns the fields, sorted by key.
-    #[must_use]
-    pub fn fields(&self) -> impl ExactSizeIterator<Item = (&FieldKey, &Field)> {
+    #[inline]
+    pub fn fields(&self) -> impl Iterator<Item = (&FieldKey, &Field)> {
         self.fields.iter()
     }
 
-    /// Returns the fields from `first` on, sorted by key. The others are not visited.
-    pub(crate) fn fields_from(
-        &self,
-        first: FieldKey,
-    ) -> impl Iterator<Item = (&FieldKey, &Field)> + use<'_> {
-        // Most entities have no removals or clearings, which sort last. They need no search.
-        let has_any = self
-            .fields
-            .last_key_value()
-            .is_some_and(|(last, _)| *last >= first);
-        if has_any {
-            self.fields.range(first..)
-        } else {
-            std::collections::btree_map::Range::default()
+    /// Returns the number of fields.
+    #[must_use]
+    #[inline]
+    pub fn field_count(&self) -> usize {
+        self.fields.totals().fields
+    }
+
+    /// Returns true if the entity has at least [`LARGE_ENTITY_FIELDS`] fields.
+    #[must_use]
+    #[inline]
+    pub fn is_large(&self) -> bool {
+        self.field_count() >= LARGE_ENTITY_FIELDS
+    }
+
+    /// Returns the fields in their chunks. Equal entities may be split at different fields.
+    #[must_use]
+    #[inline]
+    pub fn chunks(&self) -> &[Chunk] {
+        self.fields.chunks()
+    }
+
+    /// Returns the fields from `first` on, which is neither a register nor an attribute. Most
+    /// entities have no such field, and need no search.
+    #[inline]
+    pub(crate) fn untimed_from(&self, first: &FieldKey) -> Iter<'_> {
+        match self.fields.totals().untimed {
+            0 => Iter::default(),
+            _ => self.fields.iter_from(first),
         }
     }
 
@@ -131,52 +144,49 @@ impl Entity {
         &self,
         prefix: String,
     ) -> impl Iterator<Item = (&FieldKey, &Field)> {
-        let fields = self.fields_from(FieldKey::Attribute(prefix.clone()));
+        let fields = self.fields.iter_from(&FieldKey::Attribute(prefix.clone()));
         fields.take_while(move |(key, _)| key.attribute().is_some_and(|it| it.starts_with(&prefix)))
-    }
-
-    /// Returns true if one entity is a clone of the other, and neither has changed since.
-    #[must_use]
-    pub fn shares_fields(&self, other: &Self) -> bool {
-        core::ptr::eq(&raw const *self.fields, &raw const *other.fields)
     }
 
     /// Returns true if the entity holds no cell.
     #[must_use]
+    #[inline]
     pub fn is_empty(&self) -> bool {
-        self.fields.is_empty()
+        self.chunks().is_empty()
     }
 
     /// Returns every cell with its field, sorted by field. The winning cell of a field comes first.
+    #[inline]
     pub fn cells(&self) -> impl Iterator<Item = (&FieldKey, &Cell)> {
         self.fields
             .iter()
             .flat_map(|(key, field)| field.cells().map(move |cell| (key, cell)))
     }
 
-    /// Returns the dots of all cells.
+    /// Returns the dots of all cells, sorted and each once.
     #[must_use]
-    pub fn dots(&self) -> BTreeSet<Dot> {
-        // Most entities have one dot. `collect` would first sort a list.
-        let mut dots = BTreeSet::new();
-        dots.extend(self.cells().map(|(_, cell)| cell.dot));
+    pub fn dots(&self) -> Vec<Dot> {
+        let mut dots: Vec<_> = self.cells().map(|(_, cell)| cell.dot).collect();
+        dots.sort_unstable();
+        dots.dedup();
         dots
     }
 
     /// Returns true if the entity has a cell of the write `dot`.
     #[must_use]
     pub fn has_dot(&self, dot: Dot) -> bool {
-        match self.fields.index() {
-            Some(index) => index.has_dot(dot),
-            None => self.cells().any(|(_, cell)| cell.dot == dot),
-        }
+        let mut chunks = self.chunks().iter();
+        chunks.any(|chunk| chunk.index().dots.binary_search(&dot).is_ok())
     }
 
     /// Returns the last dot of `replica`.
     #[must_use]
     pub fn last_dot(&self, replica: ReplicaId) -> Option<Dot> {
-        if let Some(index) = self.fields.index() {
-            return index.last_dot(replica);
+        if self.is_large() {
+            let chunks = self.chunks().iter();
+            return chunks
+                .filter_map(|it| it.index().last_dots.get(replica))
+                .max();
         }
         let dots = self.cells().map(|(_, cell)| cell.dot);
         dots.filter(|dot| dot.replica == replica).max()
@@ -185,10 +195,11 @@ impl Entity {
     /// Returns the last dot of each replica.
     #[must_use]
     pub fn last_dots(&self) -> CausalContext {
-        match self.fields.index() {
-            Some(index) => index.last_dots(),
-            None => self.cells().map(|(_, cell)| cell.dot).collect(),
+        if self.is_large() {
+            let chunks = self.chunks().iter();
+            return chunks.flat_map(|it| it.index().last_dots.iter()).collect();
         }
+        self.cells().map(|(_, cell)| cell.dot).collect()
     }
 
     /// Returns the approximate size of all values in bytes: see [`Value::size`].
@@ -229,7 +240,7 @@ impl Entity {
 
     /// Keeps only the cells for which `keep` returns true.
     pub fn retain(&mut self, mut keep: impl FnMut(&FieldKey, &Cell) -> bool) {
-        let fields = self.fields.take().into_iter().filter_map(|(key, field)| {
+        let fields = self.fields.take().filter_map(|(key, field)| {
             let field = field.filter(|cell| keep(&key, cell))?;
             Some((key, field))
         });
@@ -245,7 +256,7 @@ impl Entity {
     /// Returns the dots that each clearing covers.
     pub fn clearings(&self) -> impl Iterator<Item = &CausalContext> {
         let first = FieldKey::Clearing(ReplicaId::from_bytes([0; 16]));
-        let fields = self.fields_from(first);
+        let fields = self.untimed_from(&first);
         fields.filter_map(|(key, field)| match (key, &field.winner().value) {
             (FieldKey::Clearing(_), Value::Dots(dots)) => Some(dots),
             _ => None,
@@ -306,7 +317,7 @@ impl Entity {
 
     /// Returns the removals, each with the dots that it covers.
     pub(crate) fn removals(&self) -> impl Iterator<Item = (&Cell, &CausalContext)> {
-        self.fields_from(FieldKey::Removal(ReplicaId::from_bytes([0; 16])))
+        self.untimed_from(&FieldKey::Removal(ReplicaId::from_bytes([0; 16])))
             .map_while(|(key, field)| match (key, &field.winner().value) {
                 (FieldKey::Removal(_), Value::Dots(dots)) => Some((field.winner(), dots)),
                 _ => None,
@@ -400,26 +411,27 @@ impl Entity {
     /// it would show that value. Records of requests are left out if they can be forgotten and the
     /// value of the counter does not depend on them.
     pub fn digested(&self) -> impl Iterator<Item = (&FieldKey, &Cell)> {
-        let visible = self.is_visible();
-        let needed = self.needed_records();
-        self.fields
-            .iter()
-            .filter(move |(key, field)| {
-                visible
-                    && match (key, &field.winner().value) {
-                        (FieldKey::Removal(_) | FieldKey::Clearing(_), _) => false,
-                        (_, Value::Request(count)) => {
-                            count.until == Timestamp::MAX || needed.contains(key)
-                        }
-                        _ => true,
-                    }
-            })
-            .flat_map(|(key, field)| {
-                let digested = field.cells().enumerate().filter(|(index, cell)| {
-                    cell.value != Value::Tombstone || (*index == 0 && field.hides_a_value())
-                });
-                digested.map(move |(_, cell)| (key, cell))
-            })
+        let is_digested = self.digest_filter();
+        self.fields()
+            .flat_map(|(key, field)| field.cells().map(move |cell| (key, field, cell)))
+            .filter(move |(key, field, cell)| is_digested(key, field, cell))
+            .map(|(key, _, cell)| (key, cell))
+    }
+
+    /// Returns a function that says if a cell is one of [`Self::digested`]. In a visible entity
+    /// that is no [legacy counter](Self::is_legacy_counter), that depends only on its field.
+    pub fn digest_filter(&self) -> impl Fn(&FieldKey, &Field, &Cell) -> bool {
+        let is_visible = self.is_visible();
+        let needed = self.is_legacy_counter().then(|| self.needed_records());
+        move |key, field, cell| match (key, &cell.value) {
+            _ if !is_visible => false,
+            (FieldKey::Removal(_) | FieldKey::Clearing(_), _) => false,
+            (_, Value::Request(count)) => {
+                count.until == Timestamp::MAX || needed.as_ref().is_some_and(|it| it.contains(key))
+            }
+            (_, Value::Tombstone) => core::ptr::eq(cell, field.winner()) && field.hides_a_value(),
+            _ => true,
+        }
     }
 
     /// Returns true if the entity holds something that can be garbage-collected later: a removal, a

@@ -40,7 +40,7 @@ impl Entity {
     pub(crate) fn legacy_cells(&self) -> impl Iterator<Item = (&FieldKey, &Cell)> {
         let least = ReplicaId::from_bytes([0; 16]);
         let fields = self
-            .fields_from(FieldKey::Removal(least))
+            .untimed_from(&FieldKey::Removal(least))
             .take_while(|(key, _)| !matches!(key, FieldKey::Clearing(_)));
         fields.map(|(key, field)| (key, field.winner()))
     }
@@ -63,7 +63,7 @@ impl Entity {
     fn accepted(&self) -> impl Iterator<Item = RequestRecord<'_>> {
         let least = RequestKey::new([0; 14], [0; 2]);
         let first = FieldKey::Request(least, ReplicaId::from_bytes([0; 16]));
-        let stored = self.fields_from(first);
+        let stored = self.untimed_from(&first);
         stored.map_while(|(field, stored)| {
             let cell = stored.winner();
             let (FieldKey::Request(key, _), Value::Request(count)) = (field, &cell.value) else {
@@ -115,9 +115,7 @@ impl Entity {
     /// records, unless the removal of the counter covers them all.
     pub(crate) fn needed_records(&self) -> BTreeSet<&FieldKey> {
         let by_several = self.counted_by_several();
-        if by_several.is_empty() {
-            return BTreeSet::new();
-        }
+
         let removed = self.removed();
         let needed = by_several.into_iter().filter(|records| {
             let mut dots = records.iter().map(|record| record.cell.dot);

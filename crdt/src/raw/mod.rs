@@ -22,7 +22,8 @@
 //! "Delta State Replicated Data Types" (2018); Kulkarni et al., "Logical Physical Clocks" (2014).
 
 mod cell;
-mod cell_index;
+mod cell_totals;
+mod chunk;
 mod context;
 mod dot;
 mod entity;
@@ -37,6 +38,7 @@ mod malformed;
 mod observation;
 mod offline_write;
 mod or_map;
+mod pairs;
 mod pn_counter;
 mod raw_bytes;
 mod request_key;
@@ -44,6 +46,7 @@ mod shared_fields;
 mod version_vector;
 
 pub use cell::{Cell, Rank, Value};
+pub use chunk::Chunk;
 pub use context::CausalContext;
 pub use dot::{Dot, Origin, ReplicaId, Seq};
 pub use entity::Entity;

@@ -1,59 +1,63 @@
-//! The fields of an entity. Clones share them until one changes, so a clone costs no copy.
+//! The fields of an entity: a sorted list, in [chunks](Chunk). Most entities have one chunk.
 //!
-//! A large entity also remembers the results that need all its cells. So a request for one field
-//! of a cached entity visits no others, and neither does a merge of one cell.
+//! A clone costs no copy, and a change of a clone copies only the chunk with the changed field.
 
-use core::{fmt, ops::Deref};
-use std::{
-    collections::{BTreeMap, btree_map::Entry},
-    sync::{Arc, OnceLock},
-};
+use core::{fmt, mem, slice};
+use std::sync::{Arc, OnceLock};
 
-use serde::{Deserialize, Deserializer, Serialize, Serializer};
+use serde::{Deserialize, Deserializer, Serialize, Serializer, ser::SerializeMap as _};
 
 use crate::raw::{
-    Cell, Field, FieldKey,
-    cell_index::{CellIndex, CellTotals, Sign},
+    Cell, Chunk, Field, FieldKey,
+    cell_totals::{CellTotals, Sign},
     or_map::MapSummary,
+    pairs,
 };
 
 /// The number of fields from which an entity is *large*.
 pub const LARGE_ENTITY_FIELDS: usize = 256;
 
-type Fields = BTreeMap<FieldKey, Field>;
+/// A chunk with more fields is split.
+const MAX_CHUNK_FIELDS: usize = 64;
 
 /// A copy-on-write map of fields. An empty one needs no allocation.
 #[derive(Clone, Default)]
 pub(crate) struct SharedFields(Option<Arc<Shared>>);
 
-#[derive(Clone, Default)]
-struct Shared {
-    fields: Fields,
-    totals: CellTotals,
-    memo: OnceLock<Box<Memo>>,
-}
-
-/// The remembered results of a large entity.
 #[derive(Clone)]
-struct Memo {
-    index: CellIndex,
-    map: OnceLock<MapSummary>,
+struct Shared {
+    chunks: Vec<Chunk>,
+    totals: CellTotals,
+    summary: OnceLock<Box<MapSummary>>,
 }
 
 impl SharedFields {
-    /// Visits each cell once, for the totals.
-    pub(crate) fn new(fields: Fields) -> Self {
+    /// `fields` must be sorted by key, and have each key once.
+    pub(crate) fn new(mut fields: Vec<(FieldKey, Field)>) -> Self {
+        if fields.is_empty() {
+            return Self(None);
+        }
+        let totals = CellTotals::new(&fields);
+        let mut chunks = Vec::with_capacity(fields.len().div_ceil(MAX_CHUNK_FIELDS));
+        while fields.len() > MAX_CHUNK_FIELDS {
+            let last = fields.split_off(fields.len() - MAX_CHUNK_FIELDS);
+            chunks.push(Chunk::new(last));
+        }
+        fields.shrink_to_fit();
+        chunks.push(Chunk::new(fields));
+        chunks.reverse();
         Self(Some(Arc::new(Shared {
-            totals: CellTotals::new(&fields),
-            fields,
-            memo: OnceLock::new(),
+            chunks,
+            totals,
+            summary: OnceLock::new(),
         })))
     }
 
     /// Removes all fields and returns them. It copies them if a clone exists.
-    pub(crate) fn take(&mut self) -> Fields {
+    pub(crate) fn take(&mut self) -> impl Iterator<Item = (FieldKey, Field)> + use<> {
         let shared = self.0.take().map(Arc::unwrap_or_clone);
-        shared.unwrap_or_default().fields
+        let chunks = shared.into_iter().flat_map(|it| it.chunks);
+        chunks.flat_map(|mut chunk| mem::take(chunk.fields_mut()))
     }
 
     #[inline]
@@ -61,76 +65,93 @@ impl SharedFields {
         self.0.as_ref().map(|it| it.totals).unwrap_or_default()
     }
 
+    #[inline]
+    pub(crate) fn chunks(&self) -> &[Chunk] {
+        self.0.as_ref().map_or(&[], |shared| &shared.chunks)
+    }
+
+    #[inline]
+    pub(crate) fn iter(&self) -> Iter<'_> {
+        Iter([].iter(), self.chunks().iter())
+    }
+
+    /// Returns the fields from `first` on.
+    pub(crate) fn iter_from(&self, first: &FieldKey) -> Iter<'_> {
+        let mut chunks = self.chunks()[self.chunk_index(first)..].iter();
+        let fields = chunks.next().map(Chunk::fields).unwrap_or_default();
+        let start = fields.partition_point(|(key, _)| key < first);
+        Iter(fields[start..].iter(), chunks)
+    }
+
+    pub(crate) fn get(&self, key: &FieldKey) -> Option<(&FieldKey, &Field)> {
+        let fields = self.chunks().get(self.chunk_index(key))?.fields();
+        let (key, field) = &fields[fields.binary_search_by(|(it, _)| it.cmp(key)).ok()?];
+        Some((key, field))
+    }
+
+    /// Returns the index of the chunk that has `key`, or would get it.
+    fn chunk_index(&self, key: &FieldKey) -> usize {
+        let later = self.chunks().get(1..).unwrap_or_default();
+        later.partition_point(|chunk| chunk.first_key() <= key)
+    }
+
     /// Merges a cell into its field. Returns true if the field changed.
     pub(crate) fn merge(&mut self, key: FieldKey, cell: Cell) -> bool {
-        let Shared {
-            fields,
-            totals,
-            memo,
-        } = Arc::make_mut(self.0.get_or_insert_default());
-        let mut count = |key: &FieldKey, field: &Field, sign| {
-            totals.count(key, field, sign);
-            if let Some(memo) = memo.get_mut() {
-                memo.index.count(key, field, sign);
-                memo.map.take();
-            }
+        let chunk = self.chunk_index(&key);
+        let Some(shared) = self.0.as_mut().map(Arc::make_mut) else {
+            *self = Self::new(vec![(key, Field::new(cell))]);
+            return true;
         };
-        match fields.entry(key) {
-            Entry::Vacant(entry) => {
-                let field = Field::new(cell);
-                count(entry.key(), &field, Sign::Plus);
-                entry.insert(field);
-                true
-            }
-            Entry::Occupied(mut entry) => {
-                let rule = entry.key().rule();
-                count(entry.key(), entry.get(), Sign::Minus);
-                let changed = entry.get_mut().merge(rule, cell);
-                count(entry.key(), entry.get(), Sign::Plus);
+        shared.summary.take();
+        let fields = shared.chunks[chunk].fields_mut();
+        match fields.binary_search_by(|(it, _)| it.cmp(&key)) {
+            Ok(index) => {
+                let (_, field) = &mut fields[index];
+                shared.totals.count(&key, field, Sign::Minus);
+                let changed = field.merge(key.rule(), cell);
+                shared.totals.count(&key, field, Sign::Plus);
                 changed
+            }
+            Err(index) => {
+                let field = Field::new(cell);
+                shared.totals.count(&key, &field, Sign::Plus);
+                fields.insert(index, (key, field));
+                if fields.len() > MAX_CHUNK_FIELDS {
+                    let upper = Chunk::new(fields.split_off(fields.len() / 2));
+                    fields.shrink_to_fit();
+                    shared.chunks.insert(chunk + 1, upper);
+                }
+                true
             }
         }
     }
 
-    /// Returns the index of a large entity.
-    #[inline]
-    pub(crate) fn index(&self) -> Option<&CellIndex> {
-        self.memo().map(|memo| &memo.index)
-    }
-
-    /// Returns the summary of a large entity as a map. `compute` must depend only on the fields.
-    pub(crate) fn map_summary(
-        &self,
-        compute: impl FnOnce(&CellIndex) -> MapSummary,
-    ) -> Option<&MapSummary> {
-        let memo = self.memo()?;
-        Some(memo.map.get_or_init(|| compute(&memo.index)))
-    }
-
-    #[inline]
-    fn memo(&self) -> Option<&Memo> {
-        let Shared { fields, memo, .. } = self.0.as_deref()?;
-        let new = || {
-            let (index, map) = (CellIndex::new(fields), OnceLock::new());
-            Box::new(Memo { index, map })
-        };
-        (fields.len() >= LARGE_ENTITY_FIELDS).then(|| &**memo.get_or_init(new))
+    /// Returns the summary of the fields as a map. `compute` must depend only on them.
+    pub(crate) fn map_summary(&self, compute: impl FnOnce() -> MapSummary) -> Option<&MapSummary> {
+        Some(self.0.as_ref()?.summary.get_or_init(|| Box::new(compute())))
     }
 }
 
-impl Deref for SharedFields {
-    type Target = Fields;
+/// Iterates over the rest of one chunk, and then over the later chunks.
+#[derive(Default)]
+pub(crate) struct Iter<'a>(slice::Iter<'a, (FieldKey, Field)>, slice::Iter<'a, Chunk>);
+
+impl<'a> Iterator for Iter<'a> {
+    type Item = (&'a FieldKey, &'a Field);
 
     #[inline]
-    fn deref(&self) -> &Fields {
-        static EMPTY: Fields = Fields::new();
-        self.0.as_ref().map_or(&EMPTY, |shared| &shared.fields)
+    fn next(&mut self) -> Option<Self::Item> {
+        let Self(fields, chunks) = self;
+        if fields.as_slice().is_empty() {
+            *fields = chunks.next()?.fields().iter();
+        }
+        fields.next().map(|(key, field)| (key, field))
     }
 }
 
 impl PartialEq for SharedFields {
     fn eq(&self, other: &Self) -> bool {
-        **self == **other
+        self.iter().eq(other.iter())
     }
 }
 
@@ -138,18 +159,28 @@ impl Eq for SharedFields {}
 
 impl fmt::Debug for SharedFields {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        (**self).fmt(f)
+        f.debug_map().entries(self.iter()).finish()
     }
 }
 
 impl Serialize for SharedFields {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-        (**self).serialize(serializer)
+        let mut map = serializer.serialize_map(Some(self.totals().fields))?;
+        for (key, field) in self.iter() {
+            map.serialize_entry(key, field)?;
+        }
+        map.end()
     }
 }
 
 impl<'de> Deserialize<'de> for SharedFields {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-        Fields::deserialize(deserializer).map(Self::new)
+        let mut fields: Vec<(FieldKey, Field)> = pairs::deserialize(deserializer)?;
+        // A repair saves the cells of a damaged row, so a wrong order is no error.
+        if !fields.is_sorted_by(|(one, _), (next, _)| one < next) {
+            fields.sort_unstable_by(|(one, _), (other, _)| one.cmp(other));
+            fields.dedup_by(|(one, _), (other, _)| one == other);
+        }
+        Ok(Self::new(fields))
     }
 }

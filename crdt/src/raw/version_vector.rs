@@ -24,19 +24,13 @@ use std::{
 };
 
 use serde::{
-    Deserialize, Deserializer, Serialize, Serializer,
-    de::{Error, MapAccess, Visitor},
-    ser::SerializeMap,
+    Deserialize, Deserializer, Serialize, Serializer, de::Error as _, ser::SerializeMap as _,
 };
 
-use crate::raw::{Dot, Malformed, Origin, ReplicaId, Seq};
+use crate::raw::{Dot, Malformed, Origin, ReplicaId, Seq, pairs};
 
 /// The maximum number of recent entries. With more, all entries are settled.
 const MAX_RECENT: usize = 64;
-
-/// The maximum number of entries to reserve memory for while decoding, whatever length the input
-/// claims.
-const MAX_RESERVED: usize = 4_096;
 
 type Entry = (ReplicaId, Seq);
 
@@ -459,34 +453,16 @@ impl Serialize for VersionVector {
 }
 
 impl<'de> Deserialize<'de> for VersionVector {
-    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-        deserializer.deserialize_map(EntriesVisitor)
-    }
-}
-
-struct EntriesVisitor;
-
-impl<'de> Visitor<'de> for EntriesVisitor {
-    type Value = VersionVector;
-
-    fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("a map from replica ids to sequence numbers")
-    }
-
     /// Sorted entries become the settled block directly. Unsorted or repeated entries are read as
     /// an ordinary map.
-    fn visit_map<A: MapAccess<'de>>(self, mut map: A) -> Result<VersionVector, A::Error> {
-        let reserved = map.size_hint().unwrap_or_default().min(MAX_RESERVED);
-        let mut entries: Vec<(ReplicaId, Seq)> = Vec::with_capacity(reserved);
-        while let Some(entry) = map.next_entry()? {
-            entries.push(entry);
-        }
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        let entries: Vec<Entry> = pairs::deserialize(deserializer)?;
         let ordered = entries.is_sorted_by(|before, next| before.0 < next.0);
         if !ordered || entries.len() <= MAX_RECENT {
             let entries: BTreeMap<_, _> = entries.into_iter().collect();
-            return entries.try_into().map_err(A::Error::custom);
+            return entries.try_into().map_err(D::Error::custom);
         }
-        VersionVector::from_settled(entries).map_err(A::Error::custom)
+        VersionVector::from_settled(entries).map_err(D::Error::custom)
     }
 }
 

@@ -83,17 +83,12 @@ pub(super) async fn get(name: String, request: ApiRequest<CounterQuery>) -> ApiR
         return Err(Problem::malformed("wait", detail));
     }
     let preconditions = request.preconditions()?;
-    let reader = request.read_entity(&id).await?;
-    let counter = match least {
-        None => reader.counter(&id)?,
-        Some(least) => {
-            let wait = wait.unwrap_or_default();
-            let waiting = request
-                .state
-                .wait_for_counter(&request.caller, &id, least, wait);
-            waiting.await?
-        }
-    };
+    let (state, caller) = (&request.state, &request.caller);
+    let mut counter = state.counter(caller, &request.session, &id).await?;
+    if let Some(least) = least {
+        let wait = wait.unwrap_or_default();
+        counter = state.wait_for_counter(caller, &id, least, wait).await?;
+    }
     read_response(&preconditions, &counter)
 }
 

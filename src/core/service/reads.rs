@@ -18,8 +18,10 @@ use tokio::{
 };
 
 use crate::{
-    Caller, Coordinator, DataView, Reader, Service, ServiceError, Session, read_set,
-    sharding::ClusterRows,
+    Caller, Coordinator, DataView, Reader, Service, ServiceError, Session,
+    commands::{CounterCommand, Reply, Write},
+    read_set,
+    sharding::{ClusterRows, Commits},
 };
 
 impl Service {
@@ -147,6 +149,28 @@ impl Service {
         }
     }
 
+    /// Returns a counter. One that was never changed stands at 0.
+    pub async fn counter(
+        &self,
+        caller: &Caller,
+        session: &Session,
+        id: &EntityId,
+    ) -> Result<Counter, ServiceError> {
+        let partitions = id.partition().into();
+        let Some(needs) = self.begin_reading(caller, session, partitions).await? else {
+            let view = DataView::from_complete(self.store.snapshot())?;
+            return self.reader(caller, view).counter(id);
+        };
+        // A refused client must not learn which partitions are reachable.
+        caller.check(id)?;
+        let read = vec![Ok(Write::new(id.clone(), CounterCommand::Read))];
+        let mut outcomes = self.forward(caller, &needs, read, Commits::None).await;
+        match outcomes.pop().flatten().transpose()? {
+            Some((Reply::Counter(counter), _)) => Ok(counter),
+            Some(_) | None => Err(ServiceError::internal("the replica returned no counter")),
+        }
+    }
+
     /// Waits until a counter stands at `least` or higher, at most for `wait`, and returns it.
     pub async fn wait_for_counter(
         &self,
@@ -171,10 +195,7 @@ impl Service {
             if following.is_none() && shards.borrow_and_update().is_some() {
                 following = Some(known.follow(partitions));
             }
-            let counter = self
-                .read_entity(caller, &Session::default(), id)
-                .await?
-                .counter(id)?;
+            let counter = self.counter(caller, &Session::default(), id).await?;
             if counter.value >= least {
                 return Ok(counter);
             }

@@ -1,27 +1,27 @@
 //! The encoding of rows. Keys sort in the order in which they are read, and values begin with a
 //! format byte.
 
-use std::{collections::BTreeMap, ops::Range};
+use std::{collections::BTreeMap, sync::Arc};
 
 use bytes::Bytes;
-use grapevine_crdt::raw::{Cell, Dot, Entity, FieldKey, ReplicaId, Seq, Timestamp};
+use grapevine_crdt::raw::{Dot, Entity, ReplicaId, Seq, Timestamp};
 use grapevine_model::{
-    Collection, Deletions, EntityId, Generations, GroupSize, PartitionId, Partitioning,
-    generations, short_hash, shorten,
+    Collection, EntityId, Generations, GroupSize, PartitionId, Partitioning, generations,
 };
 use grapevine_util::codec;
-use serde::{Serialize, de::DeserializeOwned};
+use serde::de::DeserializeOwned;
 
-use super::{Rows, StoreError, Table, rows::require};
-use crate::entity_cache::StoredEntity;
+pub(crate) use crate::entity_row::{encode_entity, entity_hash, stored_hash, with_hash};
+use crate::{
+    StoreError, Table,
+    entity_row::{ENTITY_FORMAT, HASH_BYTES},
+    large_entity::LargeEntity,
+};
 
-const ENTITY_FORMAT: u8 = 1;
 const LOG_FORMAT: u8 = 1;
 const INDEX_FORMAT: u8 = 1;
 const HISTORY_FORMAT: u8 = 1;
-const HASH_BYTES: usize = 16;
-/// BLAKE3 is fastest with pieces of a power of two that stay in the CPU cache.
-const HASHED_PIECE_BYTES: usize = 16 * 1024;
+
 const TIME_BYTES: usize = 8;
 
 /// Encodes the key (partition, collection, key).
@@ -258,58 +258,13 @@ pub(super) fn parse_bytes_value(row: &[u8]) -> u64 {
     bytes.map_or(0, u64::from_be_bytes)
 }
 
-pub(super) fn encode_entity(hash: u128, entity: &Entity) -> Result<Bytes, StoreError> {
-    let mut bytes = Vec::with_capacity(256);
-    bytes.push(ENTITY_FORMAT);
-    bytes.extend_from_slice(&hash.to_be_bytes());
-    codec::encode_into(entity, &mut bytes)?;
-    Ok(bytes.into_boxed_slice().into())
-}
-
-/// Returns the results of [`entity_hash`] and [`encode_entity`], and encodes each cell only once.
-pub(super) fn hash_and_encode(id: &EntityId, entity: &Entity) -> Result<(u128, Bytes), StoreError> {
-    fn append(row: &mut Vec<u8>, value: &impl Serialize) -> Result<Range<usize>, StoreError> {
-        let start = row.len();
-        codec::encode_into(value, row)?;
-        Ok(start..row.len())
-    }
-    let mut row = Vec::with_capacity(128 + 96 * entity.fields().len() + entity.value_bytes());
-    let mut input = Vec::with_capacity(row.capacity().min(2 * HASHED_PIECE_BYTES));
-    // Small entities need none, and a hasher is large.
-    let mut hasher: Option<Box<blake3::Hasher>> = None;
-    row.push(ENTITY_FORMAT);
-    row.extend_from_slice(&[0; HASH_BYTES]);
-    append(&mut input, id)?;
-    let fence = append(&mut row, &entity.fence())?;
-    input.extend_from_slice(&row[fence]);
-    append(&mut row, &entity.fields().len())?;
-    let mut digested = digested(id, entity).map(|(_, cell)| cell).peekable();
-    let is_visible = digested.peek().is_some();
-    for (key, field) in entity.fields() {
-        let key = append(&mut row, key)?;
-        for (index, cell) in field.cells().enumerate() {
-            let encoded = append(&mut row, cell)?;
-            if digested.next_if(|it| core::ptr::eq(*it, cell)).is_some() {
-                input.extend_from_slice(&row[key.clone()]);
-                input.extend_from_slice(&row[encoded]);
-            }
-            if index == 0 {
-                append(&mut row, &field.conflicts().len())?;
-            }
-        }
-        if input.len() >= HASHED_PIECE_BYTES {
-            let piece = input.len() - input.len() % HASHED_PIECE_BYTES;
-            hasher.get_or_insert_default().update(&input[..piece]);
-            input.drain(..piece);
-        }
-    }
-    let hash = match hasher {
-        _ if !is_visible => 0,
-        None => short_hash(&input),
-        Some(mut hasher) => shorten(&hasher.update(&input).finalize()),
-    };
-    row[1..=HASH_BYTES].copy_from_slice(&hash.to_be_bytes());
-    Ok((hash, row.into_boxed_slice().into()))
+/// A stored entity: its share of the digest, and its cells.
+#[derive(Clone, Debug, Default)]
+pub struct StoredEntity {
+    pub(crate) hash: u128,
+    pub(crate) entity: Entity,
+    /// Its encoding, if it is large and comes from the memtable.
+    pub(crate) large: Option<Arc<LargeEntity>>,
 }
 
 pub(super) fn decode_entity(bytes: &[u8]) -> Result<StoredEntity, StoreError> {
@@ -332,6 +287,7 @@ pub(super) fn decode_entity(bytes: &[u8]) -> Result<StoredEntity, StoreError> {
     Ok(StoredEntity {
         hash: u128::from_be_bytes(*hash),
         entity: codec::decode(rest).map_err(row)?,
+        large: None,
     })
 }
 
@@ -343,70 +299,4 @@ pub(super) fn decode_sound(id: &EntityId, row: &[u8]) -> Result<Option<StoredEnt
     };
     let hash = entity_hash(id, &stored.entity)?;
     Ok((stored.hash == hash).then_some(stored))
-}
-
-/// Returns the hash in the row of an entity, without decoding the cells; 0 if the row is too short.
-pub(super) fn stored_hash(row: &[u8]) -> u128 {
-    row.get(1..=HASH_BYTES)
-        .and_then(|hash| <[u8; HASH_BYTES]>::try_from(hash).ok())
-        .map_or(0, u128::from_be_bytes)
-}
-
-/// Returns the row with another hash; unchanged if the row is too short.
-pub(super) fn with_hash(row: &[u8], hash: u128) -> Bytes {
-    let mut row = row.to_vec();
-    if let Some(slot) = row.get_mut(1..=HASH_BYTES) {
-        slot.copy_from_slice(&hash.to_be_bytes());
-    }
-    row.into()
-}
-
-/// Returns the stored cells of an entity, which may be hidden; `None` if there are none.
-pub fn read_entity(rows: &dyn Rows, id: &EntityId) -> Result<Option<Entity>, StoreError> {
-    let partition = id.partition();
-    require(rows, partition)?;
-    Ok(read_stored(rows, partition, id)?.map(|stored| stored.entity))
-}
-
-/// Reads and decodes the row of an entity, through the cache of `rows`.
-pub(super) fn read_stored(
-    rows: &dyn Rows,
-    partition: PartitionId,
-    id: &EntityId,
-) -> Result<Option<StoredEntity>, StoreError> {
-    let Some(row) = rows.get(Table::Entities, &entity_key(partition, id))? else {
-        return Ok(None);
-    };
-    let cache = rows.entity_cache();
-    if let Some(stored) = cache.and_then(|cache| cache.get(&row)) {
-        return Ok(Some(stored));
-    }
-    let stored = decode_entity(&row)?;
-    if let Some(cache) = cache {
-        cache.insert(&row, &stored);
-    }
-    Ok(Some(stored))
-}
-
-/// Returns the share of an entity in the digest of its partition: 0 if it is hidden, otherwise the
-/// first 16 bytes of BLAKE3 over its id, its fence and the cells of [`Entity::digested`].
-pub fn entity_hash(id: &EntityId, entity: &Entity) -> Result<u128, StoreError> {
-    let mut bytes = Vec::with_capacity(256);
-    let mut any = false;
-    codec::encode_into(id, &mut bytes)?;
-    codec::encode_into(&entity.fence(), &mut bytes)?;
-    for (key, cell) in digested(id, entity) {
-        any = true;
-        codec::encode_into(&(key, cell), &mut bytes)?;
-    }
-    Ok(if any { short_hash(&bytes) } else { 0 })
-}
-
-/// Returns the cells that the digest covers.
-fn digested<'a>(
-    id: &EntityId,
-    entity: &'a Entity,
-) -> impl Iterator<Item = (&'a FieldKey, &'a Cell)> {
-    let is_compared = id.collection().rules().deletions != Deletions::Local;
-    entity.digested().take_while(move |_| is_compared)
 }

@@ -14,27 +14,31 @@
 //! the [`CollectionRules`](grapevine_model::CollectionRules) say what is special about one.
 
 pub mod bundle;
-mod entity_cache;
+
+mod entity_row;
 mod error;
 mod files;
 mod handle;
 mod kernel;
+mod large_entity;
 mod layout;
 mod maintenance;
 mod options;
 mod reading;
 mod replica_id;
+mod row_value;
 mod rows;
 mod runtime;
 mod snapshot;
 mod state;
 mod stats;
+mod table;
 mod writing;
 
 #[cfg(not(unix))]
 compile_error!("a Grapevine node needs Unix; the crate grapevine-client does not");
 
-pub use entity_cache::EntityCache;
+pub use entity_row::entity_hash;
 pub use error::{StoreError, WriteError, is_no_space};
 pub(crate) use files::disk::create_directory;
 pub(crate) use files::recovery::STORE_FILES;
@@ -42,7 +46,7 @@ pub use grapevine_model::{Outcome, PartitionState, root_term, vector_term};
 pub use handle::{CommitThread, Store};
 pub(crate) use kernel::MAX_MERGED_BYTES;
 pub use kernel::{Changes, CommitGroup, Edit, GcStats, HistoryLimits, WriteBatch, has_key};
-pub use layout::{entity_hash, read_entity};
+pub use layout::StoredEntity;
 pub use maintenance::check::{Finding, ScrubPage, scrub};
 pub(crate) use maintenance::check::{check_partition, check_search};
 pub use maintenance::clock_watch::{CLOCK_LEAP_MS, ClockWatch};
@@ -60,11 +64,13 @@ pub use reading::index::indexed;
 pub use reading::listing::{Listing, list_entities};
 pub use reading::partition_pages::{compare_listing, read_entities, read_listing, read_state};
 pub use replica_id::has_store_mark;
-pub use rows::{MemoryRows, RowChange, RowRange, Rows, Table, Visit, break_if, break_on_error};
+pub use row_value::RowValue;
+pub use rows::{MemoryRows, RowChange, Rows, Visit, break_if, break_on_error, read_entity};
 pub use runtime::{run_blocking, runtime_builder};
 pub use snapshot::Snapshot;
 pub use state::State;
 pub use stats::StoreStats;
+pub use table::{RowRange, Table};
 pub use writing::batch::BatchWriter;
 pub use writing::publication::Commit;
 

@@ -8,136 +8,13 @@ use std::{
 };
 
 use bytes::Bytes;
-use grapevine_model::{PartitionId, PartitionSet};
-use serde::{Deserialize, Serialize};
+use grapevine_crdt::raw::Entity;
+use grapevine_model::{EntityId, PartitionId, PartitionSet};
 
-use super::{EntityCache, StoreError};
-
-/// The tables whose rows go through the memtable. `docs/storage.md` describes the key and the value
-/// of each.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
-pub enum Table {
-    /// (partition, collection, key) -> entity.
-    Entities = 0,
-    /// (partition, replica, seq) -> entity id. Deltas are read from this index, in order.
-    Log = 1,
-    /// (partition, collection, key): the entities with deleted data that can be garbage-collected
-    /// as soon as every node knows of the deletion.
-    Garbage = 2,
-    /// (partition, collection, key) -> number of bytes: the entities with a deletion that must be
-    /// remembered ([`GarbageKind`](grapevine_model::GarbageKind)).
-    Remembered = 3,
-    /// (partition, collection, key): the entities with an attribute that stores a conflict.
-    Conflicts = 4,
-    /// The search index: for each entity the rows that [`index_rows`] returns.
-    ///
-    /// [`index_rows`]: grapevine_model::Schema::index_rows
-    Search = 5,
-    /// (partition, collection, key, 0, number) -> what a change of the entity replaced.
-    History = 6,
-    /// (time, key in [`Table::History`]): the versions of all entities, the oldest first.
-    HistoryTimes = 7,
-    /// (partition, collection, group) -> number of visible entities, for the collections that count
-    /// them.
-    Sizes = 8,
-}
-
-impl Table {
-    /// Every table.
-    pub(crate) const ALL: [Self; 9] = [
-        Self::Entities,
-        Self::Log,
-        Self::Garbage,
-        Self::Remembered,
-        Self::Conflicts,
-        Self::Search,
-        Self::History,
-        Self::HistoryTimes,
-        Self::Sizes,
-    ];
-
-    /// Returns the index of the table in an array with one entry for each table. It is also in the
-    /// keys of `long_values_v1`.
-    pub(super) const fn index(self) -> usize {
-        self as usize
-    }
-
-    /// Returns the range of the rows with `from <= key < to`.
-    #[must_use]
-    pub const fn range<'a>(self, from: &'a [u8], to: &'a [u8]) -> RowRange<'a> {
-        RowRange::new(self, from, false, to)
-    }
-
-    /// Returns the range of the rows with `after < key < to`.
-    #[must_use]
-    pub const fn range_after<'a>(self, after: &'a [u8], to: &'a [u8]) -> RowRange<'a> {
-        RowRange::new(self, after, true, to)
-    }
-
-    /// Returns the range of all rows.
-    #[must_use]
-    pub const fn full_range(self) -> RowRange<'static> {
-        self.range(&[], &[])
-    }
-
-    /// Returns the name of the table in `data.redb`. It includes the version of the layout.
-    #[must_use]
-    pub const fn name(self) -> &'static str {
-        match self {
-            Self::Entities => "entities_v1",
-            Self::Log => "log_v1",
-            Self::Garbage => "garbage_v1",
-            Self::Remembered => "remembered_v1",
-            Self::Conflicts => "conflicts_v1",
-            Self::Search => "search_v1",
-            Self::History => "history_v1",
-            Self::HistoryTimes => "history_times_v1",
-            Self::Sizes => "sizes_v1",
-        }
-    }
-}
-
-/// The rows of one table between two keys.
-#[derive(Clone, Copy, Debug)]
-pub struct RowRange<'a> {
-    /// The table to read.
-    pub table: Table,
-    /// The lower bound.
-    pub from: &'a [u8],
-    /// True if the row with the key `from` is left out.
-    pub exclusive: bool,
-    /// The upper bound, which is left out. If it is empty, there is no upper bound.
-    pub to: &'a [u8],
-}
-
-impl<'a> RowRange<'a> {
-    /// Returns [`Table::range_after`] if `exclusive`, otherwise [`Table::range`].
-    #[must_use]
-    pub const fn new(table: Table, from: &'a [u8], exclusive: bool, to: &'a [u8]) -> Self {
-        Self {
-            table,
-            from,
-            exclusive,
-            to,
-        }
-    }
-
-    pub(crate) const fn start(&self) -> Bound<&'a [u8]> {
-        if self.exclusive {
-            Bound::Excluded(self.from)
-        } else {
-            Bound::Included(self.from)
-        }
-    }
-
-    /// Returns true if `key` is at or above the upper bound.
-    pub(crate) fn ends_before(&self, key: &[u8]) -> bool {
-        !self.to.is_empty() && key >= self.to
-    }
-}
+use super::{RowRange, RowValue, StoreError, StoredEntity, Table, layout};
 
 /// A change of a row: the new value, or `None` to delete the row.
-pub type RowChange = ((Table, Bytes), Option<Bytes>);
+pub type RowChange = ((Table, Bytes), Option<RowValue>);
 
 /// Called with the key and the value of a row. Breaks to end the scan.
 pub type Visit<'a> = dyn FnMut(&[u8], &[u8]) -> ControlFlow<()> + 'a;
@@ -197,9 +74,10 @@ pub trait Rows {
         PartitionSet::ALL
     }
 
-    /// Returns the cache of decoded entities, if there is one.
-    fn entity_cache(&self) -> Option<&EntityCache> {
-        None
+    /// Returns the entity in a row of [`Table::Entities`].
+    fn stored_entity(&self, key: &[u8]) -> Result<Option<StoredEntity>, StoreError> {
+        let row = self.get(Table::Entities, key)?;
+        row.map(|row| layout::decode_entity(&row)).transpose()
     }
 
     /// Returns the value of one row.
@@ -236,6 +114,14 @@ pub(crate) fn require(rows: &dyn Rows, partition: PartitionId) -> Result<(), Sto
     } else {
         Err(StoreError::NotReplica(partition))
     }
+}
+
+/// Returns the stored cells of an entity, which may be hidden; `None` if there are none.
+pub fn read_entity(rows: &dyn Rows, id: &EntityId) -> Result<Option<Entity>, StoreError> {
+    let partition = id.partition();
+    require(rows, partition)?;
+    let stored = rows.stored_entity(&layout::entity_key(partition, id))?;
+    Ok(stored.map(|stored| stored.entity))
 }
 
 /// Ends a scan if `is_done`.
@@ -283,7 +169,7 @@ impl MemoryRows {
     pub fn apply(&mut self, changes: impl IntoIterator<Item = RowChange>) {
         for (key, value) in changes {
             match value {
-                Some(value) => self.0.insert(key, value),
+                Some(value) => self.0.insert(key, value.into_bytes()),
                 None => self.0.remove(&key),
             };
         }

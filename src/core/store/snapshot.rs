@@ -16,7 +16,7 @@ use grapevine_crdt::raw::{Entity, VersionVector};
 use grapevine_model::{Collection, Cursor, DeltaPage, EntityId, PartitionId, PartitionSet};
 
 use super::{
-    DeltaBudget, EntityCache, Listing, RowRange, Rows, State, StoreError, Table, UncoveredLog,
+    DeltaBudget, Listing, RowRange, Rows, State, StoreError, StoredEntity, Table, UncoveredLog,
     Visit,
     files::{
         data_view::DataView,
@@ -42,7 +42,7 @@ pub struct Snapshot {
     pub(super) active: Arc<Generation>,
     pub(super) frozen: Option<Arc<FrozenGeneration>>,
     pub(super) data: Arc<DataView>,
-    pub(super) entity_cache: Arc<EntityCache>,
+
     pub(super) state: State,
 }
 
@@ -155,7 +155,7 @@ impl Snapshot {
     }
 
     /// Calls `visit` for the rows of `range` in `order`, until it breaks. A long value of
-    /// `data.redb` is read only if `reads_long` is true; otherwise it is empty.
+    /// `data.redb` or a large entity is read only if `reads_long` is true; otherwise it is empty.
     pub(super) fn walk(
         &self,
         range: RowRange<'_>,
@@ -205,6 +205,13 @@ impl Snapshot {
                 if below.as_ref().is_some_and(|row| row.key == key.as_ref()) {
                     below = stored.next()?;
                 }
+                let value = value.map(|it| {
+                    if reads_long || it.as_large().is_none() {
+                        it.into_bytes()
+                    } else {
+                        Bytes::new()
+                    }
+                });
                 if let Some(value) = value
                     && visit(&key, &value).is_break()
                 {
@@ -238,13 +245,17 @@ impl Rows for Snapshot {
         self.state.present()
     }
 
-    fn entity_cache(&self) -> Option<&EntityCache> {
-        Some(&self.entity_cache)
+    fn stored_entity(&self, key: &[u8]) -> Result<Option<StoredEntity>, StoreError> {
+        match self.lookup(Table::Entities, key) {
+            Lookup::Row(value) => value.to_entity().map(Some),
+            Lookup::Deleted => Ok(None),
+            Lookup::Absent => self.data.entity(key),
+        }
     }
 
     fn get(&self, table: Table, key: &[u8]) -> Result<Option<Bytes>, StoreError> {
         match self.lookup(table, key) {
-            Lookup::Row(value) => Ok(Some(value)),
+            Lookup::Row(value) => Ok(Some(value.into_bytes())),
             Lookup::Deleted => Ok(None),
             Lookup::Absent => self.data.get(table, key),
         }

@@ -61,7 +61,7 @@ fn exact(
     let entities = contents.entities.iter();
     entities
         .filter(|(_, entity)| {
-            let mut dots: Vec<Dot> = entity.dots().into_iter().collect();
+            let mut dots: Vec<Dot> = entity.dots();
             dots.retain(|dot| !request.base.covers(*dot));
             dots.dedup_by_key(|dot| dot.replica);
             dots.into_iter().any(inside)

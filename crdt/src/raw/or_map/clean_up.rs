@@ -42,9 +42,9 @@ impl OrMap<'_> {
         since: Timestamp,
         is_away: impl Fn(Origin) -> bool,
     ) -> bool {
-        let starts = self.generations().map(|generation| generation.id.time);
+        let starts = self.all_generations().into_iter().map(|it| it.id.time);
         starts.chain(self.lifetimes.starts()).any(|it| it <= since)
-            || self.slots.iter().any(|stored| is_away(stored.slot.owner))
+            || self.single_slots(None).any(|it| is_away(it.slot.owner))
             || !self.cancellations.is_empty()
     }
 
@@ -122,7 +122,7 @@ impl OrMap<'_> {
         write.cancel_values(&entries, |it| {
             cancelled.contains(&(it.key, it.cell.dot)) || has_ended(it.key, it.generation)
         });
-        for stored in &self.slots {
+        for stored in self.single_slots(None) {
             let mut slot = Slot::clone(&stored.slot);
             let is_raised = slot.cancel(slot.prefix(|run| has_ended(&stored.key, run.generation)));
             if slot.is_unused() && is_stable(&stored.key) {

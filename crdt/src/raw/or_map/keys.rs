@@ -1,9 +1,6 @@
 //! How an observed-remove map is laid out in an entity: the keys of its fields, and their cells.
 
-use super::{
-    Generation,
-    part::{Content, Part},
-};
+use super::part::{Content, Part};
 use crate::raw::{Cell, Dot, FieldKey, Origin, Value};
 
 /// The length of an [`Origin`] as text.
@@ -37,18 +34,6 @@ pub(super) fn value_key(name: &str) -> FieldKey {
 /// Returns true for a result of [`value_key`].
 pub(super) fn is_value_key(key: &FieldKey) -> bool {
     key.attribute().is_some_and(|key| key.starts_with('='))
-}
-
-/// Returns the generation of a value under a key of [`value_key`], with the deadline that its writer
-/// knew.
-pub(crate) fn value_generation(key: &FieldKey, cell: &Cell) -> Option<Generation> {
-    match content(cell)? {
-        Content::Value(generation, _) => is_value_key(key).then_some(*generation),
-        Content::Slot(_)
-        | Content::Lifetimes(_)
-        | Content::Cancellation(_)
-        | Content::Corrections(_) => None,
-    }
 }
 
 /// Returns the key for a value that must be cancellable without the earlier values of its replica.

@@ -8,31 +8,36 @@ use std::{
 
 use super::{
     Deadline, Generation, OrMap,
-    keys::{field_name, lifetimes_key, value_key},
+    keys::{field_name, value_key},
     summary::MapSummary,
 };
-use crate::raw::{Entity, FieldKey, cell_index::CellIndex};
+use crate::raw::Entity;
 
 impl MapSummary {
     /// Returns the summary of a large entity.
     fn of_large(entity: &Entity) -> Option<&Self> {
-        entity.fields.map_summary(|index| Self::new(entity, index))
+        let fields = entity.is_large().then_some(&entity.fields)?;
+        fields.map_summary(|| Self::new(entity))
     }
 
-    /// Visits no ordinary value, unless an offline edit may cancel it.
-    fn new(entity: &Entity, index: &CellIndex) -> Self {
-        // The keys of the ordinary values begin with `=`, and `>` is the next character.
-        let before = entity.fields.range(..value_key(""));
-        let after = entity.fields_from(FieldKey::Attribute(">".to_owned()));
-        let others: Vec<_> = before.chain(after).collect();
-        let mut map = OrMap::from_fields(entity, others.into_iter());
+    /// Skips the chunks of ordinary values, unless an offline edit may cancel one.
+    fn new(entity: &Entity) -> Self {
+        let chunks = entity.chunks().iter();
+        let others = chunks
+            .clone()
+            .filter(|it| it.index().summary.values.is_none());
+        let mut map = OrMap::from_chunks(entity, others.collect());
         if map.cancellations.is_empty() {
-            let resolve = |(generation, bytes)| (map.lifetimes.resolve(generation), bytes);
-            map.omitted = index.generations().map(resolve).collect();
+            let sizes = chunks.flat_map(|it| it.index().summary.values.iter().flatten());
+            map.omitted = sizes
+                .map(|(it, bytes)| (map.lifetimes.resolve(*it), *bytes))
+                .collect();
         } else {
             map = OrMap::new(entity);
         }
+        let sums = map.slots.iter().filter_map(|it| it.summed);
         Self {
+            cost: entity.field_count() - sums.map(|it| it.fields().len() - 1).sum::<usize>(),
             latest: map.generations().max(),
             clean_up_times: map.clean_up_times(),
         }
@@ -58,13 +63,14 @@ impl<'a> LazyOrMap<'a> {
     /// Creates the map that `entity` shows at `now_ms`.
     #[must_use]
     pub fn new(entity: &'a Entity, now_ms: u64) -> Self {
-        let latest = MapSummary::of_large(entity).and_then(|summary| summary.latest);
+        let summary = MapSummary::of_large(entity);
+        let latest = summary.and_then(|summary| summary.latest);
         Self {
             entity,
             now_ms,
             latest: latest.filter(|generation| generation.is_live(now_ms)),
             whole: OnceCell::new(),
-            budget: Cell::new(entity.fields().len()),
+            budget: Cell::new(summary.map_or(0, |summary| summary.cost)),
         }
     }
 
@@ -100,12 +106,11 @@ impl<'a> LazyOrMap<'a> {
             return Cow::Borrowed(self.whole());
         };
         let entity = self.entity;
-        let mut fields: BTreeMap<_, _> = entity.fields_with_prefix("-".to_owned()).collect();
-        fields.extend(entity.fields.get_key_value(&lifetimes_key()));
+        let mut fields = BTreeMap::new();
         for name in names {
-            fields.extend(entity.fields.get_key_value(&value_key(name)));
+            fields.extend(entity.fields.get(&value_key(name)));
             let others = ['~', '+'].map(|kind| entity.fields_with_prefix(format!("{kind}{name}")));
-            for (key, field) in others.into_iter().flatten() {
+            for (key, field) in others.into_iter().flatten().take(self.budget.get()) {
                 if field_name(key) == name {
                     fields.insert(key, field);
                 }
@@ -115,7 +120,7 @@ impl<'a> LazyOrMap<'a> {
                 return Cow::Borrowed(self.whole());
             }
         }
-        let mut map = OrMap::from_fields(entity, fields.into_iter());
+        let mut map = OrMap::with_metadata(entity, fields);
         map.omitted.push((latest, 0));
         Cow::Owned(map)
     }
@@ -128,7 +133,7 @@ mod tests {
     use super::*;
     use crate::raw::{
         CausalContext, Dot, FieldCell, LARGE_ENTITY_FIELDS, ReplicaId, Seq, Timestamp,
-        cell_index::CellTotals,
+        cell_totals::CellTotals,
     };
 
     const NAMES: [&str; 4] = ["", "1", "10", "new"];
@@ -170,9 +175,9 @@ mod tests {
                 prop_assert_eq!(get(&partial), get(&whole));
                 prop_assert_eq!(lazy.deadline(), whole.deadline(now_ms));
                 prop_assert_eq!(LazyOrMap::clean_up_times(&entity), whole.clean_up_times());
-                prop_assert_eq!(entity.fields.index(), Some(&CellIndex::new(&entity.fields)));
+                prop_assert!(entity.dots().into_iter().all(|dot| entity.has_dot(dot)));
                 prop_assert_eq!(entity.last_dots(), entity.dots().into_iter().collect::<CausalContext>());
-                prop_assert_eq!(entity.fields.totals(), CellTotals::new(&entity.fields));
+                prop_assert_eq!(entity.fields.totals(), CellTotals::new(&entity.fields.clone().take().collect::<Vec<_>>()));
                 for dot in entity.last_dots().iter() {
                     prop_assert_eq!(entity.last_dot(dot.replica), Some(dot));
                 }

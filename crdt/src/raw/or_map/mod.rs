@@ -36,7 +36,7 @@ mod write;
 
 pub(crate) use corrections::{Correction, Corrections};
 pub(crate) use count::Count;
-pub(crate) use keys::{content, slot_key, value_generation};
+pub(crate) use keys::{content, slot_key};
 pub use lazy::LazyOrMap;
 pub(crate) use lifetimes::Generation;
 pub use lifetimes::{Deadline, GenerationId};
@@ -44,7 +44,7 @@ pub(crate) use part::Content;
 pub use part::Part;
 pub use shared_lifetimes::SharedLifetimes;
 pub(crate) use slot::Slot;
-pub(crate) use summary::MapSummary;
+pub(crate) use summary::{ChunkSummary, MapSummary};
 pub(crate) use view::StoredSlot;
 pub use view::{Entry, LiveField, OrMap};
 pub use write::OrMapWrite;

@@ -124,6 +124,11 @@ impl Slot {
         self.runs.is_empty() && self.owner != Origin::EXTERNAL
     }
 
+    /// Returns the sum of the increments, expired ones too; `None` if there are none.
+    pub(crate) fn total(&self) -> Option<i128> {
+        self.runs.last()?.end.total.checked_sub(self.baseline.total)
+    }
+
     /// Returns the sum of the live increments; `None` if there are none.
     pub(crate) fn sum(&self, now_ms: u64) -> Option<i128> {
         let starts = [self.baseline]

@@ -1,15 +1,15 @@
 //! Reads an observed-remove map.
 
-use std::{borrow::Cow, cmp::Reverse, sync::LazyLock};
+use std::{borrow::Cow, cmp::Reverse, collections::BTreeSet, sync::LazyLock};
 
 use super::{
     Count, Deadline, Generation,
-    keys::{content, field_name, is_value_key},
+    keys::{content, field_name, is_value_key, lifetimes_key, slot_key},
     lifetimes::Lifetimes,
     part::{Cancellation, Content},
     slot::{Run, Slot},
 };
-use crate::raw::{Cell, Entity, Field, FieldKey, Observation, Origin, Timestamp};
+use crate::raw::{Cell, Chunk, Entity, Field, FieldKey, Observation, Origin, Timestamp};
 
 static NO_LIFETIMES: LazyLock<Lifetimes> = LazyLock::new(Lifetimes::default);
 
@@ -35,7 +35,8 @@ pub struct OrMap<'a> {
     pub(crate) entries: Vec<Entry<'a>>,
     /// The values that are stored although a [`Cancellation`] covers them.
     pub(crate) cancelled: Vec<Entry<'a>>,
-    /// Sorted by name, then by owner.
+    /// Sorted by name, then by owner. One of them may be the sum of a chunk of slots:
+    /// [`Self::single_slots`] and [`Self::slot`] return the slots as they are stored.
     pub(crate) slots: Vec<StoredSlot<'a>>,
     pub(crate) lifetimes: Cow<'a, Lifetimes>,
     /// The cells of the lifetimes and of the cancellations.
@@ -68,6 +69,31 @@ pub(crate) struct StoredSlot<'a> {
     pub(crate) slot: Cow<'a, Slot>,
     /// True if a [`Cancellation`] has raised the baseline above that of the cells.
     pub(crate) is_dirty: bool,
+    /// The chunk, if this is the sum of its slots. The key and the cell are those of the first.
+    pub(crate) summed: Option<&'a Chunk>,
+}
+
+impl<'a> StoredSlot<'a> {
+    fn new(key: &'a FieldKey, cell: &'a Cell, slot: &'a Slot) -> Self {
+        Self {
+            name: field_name(key),
+            key: Cow::Borrowed(key),
+            cell,
+            slot: Cow::Borrowed(slot),
+            is_dirty: false,
+            summed: None,
+        }
+    }
+
+    /// Gives each run its current deadline, and a time of at most `latest`.
+    fn resolve(&mut self, lifetimes: &Lifetimes, latest: Timestamp) {
+        if !lifetimes.is_empty() || self.slot.runs.iter().any(|run| run.time > latest) {
+            for run in &mut self.slot.to_mut().runs {
+                run.generation = lifetimes.resolve(run.generation);
+                run.time = run.time.min(latest);
+            }
+        }
+    }
 }
 
 /// A field that has a live value or a live increment.
@@ -82,20 +108,62 @@ pub struct LiveField<'a> {
 }
 
 impl<'a> OrMap<'a> {
-    /// Creates a view of `entity`. It visits each cell once, and copies no value.
+    /// Creates a view of `entity`. It visits each cell at most once, and copies no value.
     #[must_use]
     pub fn new(entity: &'a Entity) -> Self {
-        Self::from_fields(entity, entity.fields())
+        if entity.is_large() && !entity.is_legacy_counter() {
+            Self::from_chunks(entity, entity.chunks().iter().collect())
+        } else {
+            Self::from_fields(entity, entity.fields())
+        }
+    }
+
+    /// Creates a view of some chunks of `entity`. It takes the sum of a chunk instead of its slots,
+    /// where that gives the same results.
+    pub(super) fn from_chunks(entity: &'a Entity, chunks: Vec<&'a Chunk>) -> Self {
+        let metadata = Self::with_metadata(entity, []);
+        let (mut sums, mut fields) = (Vec::with_capacity(chunks.len()), Vec::new());
+        for chunk in chunks {
+            match &chunk.index().summary.slots {
+                Some(sum)
+                    if metadata.cancellations.is_empty()
+                        && sum.expires_together(&metadata.lifetimes) =>
+                {
+                    let (key, field) = &chunk.fields()[0];
+                    let mut stored = StoredSlot::new(key, field.winner(), &sum.slot);
+                    stored.summed = Some(chunk);
+                    stored.resolve(&metadata.lifetimes, Timestamp::MAX);
+                    sums.push(stored);
+                }
+                Some(_) | None => fields.extend(chunk.fields().iter().map(|(key, it)| (key, it))),
+            }
+        }
+        let mut map = Self::from_fields(entity, fields.into_iter());
+        map.slots.append(&mut sums);
+        map.slots.sort_by_key(|it| (it.name, it.slot.owner));
+        map
+    }
+
+    /// Creates a view of some values and slots, which are sorted by key. The deadlines and the
+    /// cancellations of `entity` apply to them.
+    pub(super) fn with_metadata(
+        entity: &'a Entity,
+        fields: impl IntoIterator<Item = (&'a FieldKey, &'a Field)>,
+    ) -> Self {
+        let mut fields = Vec::from_iter(fields);
+        fields.extend(entity.fields_with_prefix("-".to_owned()));
+        fields.extend(entity.fields.get(&lifetimes_key()));
+        Self::from_fields(entity, fields.into_iter())
     }
 
     /// Creates a view of some fields of `entity`, which are sorted by key.
     pub(crate) fn from_fields(
         entity: &'a Entity,
-        fields: impl ExactSizeIterator<Item = (&'a FieldKey, &'a Field)>,
+        fields: impl Iterator<Item = (&'a FieldKey, &'a Field)>,
     ) -> Self {
         let mut map = Self {
             entity,
-            entries: Vec::with_capacity(fields.len()),
+            entries: Vec::new(),
             cancelled: Vec::new(),
             slots: Vec::new(),
             lifetimes: Cow::Borrowed(&NO_LIFETIMES),
@@ -116,13 +184,7 @@ impl<'a> OrMap<'a> {
                 }
                 Some(Content::Slot(slot)) => match map.slots.last_mut() {
                     Some(stored) if *stored.key == *key => stored.slot.to_mut().merge(slot),
-                    Some(_) | None => map.slots.push(StoredSlot {
-                        name: field_name(key),
-                        key: Cow::Borrowed(key),
-                        cell,
-                        slot: Cow::Borrowed(slot),
-                        is_dirty: false,
-                    }),
+                    Some(_) | None => map.slots.push(StoredSlot::new(key, cell, slot)),
                 },
                 Some(Content::Lifetimes(lifetimes)) => {
                     map.lifetimes.to_mut().merge(lifetimes);
@@ -152,14 +214,7 @@ impl<'a> OrMap<'a> {
         }
         for stored in &mut map.slots {
             // A repair of the clock corrects only the time of the cell.
-            let time = stored.cell.rank.time();
-            if map.lifetimes.is_empty() && stored.slot.runs.iter().all(|run| run.time <= time) {
-                continue;
-            }
-            for run in &mut stored.slot.to_mut().runs {
-                run.generation = map.lifetimes.resolve(run.generation);
-                run.time = run.time.min(time);
-            }
+            stored.resolve(&map.lifetimes, stored.cell.rank.time());
         }
         map
     }
@@ -269,7 +324,8 @@ impl<'a> OrMap<'a> {
         })
     }
 
-    /// Returns the generation of each value and each run of increments.
+    /// Returns the generation of each value and each run of increments. Of the generations in a
+    /// sum, which have the same deadline, it returns only the greatest.
     pub(crate) fn generations(&self) -> impl Iterator<Item = Generation> {
         let of_values = self.entries.iter().map(|entry| entry.generation);
         let of_runs = self.runs().map(|run| run.generation);
@@ -279,8 +335,7 @@ impl<'a> OrMap<'a> {
 
     /// Returns the end of each slot that has increments.
     pub(crate) fn counts(&self) -> impl Iterator<Item = (Origin, Count)> {
-        self.slots
-            .iter()
+        self.single_slots(None)
             .filter_map(|it| Some((it.slot.owner, it.slot.runs.last()?.end)))
     }
 
@@ -293,8 +348,49 @@ impl<'a> OrMap<'a> {
         with_name(&self.entries, name, |entry| entry.name)
     }
 
-    /// Returns the slots of one field, or of all.
-    pub(crate) fn slots_of(&self, name: Option<&str>) -> &[StoredSlot<'a>] {
+    /// Returns the slot of `owner` in the field `name`.
+    pub(crate) fn slot(&self, name: &str, owner: Origin) -> Option<StoredSlot<'a>> {
+        let slots = self.slots_of(Some(name));
+        let stored = slots[..slots.partition_point(|it| it.slot.owner <= owner)].last()?;
+        if stored.summed.is_none() {
+            return (stored.slot.owner == owner).then(|| stored.clone());
+        }
+        self.unsummed(self.entity.fields.get(&slot_key(name, owner))?)
+    }
+
+    /// Returns the slots of one field, or of all. None of them is a sum.
+    pub(crate) fn single_slots(&self, name: Option<&str>) -> impl Iterator<Item = StoredSlot<'a>> {
+        self.slots_of(name).iter().flat_map(|stored| {
+            let fields = stored.summed.map(Chunk::fields).unwrap_or_default().iter();
+            let parts = fields.filter_map(|(key, field)| self.unsummed((key, field)));
+            parts.chain(stored.summed.is_none().then(|| stored.clone()))
+        })
+    }
+
+    /// Returns the slot in a field of a summed chunk.
+    fn unsummed(&self, (key, field): (&'a FieldKey, &'a Field)) -> Option<StoredSlot<'a>> {
+        let Content::Slot(slot) = content(field.winner())? else {
+            return None;
+        };
+        let mut stored = StoredSlot::new(key, field.winner(), slot);
+        stored.resolve(&self.lifetimes, stored.cell.rank.time());
+        Some(stored)
+    }
+
+    /// Like [`Self::generations`], with all those that a sum stands for.
+    pub(crate) fn all_generations(&self) -> BTreeSet<Generation> {
+        let mut generations: BTreeSet<_> = self.generations().collect();
+        // With changed lifetimes, a sum has only one generation.
+        if self.lifetimes.is_empty() {
+            for stored in self.single_slots(None) {
+                generations.extend(stored.slot.runs.iter().map(|run| run.generation));
+            }
+        }
+        generations
+    }
+
+    /// Returns the slots and sums of one field, or of all.
+    fn slots_of(&self, name: Option<&str>) -> &[StoredSlot<'a>] {
         with_name(&self.slots, name, |stored| stored.name)
     }
 }

@@ -201,8 +201,7 @@ impl<'a> OrMapWrite<'a> {
 
     /// Returns the slot to which this write can add. If the key is absent, all of it is cancelled.
     fn slot(&self, name: &str, owner: Origin) -> (FieldKey, Slot) {
-        let mut slots = self.map.slots_of(Some(name)).iter();
-        let Some(stored) = slots.find(|it| it.slot.owner == owner) else {
+        let Some(stored) = self.map.slot(name, owner) else {
             return (slot_key(name, owner), Slot::new(owner));
         };
         let mut slot = Slot::clone(&stored.slot);
@@ -217,7 +216,7 @@ impl<'a> OrMapWrite<'a> {
         if self.generation.is_none() {
             return self;
         }
-        let generations: BTreeSet<Generation> = self.map.generations().collect();
+        let generations = self.map.all_generations();
         let mut lifetimes = self.map.lifetimes.clone().into_owned();
         for generation in generations.iter().filter(|it| it.is_live(self.now_ms)) {
             lifetimes.set(generation.id, deadline, self.dot);
@@ -307,7 +306,7 @@ impl<'a> OrMapWrite<'a> {
         if let Some(cancellation) = &mut self.cancellation {
             cancellation.fields.insert(name.map(str::to_owned));
         }
-        for stored in self.map.slots_of(name) {
+        for stored in self.map.single_slots(name) {
             let mut slot = Slot::clone(&stored.slot);
             let prefix = match self.client {
                 Some((observation, _)) if observation.has_read() => slot.observed_by(observation),

@@ -27,6 +27,7 @@ pub(super) fn add_legacy_slots(map: &mut OrMap<'_>) {
             cell,
             slot: Cow::Owned(Slot::new(owner)),
             is_dirty: false,
+            summed: None,
         });
         stored.slot.to_mut().merge(&slot);
     };
@@ -61,8 +62,8 @@ pub(super) fn add_legacy_slots(map: &mut OrMap<'_>) {
 
 /// Returns true if the counter was neither reset nor deleted since version 0.2.0.
 pub(super) fn has_legacy_data(map: &OrMap<'_>) -> bool {
-    let mut slots = map.slots.iter().map(|stored| &stored.slot);
-    slots.any(|slot| slot.owner == Origin::LEGACY && !slot.runs.is_empty())
+    let stored = map.slot("", Origin::LEGACY);
+    stored.is_some_and(|it| !it.slot.runs.is_empty())
 }
 
 /// Returns the cells that replace the old ones. Returns none until these are `stable`, and the

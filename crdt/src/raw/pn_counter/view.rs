@@ -120,9 +120,7 @@ impl<'a> PnCounter<'a> {
 
     /// Returns the generation of the corrected counts; `None` if one is cancelled, or has not arrived.
     pub(super) fn generation(&self, correction: &Correction) -> Option<Generation> {
-        let slots = self.map.slots_of(Some(""));
-        let index = slots.binary_search_by_key(&correction.owner, |it| it.slot.owner);
-        let slot = &slots[index.ok()?].slot;
+        let slot = self.map.slot("", correction.owner)?.slot;
         slot.generation_of(correction.last)
             .and(slot.generation_of(correction.first))
     }

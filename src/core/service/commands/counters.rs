@@ -42,6 +42,8 @@ pub enum CounterCommand {
         /// Its absolute count.
         value: u64,
     },
+    /// Returns the counter, and changes nothing. With a layout, a replica adds up the slots.
+    Read,
 }
 
 impl CounterCommand {
@@ -50,6 +52,7 @@ impl CounterCommand {
             Self::Count { .. } => "counters count",
             Self::Expire(_) => "counters expire",
             Self::Reset => "counters reset",
+            Self::Read => "counters read",
             Self::Delete => "counters delete",
             Self::Purge => "counters purge",
             Self::RaiseTally { .. } => "counters raise",
@@ -156,6 +159,7 @@ impl CounterCommand {
                 keyed.map(|it| it.finish(dot, writer)).transpose()?;
                 Ok(Reply::Counter(after))
             }
+            Self::Read => change(writer, &|_, _| Ok(Vec::new())),
             Self::Reset => change(writer, &|it, edit| Ok(it.reset(edit.dot, edit.time))),
             Self::Expire(expires_ms) => change(writer, &|counter, edit| {
                 let cells = counter.expire(expires_ms.into(), edit.dot, edit.time);

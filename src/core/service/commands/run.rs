@@ -5,8 +5,8 @@ use grapevine_store::{BatchWriter, StoreError};
 use serde::{Deserialize, Serialize};
 
 use super::{
-    Command, Reply, RequestContext, Write, Writer, check_reply_size, offline::EditDots,
-    sets::refuse_large_sets, writer::MAX_READ_BYTES,
+    Command, CounterCommand, Reply, RequestContext, Write, Writer, check_reply_size,
+    offline::EditDots, sets::refuse_large_sets, writer::MAX_READ_BYTES,
 };
 use crate::{
     Features, Preconditions, Reader, ServiceError, WriteReceipt, fencing::checks::check_holder,
@@ -73,12 +73,11 @@ impl Write {
     /// Runs a command that only reads. Adds the size of the entities that it reads, and of its
     /// reply, to `bytes`.
     pub(crate) fn read(&self, reader: &Reader, bytes: &mut usize) -> Result<Reply, ServiceError> {
-        let not_a_read = || ServiceError::internal("this command is not a read");
-        let reply = self
-            .command
-            .feature()
-            .ok_or_else(not_a_read)?
-            .read(reader, bytes)?;
+        let reply = match &self.command {
+            Command::Counter(CounterCommand::Read) => Reply::Counter(reader.counter(&self.id)?),
+            Command::Feature(command) => command.read(reader, bytes)?,
+            _ => return Err(ServiceError::internal("this command is not a read")),
+        };
         *bytes += reply.bytes();
         Ok(reply)
     }

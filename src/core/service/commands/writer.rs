@@ -250,7 +250,7 @@ impl<'a, 'w> Writer<'a, 'w> {
 /// Returns the approximate size of an entity in bytes.
 #[must_use]
 pub fn bytes_of(entity: &Entity) -> usize {
-    MIN_CELL_BYTES * entity.fields().len() + entity.value_bytes()
+    MIN_CELL_BYTES * entity.field_count() + entity.value_bytes()
 }
 
 /// Converts `edit` into a write to a map.

@@ -16,6 +16,7 @@ use redb::{
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
 use uuid::Uuid;
 
+use super::entity_cache::EntityCache;
 use super::{
     blocks::{REPLICAS_NAME, Replicas},
     data_view::DataView,
@@ -338,6 +339,7 @@ impl Data {
             log_deletions: open_table(LOG_DELETIONS)?,
             alarm: self.alarm.clone(),
             number: self.number,
+            entity_cache: EntityCache::default(),
             has_entities: PartitionId::all().map(|_| Default::default()).collect(),
         }))
     }

@@ -9,6 +9,7 @@ use std::{
 use bytes::Bytes;
 use redb::{AccessGuard, ReadOnlyTable, ReadableTable};
 
+use super::entity_cache::EntityCache;
 use super::{
     log_deletions::MarkReader,
     long_values,
@@ -19,6 +20,7 @@ use crate::{
     maintenance::alarm::{Alarm, FileNumber},
     rows::Order,
 };
+use crate::{StoredEntity, layout};
 
 type OpenTable = ReadOnlyTable<&'static [u8], &'static [u8]>;
 
@@ -30,6 +32,7 @@ pub(crate) struct DataView {
     pub(super) log_deletions: OpenTable,
     pub(super) alarm: Arc<Alarm>,
     pub(super) number: FileNumber,
+    pub(super) entity_cache: EntityCache,
     /// For each partition and each of the first collections: whether it has entities. A Redis
     /// command looks for its key in four collections, and mostly three of them are empty.
     pub(super) has_entities: Vec<[OnceLock<bool>; 8]>,
@@ -47,6 +50,30 @@ impl DataView {
     }
 
     pub(crate) fn get(&self, table: Table, key: &[u8]) -> Result<Option<Bytes>, StoreError> {
+        self.read(table, key, |value, pack| {
+            Ok(self.value(table, key, value, pack)?.into_owned().into())
+        })
+    }
+
+    pub(crate) fn entity(&self, key: &[u8]) -> Result<Option<StoredEntity>, StoreError> {
+        self.read(Table::Entities, key, |value, pack| {
+            let decode =
+                || layout::decode_entity(&self.value(Table::Entities, key, value, pack)?);
+            if value.is_long() {
+                self.entity_cache.get_or_read(key, value.length, decode)
+            } else {
+                decode()
+            }
+        })
+    }
+
+    /// Finds a row, and calls `decode` with its value and its pack.
+    fn read<T>(
+        &self,
+        table: Table,
+        key: &[u8],
+        decode: impl FnOnce(&Value, &[u8]) -> Result<T, StoreError>,
+    ) -> Result<Option<T>, StoreError> {
         if table == Table::Entities && !self.may_have_entity(key)? {
             return Ok(None);
         }
@@ -60,11 +87,7 @@ impl DataView {
         if self.is_deleted(table, key, &mut MarkReader::default())? {
             return Ok(None);
         }
-        let value = match self.value(table, key, &value, pack.value())? {
-            Cow::Borrowed(value) => Bytes::copy_from_slice(value),
-            Cow::Owned(value) => Bytes::from(value),
-        };
-        Ok(Some(value))
+        decode(&value, pack.value()).map(Some)
     }
 
     /// Brings the pack with the entity `key` into the caches. The next reader reports errors.

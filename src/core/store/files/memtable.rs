@@ -24,7 +24,7 @@ use bytes::Bytes;
 use grapevine_model::PARTITIONS;
 
 use super::shard::Shard;
-use crate::{RowChange, StoreError, Table, options::BatchLimits, rows::Order};
+use crate::{RowChange, RowValue, StoreError, Table, options::BatchLimits, rows::Order};
 
 /// The memory that a row takes besides its key and its value.
 const ENTRY_BYTES: usize = 64;
@@ -35,18 +35,18 @@ const MAX_SCAN_PAGE_ROWS: usize = 64;
 const NOT_POISONED: &str = "no thread panics while it holds the lock";
 
 /// The result of a look-up in a generation.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Debug)]
 pub(crate) enum Lookup {
     /// The generation does not have the row. The layer below may have it.
     Absent,
     /// The row was deleted.
     Deleted,
     /// The value of the row.
-    Row(Bytes),
+    Row(RowValue),
 }
 
 /// A row of a scan; `None` if it was deleted.
-pub(crate) type ScannedRow = (Bytes, Option<Bytes>);
+pub(crate) type ScannedRow = (Bytes, Option<RowValue>);
 
 /// Versioned rows by table and key.
 #[derive(Debug)]
@@ -54,6 +54,8 @@ pub(crate) struct Generation {
     tables: [Vec<RwLock<Shard>>; Table::ALL.len()],
     versions: AtomicUsize,
     bytes: AtomicUsize,
+    /// The part of `bytes` that large entities take.
+    large_bytes: AtomicUsize,
 }
 
 impl Default for Generation {
@@ -63,6 +65,7 @@ impl Default for Generation {
             tables: Table::ALL.map(shards),
             versions: AtomicUsize::new(0),
             bytes: AtomicUsize::new(0),
+            large_bytes: AtomicUsize::new(0),
         }
     }
 }
@@ -115,15 +118,27 @@ impl Generation {
 
     /// Adds the rows of `group`, which must be newer than all groups before.
     pub(crate) fn put(&self, rows: Vec<RowChange>, group: u64) {
-        let (mut versions, mut bytes) = (0, 0);
+        self.versions.fetch_add(rows.len(), Ordering::Relaxed);
+        let (mut bytes, mut large_bytes) = (0, 0);
         for ((table, key), value) in rows {
-            versions += 1;
-            bytes += ENTRY_BYTES + key.len() + value.as_ref().map_or(0, Bytes::len);
-            let shard = self.shard(table, shard_of(&key));
-            shard.write().expect(NOT_POISONED).put(&key, value, group);
+            let mut shard = self
+                .shard(table, shard_of(&key))
+                .write()
+                .expect(NOT_POISONED);
+            bytes += ENTRY_BYTES + key.len();
+            match &value {
+                Some(RowValue::Bytes(row)) => bytes += row.len(),
+                Some(RowValue::Large(large)) => {
+                    let earlier = shard.get(&key, group).and_then(|it| shard.owned_value(it));
+                    large_bytes +=
+                        large.memory_bytes(earlier.as_ref().and_then(RowValue::as_large));
+                }
+                None => {}
+            }
+            shard.put(&key, value, group);
         }
-        self.versions.fetch_add(versions, Ordering::Relaxed);
-        self.bytes.fetch_add(bytes, Ordering::Relaxed);
+        self.bytes.fetch_add(bytes + large_bytes, Ordering::Relaxed);
+        self.large_bytes.fetch_add(large_bytes, Ordering::Relaxed);
     }
 
     /// Calls `visit` with the newest version of every row of a table, in order. Only for a
@@ -136,7 +151,7 @@ impl Generation {
         for shard in &self.tables[table.index()] {
             let rows = sorted(shard);
             for (key, version) in rows.range((Bound::Unbounded, Bound::Unbounded), u64::MAX) {
-                visit(key, rows.value(version))?;
+                visit(key, rows.value(version).as_deref())?;
             }
         }
         Ok(())
@@ -156,6 +171,12 @@ impl Generation {
     pub(crate) fn percent(&self, limits: &BatchLimits) -> usize {
         let percent_of = |used: usize, limit: usize| used.saturating_mul(100) / limit;
         percent_of(self.len(), limits.rows).max(percent_of(self.bytes(), limits.bytes))
+    }
+
+    /// Returns the size by which an idle store decides on a flush. Large entities count less,
+    /// because their next write after a flush must decode and encode all their fields.
+    pub(crate) fn idle_bytes(&self) -> usize {
+        self.bytes() - self.large_bytes.load(Ordering::Relaxed) / 16 * 15
     }
 
     /// Returns the memory that the rows take, in bytes.

@@ -5,6 +5,7 @@ pub(crate) mod data;
 pub(crate) mod data_view;
 pub(crate) mod disk;
 pub(crate) mod disk_reads;
+mod entity_cache;
 pub(crate) mod flusher;
 mod log_deletions;
 pub(crate) mod log_writer;

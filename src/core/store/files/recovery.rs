@@ -175,7 +175,7 @@ impl Opener {
         let mut state = base.clone();
         let mut active: Arc<Generation> = Arc::default();
         let mut replayed: u64 = 0;
-        let (at, entity_cache) = (mark, Arc::default());
+        let at = mark;
         wal.replay(&at, |group, chain| {
             let number = group.number;
             let snapshot = Snapshot {
@@ -183,7 +183,7 @@ impl Opener {
                 changed: number,
                 active: active.clone(),
                 frozen: None,
-                entity_cache: Arc::clone(&entity_cache),
+
                 data: view.clone(),
                 state: State::default(),
             };

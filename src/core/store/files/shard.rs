@@ -6,6 +6,7 @@
 //!
 //! Invariant: the versions of a row are linked from the newest to the oldest.
 
+use std::borrow::Cow;
 use std::{
     hash::{BuildHasher as _, Hasher as _, RandomState},
     iter::successors,
@@ -15,6 +16,7 @@ use std::{
 use bytes::Bytes;
 use hashbrown::HashTable;
 
+use crate::RowValue;
 use crate::rows::between;
 
 /// A longer value is shared, and not copied into the buffer.
@@ -52,7 +54,7 @@ enum Value {
 #[derive(Debug, Default)]
 pub(super) struct Shard {
     buffer: Vec<u8>,
-    shared: Vec<Bytes>,
+    shared: Vec<RowValue>,
     rows: Vec<Row>,
     older: Vec<Version>,
     /// The rows with the hashes of their keys. Clients choose the keys, so the hasher has a random
@@ -66,10 +68,12 @@ pub(super) struct Shard {
 
 impl Shard {
     /// Adds the version of `group`, which must be newer than all before. No value deletes the row.
-    pub(super) fn put(&mut self, key: &[u8], value: Option<Bytes>, group: u64) {
+    pub(super) fn put(&mut self, key: &[u8], value: Option<RowValue>, group: u64) {
         let value = match value {
             None => Value::Deleted,
-            Some(value) if value.len() <= MAX_COPIED_BYTES => Value::Copied(self.append(&value)),
+            Some(RowValue::Bytes(value)) if value.len() <= MAX_COPIED_BYTES => {
+                Value::Copied(self.append(&value))
+            }
             Some(value) => {
                 self.shared.push(value);
                 Value::Shared(index(self.shared.len() - 1))
@@ -119,20 +123,24 @@ impl Shard {
     }
 
     /// Returns the value of a version; `None` if it deletes its row.
-    pub(super) fn value(&self, version: &Version) -> Option<&[u8]> {
-        match &version.value {
-            Value::Deleted => None,
-            Value::Copied(range) => Some(self.bytes(range)),
-            Value::Shared(position) => Some(&self.shared[*position as usize]),
-        }
+    pub(super) fn value(&self, version: &Version) -> Option<Cow<'_, [u8]>> {
+        Some(match &version.value {
+            Value::Deleted => return None,
+            Value::Copied(range) => self.bytes(range).into(),
+            Value::Shared(position) => match &self.shared[*position as usize] {
+                RowValue::Bytes(bytes) => Cow::Borrowed(bytes),
+                RowValue::Large(large) => Cow::Owned(large.to_row().into()),
+            },
+        })
     }
 
     /// Like [`Self::value`], for use without the lock of the shard.
-    pub(super) fn owned_value(&self, version: &Version) -> Option<Bytes> {
-        match &version.value {
-            Value::Shared(position) => Some(self.shared[*position as usize].clone()),
-            Value::Deleted | Value::Copied(_) => self.value(version).map(Bytes::copy_from_slice),
-        }
+    pub(super) fn owned_value(&self, version: &Version) -> Option<RowValue> {
+        Some(match &version.value {
+            Value::Deleted => return None,
+            Value::Copied(range) => RowValue::Bytes(Bytes::copy_from_slice(self.bytes(range))),
+            Value::Shared(position) => self.shared[*position as usize].clone(),
+        })
     }
 
     /// Returns true if [`Self::range`] knows all rows.
@@ -212,7 +220,7 @@ mod tests {
             let (mut shard, mut rows, mut seen) = (Shard::default(), BTreeMap::new(), Vec::new());
             for (group, (key, length, chance)) in (0..).zip(writes) {
                 let value = length.map(|length| Bytes::from(vec![key; length]));
-                shard.put(&[key], value.clone(), group);
+                shard.put(&[key], value.clone().map(RowValue::Bytes), group);
                 rows.insert(key, value);
                 seen.push(rows.clone());
                 if chance == 0 {
@@ -220,11 +228,12 @@ mod tests {
                 }
             }
             shard.sort();
+            let bytes = |version| shard.owned_value(version).map(RowValue::into_bytes);
             for (group, rows) in (0..).zip(seen) {
                 let scanned = shard.range((Bound::Unbounded, Bound::Unbounded), group);
-                let scanned = scanned.map(|(key, version)| (key[0], shard.owned_value(version)));
+                let scanned = scanned.map(|(key, version)| (key[0], bytes(version)));
                 prop_assert!(scanned.eq(rows.clone()));
-                let found = (0..30).filter_map(|key| Some((key, shard.owned_value(shard.get(&[key], group)?))));
+                let found = (0..30).filter_map(|key| Some((key, bytes(shard.get(&[key], group)?))));
                 prop_assert!(found.eq(rows));
             }
         }

@@ -15,7 +15,7 @@ use grapevine_model::{EntityId, PartitionId};
 use serde::de::DeserializeOwned;
 
 use super::WriteBatch;
-use crate::{Rows, StoreError, Table, layout};
+use crate::{RowValue, Rows, StoreError, Table, layout};
 
 /// The maximum number of expired versions that each new version deletes.
 const MAX_SWEPT_VERSIONS: usize = 2;
@@ -134,7 +134,7 @@ impl WriteBatch<'_> {
         let now = self.state().clock();
         let mut times = Vec::new();
         for (key, row) in &mut self.dirty[Table::History.index()] {
-            if let Some(row) = row
+            if let Some(RowValue::Bytes(row)) = row
                 && layout::history_time(row) == Timestamp::ZERO
             {
                 *row = layout::with_history_time(row, now);

@@ -3,17 +3,23 @@
 use std::{collections::BTreeSet, ops::ControlFlow};
 
 use grapevine_crdt::raw::{
-    Dot, Entity, Fence, Field, FieldCell, FieldKey, LARGE_ENTITY_FIELDS, ReplicaId, Seq,
-    VersionVector,
+    Dot, Entity, Fence, Field, FieldCell, FieldKey, ReplicaId, Seq, VersionVector,
 };
 use grapevine_model::{EntityCells, EntityId, PartitionId, PartitionSet, PartitionState};
 
-use super::{WriteBatch, origin::CellOrigin, replace::PreviousRows};
-use crate::{Rows, StoreError, Table, entity_cache::StoredEntity, layout};
+use super::{
+    WriteBatch,
+    origin::CellOrigin,
+    replace::{PreviousRows, difference},
+};
+use crate::{Rows, StoreError, StoredEntity, Table, layout};
 
 /// The reason for a refusal while the disk is nearly full.
 pub(crate) const ONLY_DELETIONS: &str =
     "only deletions are accepted until the disk of the node has space again";
+
+/// The search for one dot visits each chunk of an entity. For more dots, sorting all is faster.
+const MAX_AFFECTED_DOTS: usize = 64;
 
 impl WriteBatch<'_> {
     /// Advances the version vector to include `claimed`. The new vector may cover stored dots that
@@ -75,9 +81,7 @@ impl WriteBatch<'_> {
         }
         let affected = affected_dots(&stored.entity, fence, cells.clone());
         let old = PreviousRows::with_affected(id, &stored, self.schema, affected);
-        if let Some(cache) = self.entity_cache() {
-            cache.remove(&stored);
-        }
+
         let mut entity = stored.entity;
         let is_new = entity.is_empty();
         let before_bytes = entity.value_bytes();
@@ -161,7 +165,7 @@ impl WriteBatch<'_> {
         if self.source != CellOrigin::Peer {
             return Ok(());
         }
-        for dot in old.dots_after(entity).difference(&old.dots) {
+        for dot in difference(&old.dots_after(entity), &old.dots) {
             let Some(row) = self.get(Table::Log, &layout::log_key(partition, *dot))? else {
                 continue;
             };
@@ -203,8 +207,8 @@ fn affected_dots<'c>(
     entity: &Entity,
     fence: Option<&Fence>,
     cells: impl Iterator<Item = &'c FieldCell>,
-) -> Option<BTreeSet<Dot>> {
-    if entity.fields().len() < LARGE_ENTITY_FIELDS || fence != entity.fence() {
+) -> Option<Vec<Dot>> {
+    if !entity.is_large() || fence != entity.fence() {
         return None;
     }
     let mut dots = BTreeSet::new();
@@ -215,5 +219,5 @@ fn affected_dots<'c>(
         let stored = entity.field(field).into_iter().flat_map(Field::cells);
         dots.extend(stored.chain([cell]).map(|cell| cell.dot));
     }
-    Some(dots)
+    (dots.len() <= MAX_AFFECTED_DOTS).then(|| dots.into_iter().collect())
 }

@@ -15,7 +15,7 @@ use grapevine_model::{
 };
 
 use super::{WriteBatch, count_keys, replace::PreviousRows};
-use crate::{Rows, StoreError, Table, entity_cache::StoredEntity, layout};
+use crate::{Rows, StoreError, StoredEntity, Table, layout};
 
 /// The stored row of an entity.
 enum RowState {
@@ -70,7 +70,7 @@ impl WriteBatch<'_> {
                 let theirs = cells
                     .iter()
                     .any(|their| their.field == *field && their.cell.dot == cell.dot);
-                if !theirs && old.dots.contains(&cell.dot) {
+                if !theirs && old.dots.binary_search(&cell.dot).is_ok() {
                     entity.merge_cell(FieldCell {
                         field: field.clone(),
                         cell: cell.clone(),
@@ -104,7 +104,7 @@ impl WriteBatch<'_> {
                     let key = layout::entity_key(partition, id);
                     let row = self.get(Table::Entities, &key)?.unwrap_or_default();
                     if layout::stored_hash(&row) != 0 {
-                        self.put(Table::Entities, key, Some(layout::with_hash(&row, 0)));
+                        self.put(Table::Entities, key, Some(layout::with_hash(row.into(), 0)));
                         changed = true;
                     }
                     continue;
@@ -185,17 +185,18 @@ impl WriteBatch<'_> {
         let key = layout::entity_key(partition, id);
         let row = self.get(Table::Entities, &key)?;
         let value = layout::log_value(id);
-        let mut dots = BTreeSet::new();
+        let mut dots = Vec::new();
         for dot in indexed.logged.get(&value).into_iter().flatten() {
             // Another entity in this operation may have replaced the row.
             let row = self.get(Table::Log, &layout::log_key(partition, *dot))?;
             if row.as_ref() == Some(&value) {
-                dots.insert(*dot);
+                dots.push(*dot);
             }
         }
         Ok(PreviousRows {
             hash: row.as_deref().map_or(0, layout::stored_hash),
             affected: None,
+            large: None,
             dots,
             deleted: self.deleted(&key)?,
             has_conflicts: self.get(Table::Conflicts, &key)?.is_some(),

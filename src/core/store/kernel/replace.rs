@@ -1,7 +1,7 @@
 //! The only place where the row of an entity changes, together with its log rows, index rows,
 //! digest and counts.
 
-use std::{collections::BTreeSet, ops::ControlFlow};
+use std::{collections::BTreeSet, ops::ControlFlow, sync::Arc};
 
 use bytes::Bytes;
 use grapevine_crdt::raw::{Dot, Entity};
@@ -10,7 +10,10 @@ use grapevine_model::{
 };
 
 use super::WriteBatch;
-use crate::{Rows, StoreError, Table, entity_cache::StoredEntity, layout, rows::require};
+use crate::{
+    RowValue, Rows, StoreError, StoredEntity, Table, entity_row::hash_and_encode,
+    large_entity::LargeEntity, layout, rows::require,
+};
 
 /// The stored rows about an entity before it changes.
 #[derive(Debug, Default)]
@@ -18,15 +21,16 @@ pub(super) struct PreviousRows {
     /// The share of the entity in the digest.
     pub(super) hash: u128,
     /// The only dots that the change can add or remove, if they are known.
-    pub(super) affected: Option<BTreeSet<Dot>>,
-    /// The dots that have a row in the log, as far as they are affected.
-    pub(super) dots: BTreeSet<Dot>,
+    pub(super) affected: Option<Vec<Dot>>,
+    /// The dots that have a row in the log, as far as they are affected. They are sorted.
+    pub(super) dots: Vec<Dot>,
     pub(super) deleted: Option<GarbageKind>,
     pub(super) has_conflicts: bool,
     /// The rows of the entity in the search index.
     pub(super) found_by: BTreeSet<Bytes>,
     /// The generations under which the entity counts in the size of its group.
     pub(super) generations: Generations,
+    pub(super) large: Option<Arc<LargeEntity>>,
 }
 
 impl PreviousRows {
@@ -40,11 +44,12 @@ impl PreviousRows {
         id: &EntityId,
         stored: &StoredEntity,
         schema: &Schema,
-        affected: Option<BTreeSet<Dot>>,
+        affected: Option<Vec<Dot>>,
     ) -> Self {
         Self {
             hash: stored.hash,
-            dots: dots_among(&stored.entity, affected.as_ref()),
+            large: stored.large.clone(),
+            dots: dots_among(&stored.entity, affected.as_deref()),
             affected,
             deleted: GarbageKind::new(id, &stored.entity),
             has_conflicts: stored.entity.has_conflicts(),
@@ -54,12 +59,17 @@ impl PreviousRows {
     }
 
     /// Returns the affected dots of the entity after the change.
-    pub(super) fn dots_after(&self, entity: &Entity) -> BTreeSet<Dot> {
-        dots_among(entity, self.affected.as_ref())
+    pub(super) fn dots_after(&self, entity: &Entity) -> Vec<Dot> {
+        dots_among(entity, self.affected.as_deref())
     }
 }
 
-fn dots_among(entity: &Entity, affected: Option<&BTreeSet<Dot>>) -> BTreeSet<Dot> {
+/// Returns the `dots` that are not among the sorted `others`.
+pub(super) fn difference<'a>(dots: &'a [Dot], others: &[Dot]) -> impl Iterator<Item = &'a Dot> {
+    dots.iter().filter(|dot| others.binary_search(dot).is_err())
+}
+
+fn dots_among(entity: &Entity, affected: Option<&[Dot]>) -> Vec<Dot> {
     let Some(affected) = affected else {
         return entity.dots();
     };
@@ -79,12 +89,12 @@ impl WriteBatch<'_> {
         entity: &Entity,
     ) -> Result<usize, StoreError> {
         let dots = old.dots_after(entity);
-        for dot in old.dots.difference(&dots) {
+        for dot in difference(&old.dots, &dots) {
             self.put(Table::Log, layout::log_key(partition, *dot), None);
             let uncovered = !state.vector.covers(*dot);
             state.unclaimed = state.unclaimed.saturating_sub(u64::from(uncovered));
         }
-        for dot in dots.difference(&old.dots) {
+        for dot in difference(&dots, &old.dots) {
             let value = layout::log_value(id);
             self.put(Table::Log, layout::log_key(partition, *dot), Some(value));
             state.unclaimed += u64::from(!state.vector.covers(*dot));
@@ -107,9 +117,18 @@ impl WriteBatch<'_> {
         for row in found_by.difference(&old.found_by) {
             self.put(Table::Search, row.clone(), index_value(true));
         }
-        let (hash, row) = layout::hash_and_encode(id, entity)?;
+        let (hash, row_bytes, row) = if entity.is_large() {
+            let large = LargeEntity::new(id, entity, old.large.as_deref())?;
+            (large.hash, large.row_bytes, RowValue::Large(large.into()))
+        } else {
+            let (hash, row) = hash_and_encode(id, entity)?;
+            (hash, row.len(), RowValue::Bytes(row))
+        };
         debug_assert_eq!(hash, layout::entity_hash(id, entity)?);
-        debug_assert_eq!(row, layout::encode_entity(hash, entity)?);
+        debug_assert_eq!(
+            row.clone().into_bytes(),
+            layout::encode_entity(hash, entity)?
+        );
         state.digest = state.digest.wrapping_sub(old.hash).wrapping_add(hash);
         self.count(partition, state, id, old, (hash, entity))?;
         if partition == PartitionId::member_list() && *id == Layout::entity_id() {
@@ -119,12 +138,7 @@ impl WriteBatch<'_> {
             self.put(Table::Entities, key, None);
             return Ok(0);
         }
-        if let Some(cache) = self.entity_cache() {
-            let entity = entity.clone();
-            cache.insert(&row, &StoredEntity { hash, entity });
-        }
-        let row_bytes = row.len();
-        self.put(Table::Entities, key, Some(row));
+        self.put_value(Table::Entities, key, Some(row));
         Ok(row_bytes)
     }
 
@@ -172,7 +186,8 @@ impl WriteBatch<'_> {
         partition: PartitionId,
         id: &EntityId,
     ) -> Result<StoredEntity, StoreError> {
-        Ok(layout::read_stored(self, partition, id)?.unwrap_or_default())
+        let stored = self.stored_entity(&layout::entity_key(partition, id))?;
+        Ok(stored.unwrap_or_default())
     }
 
     /// Calls `visit` for every row of a partition, including the changes of this batch.

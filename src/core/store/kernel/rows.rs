@@ -6,20 +6,23 @@ use bytes::Bytes;
 use grapevine_model::PartitionSet;
 
 use super::WriteBatch;
-use crate::{EntityCache, RowRange, Rows, StoreError, Table, Visit};
+use crate::{RowRange, RowValue, Rows, StoreError, StoredEntity, Table, Visit};
 
 impl Rows for WriteBatch<'_> {
     fn present(&self) -> PartitionSet {
         self.state().present()
     }
 
-    fn entity_cache(&self) -> Option<&EntityCache> {
-        self.rows.entity_cache()
+    fn stored_entity(&self, key: &[u8]) -> Result<Option<StoredEntity>, StoreError> {
+        match self.dirty[Table::Entities.index()].get(key) {
+            Some(row) => row.as_ref().map(RowValue::to_entity).transpose(),
+            None => self.rows.stored_entity(key),
+        }
     }
 
     fn get(&self, table: Table, key: &[u8]) -> Result<Option<Bytes>, StoreError> {
         match self.dirty[table.index()].get(key) {
-            Some(row) => Ok(row.clone()),
+            Some(row) => Ok(row.clone().map(RowValue::into_bytes)),
             None => self.rows.get(table, key),
         }
     }
@@ -37,7 +40,7 @@ impl Rows for WriteBatch<'_> {
                 && let Some((new, row)) = changed.next_if(|(new, _)| new.as_ref() <= key)
             {
                 is_changed = new == key;
-                flow = row.as_ref().map_or(flow, |row| visit(new, row));
+                flow = row.clone().map_or(flow, |it| visit(new, &it.into_bytes()));
             }
             if flow.is_continue() && !is_changed {
                 flow = visit(key, row);
@@ -47,7 +50,7 @@ impl Rows for WriteBatch<'_> {
         while flow.is_continue()
             && let Some((new, row)) = changed.next()
         {
-            flow = row.as_ref().map_or(flow, |row| visit(new, row));
+            flow = row.clone().map_or(flow, |it| visit(new, &it.into_bytes()));
         }
         Ok(())
     }
@@ -97,13 +100,13 @@ mod tests {
         ) {
             let encode = |changes: BTreeMap<u8, Option<u8>>| {
                 let changes = changes.into_iter();
-                changes.map(|(key, row)| ((Table::Log, vec![key].into()), row.map(|row| vec![row].into())))
+                changes.map(|(key, row)| ((Table::Log, vec![key].into()), row.map(|row| RowValue::Bytes(vec![row].into()))))
             };
             let mut rows = MemoryRows::default();
             rows.apply(encode(stored));
             let mut write_batch = WriteBatch::new(&rows, State::default(), SCHEMA);
             for ((table, key), row) in encode(changed.clone()) {
-                write_batch.put(table, key, row);
+                write_batch.put_value(table, key, row);
             }
             let mut expected = rows.clone();
             expected.apply(encode(changed));

@@ -22,13 +22,13 @@ use super::{
     rewrite::tick_after,
     weight::op_bytes,
 };
-use crate::{Rows, State, StoreError, Table, entity_cache::StoredEntity, rows::require};
+use crate::{RowValue, Rows, State, StoreError, StoredEntity, Table, rows::require};
 
 /// The stored rows and state, with the operations of one group on top.
 pub struct WriteBatch<'a> {
     pub(super) rows: &'a dyn Rows,
     pub(super) schema: &'static Schema,
-    pub(super) dirty: [BTreeMap<Bytes, Option<Bytes>>; Table::ALL.len()],
+    pub(super) dirty: [BTreeMap<Bytes, Option<RowValue>>; Table::ALL.len()],
     /// The changes of the current operation, or of all operations of the current unit, in a form
     /// that can be undone. An operation or a unit that fails leaves no trace.
     undo: Vec<Undo>,
@@ -68,7 +68,7 @@ enum Undo {
     /// `dirty` did not have the row.
     Remove(Table, Bytes),
     /// `dirty` had this value.
-    Restore(Table, Bytes, Option<Bytes>),
+    Restore(Table, Bytes, Option<RowValue>),
 }
 
 impl<'a> WriteBatch<'a> {
@@ -462,7 +462,16 @@ impl<'a> WriteBatch<'a> {
     }
 
     pub(super) fn put(&mut self, table: Table, key: Bytes, value: Option<Bytes>) {
-        self.bytes += key.len() + value.as_ref().map_or(0, Bytes::len);
+        self.put_value(table, key, value.map(RowValue::Bytes));
+    }
+
+    pub(super) fn put_value(&mut self, table: Table, key: Bytes, value: Option<RowValue>) {
+        self.bytes += key.len();
+        self.bytes += match &value {
+            Some(RowValue::Bytes(bytes)) => bytes.len(),
+            Some(RowValue::Large(large)) => large.new_bytes,
+            None => 0,
+        };
         let before = self.dirty[table.index()].insert(key.clone(), value);
         self.undo.push(match before {
             None => Undo::Remove(table, key),

@@ -61,7 +61,7 @@ fn view(data: &Data, state: State, mark: Mark) -> Result<Snapshot, StoreError> {
         changed: mark.number,
         active: Arc::default(),
         frozen: None,
-        entity_cache: Arc::default(),
+
         data: data.view()?,
         state,
     })

@@ -91,7 +91,10 @@ mod tests {
             let mut row = vec![1];
             row.extend_from_slice(&hash.to_be_bytes());
             let key = layout::entity_key(partition, id);
-            rows.apply([((Table::Entities, key), Some(Bytes::from(row)))]);
+            rows.apply([(
+                (Table::Entities, key),
+                Some(crate::RowValue::Bytes(Bytes::from(row))),
+            )]);
         }
         let mut counts = Vec::new();
         for limit in [1, 7, 100_000] {

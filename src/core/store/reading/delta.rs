@@ -16,8 +16,7 @@ use grapevine_model::{
 };
 
 use crate::{
-    Rows, StoreError, Table,
-    entity_cache::StoredEntity,
+    Rows, StoreError, StoredEntity, Table,
     layout::{self, parse_log_key, parse_log_value},
     rows::require,
 };

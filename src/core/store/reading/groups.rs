@@ -193,7 +193,10 @@ mod tests {
                 let id = EntityId::new(Collection::Topics, format!("{name}/{rest}"))
                     .expect("a valid key");
                 let key = layout::entity_key(id.partition(), &id);
-                rows.apply([((Table::Entities, key), Some(Bytes::from_static(&[1])))]);
+                rows.apply([(
+                    (Table::Entities, key),
+                    Some(crate::RowValue::Bytes(Bytes::from_static(&[1]))),
+                )]);
             }
         }
         let list_of = |prefix: &str, after: Option<&str>| {

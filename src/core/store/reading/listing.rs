@@ -81,14 +81,13 @@ pub(crate) fn list_indexed(
     for partition in partitions.iter() {
         heads.extend(head(partition, from, after.is_some())?);
     }
-    while let Some(Reverse((id, mut row))) = heads.pop() {
+    while let Some(Reverse((id, row))) = heads.pop() {
         heads.extend(head(id.partition(), id.key(), true)?);
-        if row.is_none() {
-            row = rows.get(Table::Entities, &layout::entity_key(id.partition(), &id))?;
-        }
-        if let Some(row) = row
-            && visit(id, layout::decode_entity(&row)?.entity).is_break()
-        {
+        let stored = match row {
+            Some(row) => Some(layout::decode_entity(&row)?),
+            None => rows.stored_entity(&layout::entity_key(id.partition(), &id))?,
+        };
+        if stored.is_some_and(|stored| visit(id, stored.entity).is_break()) {
             break;
         }
     }

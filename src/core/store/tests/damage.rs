@@ -85,7 +85,10 @@ fn damage(rows: &mut MemoryRows, ids: &[EntityId]) {
             let mut row = row.to_vec();
             let at = row.windows(2).position(|two| two == b"ok");
             row[at.expect("the row has the value")] = b'k';
-            ((table, key.clone()), Some(Bytes::from(row)))
+            (
+                (table, key.clone()),
+                Some(crate::RowValue::Bytes(Bytes::from(row))),
+            )
         })
         .collect();
     assert_eq!(damaged.len(), ids.len());

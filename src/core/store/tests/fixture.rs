@@ -330,7 +330,12 @@ pub(super) fn write_rows(
     changes: impl IntoIterator<Item = (Vec<u8>, Option<Vec<u8>>)>,
 ) -> Result<(), StoreError> {
     let changes = changes.into_iter();
-    let changes = changes.map(|(key, value)| ((table, key.into()), value.map(Bytes::from)));
+    let changes = changes.map(|(key, value)| {
+        (
+            (table, key.into()),
+            value.map(|it| crate::RowValue::Bytes(it.into())),
+        )
+    });
     let rows = Generation::default();
     rows.put(changes.collect(), 1);
     let (mark, state) = data.load()?;

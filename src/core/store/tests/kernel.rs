@@ -415,8 +415,10 @@ fn a_failed_operation_changes_nothing() {
     // The row of the second entity cannot be read.
     let broken = crate::layout::entity_key(PARTITIONS[0], &keys[1]);
     let key = (crate::Table::Entities, broken);
-    node.rows
-        .apply([(key, Some(bytes::Bytes::from_static(&[9])))]);
+    node.rows.apply([(
+        key,
+        Some(crate::RowValue::Bytes(bytes::Bytes::from_static(&[9]))),
+    )]);
     let other = ReplicaId::from_bytes([1; 16]);
     let cell = |seq: u64| FieldCell {
         field: FieldKey::Register("r".to_owned()),

@@ -1,16 +1,20 @@
 //! Entities with many writes, and entities that grew by merging.
 
 use grapevine_crdt::raw::{
-    Dot, Entity, LARGE_ENTITY_FIELDS, LwwMap, ReplicaId, Seq, Timestamp, VersionVector,
+    Dot, Entity, LARGE_ENTITY_FIELDS, LwwMap, PnCounter, ReplicaId, Seq, Timestamp, VersionVector,
 };
 use grapevine_model::{
-    Collection, EntityId,
+    Claim, Collection, EntityCells, EntityId, Op,
     map::{FieldChanges, FieldValue, MapEdit},
 };
+use proptest::prelude::*;
 use tempfile::tempdir;
 
 use super::fixture::{TestResult, apply_group, check_state, open, options};
-use crate::{DeltaBudget, Edit, MAX_MERGED_BYTES, MemoryRows, State, Store, layout, read_delta};
+use crate::{
+    DeltaBudget, Edit, MAX_MERGED_BYTES, MemoryRows, State, Store, large_entity::LargeEntity,
+    layout, read_delta,
+};
 
 const REPLICA: ReplicaId = ReplicaId::from_bytes([1; 16]);
 
@@ -93,7 +97,7 @@ async fn a_large_map_is_decoded_once_and_each_snapshot_has_its_own_version() -> 
     assert!(
         before
             .entity(&id)?
-            .is_some_and(|again| again.shares_fields(&old))
+            .is_some_and(|again| again.chunks()[0].ptr_eq(&old.chunks()[0]))
     );
     let encoded = layout::encode_entity(0, &old)?;
     // The log keeps the dot of a write until its last field is replaced.
@@ -113,4 +117,76 @@ async fn a_large_map_is_decoded_once_and_each_snapshot_has_its_own_version() -> 
         encoded
     );
     Ok(())
+}
+
+#[tokio::test]
+async fn a_count_stores_and_a_read_decodes_few_of_the_slots_of_many_starts() -> TestResult {
+    let directory = tempdir()?;
+    let (store, id) = (
+        open(options(directory.path()))?,
+        EntityId::new(Collection::Counters, "a")?,
+    );
+    let (empty, mut cells) = (Entity::default(), Vec::new());
+    for start in 0..5_000_u128 {
+        let dot = Dot::new(ReplicaId::from_bytes(start.to_be_bytes()), Seq::new(1));
+        cells.extend(PnCounter::new(&empty, 0).add(1, None, dot, Timestamp::ZERO)?);
+    }
+    let mut op = Op::from_claim(id.partition(), Claim::Nothing);
+    op.entities.push(EntityCells {
+        id: id.clone(),
+        fence: None,
+        cells,
+    });
+    store.apply_all(vec![op]).await?;
+    let before = store.snapshot().active.bytes();
+    for _ in 0..10 {
+        let count = |edit: Edit<'_>| {
+            PnCounter::new(edit.entity, 0)
+                .add(1, None, edit.dot, edit.time)
+                .map(|cells| (cells, ()))
+        };
+        store.write(id.clone(), count).await?;
+    }
+    let added = store.snapshot().active.bytes() - before;
+    assert!(added < before / 4, "{added} bytes were added to {before}");
+
+    store.close().await;
+    let store = open(options(directory.path()))?;
+    let snapshot = store.snapshot();
+    check_state(&*snapshot, snapshot.state());
+    let first = snapshot.entity(&id)?.ok_or("no counter")?;
+    let second = snapshot.entity(&id)?.ok_or("no counter")?;
+    assert_eq!(PnCounter::new(&first, 0).value(), 5_010);
+    assert!(first.chunks()[0].ptr_eq(&second.chunks()[0]));
+    Ok(())
+}
+
+proptest! {
+    #![proptest_config(ProptestConfig::with_cases(32))]
+
+    #[test]
+    fn each_version_has_the_row_and_the_hash_of_its_entity(
+        steps in prop::collection::vec((0..400_u32, 1..90_u32, 0..7_usize), 1..20),
+    ) {
+        let id = EntityId::new(Collection::Contacts, "a")?;
+        let (mut entity, mut earlier) = (Entity::default(), None);
+        for (seq, (first, count, kind)) in (1..).zip(steps) {
+            let (dot, time) = (Dot::new(REPLICA, Seq::new(seq)), Timestamp::from_unix_ms(seq));
+            for name in (first..first + count).map(|it| it.to_string()) {
+                let map = LwwMap::new(&entity);
+                let cells = match kind {
+                    0 if count % 4 == 0 => map.remove(dot),
+                    0 => map.unset(&name, dot, time),
+                    1 => map.set(&first.to_string(), &vec![1; 500 * count as usize], dot, time),
+                    _ => map.set(&name, &kind.to_be_bytes().repeat(30), dot, time),
+                };
+                entity.merge_under(None, cells);
+            }
+            let large = LargeEntity::new(&id, &entity, earlier.as_ref())?;
+            prop_assert_eq!(large.hash, layout::entity_hash(&id, &entity)?);
+            prop_assert!(large.to_row() == layout::encode_entity(large.hash, &entity)?);
+            prop_assert!(layout::decode_entity(&large.to_row())?.entity == entity);
+            earlier = Some(large);
+        }
+    }
 }

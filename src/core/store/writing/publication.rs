@@ -17,7 +17,7 @@ use grapevine_model::{CommitRecord, EntityId, PartitionId};
 use tokio::sync::{mpsc, watch};
 
 use crate::{
-    Changes, EntityCache, Snapshot, State,
+    Changes, Snapshot, State,
     error::Fault,
     files::{data::Mark, data_view::DataView, memtable::Generation},
     maintenance::disk_health::DiskHealth,
@@ -32,7 +32,7 @@ pub(crate) struct LiveData {
     active: Arc<Generation>,
     frozen: Option<Arc<FrozenGeneration>>,
     view: Arc<DataView>,
-    entity_cache: Arc<EntityCache>,
+
     /// The state that includes everything.
     state: State,
     /// The last published group.
@@ -83,7 +83,7 @@ impl LiveData {
             active,
             frozen: None,
             view,
-            entity_cache: Arc::default(),
+
             state,
             applied,
             mark,
@@ -115,7 +115,7 @@ impl LiveData {
 
     /// Returns true if these groups are large enough to be written when no commits come.
     fn has_idle_batch(&self, limits: &BatchLimits) -> bool {
-        let bytes = self.active.bytes() as u64 + self.unapplied_groups() * GROUP_BYTES;
+        let bytes = self.active.idle_bytes() as u64 + self.unapplied_groups() * GROUP_BYTES;
         self.has_unapplied() && (bytes >= limits.idle_apply_bytes as u64 || !self.has_space)
     }
 
@@ -127,7 +127,7 @@ impl LiveData {
             active: self.active.clone(),
             frozen: self.frozen.clone(),
             data: self.view.clone(),
-            entity_cache: self.entity_cache.clone(),
+
             state: self.state.clone(),
         })
     }

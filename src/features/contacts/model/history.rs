@@ -59,7 +59,8 @@ impl ContactVersion {
         if changed.keys().all(is_hidden) {
             return None;
         }
-        let newest = after.dots().difference(&before.dots()).last().copied()?;
+        let (old, mut dots) = (before.dots(), after.dots().into_iter());
+        let newest = dots.rfind(|dot| old.binary_search(dot).is_err())?;
         Some(Self {
             by: newest.replica,
             author: author_of(after, newest),
