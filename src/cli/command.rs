@@ -8,7 +8,7 @@ use super::{
     batch, bundle, cert, cluster, completions, counter, dev,
     dump::{self, load},
     health, help, kv, lease, lock, man, map,
-    nodes::ClientCommand,
+    nodes::{ClientCommand, FencedCommand},
     ping, recover, secret, serve, set,
     store::{backup, compact, repair_clock, verify},
     stress,
@@ -62,11 +62,11 @@ struct Cli {
 enum CliCommand {
     Serve(serve::Serve),
     Dev(dev::Dev),
-    Kv(kv::Kv),
+    Kv(FencedCommand<kv::Action>),
     #[cfg(feature = "contacts")]
     Contacts(ClientCommand<super::contacts::Action>),
     Counter(ClientCommand<counter::Action>),
-    Map(map::MapCommand),
+    Map(FencedCommand<map::Action>),
     Set(ClientCommand<set::Action>),
     Topic(ClientCommand<topic::Action>),
     Batch(batch::Batch),
@@ -134,8 +134,8 @@ pub fn run() -> ExitCode {
             #[cfg(feature = "contacts")]
             CliCommand::Contacts(contacts) => contacts.run(super::contacts::Action::run).await,
             CliCommand::Counter(counter) => counter.run(counter::Action::run).await,
-            CliCommand::Kv(kv) => kv.run().await,
-            CliCommand::Map(map) => map.run().await,
+            CliCommand::Kv(kv) => kv.run(kv::Action::run).await,
+            CliCommand::Map(map) => map.run(map::Action::run).await,
             CliCommand::Set(set) => set.run(set::Action::run).await,
             CliCommand::Topic(topic) => topic.run(topic::Action::run).await,
             CliCommand::Lock(lock) => return lock.run().await,

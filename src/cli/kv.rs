@@ -11,10 +11,7 @@ use clap::{Args, Subcommand, builder::NonEmptyStringValueParser};
 use grapevine_client::{Client, Condition, KeyEntry, MAX_BATCH, Tagged, Value};
 use serde_json::json;
 
-use super::{
-    nodes::{LeaseArgs, NodeArgs},
-    terminal::{Column, Confirmation, ListLimit, Output, counted, input, printable},
-};
+use super::terminal::{Column, Confirmation, ListLimit, Output, counted, input, printable};
 
 const TEXT: &str = "text/plain; charset=utf-8";
 const BYTES: &str = "application/octet-stream";
@@ -23,18 +20,8 @@ const BYTES: &str = "application/octet-stream";
 const MAX_CELL_CHARS: usize = 100;
 
 /// Read and write key-values
-#[derive(Debug, Args)]
-pub(super) struct Kv {
-    #[command(flatten)]
-    nodes: NodeArgs,
-    #[command(flatten)]
-    lease: LeaseArgs,
-    #[command(subcommand)]
-    action: Action,
-}
-
 #[derive(Debug, Subcommand)]
-enum Action {
+pub(super) enum Action {
     /// Print the value of a key
     #[command(after_help = "Example:\n  grapevine kv get greetings/en")]
     Get {
@@ -88,7 +75,7 @@ enum Action {
 
 /// The command does not retry, and exit code 4 means that the result is unknown.
 #[derive(Debug, Args)]
-struct Count {
+pub(crate) struct Count {
     /// Key
     key: String,
     /// Amount
@@ -97,7 +84,7 @@ struct Count {
 }
 
 #[derive(Debug, Args)]
-struct Put {
+pub(crate) struct Put {
     /// Key
     key: String,
     /// Value; `-` or no value reads standard input
@@ -136,38 +123,36 @@ const VALUE_COLUMNS: &[Column<KeyEntry>] = &[
     }),
 ];
 
-impl Kv {
+impl Action {
     /// Runs the command.
-    pub(super) async fn run(self) -> anyhow::Result<()> {
-        let client = self.lease.client(&self.nodes)?;
-        let mut output = self.nodes.output();
-        match self.action {
-            Action::Get { key } => get(&client, &mut output, &key).await?,
-            Action::Put(put) => put.run(&client, &mut output).await?,
-            Action::Incr(Count { key, by }) => {
+    pub(super) async fn run(self, client: &Client, output: &mut Output) -> anyhow::Result<()> {
+        match self {
+            Self::Get { key } => get(client, output, &key).await?,
+            Self::Put(put) => put.run(client, output).await?,
+            Self::Incr(Count { key, by }) => {
                 let number = client.kv().add(&key, by).await?;
                 output.emit(&number, |number| number.value.to_string())?;
             }
-            Action::Decr(Count { key, by }) => {
+            Self::Decr(Count { key, by }) => {
                 let number = client.kv().add(&key, -by).await?;
                 output.emit(&number, |number| number.value.to_string())?;
             }
-            Action::Delete {
+            Self::Delete {
                 prefix: Some(prefix),
                 confirmation,
                 ..
             } => {
                 let consequence = format!("this deletes all keys that start with {prefix:?}");
                 confirmation.require(&consequence).await?;
-                delete_prefix(&client, &mut output, &prefix).await?;
+                delete_prefix(client, output, &prefix).await?;
             }
-            Action::Delete { keys, .. } => {
+            Self::Delete { keys, .. } => {
                 for key in keys {
                     client.kv().delete(&key).await?;
                     output.deleted("key", &key)?;
                 }
             }
-            Action::List {
+            Self::List {
                 prefix,
                 limit,
                 values,
@@ -177,10 +162,10 @@ impl Kv {
                 } else {
                     (client.kv().list(&prefix), KEY_COLUMNS)
                 };
-                limit.print(&mut output, entries, columns).await?;
+                limit.print(output, entries, columns).await?;
             }
         }
-        output.flush()
+        Ok(())
     }
 }
 

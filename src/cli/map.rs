@@ -2,28 +2,15 @@
 
 use anyhow::{Context as _, bail};
 use clap::{Args, Subcommand};
-use grapevine_client::{Condition, Fields, LostField, MapEntry};
+use grapevine_client::{Client, Condition, Fields, LostField, MapEntry};
 use grapevine_model::check_exact_json;
 use serde_json::Value;
 
-use super::{
-    nodes::{LeaseArgs, NodeArgs},
-    terminal::{Column, ListLimit, input, printable, unquoted},
-};
+use super::terminal::{Column, ListLimit, Output, input, printable, unquoted};
 
 /// Read and change maps: JSON objects whose fields merge one by one
-#[derive(Debug, Args)]
-pub(super) struct MapCommand {
-    #[command(flatten)]
-    nodes: NodeArgs,
-    #[command(flatten)]
-    lease: LeaseArgs,
-    #[command(subcommand)]
-    action: Action,
-}
-
 #[derive(Debug, Subcommand)]
-enum Action {
+pub(super) enum Action {
     /// Print a map, or one of its fields
     #[command(
         after_help = "Examples:\n  grapevine map get settings/ada\n  grapevine map get settings/ada theme"
@@ -89,7 +76,7 @@ enum Action {
 }
 
 #[derive(Debug, Args)]
-struct Count {
+pub(crate) struct Count {
     /// Key
     key: String,
     /// Field
@@ -99,15 +86,13 @@ struct Count {
     by: i64,
 }
 
-impl MapCommand {
+impl Action {
     /// Runs the command.
-    pub(super) async fn run(self) -> anyhow::Result<()> {
-        let client = self.lease.client(&self.nodes)?;
+    pub(super) async fn run(self, client: &Client, output: &mut Output) -> anyhow::Result<()> {
         let maps = client.maps();
-        let mut output = self.nodes.output();
         let print = |fields: &Fields| Value::Object(fields.clone()).to_string();
-        match self.action {
-            Action::Get { key, field } => {
+        match self {
+            Self::Get { key, field } => {
                 let Some(map) = maps.get(&key).await? else {
                     bail!("the map {} does not exist", printable(&key));
                 };
@@ -121,31 +106,31 @@ impl MapCommand {
                     }
                 }
             }
-            Action::Put { key, fields, ttl } => {
+            Self::Put { key, fields, ttl } => {
                 let fields = object(fields).await?;
                 let stored = maps.put(&key, &fields, ttl, &Condition::None).await?;
                 output.emit(&stored.value, print)?;
             }
-            Action::Patch { key, changes } => {
+            Self::Patch { key, changes } => {
                 let changes = object(changes).await?;
                 let stored = maps.patch(&key, &changes, &Condition::None).await?;
                 output.emit(&stored.value, print)?;
             }
-            Action::Incr(Count { key, field, by }) => {
+            Self::Incr(Count { key, field, by }) => {
                 let number = maps.add(&key, &field, by).await?;
                 output.emit(&number, |number| number.value.to_string())?;
             }
-            Action::Decr(Count { key, field, by }) => {
+            Self::Decr(Count { key, field, by }) => {
                 let number = maps.add(&key, &field, -by).await?;
                 output.emit(&number, |number| number.value.to_string())?;
             }
-            Action::Delete { keys } => {
+            Self::Delete { keys } => {
                 for key in keys {
                     maps.delete(&key).await?;
                     output.deleted("key", &key)?;
                 }
             }
-            Action::List { prefix, limit } => {
+            Self::List { prefix, limit } => {
                 let columns: &[Column<MapEntry>] = &[
                     ("KEY", |it| it.key.clone()),
                     ("FIELDS", |it| it.fields.len().to_string()),
@@ -153,19 +138,19 @@ impl MapCommand {
                     ("UPDATED", |it| it.updated_at.clone()),
                 ];
                 let list = maps.list(&prefix);
-                limit.print(&mut output, list, columns).await?;
+                limit.print(output, list, columns).await?;
             }
-            Action::Conflicts { key } => {
+            Self::Conflicts { key } => {
                 let columns: &[Column<LostField>] = &[
                     ("FIELD", |it| it.field.clone()),
                     ("LOST VALUE", |it| it.value.to_string()),
                     ("AT", |it| it.at.clone()),
                 ];
                 let (list, limit) = (maps.conflicts(&key), ListLimit::default());
-                limit.print(&mut output, list, columns).await?;
+                limit.print(output, list, columns).await?;
             }
         }
-        output.flush()
+        Ok(())
     }
 }
 

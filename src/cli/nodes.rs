@@ -172,9 +172,11 @@ impl<A: Subcommand> ClientCommand<A> {
     }
 }
 
-/// The lease under which a command writes.
+// Like `ClientCommand`, with the lease under which the commands write.
 #[derive(Debug, Args)]
-pub(super) struct LeaseArgs {
+pub(super) struct FencedCommand<A: Subcommand> {
+    #[command(flatten)]
+    nodes: NodeArgs,
     /// Write as the holder of this lease; from then on, only its holders can write to the key
     #[arg(long, global = true, value_name = "NAME")]
     lease: Option<String>,
@@ -186,18 +188,24 @@ pub(super) struct LeaseArgs {
         value_name = "NUMBER"
     )]
     fencing_token: Option<u64>,
+    #[command(subcommand)]
+    action: A,
 }
 
-impl LeaseArgs {
-    /// Returns a client that writes under the lease, if there is one.
-    pub(super) fn client(&self, nodes: &NodeArgs) -> anyhow::Result<Client> {
-        let client = nodes.client()?;
-        let Some(lease) = &self.lease else {
-            return Ok(client);
-        };
-        let token = self.fencing_token;
-        let token = token.context("--lease needs the fencing token: add --fencing-token")?;
-        Ok(client.under_lease(lease, token))
+impl<A: Subcommand> FencedCommand<A> {
+    /// Calls `run` with a client that writes under the lease, if there is one.
+    pub(super) async fn run(
+        self,
+        run: impl AsyncFnOnce(A, &Client, &mut Output) -> anyhow::Result<()>,
+    ) -> anyhow::Result<()> {
+        let (mut client, mut output) = (self.nodes.client()?, self.nodes.output());
+        if let Some(lease) = &self.lease {
+            let token = self.fencing_token;
+            let token = token.context("--lease needs the fencing token: add --fencing-token")?;
+            client = client.under_lease(lease, token);
+        }
+        run(self.action, &client, &mut output).await?;
+        output.flush()
     }
 }
 

@@ -32,7 +32,7 @@ use super::{
     features::StartingFeatures,
     membership::Membership,
     peer_audit::PeerAudit,
-    secret_file::SecretFile,
+    secret_file,
 };
 
 /// The result of the start.
@@ -103,7 +103,7 @@ pub(super) async fn start(
         stopping: CancellationToken::new(),
         tasks: TaskTracker::new(),
     });
-    SecretFile::watch(&node, keys);
+    secret_file::watch(&node, keys);
     let membership = Membership {
         node: Arc::clone(&node),
         ourselves,

@@ -27,7 +27,6 @@ pub(super) async fn write(
     match written.await {
         // A partition that was released meanwhile is the work of its owners.
         Ok(()) | Err(WriteError::Store(StoreError::NotReplica(_))) => Ok(()),
-        Err(WriteError::Rejected(never)) => match never {},
         Err(WriteError::Store(error)) => Err(error),
     }
 }

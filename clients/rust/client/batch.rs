@@ -2,9 +2,12 @@
 
 use grapevine_api::BatchResults;
 use serde_json::{Value, json};
-use uuid::Uuid;
 
-use super::{call::Call, client::Client, error::Result};
+use super::{
+    call::{Call, unique_key},
+    client::Client,
+    error::Result,
+};
 
 pub use grapevine_api::WriteResult;
 
@@ -18,7 +21,7 @@ impl Client {
     /// If cancelled, the change may still happen.
     pub async fn batch(&self, writes: &[Value]) -> Result<Vec<WriteResult>> {
         let mut call = Call::post("/v1/batch")
-            .with_idempotency_key(&Uuid::now_v7().to_string())?
+            .with_idempotency_key(&unique_key())?
             .json(&json!({ "writes": writes }))?;
         // The key does not cover the writes that replace a value.
         call.is_harmless_when_late = false;

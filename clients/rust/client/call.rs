@@ -9,6 +9,7 @@ use hyper::{
 };
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use serde::{Serialize, de::DeserializeOwned};
+use uuid::Uuid;
 
 use super::{
     address::NodeAddress,
@@ -30,6 +31,11 @@ const IDEMPOTENCY_KEY: HeaderName = HeaderName::from_static("idempotency-key");
 /// Escapes a path segment or the value of a parameter.
 pub(super) fn escaped(text: &str) -> String {
     utf8_percent_encode(text, PLAIN).to_string()
+}
+
+/// Returns an idempotency key that no other request has.
+pub(super) fn unique_key() -> String {
+    Uuid::now_v7().to_string()
 }
 
 /// A condition for a write. The node that receives the write checks it.

@@ -143,11 +143,9 @@ impl Client {
         self.0.session.token()
     }
 
-    /// Adds `token` to the session.
-    pub(super) fn join_session(&self, token: &str) {
-        if self.0.options.session {
-            self.0.session.join(token);
-        }
+    /// Returns the session, unless the options turn it off.
+    pub(super) fn session(&self) -> Option<&Session> {
+        self.0.options.session.then_some(&self.0.session)
     }
 
     /// Returns the addresses of the nodes, in the order in which they were given.
@@ -292,9 +290,7 @@ impl Client {
         *request.uri_mut() = node.uri(&call.path)?;
         let headers = request.headers_mut();
         headers.clone_from(&call.headers);
-        if self.0.options.session {
-            self.0.session.put(headers);
-        }
+        let token = self.session().and_then(|session| session.put(headers));
         if let Some(concern) = self.1.concern.filter(|_| call.is_write()) {
             let value = HeaderValue::try_from(concern.to_string()).expect("a concern is ASCII");
             headers.insert("grapevine-write-concern", value);
@@ -306,7 +302,6 @@ impl Client {
         if let Some(authorization) = &self.0.options.authorization {
             headers.insert(header::AUTHORIZATION, authorization.clone());
         }
-        let token = Session::sent(request.headers()).cloned();
         let limit = self.limit(call);
         let failover = &self.0.failover;
         let response = Box::pin(failover.transport.send(request, retry.is_later_round()));
@@ -317,8 +312,8 @@ impl Client {
             .await;
         let response = response.ok_or_else(|| Failure::NoResponse("it is frozen".to_owned()))?;
         let response = response.ok_or_else(|| Failure::timed_out(limit))??;
-        if self.0.options.session {
-            self.0.session.take(token.as_ref(), response.headers());
+        if let Some(session) = self.session() {
+            session.take(token.as_ref(), response.headers());
         }
         if response.status().is_success() {
             return Ok(response);

@@ -8,11 +8,10 @@ use grapevine_api::{
 use hyper::header;
 use serde::Serialize;
 use tokio::io::AsyncWrite;
-use uuid::Uuid;
 
 use super::{
     body::Payload,
-    call::{Call, Condition, Tagged, escaped},
+    call::{Call, Condition, Tagged, escaped, unique_key},
     client::Client,
     error::Result,
     import::ContactsFile,
@@ -51,7 +50,7 @@ impl Contacts<'_> {
     /// If cancelled, the change may still happen.
     pub async fn create(&self, contact: &ContactBody) -> Result<Contact> {
         let call = Call::post("/v1/contacts")
-            .with_idempotency_key(&Uuid::now_v7().to_string())?
+            .with_idempotency_key(&unique_key())?
             .json(contact)?;
         self.0.send(call).await?.json()
     }
@@ -226,7 +225,7 @@ impl Contacts<'_> {
     /// Lists the changes of a contact that the node that answers remembers, newest first.
     #[must_use]
     pub fn history(&self, id: &str) -> List<ContactChange> {
-        List::single_page(self.0, Call::get(format!("{}/history", path(id))))
+        List::without_limit(self.0, Call::get(format!("{}/history", path(id))))
     }
 
     /// Undoes the last change that the node that answers remembers. Returns `None` if this removes

@@ -1,10 +1,9 @@
 //! Counters, and external counts (in the API: tallies).
 
 use serde_json::json;
-use uuid::Uuid;
 
 use super::{
-    call::{Call, Condition, Tagged, escaped},
+    call::{Call, Condition, Tagged, escaped, unique_key},
     client::Client,
     error::Result,
     list::List,
@@ -37,14 +36,14 @@ impl Counters<'_> {
     ///
     /// If cancelled, the change may still happen.
     pub async fn increment(&self, name: &str, by: u64) -> Result<Counter> {
-        self.count(name, "increment", by, None).await
+        self.count(name, "increment", by, &unique_key()).await
     }
 
     /// Decrements a counter by `by`: see [`Self::increment`].
     ///
     /// If cancelled, the change may still happen.
     pub async fn decrement(&self, name: &str, by: u64) -> Result<Counter> {
-        self.count(name, "decrement", by, None).await
+        self.count(name, "decrement", by, &unique_key()).await
     }
 
     /// Like [`Self::increment`], with a `key` of your own, such as the number of an order. Nodes
@@ -52,14 +51,14 @@ impl Counters<'_> {
     ///
     /// If cancelled, the change may still happen.
     pub async fn increment_once(&self, name: &str, by: u64, key: &str) -> Result<Counter> {
-        self.count(name, "increment", by, Some(key)).await
+        self.count(name, "increment", by, key).await
     }
 
     /// Decrements a counter by `by`, exactly once for each `key`. See [`Self::increment_once`].
     ///
     /// If cancelled, the change may still happen.
     pub async fn decrement_once(&self, name: &str, by: u64, key: &str) -> Result<Counter> {
-        self.count(name, "decrement", by, Some(key)).await
+        self.count(name, "decrement", by, key).await
     }
 
     /// Lets a counter expire in `ttl_s` seconds, or never.
@@ -120,17 +119,10 @@ impl Counters<'_> {
         List::new(self.0, Call::get(path(name, "/tallies")))
     }
 
-    async fn count(
-        &self,
-        name: &str,
-        operation: &str,
-        by: u64,
-        key: Option<&str>,
-    ) -> Result<Counter> {
+    async fn count(&self, name: &str, operation: &str, by: u64, key: &str) -> Result<Counter> {
         let path = path(name, &format!("/{operation}"));
         let call = Call::post(path).json(&json!({ "by": by }))?;
-        let key = key.map_or_else(|| Uuid::now_v7().to_string(), str::to_owned);
-        self.0.send(call.with_idempotency_key(&key)?).await?.json()
+        self.0.send(call.with_idempotency_key(key)?).await?.json()
     }
 }
 

@@ -4,7 +4,7 @@ use std::path::PathBuf;
 
 use bytes::{Buf as _, Bytes, BytesMut};
 use grapevine_api::{CardReport, ImportCounts, ImportLine};
-use hyper::{Response, StatusCode, header::ACCEPT};
+use hyper::{StatusCode, header::ACCEPT};
 
 use super::{
     body::{Body, Payload},
@@ -69,14 +69,11 @@ impl ContactsFile {
             .optional("map", self.map.as_deref());
         call.timeout = Some(REPORT_TIMEOUT);
         let (node, response) = client.stream(&call).await?;
-        let mut lines = Lines {
-            node,
-            response,
-            buffer: BytesMut::new(),
-        };
-        while let Some(line) = client.in_runtime(lines.next()).await? {
-            let line = serde_json::from_slice(&line);
-            match line.map_err(|error| ClientError::unexpected(&lines.node, error))? {
+        let (mut body, mut buffer) = (response.into_body(), BytesMut::new());
+        loop {
+            let line = next_line(&node, &mut body, &mut buffer);
+            let line = serde_json::from_slice(&client.in_runtime(line).await?);
+            match line.map_err(|error| ClientError::unexpected(&node, error))? {
                 ImportLine::Card(card) => report(card),
                 ImportLine::End {
                     problem: Some(problem),
@@ -89,42 +86,33 @@ impl ContactsFile {
                     return Err(ClientError::Problem(Box::new(problem)));
                 }
                 ImportLine::End { summary, token, .. } => {
-                    if let Some(token) = token {
-                        client.join_session(&token);
+                    if let Some((session, token)) = client.session().zip(token) {
+                        session.join(&token);
                     }
                     return Ok(summary);
                 }
             }
         }
-        let why = "the report on the import is incomplete";
-        Err(ClientError::no_response(&lines.node, why, true))
     }
 }
 
-/// The lines of a streamed answer.
-struct Lines {
-    node: String,
-    response: Response<Body>,
-    buffer: BytesMut,
-}
-
-impl Lines {
-    async fn next(&mut self) -> Result<Option<Bytes>> {
-        loop {
-            if let Some(end) = self.buffer.iter().position(|byte| *byte == b'\n') {
-                let line = self.buffer.split_to(end).freeze();
-                self.buffer.advance(1);
-                return Ok(Some(line));
-            }
-            if self.buffer.len() > MAX_LINE_BYTES {
-                return Err(ClientError::unexpected(&self.node, "a line is too long"));
-            }
-            let data = next_chunk(self.response.body_mut(), REPORT_TIMEOUT).await;
-            let data = data.map_err(|why| ClientError::no_response(&self.node, why, true))?;
-            let Some(data) = data else {
-                return Ok(None);
-            };
-            self.buffer.extend_from_slice(&data);
+/// Reads the next line of the report. `buffer` keeps the bytes after that line.
+async fn next_line(node: &str, body: &mut Body, buffer: &mut BytesMut) -> Result<Bytes> {
+    loop {
+        if let Some(end) = buffer.iter().position(|byte| *byte == b'\n') {
+            let line = buffer.split_to(end).freeze();
+            buffer.advance(1);
+            return Ok(line);
         }
+        if buffer.len() > MAX_LINE_BYTES {
+            return Err(ClientError::unexpected(node, "a line is too long"));
+        }
+        let data = next_chunk(body, REPORT_TIMEOUT).await;
+        let data = data.map_err(|why| ClientError::no_response(node, why, true))?;
+        let Some(data) = data else {
+            let why = "the report on the import is incomplete";
+            return Err(ClientError::no_response(node, why, true));
+        };
+        buffer.extend_from_slice(&data);
     }
 }

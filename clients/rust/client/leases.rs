@@ -8,10 +8,9 @@ use tokio::{
     task::{JoinHandle, JoinSet},
     time::{Instant, MissedTickBehavior, interval, sleep, sleep_until, timeout, timeout_at},
 };
-use uuid::Uuid;
 
 use super::{
-    call::{Call, escaped},
+    call::{Call, escaped, unique_key},
     client::Client,
     error::{ClientError, Result, found},
     feed::Feed,
@@ -69,7 +68,7 @@ impl Leases<'_> {
             wait: wait.as_secs(),
         };
         let call = Call::post(path(name, "/acquire"))
-            .with_idempotency_key(&Uuid::now_v7().to_string())?
+            .with_idempotency_key(&unique_key())?
             .json(&body)?;
         self.0.send(call.timeout(wait + WAIT_MARGIN)).await?.json()
     }

@@ -19,27 +19,21 @@ pub struct List<T> {
     cursor: Option<String>,
     items: VecDeque<T>,
     ended: bool,
-    /// False if the first response has all items.
-    paged: bool,
 }
 
 impl<T: DeserializeOwned> List<T> {
     pub(super) fn new(client: &Client, call: Call) -> Self {
+        Self::without_limit(client, call.parameter("limit", PAGE_ITEMS))
+    }
+
+    /// Adds no page size to `call`: a node returns a short list in one response, without pages.
+    pub(super) fn without_limit(client: &Client, call: Call) -> Self {
         Self {
             client: client.clone(),
             call,
             cursor: None,
             items: VecDeque::new(),
             ended: false,
-            paged: true,
-        }
-    }
-
-    /// A short list that a node returns in one response, without pages.
-    pub(super) fn single_page(client: &Client, call: Call) -> Self {
-        Self {
-            paged: false,
-            ..Self::new(client, call)
         }
     }
 
@@ -55,11 +49,7 @@ impl<T: DeserializeOwned> List<T> {
     /// Cancel safe.
     pub async fn take(&mut self, max: usize) -> Result<Vec<T>> {
         while self.items.len() < max && !self.ended {
-            let mut call = self.call.clone();
-            if self.paged {
-                call = call.parameter("limit", PAGE_ITEMS);
-            }
-            call = call.optional("cursor", self.cursor.as_deref());
+            let call = self.call.clone().optional("cursor", self.cursor.as_deref());
             let page: Page<T> = self.client.send(call).await?.json()?;
             self.items.extend(page.items);
             self.ended = page.next.is_none();

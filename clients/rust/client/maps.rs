@@ -113,7 +113,7 @@ impl Maps<'_> {
     /// Lists the values of a map that lost a merge.
     #[must_use]
     pub fn conflicts(&self, key: &str) -> List<LostField> {
-        List::single_page(self.0, Call::get(path(key, "/conflicts")))
+        List::without_limit(self.0, Call::get(path(key, "/conflicts")))
     }
 }
 

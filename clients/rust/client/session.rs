@@ -27,10 +27,11 @@ impl Session {
         Some(text.to_owned())
     }
 
-    pub(super) fn put(&self, headers: &mut HeaderMap) {
-        if let Some(token) = &*self.current() {
-            headers.insert(HEADER, token.clone());
-        }
+    /// Adds the token to a request, and returns it.
+    pub(super) fn put(&self, headers: &mut HeaderMap) -> Option<HeaderValue> {
+        let token = self.current().clone()?;
+        headers.insert(HEADER, token.clone());
+        Some(token)
     }
 
     /// Stores the token of a response. It includes the token of the request, so it replaces that
@@ -41,13 +42,8 @@ impl Session {
             return;
         };
         let mut current = self.current();
-        let token = if current.as_ref() == sent {
-            None
-        } else {
-            current
-                .as_ref()
-                .and_then(|current| joined(current, received))
-        };
+        let changed = current.as_ref().filter(|current| Some(*current) != sent);
+        let token = changed.and_then(|current| joined(current, received));
         *current = Some(token.unwrap_or_else(|| received.clone()));
     }
 
@@ -57,10 +53,6 @@ impl Session {
             let headers = HeaderMap::from_iter([(HEADER, value)]);
             self.take(None, &headers);
         }
-    }
-
-    pub(super) fn sent(headers: &HeaderMap) -> Option<&HeaderValue> {
-        headers.get(HEADER)
     }
 
     fn current(&self) -> std::sync::MutexGuard<'_, Option<HeaderValue>> {

@@ -1,9 +1,7 @@
 //! The operations on topics, and the feed of changes.
 
-use uuid::Uuid;
-
 use super::{
-    call::{Call, escaped},
+    call::{Call, escaped, unique_key},
     client::Client,
     error::{Result, found},
     feed::Feed,
@@ -46,8 +44,7 @@ impl Topics<'_> {
     ///
     /// If cancelled, the change may still happen.
     pub async fn post(&self, topic: &str, author: &str, body: &str) -> Result<Message> {
-        let key = Uuid::now_v7().to_string();
-        self.post_once(topic, author, body, &key).await
+        self.post_once(topic, author, body, &unique_key()).await
     }
 
     /// Posts a message, exactly once for each `key`.

@@ -90,10 +90,7 @@ impl AsyncWrite for ToReader {
 
 fn by_extension(file: &Path) -> anyhow::Result<ExportFormat> {
     let extension = file.extension().map(OsStr::to_ascii_lowercase);
-    match extension
-        .as_deref()
-        .and_then(|extension| extension.to_str())
-    {
+    match extension.as_deref().and_then(OsStr::to_str) {
         None | Some("vcf" | "vcard") => Ok(ExportFormat::VCard3),
         Some("csv") => Ok(ExportFormat::Csv),
         Some(other) => {

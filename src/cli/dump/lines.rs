@@ -117,12 +117,9 @@ pub(crate) fn read(
             );
             return Ok((id, counts));
         }
-        let mut found = Kind::ALL.into_iter().filter_map(|kind| {
-            let item = value.get(kind.field())?;
-            Some((kind, item.clone()))
-        });
-        let (kind, item) = found
-            .next()
+        let (kind, item) = Kind::ALL
+            .into_iter()
+            .find_map(|kind| Some((kind, value.get(kind.field())?.clone())))
             .with_context(|| format!("line {number} has an unknown kind of item"))?;
         counts.add(kind);
         take(kind, item).with_context(|| format!("line {number}"))?;

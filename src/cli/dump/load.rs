@@ -286,15 +286,12 @@ async fn put_map(
 /// has expired.
 #[allow(clippy::option_option, reason = "the three cases are different")]
 fn lifetime_s(item: &Value) -> anyhow::Result<Option<Option<u64>>> {
-    Ok(match item.get("expires_at") {
-        None | Some(Value::Null) => Some(None),
-        Some(at) => Some(left_s(at)?).filter(|left| *left > 0).map(Some),
-    })
-}
-
-/// Returns the number of seconds until `at`, rounded up, or 0 if `at` is in the past.
-fn left_s(at: &Value) -> anyhow::Result<u64> {
+    let at = &item["expires_at"];
+    if at.is_null() {
+        return Ok(Some(None));
+    }
     let at = read_instant(at).context("expires_at must be a time (RFC 3339)")?;
     let at = u64::try_from(at).unwrap_or(0);
-    Ok(at.saturating_sub(SystemClock.unix_ms()).div_ceil(1_000))
+    let left_s = at.saturating_sub(SystemClock.unix_ms()).div_ceil(1_000);
+    Ok((left_s > 0).then_some(Some(left_s)))
 }

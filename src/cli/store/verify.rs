@@ -1,6 +1,6 @@
 //! `grapevine verify`: checks a closed store for damage.
 
-use std::io::{self, IsTerminal as _, Write as _};
+use std::io::{self, IsTerminal as _};
 
 use clap::Args;
 use grapevine_model::PARTITIONS;
@@ -41,7 +41,6 @@ impl Verify {
             &mut |partition| {
                 if on_terminal {
                     eprint!("\rpartition {} of {PARTITIONS}", partition.index() + 1);
-                    let _unseen = io::stderr().flush();
                 }
             },
             schema(BUILT_FEATURES),

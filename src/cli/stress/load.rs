@@ -77,7 +77,8 @@ impl Connection {
             let result = match kind {
                 Kind::Counter => {
                     let counter = (self.number.wrapping_add(sequence)) % COUNTERS;
-                    let result = self.count(counter).await;
+                    let name = self.names.counter(counter);
+                    let result = self.node.counters().increment(&name, 1).await.map(drop);
                     ledger.counted(counter, &result);
                     result
                 }
@@ -99,11 +100,6 @@ impl Connection {
             number += 1;
         }
         ledger
-    }
-
-    async fn count(&self, counter: u32) -> Result<(), ClientError> {
-        let name = self.names.counter(counter);
-        self.node.counters().increment(&name, 1).await.map(drop)
     }
 
     async fn post(&self, number: u64) -> Result<(), ClientError> {

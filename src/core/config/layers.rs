@@ -6,13 +6,11 @@
 use std::{
     collections::BTreeMap,
     ffi::{OsStr, OsString},
-    fs::File,
-    io::{self, Read as _},
     path::Path,
     sync::LazyLock,
 };
 
-use grapevine_secret::{SecretError, Secrets};
+use grapevine_secret::{SecretError, Secrets, read_bounded};
 use serde::Deserialize as _;
 use serde_json::{Map, Value};
 
@@ -238,7 +236,7 @@ fn find(
 }
 
 fn read_table(path: &Path) -> Result<Map<String, Value>, ConfigError> {
-    let text = read_bounded(path).map_err(|source| ConfigError::Unreadable {
+    let text = read_bounded(path, MAX_FILE_BYTES).map_err(|source| ConfigError::Unreadable {
         path: path.to_owned(),
         source,
     })?;
@@ -251,16 +249,4 @@ fn read_table(path: &Path) -> Result<Map<String, Value>, ConfigError> {
             message: error.message().replace('\n', ", "),
         }
     })
-}
-
-fn read_bounded(path: &Path) -> io::Result<String> {
-    let mut text = String::new();
-    File::open(path)?
-        .take(MAX_FILE_BYTES + 1)
-        .read_to_string(&mut text)?;
-    if text.len() as u64 > MAX_FILE_BYTES {
-        let message = format!("the file has more than {MAX_FILE_BYTES} bytes");
-        return Err(io::Error::new(io::ErrorKind::InvalidData, message));
-    }
-    Ok(text)
 }

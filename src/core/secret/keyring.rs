@@ -54,10 +54,8 @@ impl Keyring {
 
     /// Returns the keys if they changed since the last call on this clone.
     pub fn changed(&mut self) -> Option<Arc<[Option<SecretKeys>]>> {
-        match self.0.has_changed() {
-            Ok(true) => Some(Arc::clone(&self.0.borrow_and_update())),
-            Ok(false) | Err(_) => None,
-        }
+        let has_changed = self.0.has_changed().ok()?;
+        has_changed.then(|| Arc::clone(&self.0.borrow_and_update()))
     }
 
     /// Returns true if messages with this secret, or without one, are still accepted.

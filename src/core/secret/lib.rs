@@ -18,6 +18,6 @@ mod value;
 
 pub use keyring::{Keyring, KeyringWriter};
 pub use keys::{Key, SecretKeys};
-pub use secrets::{SecretFileError, Secrets, warn_if_shared};
+pub use secrets::{SecretFileError, Secrets, read_bounded, warn_if_shared};
 pub(crate) use value::MAX_SECRETS;
 pub use value::{Fingerprint, Secret, SecretError};

@@ -83,7 +83,8 @@ impl Secrets {
 
     /// Reads a file in the format of [`Self::parse`].
     pub fn read(path: &Path) -> Result<Self, SecretFileError> {
-        let text = read_bounded(path).map_err(|source| SecretFileError::Unreadable {
+        let text = read_bounded(path, MAX_SECRET_FILE_BYTES);
+        let text = text.map_err(|source| SecretFileError::Unreadable {
             path: path.to_owned(),
             source,
         })?;
@@ -139,13 +140,14 @@ pub fn warn_if_shared(path: &Path) {
     }
 }
 
-fn read_bounded(path: &Path) -> io::Result<Zeroizing<String>> {
+/// Reads a text file that may contain a secret. Fails if it has more than `max_bytes`.
+pub fn read_bounded(path: &Path, max_bytes: u64) -> io::Result<Zeroizing<String>> {
     let mut text = Zeroizing::new(String::new());
     File::open(path)?
-        .take(MAX_SECRET_FILE_BYTES + 1)
+        .take(max_bytes + 1)
         .read_to_string(&mut text)?;
-    if text.len() as u64 > MAX_SECRET_FILE_BYTES {
-        let message = format!("the file has more than {MAX_SECRET_FILE_BYTES} bytes");
+    if text.len() as u64 > max_bytes {
+        let message = format!("the file has more than {max_bytes} bytes");
         return Err(io::Error::new(io::ErrorKind::InvalidData, message));
     }
     Ok(text)

@@ -41,9 +41,8 @@ impl ContactsRequest {
         for part in [&self.search, group, &order, prefix] {
             hasher.update(part.as_bytes()).update(&[0xff]);
         }
-        let mut list = [0; 8];
-        list.copy_from_slice(&hasher.finalize().as_bytes()[..8]);
-        list
+        let hash = hasher.finalize();
+        *hash.as_bytes().first_chunk().expect("a hash has 32 bytes")
     }
 }
 

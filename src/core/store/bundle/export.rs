@@ -7,7 +7,7 @@
 use std::sync::Arc;
 
 use grapevine_crdt::raw::VersionVector;
-use grapevine_model::{Cursor, Cut, EntityId, PartitionId, PartitionSet};
+use grapevine_model::{Cursor, Cut, EntityId, PartitionId};
 use grapevine_secret::SecretKeys;
 
 use super::{
@@ -32,12 +32,11 @@ pub struct Export {
     since: Cut,
     writer: BundleWriter<Vec<u8>>,
     sealer: Option<Box<Sealer>>,
-    listed: PartitionSet,
     remaining: Box<dyn Iterator<Item = PartitionId> + Send>,
     /// The partition that is being written.
     open: Option<OpenPartition>,
-    /// The numbers of written partitions and entities.
-    written: (u64, u64),
+    /// The numbers of written partitions and entities, and the partitions of the header.
+    summary: Summary,
     ended: bool,
 }
 
@@ -89,11 +88,7 @@ impl Export {
         };
         let mut bytes = sealer.seal(&piece)?;
         if let Some(sealer) = self.sealer.take_if(|_| self.ended) {
-            bytes.extend(sealer.finish(&Summary {
-                partitions: self.written.0,
-                entities: self.written.1,
-                listed: self.listed,
-            })?);
+            bytes.extend(sealer.finish(&self.summary)?);
         }
         Ok(bytes)
     }
@@ -119,10 +114,13 @@ impl Export {
             since,
             writer: BundleWriter::begin(Vec::new(), header)?,
             sealer: None,
-            listed: partitions,
             remaining: Box::new(partitions.iter()),
             open: None,
-            written: (0, 0),
+            summary: Summary {
+                partitions: 0,
+                entities: 0,
+                listed: partitions,
+            },
             ended: false,
         })
     }
@@ -133,10 +131,9 @@ impl Export {
             return self.page(open);
         }
         let Some(id) = self.remaining.next() else {
-            let (partitions, entities) = self.written;
             self.writer.section(&Section::End {
-                partitions,
-                entities,
+                partitions: self.summary.partitions,
+                entities: self.summary.entities,
             })?;
             self.ended = true;
             return self.writer.finish();
@@ -152,7 +149,7 @@ impl Export {
                 base: head.base.clone(),
                 cursor: None,
             });
-            self.written.0 += 1;
+            self.summary.partitions += 1;
             self.writer.section(&Section::Partition(head))?;
         }
         Ok(())
@@ -171,7 +168,7 @@ impl Export {
             self.writer.section(&Section::Omission)?;
         }
         if !page.entities.is_empty() {
-            self.written.1 += page.entities.len() as u64;
+            self.summary.entities += page.entities.len() as u64;
             self.writer.section(&Section::Page(page.entities))?;
         }
         open.cursor = page.next;

@@ -108,11 +108,8 @@ pub fn verify(mut input: impl Read) -> Result<ImportStats, BundleError> {
 
 /// Checks that `input` is a complete bundle of everything, such as a backup. Returns its header and
 /// what it contains.
-pub(crate) fn verify_backup(input: impl Read) -> Result<(BundleHeader, ImportStats), BundleError> {
-    walk_backup(input, &mut |_| Ok(()))
-}
-
-/// Like [`verify_backup`], and calls `visit` for each page.
+///
+/// Calls `visit` for each page.
 pub(super) fn walk_backup(
     input: impl Read,
     visit: &mut dyn FnMut(Vec<EntityCells>) -> Result<(), BundleError>,

@@ -31,7 +31,6 @@ pub use export::Export;
 pub use format::PartitionHead;
 pub use format::{BundleError, BundleHeader, MAX_SECTION_BYTES};
 pub use head::Plan;
-pub(crate) use import::verify_backup;
 pub use import::{Admission, Importer, verify};
 pub use partition_import::PartitionImport;
 pub use restore::{RestoreError, RestoreSummary, restore};

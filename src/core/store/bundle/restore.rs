@@ -25,7 +25,7 @@ use tokio::runtime::Handle;
 
 use super::{
     Admission, BundleError, BundleFile, BundleHeader, FileKeys, ImportStats, Importer,
-    verify_backup,
+    import::walk_backup,
 };
 use crate::{STORE_FILES, Store, StoreError, StoreOptions, create_directory};
 
@@ -79,7 +79,7 @@ pub fn restore(
     finish: impl FnOnce(&Store) -> io::Result<()>,
 ) -> Result<RestoreSummary, RestoreError> {
     let open = || BundleFile::open(BufReader::new(File::open(file)?), keys);
-    let (header, contents) = verify_backup(open()?)?;
+    let (header, contents) = walk_backup(open()?, &mut |_| Ok(()))?;
     let failed = |source| RestoreError::Directory {
         directory: directory.to_owned(),
         source,

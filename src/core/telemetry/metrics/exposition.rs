@@ -7,7 +7,13 @@ use prometheus_client::{
         EncodeMetric, MetricEncoder,
         prometheus_text::{self, CONTENT_TYPE},
     },
-    metrics::{MetricType, counter::Counter, family::Family, gauge::Gauge, histogram::Histogram},
+    metrics::{
+        MetricType,
+        counter::{ConstCounter, Counter},
+        family::Family,
+        gauge::{ConstGauge, Gauge},
+        histogram::Histogram,
+    },
     registry::{Metric, Registry},
 };
 
@@ -17,8 +23,6 @@ pub const METRICS_CONTENT_TYPE: &str = CONTENT_TYPE;
 /// The labels of one series.
 pub type Labels = Vec<(&'static str, String)>;
 
-type FloatGauge = Gauge<f64, AtomicU64>;
-
 /// The metrics of one scrape. Give the names of counters without `_total`: the encoder adds it.
 #[derive(Debug, Default)]
 pub struct Exposition(Registry);
@@ -26,9 +30,7 @@ pub struct Exposition(Registry);
 impl Exposition {
     /// Adds a counter.
     pub fn count(&mut self, name: &'static str, help: &'static str, value: u64) {
-        let counter = Counter::<u64>::default();
-        counter.inc_by(value);
-        self.metric(name, help, counter);
+        self.metric(name, help, ConstCounter::new(value));
     }
 
     /// Adds a counter with one series for each of `values`.
@@ -47,16 +49,12 @@ impl Exposition {
 
     /// Adds a counter of time, in seconds.
     pub fn count_seconds(&mut self, name: &'static str, help: &'static str, value: Duration) {
-        let counter = Counter::<f64, AtomicU64>::default();
-        counter.inc_by(value.as_secs_f64());
-        self.metric(name, help, counter);
+        self.metric(name, help, ConstCounter::new(value.as_secs_f64()));
     }
 
     /// Adds a gauge.
     pub fn gauge(&mut self, name: &'static str, help: &'static str, value: f64) {
-        let gauge = FloatGauge::default();
-        gauge.set(value);
-        self.metric(name, help, gauge);
+        self.metric(name, help, ConstGauge::new(value));
     }
 
     /// Adds a gauge with one series for each of `values`.
@@ -66,7 +64,7 @@ impl Exposition {
         help: &'static str,
         values: impl IntoIterator<Item = (Labels, f64)>,
     ) {
-        let family = Family::<Labels, FloatGauge>::default();
+        let family = Family::<Labels, Gauge<f64, AtomicU64>>::default();
         for (labels, value) in values {
             family.get_or_create(&labels).set(value);
         }

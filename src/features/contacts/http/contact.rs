@@ -147,11 +147,14 @@ pub(crate) async fn patch(id: String, mut request: ApiRequest) -> ApiResult {
     )
 )]
 pub(crate) async fn delete(id: String, request: ApiRequest) -> ApiResult {
-    let id = contact_id(&id)?;
+    change(request, &id, ContactCommand::Delete).await
+}
+
+/// Runs `command` on the contact `id`, and does not read the body of the request.
+pub(super) async fn change(request: ApiRequest, id: &str, command: ContactCommand) -> ApiResult {
+    let id = contact_id(id)?;
     let preconditions = request.preconditions()?;
-    request
-        .write(id, ContactCommand::Delete, preconditions)
-        .await
+    request.write(id, command, preconditions).await
 }
 
 /// Runs a command of a request that has no body, or an empty object.

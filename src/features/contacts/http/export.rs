@@ -3,8 +3,8 @@
 use std::sync::Arc;
 
 use axum::{
-    http::{HeaderMap, HeaderValue, header},
-    response::Response,
+    http::{HeaderMap, header},
+    response::IntoResponse as _,
 };
 use grapevine_api::ExportFormat;
 use grapevine_http::{
@@ -115,21 +115,18 @@ pub(crate) async fn get(contacts: Arc<Contacts>, request: ApiRequest<ExportQuery
     let ids = ids.transpose()?;
     let (caller, session) = (&request.caller, &request.session);
     let export = contacts.export_contacts(caller, session, format, search, group, ids);
-    let mut response = Response::new(streamed(export.await?).await?);
+    let body = streamed(export.await?).await?;
     let (media_type, disposition) = match format {
         ExportFormat::VCard3 => ("text/vcard; version=3.0; charset=utf-8", VCARDS),
         ExportFormat::VCard4 => ("text/vcard; version=4.0; charset=utf-8", VCARDS),
         ExportFormat::Csv => ("text/csv; charset=utf-8; header=present", ROWS),
     };
-    for (name, value) in [
+    let headers = [
         (header::CONTENT_TYPE, media_type),
         (header::CONTENT_DISPOSITION, disposition),
         (header::VARY, "Accept"),
-    ] {
-        let headers = response.headers_mut();
-        headers.insert(name, HeaderValue::from_static(value));
-    }
-    Ok(response)
+    ];
+    Ok((headers, body).into_response())
 }
 
 const VCARDS: &str = "attachment; filename=\"contacts.vcf\"";

@@ -6,8 +6,8 @@ use std::{sync::Arc, time::Duration};
 
 use axum::{
     body::Bytes,
-    http::{HeaderMap, HeaderValue, header},
-    response::Response,
+    http::{HeaderMap, header},
+    response::IntoResponse as _,
 };
 use grapevine_api::{CardReport, CardStatus, ImportLine, ImportReport};
 use grapevine_contacts_model::UnreadableFile;
@@ -92,10 +92,7 @@ pub(crate) async fn import(
     if is_streamed {
         let (sender, lines) = mpsc::channel(MAX_CHUNKS_WAITING);
         tokio::spawn(async move { stream(&contacts, &request.caller, import, &sender).await });
-        let mut response = Response::new(relayed(lines));
-        let headers = response.headers_mut();
-        headers.insert(header::CONTENT_TYPE, HeaderValue::from_static(JSON_LINES));
-        return Ok(response);
+        return Ok(([(header::CONTENT_TYPE, JSON_LINES)], relayed(lines)).into_response());
     }
     let mut report = ImportReport::default();
     let mut listed = [0; 2];

@@ -10,7 +10,7 @@ use std::sync::Arc;
 use axum::{
     body::Body,
     http::{HeaderValue, header},
-    response::Response,
+    response::IntoResponse as _,
 };
 use grapevine_api::Photo;
 use grapevine_contacts_model::{
@@ -22,7 +22,7 @@ use grapevine_http::{
     request::{ApiRequest, ApiResult, body::media_type, tagged_response},
 };
 
-use super::contact::{ContactPath, contact_id};
+use super::contact::{ContactPath, change, contact_id};
 use crate::{ContactCommand, Contacts, photo_tag};
 
 /// Get the photo of a contact
@@ -67,11 +67,7 @@ pub(crate) async fn get(contacts: Arc<Contacts>, id: String, request: ApiRequest
     let media_type =
         HeaderValue::try_from(media_type).map_err(|error| Problem::internal(&error))?;
     tagged_response(&preconditions, &tag, || {
-        let mut response = Response::new(Body::from(bytes));
-        response
-            .headers_mut()
-            .insert(header::CONTENT_TYPE, media_type);
-        response
+        ([(header::CONTENT_TYPE, media_type)], Body::from(bytes)).into_response()
     })
 }
 
@@ -131,11 +127,7 @@ pub(crate) async fn put(id: String, mut request: ApiRequest) -> ApiResult {
     )
 )]
 pub(crate) async fn delete(id: String, request: ApiRequest) -> ApiResult {
-    let id = contact_id(&id)?;
-    let preconditions = request.preconditions()?;
-    request
-        .write(id, ContactCommand::DeletePhoto, preconditions)
-        .await
+    change(request, &id, ContactCommand::DeletePhoto).await
 }
 
 fn photo_problem(error: InvalidPhoto) -> Problem {

@@ -258,12 +258,10 @@ fn identify(stored: &[Element], drafts: &[ElementDraft], kind: Kind) -> Vec<Stri
 }
 
 fn new_id(kind: Kind, content: &str, taken: &mut BTreeSet<String>) -> String {
-    let id = (0..u64::MAX)
+    (0..u64::MAX)
         .map(|attempt| short_id(&[kind.prefix(), content], attempt))
-        .find(|id| !taken.contains(id))
-        .expect("there are more attempts than used ids");
-    taken.insert(id.clone());
-    id
+        .find(|id| taken.insert(id.clone()))
+        .expect("there are more attempts than used ids")
 }
 
 /// Returns true if `id` is the id that an element got when it was added with `content`. Only the

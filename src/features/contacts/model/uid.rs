@@ -29,9 +29,5 @@ pub(crate) fn sum_of(parts: &[&[u8]]) -> u128 {
 }
 
 pub(crate) fn first(hash: &blake3::Hash) -> [u8; SUM_BYTES] {
-    let (first, _) = hash
-        .as_bytes()
-        .split_first_chunk()
-        .expect("a hash has 32 bytes");
-    *first
+    *hash.as_bytes().first_chunk().expect("a hash has 32 bytes")
 }

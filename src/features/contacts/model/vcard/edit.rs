@@ -184,19 +184,14 @@ fn joined(
 /// Returns `stored` and the elements of `new` that it lacks. Elements are compared by content, so a
 /// label that a user has changed stays.
 fn with_new(mut stored: Vec<ElementDraft>, new: &[ElementDraft]) -> Vec<ElementDraft> {
-    let mut free: Vec<bool> = vec![true; stored.len()];
+    let mut free: Vec<&ElementDraft> = stored.iter().collect();
     let mut missing: Vec<&ElementDraft> = new.iter().collect();
     for same_label in [true, false] {
         missing.retain(|draft| {
-            let like = stored.iter().zip(&free).position(|(element, free)| {
-                *free
-                    && element.content == draft.content
-                    && (!same_label || element.label == draft.label)
+            let like = free.iter().position(|element| {
+                element.content == draft.content && (!same_label || element.label == draft.label)
             });
-            if let Some(index) = like {
-                free[index] = false;
-            }
-            like.is_none()
+            like.map(|index| free.remove(index)).is_none()
         });
     }
     stored.extend(missing.into_iter().cloned());
