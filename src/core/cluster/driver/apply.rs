@@ -9,7 +9,7 @@ use grapevine_store::StoreError;
 use grapevine_sync::engine::{Event, Ticket};
 use grapevine_telemetry::traces::ApplySpans;
 use grapevine_util::future::boxed;
-use tokio::sync::{mpsc, oneshot};
+use tokio::sync::mpsc;
 
 use super::shared::{MemoryPermits, Shared};
 
@@ -30,73 +30,52 @@ pub(super) struct PendingOp {
     pub(super) memory: Option<MemoryPermits>,
 }
 
-/// An operation in the store's queue, or the error that kept it out.
-struct PendingCommit {
-    ticket: Ticket,
-    outcome: Result<oneshot::Receiver<Result<Outcome, StoreError>>, StoreError>,
-    memory: Option<MemoryPermits>,
-    spans: ApplySpans,
-}
-
-/// Starts two tasks: one queues the operations, the other waits for their results and reports them.
+/// Starts the task that applies the operations, and sends their outcomes to `results`.
 pub(super) fn start(shared: &Arc<Shared>, results: mpsc::Sender<Event>) -> mpsc::Sender<PendingOp> {
-    let (op_tx, op_rx) = mpsc::channel(MAX_QUEUED_OPS);
-    let (commit_tx, commit_rx) = mpsc::channel(MAX_COMMITTING_OPS);
-    let tasks = &shared.tasks;
-    tasks.spawn(boxed(enqueue(Arc::clone(shared), op_rx, commit_tx)));
-    tasks.spawn(boxed(report_outcomes(
-        Arc::clone(shared),
-        commit_rx,
-        results,
-    )));
-    op_tx
+    let (sender, queue) = mpsc::channel(MAX_QUEUED_OPS);
+    shared
+        .tasks
+        .spawn(boxed(run(Arc::clone(shared), queue, results)));
+    sender
 }
 
-async fn enqueue(
+/// The operations that arrive during a commit wait for its end, and then share the next one.
+async fn run(
     shared: Arc<Shared>,
-    mut op_rx: mpsc::Receiver<PendingOp>,
-    commit_tx: mpsc::Sender<PendingCommit>,
+    mut queue: mpsc::Receiver<PendingOp>,
+    results: mpsc::Sender<Event>,
 ) {
-    while let Some(pending) = op_rx.recv().await {
-        let commit = PendingCommit {
-            spans: ApplySpans::begin(&pending.op),
-            ticket: pending.ticket,
-            outcome: shared.store.enqueue(pending.op, pending.announced).await,
-            memory: pending.memory,
-        };
-        if commit_tx.send(commit).await.is_err() {
-            return;
+    let mut ops = Vec::new();
+    while queue.recv_many(&mut ops, MAX_COMMITTING_OPS).await > 0 {
+        let mut commits = Vec::with_capacity(ops.len());
+        for pending in ops.drain(..) {
+            let spans = ApplySpans::begin(&pending.op);
+            let queued = shared.store.enqueue(pending.op, pending.announced).await;
+            commits.push((pending.ticket, queued, pending.memory, spans));
         }
-    }
-}
-
-async fn report_outcomes(
-    shared: Arc<Shared>,
-    mut commit_rx: mpsc::Receiver<PendingCommit>,
-    event_tx: mpsc::Sender<Event>,
-) {
-    while let Some(commit) = commit_rx.recv().await {
-        let outcome = match commit.outcome {
-            Ok(outcome) => outcome.await.unwrap_or(Err(StoreError::Closed)),
-            Err(error) => Err(error),
-        };
-        drop(commit.memory);
-        let event = match outcome {
-            Ok(outcome) => {
-                shared.counters().steps_applied += 1;
-                if outcome == Outcome::Applied {
-                    commit.spans.applied();
+        for (ticket, queued, memory, spans) in commits {
+            let outcome = match queued {
+                Ok(outcome) => outcome.await.unwrap_or(Err(StoreError::Closed)),
+                Err(error) => Err(error),
+            };
+            drop(memory);
+            let event = match outcome {
+                Ok(outcome) => {
+                    shared.counters().steps_applied += 1;
+                    if outcome == Outcome::Applied {
+                        spans.applied();
+                    }
+                    Event::Applied(ticket, outcome)
                 }
-                Event::Applied(commit.ticket, outcome)
+                Err(error) => {
+                    shared.counters().steps_failed += 1;
+                    shared.warn(&format!("cannot store data from a peer: {error}"));
+                    Event::ApplyFailed(ticket)
+                }
+            };
+            if results.send(event).await.is_err() {
+                return;
             }
-            Err(error) => {
-                shared.counters().steps_failed += 1;
-                shared.warn(&format!("cannot store data from a peer: {error}"));
-                Event::ApplyFailed(commit.ticket)
-            }
-        };
-        if event_tx.send(event).await.is_err() {
-            return;
         }
     }
 }
