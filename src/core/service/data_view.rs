@@ -4,7 +4,7 @@ use std::{ops::ControlFlow, sync::Arc};
 
 use bytes::Bytes;
 use grapevine_crdt::raw::Entity;
-use grapevine_model::{Collection, EntityId, PartitionSet};
+use grapevine_model::{Collection, EntityId, PartitionId, PartitionSet};
 use grapevine_store::{
     Listing, RowRange, Rows, Snapshot, Store, StoreError, Table, Visit, list_groups, read_entity,
 };
@@ -154,6 +154,10 @@ impl DataView {
 }
 
 impl Rows for DataView {
+    fn may_have_keys(&self, partition: PartitionId, collection: Collection) -> bool {
+        self.rows().may_have_keys(partition, collection)
+    }
+
     fn get(&self, table: Table, key: &[u8]) -> Result<Option<Bytes>, StoreError> {
         self.rows().get(table, key)
     }

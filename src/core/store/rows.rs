@@ -9,7 +9,7 @@ use std::{
 
 use bytes::Bytes;
 use grapevine_crdt::raw::Entity;
-use grapevine_model::{EntityId, PartitionId, PartitionSet};
+use grapevine_model::{Collection, EntityId, PartitionId, PartitionSet};
 
 use super::{RowRange, RowValue, StoreError, StoredEntity, Table, layout};
 
@@ -72,6 +72,11 @@ pub trait Rows {
     /// index must check the partition of each entity.
     fn present(&self) -> PartitionSet {
         PartitionSet::ALL
+    }
+
+    /// Returns false if `collection` has no visible key in `partition`. It reads no row.
+    fn may_have_keys(&self, _partition: PartitionId, _collection: Collection) -> bool {
+        true
     }
 
     /// Returns the entity in a row of [`Table::Entities`].

@@ -245,6 +245,10 @@ impl Rows for Snapshot {
         self.state.present()
     }
 
+    fn may_have_keys(&self, partition: PartitionId, collection: Collection) -> bool {
+        self.state.may_have_keys(partition, collection)
+    }
+
     fn stored_entity(&self, key: &[u8]) -> Result<Option<StoredEntity>, StoreError> {
         match self.lookup(Table::Entities, key) {
             Lookup::Row(value) => value.to_entity().map(Some),

@@ -8,8 +8,8 @@ use std::{
 
 use grapevine_crdt::raw::Timestamp;
 use grapevine_model::{
-    ClusterMark, Cut, Inventory, PARTITIONS, PartitionId, PartitionSet, PartitionState, Root,
-    StoredLayout, root_term,
+    ClusterMark, Collection, Cut, Inventory, KEY_COLLECTIONS, PARTITIONS, PartitionId,
+    PartitionSet, PartitionState, Root, StoredLayout, root_term,
 };
 
 /// The number of partitions in a block. A change of one partition copies only its block and the
@@ -72,6 +72,13 @@ impl State {
     #[must_use]
     pub fn whole(&self) -> PartitionSet {
         self.inventory.present.difference(self.inventory.partial)
+    }
+
+    /// Returns false if `partition` is present, and `collection` has no visible key in it.
+    pub(crate) fn may_have_keys(&self, partition: PartitionId, collection: Collection) -> bool {
+        let index = KEY_COLLECTIONS.iter().position(|it| *it == collection);
+        let counts = &self.partition(partition).keys.by_collection;
+        index.is_none_or(|index| counts[index] > 0) || !self.present().contains(partition)
     }
 
     /// Returns the cluster mark of the member list.

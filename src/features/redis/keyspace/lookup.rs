@@ -2,7 +2,7 @@
 
 use grapevine_crdt::raw::{Entity, PnCounter, Timestamp};
 use grapevine_model::{
-    Collection, EntityId, GroupSize,
+    Collection, EntityId,
     kv::KeyValue,
     map::Map,
     set::{SetKey, SetState},
@@ -169,8 +169,10 @@ impl<'a> KeyEntities<'a> {
         source: &mut impl KeyData,
         needed: LookupScope,
     ) -> Result<Self, ServiceError> {
-        let only = source.only();
-        let sees = |collection| only.is_none_or(|only| only == collection);
+        let [sees_maps, sees_sets] =
+            [Collection::Maps, Collection::Sets].map(|it| may_find(id, it, source));
+        // A deleted value can still be bound to a lease.
+        let sees_values = source.only().is_none_or(|only| only == Collection::Kv);
         let mut entities = Self {
             id,
             value: Entity::default(),
@@ -179,28 +181,27 @@ impl<'a> KeyEntities<'a> {
             counter: None,
             now_ms: source.now_ms(),
         };
-        if sees(Collection::Maps) && needed != LookupScope::OthersThanMap {
+        if sees_maps && needed != LookupScope::OthersThanMap {
             entities.map = source.entity(&at(id, Collection::Maps))?;
         }
         if needed != LookupScope::Visible {
             entities.counter = Some(counter(id, source)?);
         }
-        let mut size = GroupSize::default();
-        if sees(Collection::Sets) {
-            size = group_size(source.rows(), id.partition(), Collection::Sets, id.key())?;
-        }
+        let size = sees_sets
+            .then(|| group_size(source.rows(), id.partition(), Collection::Sets, id.key()));
+        let size = size.transpose()?.filter(|size| !size.is_empty());
         let has_counter = entities.counter.as_ref().is_some_and(|it| !it.is_empty());
-        let has_others = !size.is_empty() || !entities.map.is_empty() || has_counter;
-        if sees(Collection::Kv) && (has_others || needed != LookupScope::Others) {
+        let has_others = size.is_some() || !entities.map.is_empty() || has_counter;
+        if sees_values && (has_others || needed != LookupScope::Others) {
             entities.value = source.entity(id)?;
         }
-        if sees(Collection::Maps)
+        if sees_maps
             && needed == LookupScope::OthersThanMap
             && (has_others || !entities.value.is_empty())
         {
             entities.map = source.entity(&at(id, Collection::Maps))?;
         }
-        if !size.is_empty() {
+        if let Some(size) = size {
             let key = SetKey::new(id.key())?;
             let state = SetState::new(size, source.entity(&key.id())?, entities.now_ms);
             let time = match entities.latest() {
@@ -248,10 +249,16 @@ impl<'a> KeyEntities<'a> {
 
 /// Reads the counter of a key, unless the client may not see it.
 fn counter(id: &EntityId, source: &mut impl KeyData) -> Result<Entity, ServiceError> {
-    match source.only() {
-        None | Some(Collection::Counters) => source.entity(&at(id, Collection::Counters)),
-        Some(_) => Ok(Entity::default()),
+    if !may_find(id, Collection::Counters, source) {
+        return Ok(Entity::default());
     }
+    source.entity(&at(id, Collection::Counters))
+}
+
+/// Returns true if the client may see `collection`, and it has keys in the partition of `id`.
+fn may_find(id: &EntityId, collection: Collection, source: &impl KeyData) -> bool {
+    source.only().is_none_or(|only| only == collection)
+        && source.rows().may_have_keys(id.partition(), collection)
 }
 
 /// Most entities of a key are empty, and need no view.
