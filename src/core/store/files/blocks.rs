@@ -17,6 +17,7 @@ use grapevine_util::codec;
 use redb::ReadableTable;
 use serde::{Deserialize, Serialize};
 
+use super::pack_key::PackKey;
 use crate::StoreError;
 
 /// The name of the table of numbers.
@@ -47,7 +48,7 @@ pub(crate) struct Replicas {
 impl Replicas {
     /// Reads the whole table.
     pub(crate) fn read(
-        table: &impl ReadableTable<&'static [u8], &'static [u8]>,
+        table: &impl ReadableTable<PackKey, &'static [u8]>,
     ) -> Result<Self, StoreError> {
         let mut replicas = Self::default();
         for row in table.iter()? {
@@ -68,7 +69,7 @@ impl Replicas {
     /// Writes the numbers that were given after the table was read.
     pub(crate) fn write(
         &self,
-        table: &mut redb::Table<'_, &'static [u8], &'static [u8]>,
+        table: &mut redb::Table<'_, PackKey, &'static [u8]>,
     ) -> Result<(), StoreError> {
         for (number, id) in self.ids.iter().enumerate().skip(self.stored) {
             let number = u32::try_from(number).map_err(|_| StoreError::Exhausted)?;

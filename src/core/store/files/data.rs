@@ -16,14 +16,15 @@ use redb::{
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
 use uuid::Uuid;
 
-use super::entity_cache::EntityCache;
 use super::{
     blocks::{REPLICAS_NAME, Replicas},
     data_view::DataView,
+    entity_cache::EntityCache,
     log_deletions::LOG_DELETIONS,
     log_writer::LogWriter,
     long_values::{LONG_VALUES, LongValues},
     memtable::Generation,
+    pack_key::PackKey,
     packs::Merger,
 };
 use crate::{
@@ -32,8 +33,8 @@ use crate::{
     rows::Order,
 };
 
-type Bytewise = TableDefinition<'static, &'static [u8], &'static [u8]>;
-type OpenForWrite<'a> = redb::Table<'a, &'static [u8], &'static [u8]>;
+type Bytewise = TableDefinition<'static, PackKey, &'static [u8]>;
+type OpenForWrite<'a> = redb::Table<'a, PackKey, &'static [u8]>;
 
 const VECTORS: Bytewise = TableDefinition::new(VECTORS_NAME);
 const SETTLED: Bytewise = TableDefinition::new(SETTLED_NAME);

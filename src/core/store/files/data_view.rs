@@ -9,20 +9,20 @@ use std::{
 use bytes::Bytes;
 use redb::{AccessGuard, ReadOnlyTable, ReadableTable};
 
-use super::entity_cache::EntityCache;
 use super::{
+    entity_cache::EntityCache,
     log_deletions::MarkReader,
     long_values,
+    pack_key::PackKey,
     packs::{self, PackIndex, Value},
 };
 use crate::{
-    StoreError, Table,
+    StoreError, StoredEntity, Table, layout,
     maintenance::alarm::{Alarm, FileNumber},
     rows::Order,
 };
-use crate::{StoredEntity, layout};
 
-type OpenTable = ReadOnlyTable<&'static [u8], &'static [u8]>;
+type OpenTable = ReadOnlyTable<PackKey, &'static [u8]>;
 
 /// The rows of `data.redb` at one mark: the open tables of one read transaction.
 pub(crate) struct DataView {
@@ -33,8 +33,8 @@ pub(crate) struct DataView {
     pub(super) alarm: Arc<Alarm>,
     pub(super) number: FileNumber,
     pub(super) entity_cache: EntityCache,
-    /// For each partition and each of the first collections: whether it has entities. A Redis
-    /// command looks for its key in four collections, and mostly three of them are empty.
+    /// For each partition and each of the first collections: whether it has entities. So a
+    /// prefetch or a background task skips the empty ones.
     pub(super) has_entities: Vec<[OnceLock<bool>; 8]>,
 }
 
@@ -74,9 +74,6 @@ impl DataView {
         key: &[u8],
         decode: impl FnOnce(&Value, &[u8]) -> Result<T, StoreError>,
     ) -> Result<Option<T>, StoreError> {
-        if table == Table::Entities && !self.may_have_entity(key)? {
-            return Ok(None);
-        }
         let pack = packs::pack_of(self.table(table), key);
         let Some((first, pack)) = pack.map_err(|error| self.failed(error))? else {
             return Ok(None);
@@ -187,7 +184,7 @@ impl DataView {
 
 /// Rows of `data.redb` in ascending or descending order.
 pub(crate) struct StoredRange<'a> {
-    packs: redb::Range<'a, &'static [u8], &'static [u8]>,
+    packs: redb::Range<'a, PackKey, &'static [u8]>,
     table: Table,
     order: Order,
     from: Bound<Vec<u8>>,

@@ -7,12 +7,12 @@
 //!
 //! Invariants: readers never see a marked row. Less than a quarter of a chunk's rows are marked.
 
+use super::pack_key::PackKey;
+
 use redb::{ReadableTable, StorageError, TableDefinition};
 
-pub(super) type Key = &'static [u8];
-
 /// The chunks with marked rows, by the common part of their keys.
-pub(super) const LOG_DELETIONS: TableDefinition<'static, Key, Key> =
+pub(super) const LOG_DELETIONS: TableDefinition<'static, PackKey, &'static [u8]> =
     TableDefinition::new("log_deletions_v1");
 
 const FORMAT: u8 = 1;
@@ -47,7 +47,7 @@ impl Chunk {
     /// Reads a chunk; `None` if it has no marked rows. A damaged one has none: readers of the log
     /// check each entity, and `verify` reports the extra rows.
     pub(super) fn read(
-        table: &impl ReadableTable<Key, Key>,
+        table: &impl ReadableTable<PackKey, &'static [u8]>,
         key: &[u8],
     ) -> Result<Option<Self>, StorageError> {
         Ok(table.get(key)?.and_then(|row| {
@@ -71,7 +71,7 @@ pub(super) struct MarkReader(Option<(Vec<u8>, Bitmap)>);
 impl MarkReader {
     pub(super) fn is_marked(
         &mut self,
-        table: &impl ReadableTable<Key, Key>,
+        table: &impl ReadableTable<PackKey, &'static [u8]>,
         key: &[u8],
     ) -> Result<bool, StorageError> {
         let Some((row, chunk_key)) = key.split_last() else {

@@ -6,7 +6,8 @@ use redb::StorageError;
 
 use super::{
     data_view::DataView,
-    log_deletions::{Bitmap, Chunk, Key},
+    log_deletions::{Bitmap, Chunk},
+    pack_key::PackKey,
     packs::Merger,
 };
 use crate::{StoreError, Table, rows::Order};
@@ -14,7 +15,7 @@ use crate::{StoreError, Table, rows::Order};
 /// Writes sorted changes of the log, chunk by chunk.
 pub(super) struct LogWriter<'a, 't, 'txn> {
     packs: &'a mut Merger<'t, 'txn>,
-    chunks: redb::Table<'txn, Key, Key>,
+    chunks: redb::Table<'txn, PackKey, &'static [u8]>,
     /// The file before the transaction.
     before: &'a DataView,
     /// The chunk of `changes`.
@@ -25,7 +26,7 @@ pub(super) struct LogWriter<'a, 't, 'txn> {
 impl<'a, 't, 'txn> LogWriter<'a, 't, 'txn> {
     pub(super) const fn new(
         packs: &'a mut Merger<'t, 'txn>,
-        chunks: redb::Table<'txn, Key, Key>,
+        chunks: redb::Table<'txn, PackKey, &'static [u8]>,
         before: &'a DataView,
     ) -> Self {
         Self {

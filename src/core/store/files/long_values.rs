@@ -6,12 +6,11 @@
 
 use redb::{ReadableTable, StorageError, TableDefinition};
 
+use super::pack_key::PackKey;
 use crate::{MAX_MERGED_BYTES, Table};
 
-type Key = &'static [u8];
-
 /// The table of the pieces.
-pub(super) const LONG_VALUES: TableDefinition<'static, Key, Key> =
+pub(super) const LONG_VALUES: TableDefinition<'static, PackKey, &'static [u8]> =
     TableDefinition::new("long_values_v1");
 
 /// The maximum length of a value that a pack holds.
@@ -32,7 +31,7 @@ fn piece_bytes(row: &[u8]) -> usize {
 
 /// Reads the long value of a row. If pieces are missing, the value is too short.
 pub(super) fn read(
-    pieces: &impl ReadableTable<Key, Key>,
+    pieces: &impl ReadableTable<PackKey, &'static [u8]>,
     table: Table,
     row: &[u8],
     length: usize,
@@ -49,7 +48,7 @@ pub(super) fn read(
 
 /// Writes the long values of a table.
 pub(super) struct LongValues<'t, 'txn> {
-    pub(super) pieces: &'t mut redb::Table<'txn, Key, Key>,
+    pub(super) pieces: &'t mut redb::Table<'txn, PackKey, &'static [u8]>,
     pub(super) table: Table,
 }
 

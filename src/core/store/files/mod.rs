@@ -11,6 +11,7 @@ mod log_deletions;
 pub(crate) mod log_writer;
 mod long_values;
 pub(crate) mod memtable;
+mod pack_key;
 mod packs;
 mod prewarm;
 pub(crate) mod recovery;

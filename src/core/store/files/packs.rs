@@ -16,14 +16,15 @@ use std::{
 
 use redb::{AccessGuard, ReadableTable, StorageError};
 
-use super::long_values::{LongValues, MAX_PACK_BYTES, MAX_SHORT_BYTES};
+use super::{
+    long_values::{LongValues, MAX_PACK_BYTES, MAX_SHORT_BYTES},
+    pack_key::{PackKey, common_length},
+};
 use crate::rows::between;
 
 /// The merged rows that wait to be written, in bytes. The more there are, the fewer packs are not
 /// full.
 const MAX_RUN_BYTES: usize = 64 * 1_024;
-
-type Key = &'static [u8];
 
 /// A value in a pack.
 #[derive(Clone, Debug)]
@@ -184,18 +185,12 @@ pub(super) fn find(first: &[u8], pack: &[u8], key: &[u8]) -> Option<Value> {
     None
 }
 
-/// Returns the number of bytes with which both begin.
-fn common_length(one: &[u8], other: &[u8]) -> usize {
-    let pairs = one.iter().zip(other);
-    pairs.take_while(|(one, other)| one == other).count()
-}
-
 /// A pack with its key, as redb returns them.
-type StoredPack<'a> = (AccessGuard<'a, Key>, AccessGuard<'a, Key>);
+type StoredPack<'a> = (AccessGuard<'a, PackKey>, AccessGuard<'a, &'static [u8]>);
 
 /// Returns the pack that holds `key`, if there is such a row. Rows after `key` can be in it too.
 pub(super) fn pack_of<'a>(
-    table: &'a impl ReadableTable<Key, Key>,
+    table: &'a impl ReadableTable<PackKey, &'static [u8]>,
     key: &[u8],
 ) -> Result<Option<StoredPack<'a>>, StorageError> {
     let before = table.upper_bound(Bound::Included(key))?.peek_prev()?;
@@ -204,7 +199,7 @@ pub(super) fn pack_of<'a>(
 
 /// Writes sorted changes into the packs of a table.
 pub(super) struct Merger<'t, 'txn> {
-    table: &'t mut redb::Table<'txn, Key, Key>,
+    table: &'t mut redb::Table<'txn, PackKey, &'static [u8]>,
     long_values: LongValues<'t, 'txn>,
     /// The pack into which the changes go, and its rows that are not merged yet.
     pack: Vec<u8>,
@@ -230,7 +225,7 @@ struct Run {
 
 impl<'t, 'txn> Merger<'t, 'txn> {
     pub(super) fn new(
-        table: &'t mut redb::Table<'txn, Key, Key>,
+        table: &'t mut redb::Table<'txn, PackKey, &'static [u8]>,
         long_values: LongValues<'t, 'txn>,
     ) -> Self {
         Self {

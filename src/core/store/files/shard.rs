@@ -6,8 +6,8 @@
 //!
 //! Invariant: the versions of a row are linked from the newest to the oldest.
 
-use std::borrow::Cow;
 use std::{
+    borrow::Cow,
     hash::{BuildHasher as _, Hasher as _, RandomState},
     iter::successors,
     ops::{Bound, Range},
@@ -16,8 +16,7 @@ use std::{
 use bytes::Bytes;
 use hashbrown::HashTable;
 
-use crate::RowValue;
-use crate::rows::between;
+use crate::{RowValue, rows::between};
 
 /// A longer value is shared, and not copied into the buffer.
 const MAX_COPIED_BYTES: usize = 1_024;
