@@ -86,7 +86,8 @@ fn server() -> &'static Server {
             ..ServiceOptions::default()
         };
         let service = Service::new(store, Arc::new(SingleNodeCluster), options);
-        let state = HttpState::new(Arc::new(service), limits).spooling_in(directory.path().into());
+        let mut state = HttpState::new(Arc::new(service), limits);
+        state.spool = directory.path().into();
         let contacts = Contacts::new(Arc::clone(&state.service), SortLocale::default());
         let cards = CardDav::new(Arc::clone(&state.service), true);
         let routes = vec![

@@ -35,9 +35,9 @@ impl NodeCore {
     /// Returns the state and the routes of the API.
     pub(super) fn http_parts(&self) -> (HttpState, Vec<FeatureRoutes>) {
         let config = &self.node.config;
-        let state = HttpState::new(Arc::clone(&self.service), HttpLimits::from(config))
-            .without(features::missing_features(config.features))
-            .spooling_in(config.data.clone());
+        let mut state = HttpState::new(Arc::clone(&self.service), HttpLimits::from(config));
+        state.missing_features = features::missing_features(config.features);
+        state.spool.clone_from(&config.data);
         (state, self.features.routes(config, &self.service))
     }
 }

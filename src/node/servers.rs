@@ -77,9 +77,7 @@ impl Node {
         let mut state = state
             .allowing(config.cors_origins)
             .trusting(config.trusted_proxies);
-        if let Some(tls) = tls {
-            state = state.with_tls(tls);
-        }
+        state.tls = tls;
         let serving = http::serve(bound.http, state, routes, stopping.clone());
         servers.push(tokio::spawn(serving));
         tracing::info!(

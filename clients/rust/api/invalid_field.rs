@@ -64,10 +64,7 @@ impl From<serde_path_to_error::Error<serde_json::Error>> for InvalidField {
             expected => format!("must be {expected}, not {found}"),
         };
         let field = if path.is_empty() { "body" } else { path };
-        Self {
-            field: field.to_owned(),
-            detail,
-        }
+        Self::new(field, detail)
     }
 }
 

@@ -1,7 +1,7 @@
 //! Creates, lists and revokes the grants in a store. A grant is what the cluster knows of an access
 //! token.
 
-use std::{collections::BTreeSet, ops::ControlFlow};
+use std::collections::BTreeSet;
 
 use grapevine_crdt::raw::FieldCell;
 use grapevine_model::{
@@ -9,7 +9,9 @@ use grapevine_model::{
     closed_id, closing, is_closed,
 };
 use grapevine_secret::Keyring;
-use grapevine_store::{BatchWriter, Edit, Listing, Snapshot, Store, StoreError, WriteError};
+use grapevine_store::{
+    BatchWriter, Edit, Listing, Snapshot, Store, StoreError, WriteError, break_if,
+};
 use rand::{TryRng as _, rngs::SysRng};
 
 /// The maximum number of grants of a cluster, with expired and without suspended ones.
@@ -95,20 +97,16 @@ impl Grants {
     /// Returns the grants in `store`, on which no node runs.
     #[must_use]
     pub const fn new(store: Store) -> Self {
-        Self {
-            store,
-            peers: None,
-            requester: None,
-        }
+        Self::for_node(store, None)
     }
 
     /// Returns the grants in the store of a running node, whose peers must have a secret of
     /// `peers`. If peers need no secret, the first token is refused.
     #[must_use]
-    pub const fn for_node(store: Store, peers: Keyring) -> Self {
+    pub const fn for_node(store: Store, peers: Option<Keyring>) -> Self {
         Self {
             store,
-            peers: Some(peers),
+            peers,
             requester: None,
         }
     }
@@ -222,11 +220,7 @@ impl Grants {
             let id = GrantId::parse(id.key());
             let grant = id.and_then(|id| Grant::read(id, &entity));
             grants.extend(grant.filter(|grant| !grant.is_suspended(epoch)));
-            if grants.len() < MAX_GRANTS {
-                ControlFlow::Continue(())
-            } else {
-                ControlFlow::Break(())
-            }
+            break_if(grants.len() >= MAX_GRANTS)
         })?;
         Ok(grants)
     }

@@ -66,8 +66,8 @@ pub enum Refusal {
 struct Stamp(u64);
 
 impl Stamp {
-    fn new(snapshot: &Snapshot, partition: PartitionId) -> Self {
-        let state: &PartitionState = snapshot.state().partition(partition);
+    fn new(snapshot: &Snapshot) -> Self {
+        let state: &PartitionState = snapshot.state().partition(PartitionId::tokens());
         // A replica id is part of the vector hash only once it is claimed. Until then, `steps`
         // shows that something changed.
         let hash = state.vector_hash ^ state.digest;
@@ -86,7 +86,6 @@ struct CachedGrant {
 /// Decides which requests are let in.
 pub struct Guard {
     store: Store,
-    partition: PartitionId,
     /// Whether requests need no token until the first one is created.
     open_until_first_token: bool,
     /// Whether this node knows that a token was created. This never becomes false again.
@@ -100,30 +99,20 @@ pub struct Guard {
 
 impl Guard {
     /// Creates the guard of a node. With `open_until_first_token`, requests need no token until the
-    /// first one is created.
+    /// first one is created. It signs tickets with the cluster secrets in `keyring`, so that all
+    /// nodes accept them.
     #[must_use]
-    pub fn new(store: Store, open_until_first_token: bool) -> Self {
-        let partition = PartitionId::tokens();
+    pub fn new(store: Store, keyring: Keyring, open_until_first_token: bool) -> Self {
         // Any value except the current stamp, so that the first request reads the store.
-        let open_at = AtomicU64::new(!Stamp::new(&store.snapshot(), partition).0);
+        let open_at = AtomicU64::new(!Stamp::new(&store.snapshot()).0);
         Self {
             store,
-            partition,
             open_until_first_token,
             closed: AtomicBool::new(false),
             open_at,
             known: RwLock::default(),
             attempts: Mutex::default(),
-            tickets: Tickets::new(Keyring::without_secret()),
-        }
-    }
-
-    /// Signs tickets with the cluster secrets, so that all nodes accept them.
-    #[must_use]
-    pub fn with_secrets(self, keyring: Keyring) -> Self {
-        Self {
             tickets: Tickets::new(keyring),
-            ..self
         }
     }
 
@@ -180,7 +169,7 @@ impl Guard {
         if expires_ms <= now_ms || grant.has_expired(now_ms) {
             return Err(Refusal::Expired);
         }
-        let stamp = Stamp::new(&snapshot, self.partition);
+        let stamp = Stamp::new(&snapshot);
         Ok(Principal::By(self.remember(grant, stamp)))
     }
 
@@ -194,7 +183,7 @@ impl Guard {
             Principal::By(grant) if grant.has_expired(now_ms) => false,
             Principal::By(grant) => {
                 let snapshot = self.store.snapshot();
-                let stamp = Stamp::new(&snapshot, self.partition);
+                let stamp = Stamp::new(&snapshot);
                 let is_known = {
                     let known = self.known.read().expect(NOT_POISONED);
                     let cached = known.get(&grant.id());
@@ -216,7 +205,7 @@ impl Guard {
     fn recognize(&self, token: &str, client: IpAddr) -> Result<Arc<Grant>, Refusal> {
         let bearer = Bearer::parse(token).ok_or_else(|| self.fail(client))?;
         let snapshot = self.store.snapshot();
-        let stamp = Stamp::new(&snapshot, self.partition);
+        let stamp = Stamp::new(&snapshot);
         {
             let known = self.known.read().expect(NOT_POISONED);
             let cached = known.get(&bearer.id());
@@ -255,7 +244,7 @@ impl Guard {
             return Ok(true);
         }
         let snapshot = self.store.snapshot();
-        let stamp = Stamp::new(&snapshot, self.partition);
+        let stamp = Stamp::new(&snapshot);
         if self.open_at.load(Ordering::Acquire) == stamp.0 {
             return Ok(false);
         }
@@ -317,7 +306,7 @@ mod tests {
         let directory = tempfile::tempdir().expect("a temporary directory");
         let store = opened(&directory);
         let grants = Grants::new(store.clone());
-        let guard = Guard::new(store.clone(), true);
+        let guard = Guard::new(store.clone(), Keyring::without_secret(), true);
         assert!(matches!(guard.admit(None, HERE, 0), Ok(Principal::Open)));
         let (one, other) = tokio::join!(grants.create_first(0), grants.create_first(0));
         let (first, second) = if one.is_ok() {
@@ -343,7 +332,7 @@ mod tests {
             guard.admit(Some(&text), HERE, 0),
             Err(Refusal::BadToken)
         ));
-        let again = Guard::new(store.clone(), true);
+        let again = Guard::new(store.clone(), Keyring::without_secret(), true);
         assert!(matches!(
             again.admit(None, HERE, 0),
             Err(Refusal::NoToken { .. })
@@ -356,7 +345,7 @@ mod tests {
         let directory = tempfile::tempdir().expect("a temporary directory");
         let store = opened(&directory);
         let grants = Grants::new(store.clone());
-        let guard = Guard::new(store.clone(), false);
+        let guard = Guard::new(store.clone(), Keyring::without_secret(), false);
         assert!(matches!(
             guard.admit(None, HERE, 0),
             Err(Refusal::NoToken { has_tokens: false })
@@ -404,7 +393,7 @@ mod tests {
         let directory = tempfile::tempdir().expect("a temporary directory");
         let store = opened(&directory);
         let grants = Grants::new(store.clone());
-        let guard = Guard::new(store.clone(), false);
+        let guard = Guard::new(store.clone(), Keyring::without_secret(), false);
         let make = async || {
             let created = grants.create(draft(Role::Read, None), 0).await;
             created.expect("the token is created").1.to_text()

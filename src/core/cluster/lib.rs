@@ -32,7 +32,6 @@ mod founding;
 mod gossip;
 mod losses;
 mod member_list;
-mod mutex;
 mod sealed_datagram;
 mod sealer;
 mod seeds;
@@ -49,6 +48,7 @@ pub use driver::{Alarms, Health, RefusedStatus};
 pub use founding::{expect_cluster, found_cluster, found_with_seeds};
 pub use gossip::{Gossip, GossipConfig, GossipPeer};
 pub use grapevine_sync::engine::{BlockCause, BlockedBy, Divergence, GcProgress};
+use grapevine_util::mutex;
 pub use losses::loss_count;
 pub use member_list::{
     Eviction, MAX_EVICTIONS, Member, MemberList, MemberListError, MemberListSnapshot,

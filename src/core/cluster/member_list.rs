@@ -25,7 +25,7 @@ use grapevine_crdt::raw::{
     Dot, Entity, Field, FieldCell, FieldKey, ReplicaId, Value, VersionVector,
 };
 use grapevine_model::{Collection, FeatureSet, Layout, PartitionId};
-use grapevine_store::{Edit, Listing, Snapshot, Store, StoreError};
+use grapevine_store::{Edit, Listing, Snapshot, Store, StoreError, break_if};
 use grapevine_sync::engine::{EvictionId, KnownEvictions};
 use grapevine_util::codec::{self, CodecError};
 use serde::{Deserialize, Serialize};
@@ -377,11 +377,7 @@ fn listed(snapshot: &Snapshot) -> Result<MemberListSnapshot, StoreError> {
         listed
             .evictions
             .extend(evictions_of(incarnation, &entity, &is_whole));
-        if listed.members.len() + listed.unreadable.len() < MAX_MEMBERS {
-            ControlFlow::Continue(())
-        } else {
-            ControlFlow::Break(())
-        }
+        break_if(listed.members.len() + listed.unreadable.len() >= MAX_MEMBERS)
     })?;
     Ok(listed)
 }

@@ -26,6 +26,7 @@ use std::{
     net::SocketAddr,
 };
 
+use grapevine_model::shorten;
 use grapevine_secret::{Keyring, SecretKeys};
 
 use super::{
@@ -233,11 +234,7 @@ impl Sealer {
             &self.random.token_key,
             &sealed_datagram::address_bytes(address),
         );
-        let (token, _) = hash
-            .as_bytes()
-            .split_first_chunk()
-            .expect("a BLAKE3 hash has 32 bytes");
-        *token
+        shorten(&hash).to_be_bytes()
     }
 
     /// Seals a datagram that offers a token to `to`.

@@ -6,7 +6,6 @@
 use std::{
     collections::{BTreeMap, BTreeSet},
     net::SocketAddr,
-    sync::Arc,
     time::Duration,
 };
 
@@ -26,9 +25,7 @@ type SeedAddresses = BTreeMap<String, BTreeSet<SocketAddr>>;
 
 /// The addresses from the last successful lookup of each name.
 #[derive(Clone, Debug)]
-pub(super) struct Seeds {
-    resolved: watch::Receiver<SeedAddresses>,
-}
+pub(super) struct Seeds(watch::Receiver<SeedAddresses>);
 
 impl Seeds {
     /// Starts one task for each of `names` (`host:port`), which resolves it until `stopping`.
@@ -38,9 +35,8 @@ impl Seeds {
         tasks: &TaskTracker,
     ) -> Self {
         let (sender, resolved) = watch::channel(SeedAddresses::new());
-        let sender = Arc::new(sender);
         for name in names {
-            let (sender, stopping) = (Arc::clone(&sender), stopping.clone());
+            let (sender, stopping) = (sender.clone(), stopping.clone());
             tasks.spawn(async move {
                 let resolving = keep_resolving(&name, |addresses| {
                     sender.send_modify(|resolved| {
@@ -50,12 +46,12 @@ impl Seeds {
                 stopping.run_until_cancelled(resolving).await;
             });
         }
-        Self { resolved }
+        Self(resolved)
     }
 
     /// Returns the current addresses of all names.
     pub(super) fn addresses(&self) -> BTreeSet<SocketAddr> {
-        self.resolved.borrow().values().flatten().copied().collect()
+        self.0.borrow().values().flatten().copied().collect()
     }
 }
 

@@ -114,7 +114,8 @@ pub struct HttpState {
     pub service: Arc<Service>,
     /// The limits.
     pub limits: HttpLimits,
-    /// The directory for request bodies that are written to files.
+    /// The directory for request bodies that are written to files. The default is the system's
+    /// temporary directory.
     pub spool: PathBuf,
     /// The web pages that may use the API.
     pub(super) cors: Cors,
@@ -126,10 +127,11 @@ pub struct HttpState {
     /// The proxies whose headers about the client's address are trusted.
     pub(super) proxies: TrustedProxies,
     /// TLS, if HTTP uses it.
-    pub(super) tls: Option<Arc<Tls>>,
+    pub tls: Option<Arc<Tls>>,
     pub(super) path_rules: Vec<FindPathRules>,
     pub(super) write_hooks: Vec<WriteHooks>,
-    pub(super) missing_features: Vec<MissingFeature>,
+    /// Requests of these features are refused with a problem that names the feature.
+    pub missing_features: Vec<MissingFeature>,
     /// The parts of the API description.
     pub(super) descriptions: Vec<Description>,
     /// The API description, made for the first client that asks for it.
@@ -169,13 +171,6 @@ impl HttpState {
         }
     }
 
-    /// Refuses the requests of `features` with a problem that names the feature.
-    #[must_use]
-    pub fn without(mut self, features: Vec<MissingFeature>) -> Self {
-        self.missing_features = features;
-        self
-    }
-
     /// Lets web pages of `origins` use the API. An origin is a scheme and a host, as browsers send
     /// it, or `*` for all.
     #[must_use]
@@ -188,21 +183,6 @@ impl HttpState {
     #[must_use]
     pub fn trusting(mut self, networks: Vec<IpNet>) -> Self {
         self.proxies = TrustedProxies::new(networks);
-        self
-    }
-
-    /// Serves over TLS.
-    #[must_use]
-    pub fn with_tls(mut self, tls: Arc<Tls>) -> Self {
-        self.tls = Some(tls);
-        self
-    }
-
-    /// Writes large request bodies to files in `directory`, not in the system's temporary
-    /// directory.
-    #[must_use]
-    pub fn spooling_in(mut self, directory: PathBuf) -> Self {
-        self.spool = directory;
         self
     }
 

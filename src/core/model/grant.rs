@@ -217,8 +217,7 @@ impl GrantDraft {
     fn id(&self, secret_hash: &[u8; 32]) -> GrantId {
         // `Grant::new` refuses a draft that is too large for the codec.
         let hash = blake3::keyed_hash(secret_hash, &codec::encode(self).unwrap_or_default());
-        let first = hash.as_bytes().first_chunk().expect("a hash has 32 bytes");
-        GrantId::Full(u128::from_be_bytes(*first))
+        GrantId::Full(crate::shorten(&hash))
     }
 }
 

@@ -1,7 +1,5 @@
 //! Short hashes, by which peers compare their data.
 
-const HASH_BYTES: usize = 16;
-
 /// Returns the first 16 bytes of the BLAKE3 hash as a number.
 #[must_use]
 pub fn short_hash(bytes: &[u8]) -> u128 {
@@ -11,9 +9,6 @@ pub fn short_hash(bytes: &[u8]) -> u128 {
 /// Returns the first 16 bytes of a hash as a number.
 #[must_use]
 pub fn shorten(hash: &blake3::Hash) -> u128 {
-    let (head, _) = hash
-        .as_bytes()
-        .split_first_chunk::<HASH_BYTES>()
-        .expect("a BLAKE3 hash has 32 bytes");
+    let head = hash.as_bytes().first_chunk().expect("a hash has 32 bytes");
     u128::from_be_bytes(*head)
 }

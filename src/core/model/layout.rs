@@ -62,8 +62,12 @@ impl StoredLayout {
     /// Reads the entity with the id [`Layout::entity_id`].
     #[must_use]
     pub fn from_entity(entity: &Entity) -> Option<Arc<Self>> {
-        let (id, layout) = Layout::from_entity(entity)?;
-        let layout = Arc::new(layout);
+        let cell = entity.field(&REGISTER.key())?.winner();
+        let id = LayoutId {
+            time: cell.rank.time(),
+            dot: cell.dot,
+        };
+        let layout = Arc::new(REGISTER.read::<Layout>(entity)?);
         Some(Arc::new(Self { id, layout }))
     }
 }
@@ -76,17 +80,6 @@ impl Layout {
     #[must_use]
     pub fn entity_id() -> EntityId {
         EntityId::new(Collection::Members, Self::KEY).expect("the key is short")
-    }
-
-    /// Reads the layout from its entity.
-    #[must_use]
-    pub fn from_entity(entity: &Entity) -> Option<(LayoutId, Self)> {
-        let cell = entity.field(&REGISTER.key())?.winner();
-        let id = LayoutId {
-            time: cell.rank.time(),
-            dot: cell.dot,
-        };
-        Some((id, REGISTER.read(entity)?))
     }
 
     /// Returns the cell of the write `dot` at `time` that stores this layout.

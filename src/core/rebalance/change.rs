@@ -8,7 +8,7 @@ use std::time::Duration;
 use futures_util::future::BoxFuture;
 use grapevine_api::{RebalanceBody, RebalancePlan, Replacement};
 use grapevine_cluster::MemberList;
-use grapevine_model::{Layout, PartitionSet, Role};
+use grapevine_model::{Layout, PartitionSet, Role, StoredLayout};
 use grapevine_service::{Caller, Service, ServiceError};
 use tokio::time::{Instant, timeout, timeout_at};
 use uuid::Uuid;
@@ -184,7 +184,7 @@ async fn store_layout(
     }
     let expected = survey.stored.as_ref().map(|stored| stored.id);
     let write = service.store().write(Layout::entity_id(), move |edit| {
-        if Layout::from_entity(edit.entity).map(|(id, _)| id) != expected {
+        if StoredLayout::from_entity(edit.entity).map(|stored| stored.id) != expected {
             return Ok::<_, ServiceError>((Vec::new(), None));
         }
         Ok((vec![layout.to_cell(edit.dot, edit.time)], Some(edit.time)))

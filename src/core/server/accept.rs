@@ -219,13 +219,7 @@ pub fn max_connections() -> usize {
 impl IncomingConnection {
     /// Does the TLS handshake, if the server uses TLS. Returns `None` if the handshake fails.
     pub async fn open(self) -> Option<NegotiatedStream> {
-        let Self {
-            client,
-            closing,
-            stream,
-            tls,
-            ..
-        } = self;
+        let (client, closing, stream) = (self.client, self.closing, self.stream);
         if let Err(error) = stream.set_nodelay(true) {
             tracing::debug!(%error, "cannot set TCP_NODELAY; small responses may be delayed");
         }
@@ -236,7 +230,7 @@ impl IncomingConnection {
             tracing::debug!(%error, "cannot set TCP_NOTSENT_LOWAT; a slow client may be cut off");
         }
         let bounded = |stream| ReadDeadline::new(stream, READ_WITHIN);
-        let Some(tls) = tls else {
+        let Some(tls) = self.tls else {
             return Some(NegotiatedStream::Ready(bounded(Either::Right(stream))));
         };
         match closing.run_until_cancelled(tls.accept(stream)).await? {

@@ -6,12 +6,13 @@
 use std::{
     collections::BTreeMap,
     sync::{
-        Arc, Mutex, MutexGuard, PoisonError,
+        Arc, Mutex,
         atomic::{AtomicU64, Ordering},
     },
     time::{Duration, Instant},
 };
 
+use grapevine_util::mutex::lock;
 use tokio::{
     sync::{OwnedSemaphorePermit, Semaphore},
     time::timeout,
@@ -68,7 +69,7 @@ impl Connections {
             since_ms: AtomicU64::new(self.now_ms()),
             abort_token,
         });
-        let mut registry = self.registry();
+        let mut registry = lock(&self.registry);
         let number = registry.last_key_value().map_or(0, |(last, _)| last + 1);
         registry.insert(number, Arc::clone(&idle));
         ConnectionPermit {
@@ -80,7 +81,7 @@ impl Connections {
     }
 
     fn abort_idlest(&self) {
-        let registry = self.registry();
+        let registry = lock(&self.registry);
         let since = |idle: &Arc<Idle>| idle.since_ms.load(Ordering::Relaxed);
         let waiting = registry
             .values()
@@ -92,10 +93,6 @@ impl Connections {
 
     fn now_ms(&self) -> u64 {
         u64::try_from(self.began.elapsed().as_millis()).map_or(u64::MAX, |ms| ms.saturating_add(1))
-    }
-
-    fn registry(&self) -> MutexGuard<'_, BTreeMap<u64, Arc<Idle>>> {
-        self.registry.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
@@ -120,7 +117,7 @@ impl ConnectionPermit {
 
 impl Drop for ConnectionPermit {
     fn drop(&mut self) {
-        self.connections.registry().remove(&self.number);
+        lock(&self.connections.registry).remove(&self.number);
     }
 }
 
@@ -142,7 +139,7 @@ mod tests {
         let (new, ()) = tokio::join!(connections.acquire(tokens[2].clone()), ended);
         assert!(!tokens[0].is_cancelled() && !tokens[2].is_cancelled());
         drop((busy, new));
-        assert!(connections.registry().is_empty());
+        assert!(lock(&connections.registry).is_empty());
     }
 
     #[tokio::test]

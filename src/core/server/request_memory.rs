@@ -7,10 +7,11 @@
 use std::{
     future::Future,
     pin::Pin,
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
+    sync::{Arc, Mutex},
     time::Duration,
 };
 
+use grapevine_util::mutex::lock;
 use tokio::{
     sync::{OwnedSemaphorePermit, Semaphore},
     time::timeout,
@@ -83,7 +84,7 @@ pub struct Reservation {
 impl Reservation {
     /// Adds memory that this waited for.
     pub fn keep(&self, more: OwnedSemaphorePermit) {
-        match &mut *self.permit() {
+        match &mut *lock(&self.permit) {
             Some(permit) => permit.merge(more),
             none => *none = Some(more),
         }
@@ -104,9 +105,5 @@ impl Reservation {
                 Ok(Err(_)) | Err(_) => Err(OutOfRequestMemory),
             }
         })
-    }
-
-    fn permit(&self) -> MutexGuard<'_, Option<OwnedSemaphorePermit>> {
-        self.permit.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }

@@ -6,10 +6,11 @@
 
 use std::{
     collections::BTreeMap,
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
+    sync::{Arc, Mutex},
     time::{Duration, Instant},
 };
 
+use grapevine_util::mutex::lock;
 use tokio::time::sleep;
 use tokio_util::sync::CancellationToken;
 
@@ -86,7 +87,7 @@ impl ResponseMemory {
         let began = Instant::now();
         let mut waiting = None;
         loop {
-            if let Some(number) = self.state().enter(bytes, connection) {
+            if let Some(number) = lock(&self.0).enter(bytes, connection) {
                 let memory = self.clone();
                 return Ok(PendingResponse { memory, number });
             }
@@ -103,16 +104,12 @@ impl ResponseMemory {
     /// Counts a response that waits for memory, until the result is dropped. Such a response
     /// already takes memory.
     fn wait(&self, bytes: usize) -> Result<WaitGuard, OutOfResponseMemory> {
-        let mut state = self.state();
+        let mut state = lock(&self.0);
         if state.waiting_bytes + bytes > state.max_bytes {
             return Err(OutOfResponseMemory);
         }
         state.waiting_bytes += bytes;
         Ok(WaitGuard(self.clone(), bytes))
-    }
-
-    fn state(&self) -> MutexGuard<'_, State> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
@@ -160,7 +157,7 @@ struct WaitGuard(ResponseMemory, usize);
 
 impl Drop for WaitGuard {
     fn drop(&mut self) {
-        self.0.state().waiting_bytes -= self.1;
+        lock(&self.0.0).waiting_bytes -= self.1;
     }
 }
 
@@ -174,7 +171,7 @@ pub struct PendingResponse {
 impl PendingResponse {
     /// Notes that the client has read something.
     pub fn note_read(&self) {
-        if let Some(one) = self.memory.state().by_number.get_mut(&self.number) {
+        if let Some(one) = lock(&self.memory.0).by_number.get_mut(&self.number) {
             one.last_read = Instant::now();
         }
     }
@@ -182,7 +179,7 @@ impl PendingResponse {
     /// Sets the size of the response. Returns false if there is no memory for that.
     #[must_use]
     pub fn resize(&self, bytes: usize) -> bool {
-        let mut state = self.memory.state();
+        let mut state = lock(&self.memory.0);
         let before = state.by_number.get(&self.number).map_or(0, |one| one.bytes);
         let fits = state.free_memory(bytes.saturating_sub(before), Some(self.number));
         if let Some(one) = state.by_number.get_mut(&self.number).filter(|_| fits) {
@@ -195,7 +192,7 @@ impl PendingResponse {
 
 impl Drop for PendingResponse {
     fn drop(&mut self) {
-        self.memory.state().leave(self.number);
+        lock(&self.memory.0).leave(self.number);
     }
 }
 
@@ -216,8 +213,8 @@ mod tests {
         for _ in 0..MAX_TOTAL_BYTES / BYTES {
             unread.push(reserve(&idle).await.expect("the limit is not reached"));
         }
-        assert_eq!(memory.state().bytes, MAX_TOTAL_BYTES);
-        for one in memory.state().by_number.values_mut() {
+        assert_eq!(lock(&memory.0).bytes, MAX_TOTAL_BYTES);
+        for one in lock(&memory.0).by_number.values_mut() {
             one.last_read = Instant::now() + Duration::from_secs(3_600);
         }
         let new = CancellationToken::new();
@@ -233,12 +230,12 @@ mod tests {
         drop(waiting);
         reserve(&new).await.expect_err("all clients are reading");
         let long_ago = Instant::now().checked_sub(STALLED_AFTER);
-        if let Some(mut first) = memory.state().by_number.first_entry() {
+        if let Some(mut first) = lock(&memory.0).by_number.first_entry() {
             first.get_mut().last_read = long_ago.expect("the machine has been up for longer");
         }
         let last = reserve(&new).await.expect("one client is idle");
         assert!(idle.is_cancelled() && !new.is_cancelled());
         drop((unread, last));
-        assert_eq!(memory.state().bytes, 0);
+        assert_eq!(lock(&memory.0).bytes, 0);
     }
 }

@@ -110,13 +110,13 @@ impl Service {
 
     /// Seals a file with the secret that this node sends with.
     fn seal(&self, export: Export) -> Result<Export, ServiceError> {
-        let keys = self.access.keyring.keys();
+        let keys = self.keyring.keys();
         Ok(export.sealed_with(keys.first().and_then(Option::as_ref))?)
     }
 
     /// Returns the keys for files. A file needs the same secrets as a peer.
     pub(super) fn file_keys(&self) -> FileKeys {
-        let keys = self.access.keyring.keys();
+        let keys = self.keyring.keys();
         FileKeys {
             secrets: keys.iter().flatten().cloned().collect(),
             file_key: None,

@@ -7,7 +7,6 @@
 //! for copies. A cluster with a layout adds `sharding` and `hints`. A feature plugs in by the traits
 //! [`Feature`] and [`FeatureCommand`].
 
-mod access_control;
 mod audit;
 mod bundles;
 mod caller;
@@ -85,7 +84,7 @@ pub use reads::ViewSource;
 pub use recovery::Recovery;
 pub use service::{LeaseHook, Service, ServiceOptions};
 pub use session::{Session, behind};
-pub use sets::{SetCleanUp, first_members, read_set, sample_members};
+pub use sets::{SetCleanUp, first_members, read_set, sample_items, sample_members};
 pub use sharding::{Capacity, CapacityCall, Coordinator, count_partitions};
 pub use tag::Tag;
 

@@ -8,8 +8,7 @@ use super::{ServiceError, Tag};
 impl Tag {
     /// The tag of a value, computed from its JSON.
     pub fn from_json(value: &impl Serialize) -> Result<Self, ServiceError> {
-        let bytes = serde_json::to_vec(value).map_err(ServiceError::internal)?;
-        Ok(Self::from_content(&bytes))
+        Ok(Self::from_content(&crate::to_api::json(value)?))
     }
 }
 

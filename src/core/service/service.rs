@@ -22,8 +22,7 @@ use tokio_util::sync::CancellationToken;
 use crate::{
     Caller, Checkpoints, Feature, Features, Feed, Hints, IdempotencyKeys, RequestSource,
     ServiceError, SharedCommits, TombstoneRetention,
-    access::{Principal, Refusal},
-    access_control::AccessControl,
+    access::{Grants, Guard, Principal, Refusal},
     audit,
     calls::Router,
     concern::Confirmations,
@@ -146,7 +145,12 @@ pub struct Service {
     pub(crate) clock: Arc<dyn WallClock>,
     /// The checkpoints, to which the positions of clients refer.
     pub(crate) checkpoints: Arc<Checkpoints>,
-    pub(crate) access: AccessControl,
+    pub(crate) guard: Arc<Guard>,
+    pub(crate) grants: Grants,
+    /// The cluster secrets, which seal bundles and backups.
+    pub(crate) keyring: Keyring,
+    /// The changes that the audit log records.
+    audit: AuditLog,
     pub(crate) settings: Settings,
     pub(crate) limits: Limits,
     /// Chooses the replicas of partitions, and calls them.
@@ -180,7 +184,8 @@ impl Service {
             let retention = TombstoneRetention::default();
             Arc::new(Checkpoints::new(store.clone(), clock.clone(), retention))
         });
-        let access = AccessControl::new(&store, options.peers, options.is_open, options.audit);
+        let peers = options.peers;
+        let keyring = peers.clone().unwrap_or_else(Keyring::without_secret);
         options.hints.resume_clock(&store);
         Self {
             features: Features::new(store.schema(), &options.features),
@@ -192,7 +197,10 @@ impl Service {
             hints: options.hints,
             idempotency: Arc::new(options.idempotency),
             checkpoints,
-            access,
+            guard: Arc::new(Guard::new(store.clone(), keyring.clone(), options.is_open)),
+            grants: Grants::for_node(store.clone(), peers),
+            keyring,
+            audit: options.audit,
             settings: Settings {
                 region: options.region,
                 retention: options.retention,
@@ -284,17 +292,14 @@ impl Service {
     /// Admits a client with the token `token`, or with none.
     pub fn admit(&self, token: Option<&str>, source: RequestSource) -> Result<Caller, Refusal> {
         let now_ms = self.clock.unix_ms();
-        let principal = self.access.guard.admit(token, source.client.ip(), now_ms);
+        let principal = self.guard.admit(token, source.client.ip(), now_ms);
         self.caller(principal, source)
     }
 
     /// Admits a client that opens a live stream with a ticket.
     pub fn admit_ticket(&self, ticket: &str, source: RequestSource) -> Result<Caller, Refusal> {
         let now_ms = self.clock.unix_ms();
-        let principal = self
-            .access
-            .guard
-            .admit_ticket(ticket, source.client.ip(), now_ms);
+        let principal = self.guard.admit_ticket(ticket, source.client.ip(), now_ms);
         self.caller(principal, source)
     }
 
@@ -304,14 +309,14 @@ impl Service {
         source: RequestSource,
     ) -> Result<Caller, Refusal> {
         if let Err(Refusal::BadToken | Refusal::Expired) = principal {
-            audit::refused(self.access.audit, &source, None, None);
+            audit::refused(self.audit, &source, None, None);
         }
         Ok(Caller {
             principal: principal?,
             source,
-            guard: self.access.guard.clone(),
+            guard: self.guard.clone(),
             clock: self.clock.clone(),
-            audit: self.access.audit,
+            audit: self.audit,
             tracker: None,
         })
     }

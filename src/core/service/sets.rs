@@ -20,7 +20,7 @@ use crate::to_api;
 pub use clean_up::SetCleanUp;
 pub use members::{first_members, read_set};
 pub(crate) use members::{list_members, with_lifetimes};
-pub use sample::sample_members;
+pub use sample::{sample_items, sample_members};
 
 impl Reader {
     /// Returns the size of a set. One that was never changed has no members.
@@ -44,11 +44,11 @@ impl Reader {
     pub async fn members(
         self,
         key: SetKey,
-        request: PageRequest,
+        after: Option<String>,
+        limit: usize,
         render: impl Fn(&Member) -> Result<Vec<u8>, ServiceError> + Send + 'static,
     ) -> Result<Page, ServiceError> {
         self.caller.check(&key.id())?;
-        let after = request.after;
         if after
             .as_ref()
             .is_some_and(|after| !after.starts_with(&key.prefix()))
@@ -60,7 +60,7 @@ impl Reader {
             if state.size() == 0 {
                 return Ok(Page::default());
             }
-            let mut page = PageBuilder::new(request.limit);
+            let mut page = PageBuilder::new(limit);
             let mut take = |id: EntityId, row: EntityRow<'_>| {
                 page.take(id.key(), || {
                     if row.is_hidden() {
@@ -117,16 +117,11 @@ impl Service {
     ) -> Result<String, ServiceError> {
         let (mut session, mut after) = (session, None);
         loop {
-            let request = PageRequest {
-                prefix: String::new(),
-                after: after.take(),
-                limit: MAX_MEMBERS_PER_WRITE,
-            };
             let reader = self.read_partition(caller, &session, key.id().partition());
             let mut reader = reader.await?;
             // Expired members are removed too, because another node may have renewed them.
             reader.now_ms = 0;
-            let members = reader.members(key.clone(), request, |member| {
+            let members = reader.members(key.clone(), after, MAX_MEMBERS_PER_WRITE, |member| {
                 Ok(member.bytes.clone().unwrap_or_default())
             });
             let Page { items, next } = members.await?;

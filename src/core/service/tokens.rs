@@ -36,7 +36,7 @@ impl Service {
         caller.require(Role::Admin)?;
         self.require_cluster()?;
         let _writing = self.begin_writing()?;
-        let creating = self.access.grants.create_first(self.now_ms());
+        let creating = self.grants.create_first(self.now_ms());
         audit_creation(caller, CREATE, creating).await
     }
 
@@ -69,7 +69,7 @@ impl Service {
         let audited = caller.begin(Role::Admin, "tokens confirm");
         let audited = audited.with_entity(&id.entity_id());
         let confirmed = async {
-            let grant = self.access.grants.find(id)?.ok_or_else(no_token)?;
+            let grant = self.grants.find(id)?.ok_or_else(no_token)?;
             if rights
                 .as_ref()
                 .is_some_and(|it| *it != info(&grant, true).into())
@@ -89,16 +89,15 @@ impl Service {
     /// Refuses a stored write of a client whose token was revoked or suspended since.
     pub(crate) fn require_active_token(&self, caller: &Caller) -> Result<(), ServiceError> {
         match caller.grant().map(|grant| grant.id()) {
-            Some(id) if !self.access.grants.is_active(id)? => Err(ServiceError::Forbidden(
-                format!("the token {id} was revoked or is suspended"),
-            )),
+            Some(id) if !self.grants.is_active(id)? => Err(ServiceError::Forbidden(format!(
+                "the token {id} was revoked or is suspended"
+            ))),
             Some(_) | None => Ok(()),
         }
     }
 
     fn grants_for(&self, caller: &Caller) -> Grants {
-        self.access
-            .grants
+        self.grants
             .for_request(caller.grant().map(|grant| &**grant))
     }
 
@@ -110,7 +109,7 @@ impl Service {
     ) -> Result<Page, ServiceError> {
         caller.require(Role::Admin)?;
         let tokens = self.reader(caller, DataView::Local(self.store.snapshot()));
-        let epoch = self.access.grants.epoch()?;
+        let epoch = self.grants.epoch()?;
         let tokens = tokens.list(Collection::Tokens, request, move |_, id, entity| {
             let grant = GrantId::parse(id.key()).and_then(|id| Grant::read(id, entity));
             let info = grant.map(|grant| info(&grant, grant.is_suspended(epoch)));
@@ -122,15 +121,15 @@ impl Service {
     /// Returns an access token.
     pub fn token(&self, caller: &Caller, id: GrantId) -> Result<TokenInfo, ServiceError> {
         caller.require(Role::Admin)?;
-        let grant = self.access.grants.find(id)?.ok_or_else(no_token)?;
-        let epoch = self.access.grants.epoch()?;
+        let grant = self.grants.find(id)?.ok_or_else(no_token)?;
+        let epoch = self.grants.epoch()?;
         Ok(info(&grant, grant.is_suspended(epoch)))
     }
 
     /// Creates a ticket, with which the client opens live streams for a short time.
     pub fn create_ticket(&self, caller: &Caller) -> Result<Ticket, ServiceError> {
         caller.require(Role::Read)?;
-        let (ticket, expires_ms) = self.access.guard.ticket(&caller.principal, self.now_ms());
+        let (ticket, expires_ms) = self.guard.ticket(&caller.principal, self.now_ms());
         let expires_at = to_api::time(expires_ms);
         Ok(Ticket { ticket, expires_at })
     }

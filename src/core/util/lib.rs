@@ -3,5 +3,6 @@
 pub mod clock;
 pub mod codec;
 pub mod future;
+pub mod mutex;
 pub mod network;
 pub mod warnings;

@@ -1,9 +1,8 @@
 //! The cursors of `SCAN`: numbers for clients, and the position that each stands for.
 
-use std::{
-    collections::VecDeque,
-    sync::{Mutex, MutexGuard, PoisonError},
-};
+use std::{collections::VecDeque, sync::Mutex};
+
+use grapevine_util::mutex::lock;
 
 /// The maximum number of cursors that a node remembers.
 const MAX_CURSORS: usize = 16_384;
@@ -35,7 +34,7 @@ impl Default for Cursors {
 impl Cursors {
     /// Returns the cursor for the page that begins at `position`.
     pub(super) fn remember(&self, position: ScanPosition) -> u64 {
-        let mut table = self.table();
+        let mut table = lock(&self.0);
         if table.positions.len() == MAX_CURSORS {
             table.positions.pop_front();
             table.first += 1;
@@ -45,12 +44,8 @@ impl Cursors {
     }
 
     pub(super) fn get(&self, cursor: u64) -> Option<ScanPosition> {
-        let table = self.table();
+        let table = lock(&self.0);
         let number = usize::try_from(cursor.checked_sub(table.first)?).ok()?;
         table.positions.get(number).cloned()
-    }
-
-    fn table(&self) -> MutexGuard<'_, CursorTable> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }

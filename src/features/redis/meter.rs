@@ -6,13 +6,14 @@
 use std::{
     collections::BTreeSet,
     sync::{
-        Arc, Mutex, PoisonError,
+        Arc, Mutex,
         atomic::{AtomicU64, Ordering},
     },
     time::Duration,
 };
 
 use grapevine_telemetry::metrics::Exposition;
+use grapevine_util::mutex::lock;
 use prometheus_client::metrics::{
     gauge::Gauge,
     histogram::{Histogram, exponential_buckets},
@@ -74,8 +75,7 @@ impl Meter {
 
     /// Logs the first use of an unknown command, without its arguments.
     pub(super) fn warn_of_unknown(&self, name: &[u8]) {
-        let names = self.unknown_names.lock();
-        let mut names = names.unwrap_or_else(PoisonError::into_inner);
+        let mut names = lock(&self.unknown_names);
         if name.len() <= MAX_NAME_BYTES && names.len() < MAX_UNKNOWN_NAMES {
             let name = name.to_ascii_lowercase().escape_ascii().to_string();
             if names.insert(name.clone()) {

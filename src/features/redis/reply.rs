@@ -37,10 +37,7 @@ impl RedisError {
 
     /// Creates the error for a command that Redis accepts, and this node does not.
     pub(super) const fn refusal(text: &'static str) -> Self {
-        Self {
-            text: Cow::Borrowed(text),
-            is_refusal: true,
-        }
+        Self::new(text).into_refusal()
     }
 
     /// Returns this error as a [refusal](Self::refusal).

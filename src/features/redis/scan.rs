@@ -149,12 +149,7 @@ impl Client {
         if !can_be_set(&reader, &set).await? {
             return Err(WRONG_TYPE);
         }
-        let request = PageRequest {
-            prefix: String::new(),
-            after,
-            limit,
-        };
-        let members = reader.members(set, request, |member| {
+        let members = reader.members(set, after, limit, |member| {
             Ok(member.bytes.clone().unwrap_or_default())
         });
         Ok(self.service.unless_closing(members).await??)

@@ -5,13 +5,14 @@
 
 use std::{
     collections::{BTreeMap, BTreeSet},
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
+    sync::{Arc, Mutex},
     time::Duration,
 };
 
 use bytes::Bytes;
 use futures_util::future::join_all;
 use grapevine_model::{Channel, Role};
+use grapevine_util::mutex::lock;
 use serde::{Deserialize, Serialize};
 
 use grapevine_service::{CallKind, Caller, Service, ServiceError};
@@ -45,14 +46,14 @@ pub(crate) struct SubscriberGuard(Subscribers, Subject);
 impl Subscribers {
     /// Counts a subscription.
     pub(crate) fn add(&self, subject: Subject) -> SubscriberGuard {
-        *self.lock().entry(subject.clone()).or_default() += 1;
+        *lock(&self.0).entry(subject.clone()).or_default() += 1;
         SubscriberGuard(self.clone(), subject)
     }
 
     /// Returns the number of subscriptions that get a message in `channel`. `matches` gets each
     /// pattern. Patterns beyond a limit of work do not count.
     pub(crate) fn receivers(&self, channel: &Bytes, matches: impl Fn(&[u8]) -> bool) -> u64 {
-        let counts = self.lock();
+        let counts = lock(&self.0);
         let patterns = counts.range(Subject::Pattern(Bytes::new())..);
         let mut steps_left = MAX_MATCH_STEPS;
         let patterns = patterns.filter(|(subject, _)| {
@@ -69,20 +70,16 @@ impl Subscribers {
 
     /// Returns the numbers of channels and of patterns that have subscribers.
     pub(crate) fn subjects(&self) -> (usize, usize) {
-        let counts = self.lock();
+        let counts = lock(&self.0);
         let patterns = counts.range(Subject::Pattern(Bytes::new())..).count();
         (counts.len() - patterns, patterns)
-    }
-
-    fn lock(&self) -> MutexGuard<'_, Counts> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
 impl Drop for SubscriberGuard {
     fn drop(&mut self) {
         let Self(subscribers, subject) = self;
-        let mut counts = subscribers.lock();
+        let mut counts = lock(&subscribers.0);
         match counts.get_mut(subject) {
             Some(count @ 2..) => *count -= 1,
             Some(_) | None => drop(counts.remove(subject)),
@@ -98,7 +95,7 @@ impl SubscribersCall {
     pub(crate) const KIND: CallKind = CallKind(21);
 
     pub(crate) fn read(&self, subscribers: &Subscribers) -> Counts {
-        let counts = subscribers.lock();
+        let counts = lock(&subscribers.0);
         let Self(Some(subjects)) = self else {
             return counts.clone();
         };

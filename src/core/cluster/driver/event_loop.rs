@@ -227,8 +227,7 @@ impl EventLoop {
                 let Some(sender) = self.peers.sender(replica).cloned() else {
                     return;
                 };
-                let request = PageRequest { request, sender };
-                if self.requests.try_send(request).is_err() {
+                if self.requests.try_send((request, sender)).is_err() {
                     self.shared.counters().pages_dropped += 1;
                 }
             }

@@ -42,7 +42,8 @@ struct Entry {
 pub(super) struct HandshakePermit {
     handshakes: Arc<Handshakes>,
     number: u64,
-    displaced: CancellationToken,
+    /// A token that is cancelled when the connection has to make room for another.
+    pub(super) displaced: CancellationToken,
 }
 
 impl Handshakes {
@@ -78,13 +79,6 @@ impl Handshakes {
             number,
             displaced,
         }
-    }
-}
-
-impl HandshakePermit {
-    /// Returns a token that is cancelled when the connection has to make room for another.
-    pub(super) fn displaced(&self) -> CancellationToken {
-        self.displaced.clone()
     }
 }
 

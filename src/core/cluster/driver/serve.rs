@@ -37,11 +37,7 @@ const MAX_REQUESTS_WAITING: usize = 4_096;
 const MAX_READERS: usize = 2;
 
 /// A request for a page, and the link for the reply.
-#[derive(Debug)]
-pub(super) struct PageRequest {
-    pub(super) request: Request,
-    pub(super) sender: LinkSender,
-}
+pub(super) type PageRequest = (Request, LinkSender);
 
 /// Starts the task that answers requests.
 pub(super) fn start(shared: &Arc<Shared>) -> mpsc::Sender<PageRequest> {
@@ -74,7 +70,7 @@ async fn serve(shared: Arc<Shared>, mut waiting: mpsc::Receiver<PageRequest>) {
 
 /// Sends the page. Returns the damaged entities that were found while reading it.
 fn respond(shared: &Shared, page_request: PageRequest) -> Option<(PartitionId, Vec<EntityId>)> {
-    let PageRequest { request, sender } = page_request;
+    let (request, sender) = page_request;
     let mut damaged = Vec::new();
     match read_page(shared, request, &mut damaged) {
         Ok(frame) => {

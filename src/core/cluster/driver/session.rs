@@ -63,10 +63,8 @@ pub(super) async fn run(
         Role::Dialled { .. } => &remote,
         Role::Accepted => host(&remote),
     };
-    let displaced = waiting
-        .as_ref()
-        .map(HandshakePermit::displaced)
-        .unwrap_or_default();
+    let displaced = waiting.as_ref().map(|permit| permit.displaced.clone());
+    let displaced = displaced.unwrap_or_default();
     let handshake = tokio::select! {
         () = shared.stopping.cancelled() => return SessionEnd::Refused,
         () = displaced.cancelled() => Err(HandshakeError::Displaced),
@@ -163,10 +161,10 @@ fn refuse(shared: &Shared, address: &str, error: &HandshakeError) {
         HandshakeError::Refused(_) | HandshakeError::NotReady => false,
         HandshakeError::Closed => return log_closed(address),
     };
+    shared.counters().refusals += 1;
     if is_reported {
         refuse_stranger(shared, address, &error.to_string());
     } else {
-        shared.counters().refusals += 1;
         tracing::debug!("cannot sync with {address}: {error}");
     }
 }
@@ -179,7 +177,6 @@ fn log_closed(address: &str) {
 
 /// Counts and logs a connection that was refused before the peer introduced itself.
 fn refuse_stranger(shared: &Shared, address: &str, reason: &str) {
-    shared.counters().refusals += 1;
     let now = shared.now();
     shared
         .strangers

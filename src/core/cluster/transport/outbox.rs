@@ -25,7 +25,7 @@ const PUSHES_DROPPED_AFTER: Duration = Duration::from_secs(3);
 const CONGESTED_BYTES: usize = 32 * 1024;
 
 /// The frames of one lane.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 struct Queue {
     /// Each frame with the time at which it was queued.
     frames: VecDeque<(Frame, Instant)>,
@@ -38,13 +38,11 @@ struct Queue {
 }
 
 impl Queue {
-    const fn new(max_frames: usize, max_bytes: usize) -> Self {
+    fn new(max_frames: usize, max_bytes: usize) -> Self {
         Self {
-            frames: VecDeque::new(),
-            offset: 0,
-            bytes: 0,
             max_frames,
             max_bytes,
+            ..Self::default()
         }
     }
 
@@ -99,8 +97,9 @@ impl Queue {
 }
 
 /// True if the peer gets pushes.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 enum Pushes {
+    #[default]
     Sent,
     /// The peer missed a push. It has to ask for what it lacks, and pushes are useless until then.
     Behind,
@@ -119,7 +118,7 @@ pub(super) enum Next {
     End,
 }
 
-#[derive(Debug)]
+#[derive(Debug, Default)]
 struct State {
     queues: [Queue; Lane::ALL.len()],
     /// The index of the lane that sent the last chunk.
@@ -155,15 +154,8 @@ impl Outbox {
         };
         let state = State {
             queues: Lane::ALL.map(queue),
-            turn: 0,
-            introduced: false,
-            finished: false,
-            pushes: Pushes::Sent,
-            window: SendWindow::default(),
-            unacknowledged: 0,
-            our_offer: None,
-            their_offer: None,
             keep_alive_period: config.keep_alive_period,
+            ..State::default()
         };
         Self {
             state: Mutex::new(state),

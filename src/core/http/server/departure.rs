@@ -9,11 +9,12 @@ use std::{
     future::Future,
     io,
     pin::Pin,
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
+    sync::{Arc, Mutex},
     task::{Context, Poll, ready},
     time::Duration,
 };
 
+use grapevine_util::mutex::lock;
 use tokio::{
     io::{AsyncRead, AsyncWrite, ReadBuf},
     time::{Sleep, sleep},
@@ -56,19 +57,15 @@ impl<S> WatchedStream<S> {
 
     /// Notes the beginning of a request.
     pub(super) fn begin_request(&self, is_watched: bool) {
-        let mut state = self.lock();
+        let mut state = lock(&self.0);
         (state.is_watched, state.grace) = (is_watched, None);
-    }
-
-    fn lock(&self) -> MutexGuard<'_, SharedStream<S>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
 impl<S: AsyncRead + Unpin> WatchedStream<S> {
     /// Is ready once the client of a read has left. Poll it after each poll of the connection.
     pub(super) fn poll_departure(&self, context: &mut Context<'_>) -> Poll<()> {
-        let state = &mut *self.lock();
+        let state = &mut *lock(&self.0);
         if !state.is_watched || state.peeked.is_some() || state.is_blocked {
             return Poll::Pending;
         }
@@ -95,7 +92,7 @@ impl<S: AsyncRead + Unpin> AsyncRead for WatchedStream<S> {
         context: &mut Context<'_>,
         buffer: &mut ReadBuf<'_>,
     ) -> Poll<io::Result<()>> {
-        let mut state = self.lock();
+        let mut state = lock(&self.0);
         match state.peeked.take_if(|_| buffer.remaining() > 0) {
             Some(byte) => {
                 buffer.put_slice(&[byte]);
@@ -112,7 +109,7 @@ impl<S: AsyncWrite + Unpin> AsyncWrite for WatchedStream<S> {
         context: &mut Context<'_>,
         bytes: &[u8],
     ) -> Poll<io::Result<usize>> {
-        let mut state = self.lock();
+        let mut state = lock(&self.0);
         let written = Pin::new(&mut state.stream).poll_write(context, bytes);
         (state.is_blocked, state.grace) = (written.is_pending(), None);
         written
@@ -123,24 +120,24 @@ impl<S: AsyncWrite + Unpin> AsyncWrite for WatchedStream<S> {
         context: &mut Context<'_>,
         pieces: &[io::IoSlice<'_>],
     ) -> Poll<io::Result<usize>> {
-        let mut state = self.lock();
+        let mut state = lock(&self.0);
         let written = Pin::new(&mut state.stream).poll_write_vectored(context, pieces);
         (state.is_blocked, state.grace) = (written.is_pending(), None);
         written
     }
 
     fn is_write_vectored(&self) -> bool {
-        self.lock().stream.is_write_vectored()
+        lock(&self.0).stream.is_write_vectored()
     }
 
     fn poll_flush(self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
-        let mut state = self.lock();
+        let mut state = lock(&self.0);
         let flushed = Pin::new(&mut state.stream).poll_flush(context);
         state.is_blocked = flushed.is_pending();
         flushed
     }
 
     fn poll_shutdown(self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
-        Pin::new(&mut self.lock().stream).poll_shutdown(context)
+        Pin::new(&mut lock(&self.0).stream).poll_shutdown(context)
     }
 }

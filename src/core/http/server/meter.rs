@@ -9,7 +9,7 @@ use axum::http::{Method, StatusCode};
 use grapevine_telemetry::metrics::{Exposition, Labels};
 use prometheus_client::metrics::{
     counter::Counter,
-    family::{Family, MetricConstructor},
+    family::Family,
     gauge::Gauge,
     histogram::{Histogram, exponential_buckets},
 };
@@ -33,13 +33,8 @@ const METHODS: [&str; 11] = [
 const CLASSES: [&str; 5] = ["1xx", "2xx", "3xx", "4xx", "5xx"];
 
 /// 14 buckets from 0.1 ms to 15 s, each 2.5 times the one before.
-#[derive(Clone, Debug)]
-struct Latency;
-
-impl MetricConstructor<Histogram> for Latency {
-    fn new_metric(&self) -> Histogram {
-        Histogram::new(exponential_buckets(0.000_1, 2.5, 14))
-    }
+fn latency_histogram() -> Histogram {
+    Histogram::new(exponential_buckets(0.000_1, 2.5, 14))
 }
 
 /// The metrics of one method on one route. They are looked up in the families only once.
@@ -56,7 +51,7 @@ pub(crate) struct HttpMetrics {
     /// By route, then by method. The last entry is for [`NO_ROUTE`].
     slots: Vec<[OnceLock<RouteMetrics>; METHODS.len()]>,
     requests: Family<Labels, Counter>,
-    seconds: Family<Labels, Histogram, Latency>,
+    seconds: Family<Labels, Histogram>,
     under_way: Gauge,
     connections: Gauge,
     accepted: Counter,
@@ -71,7 +66,7 @@ impl HttpMetrics {
                 .collect(),
             patterns,
             requests: Family::default(),
-            seconds: Family::new_with_constructor(Latency),
+            seconds: Family::new_with_constructor(latency_histogram as fn() -> Histogram),
             under_way: Gauge::default(),
             connections: Gauge::default(),
             accepted: Counter::default(),

@@ -6,12 +6,13 @@
 use std::{
     collections::BTreeMap,
     pin::Pin,
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
+    sync::{Arc, Mutex},
     task::{Context, Poll},
     time::{Duration, Instant},
 };
 
 use axum::body::{Body, Bytes, HttpBody};
+use grapevine_util::mutex::lock;
 use hyper::body::{Frame, SizeHint};
 
 /// A frame of up to this size may wait for the client unnoticed.
@@ -46,7 +47,7 @@ impl Progress {
 
     /// Notes that a request has begun.
     pub(super) fn begin(&self) -> TrackedBody {
-        let waiting = &mut self.requests().waiting;
+        let waiting = &mut lock(&self.0).waiting;
         let number = waiting.last_key_value().map_or(0, |(last, _)| last + 1);
         waiting.insert(number, None);
         TrackedBody {
@@ -60,16 +61,12 @@ impl Progress {
     /// Returns how long the client has taken nothing of a response, or has had no request in
     /// progress.
     pub(super) fn waited(&self) -> Duration {
-        let requests = self.requests();
+        let requests = lock(&self.0);
         if requests.waiting.is_empty() {
             return requests.last_ended.elapsed();
         }
         let oldest = requests.waiting.values().flatten().min();
         oldest.map_or(Duration::ZERO, Instant::elapsed)
-    }
-
-    fn requests(&self) -> MutexGuard<'_, RequestActivity> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
@@ -83,13 +80,13 @@ impl TrackedBody {
 
     fn set_waiting(&self, waits_for_client: bool) {
         let since = waits_for_client.then(Instant::now);
-        self.progress.requests().waiting.insert(self.number, since);
+        lock(&self.progress.0).waiting.insert(self.number, since);
     }
 }
 
 impl Drop for TrackedBody {
     fn drop(&mut self) {
-        let mut requests = self.progress.requests();
+        let mut requests = lock(&self.progress.0);
         requests.waiting.remove(&self.number);
         requests.last_ended = Instant::now();
     }

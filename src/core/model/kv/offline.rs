@@ -19,18 +19,14 @@ use crate::{
 /// value.
 const MAX_WINNER_BYTES: usize = 4_096;
 
-/// An offline edit of a key-value.
+/// An offline edit of a key-value. It stores this encoded value, or deletes the key.
 #[derive(Debug)]
-enum Operation {
-    /// Stores this encoded value.
-    Put(Vec<u8>),
-    Delete,
-}
+struct Operation(Option<Vec<u8>>);
 
 /// Returns the operation that stores `value` without a lifetime, or deletes the key.
 #[must_use]
 pub fn offline_operation(value: Option<EncodedValue>) -> Arc<dyn OfflineOperation> {
-    Arc::new(value.map_or(Operation::Delete, |value| Operation::Put(value.bytes)))
+    Arc::new(Operation(value.map(|value| value.bytes)))
 }
 
 pub(crate) fn read_operation(
@@ -40,7 +36,7 @@ pub(crate) fn read_operation(
 ) -> Result<Option<ReadOperation>, String> {
     let (operation, members): (Operation, &[&str]) = match op {
         "put" => (put(edit)?, &["text", "base64", "content_type"]),
-        "delete" => (Operation::Delete, &[]),
+        "delete" => (Operation(None), &[]),
         _ => return Ok(None),
     };
     let key = text(edit, "key")?;
@@ -60,7 +56,7 @@ fn put(edit: &Map<String, Value>) -> Result<Operation, String> {
         Some(value) => value.as_str().ok_or("content_type must be a string")?,
     };
     let encoded = encode(content_type, &bytes, None).map_err(|error| error.to_string())?;
-    Ok(Operation::Put(encoded.bytes))
+    Ok(Operation(Some(encoded.bytes)))
 }
 
 impl OfflineOperation for Operation {
@@ -71,10 +67,7 @@ impl OfflineOperation for Operation {
         context: MergeContext<'_>,
     ) -> (Vec<FieldCell>, EditOutcome) {
         let dot = context.dot;
-        let bytes = match self {
-            Self::Put(encoded) => Some(&encoded[..]),
-            Self::Delete => None,
-        };
+        let bytes = self.0.as_deref();
         let (mut cells, outcome) = traced(offline, FieldKey::Register(edit.trace()), dot, || {
             let (cells, winner) = edit.write(offline, context, |write| {
                 let winner = write.set_register(bytes.map(|it| (it.to_vec(), Deadline::Never)));
@@ -97,8 +90,7 @@ impl OfflineOperation for Operation {
             };
             (cells, outcome)
         });
-        let puts = matches!(self, Self::Put(_));
-        if puts && offline.entity.is_empty() && !context.frontier.is_empty() {
+        if bytes.is_some() && offline.entity.is_empty() && !context.frontier.is_empty() {
             // A later value may have been collected here and still be held elsewhere.
             let collected = &context.frontier.vector;
             cells.push(LwwMap::new(offline.entity).clearing(collected, dot));

@@ -2,11 +2,12 @@
 
 use std::{
     collections::BTreeMap,
-    sync::{Arc, Mutex, PoisonError},
+    sync::{Arc, Mutex},
     time::Duration,
 };
 
 use grapevine_cluster::ShardMap;
+use grapevine_util::mutex::lock;
 use tokio::time::Instant;
 use uuid::Uuid;
 
@@ -23,14 +24,13 @@ pub(crate) struct Suspects(Mutex<BTreeMap<Uuid, Instant>>);
 
 impl Suspects {
     pub(crate) fn current(&self) -> Vec<Uuid> {
-        let mut suspects = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut suspects = lock(&self.0);
         suspects.retain(|_, since| since.elapsed() < AVOID_FOR);
         suspects.keys().copied().collect()
     }
 
     pub(crate) fn insert(&self, store: Uuid) {
-        let mut suspects = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        suspects.insert(store, Instant::now());
+        lock(&self.0).insert(store, Instant::now());
     }
 }
 
@@ -41,7 +41,7 @@ pub(crate) struct MapChange(Mutex<Option<(Arc<ShardMap>, Instant)>>);
 
 impl MapChange {
     pub(crate) fn is_recent(&self, current: impl FnOnce() -> Option<Arc<ShardMap>>) -> bool {
-        let mut last = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut last = lock(&self.0);
         let map = current();
         if last.as_ref().map(|(last, _)| last) != map.as_ref() {
             *last = map.map(|map| (map, Instant::now()));

@@ -2,7 +2,7 @@
 
 use std::{
     collections::BTreeSet,
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
+    sync::{Arc, Mutex},
 };
 
 use grapevine_crdt::raw::{Dot, FieldCell, Rank, Timestamp};
@@ -11,6 +11,7 @@ use grapevine_model::{
     set::{self, SetKey},
 };
 use grapevine_store::Edit;
+use grapevine_util::mutex::lock;
 use serde::{Deserialize, Serialize, Serializer};
 use serde_json::Value;
 
@@ -62,7 +63,7 @@ pub(crate) struct EncodedOfflineCommand {
 }
 
 fn serialize_dots<S: Serializer>(dots: &Mutex<BTreeSet<Dot>>, out: S) -> Result<S::Ok, S::Error> {
-    out.collect_seq(&*dots.lock().unwrap_or_else(PoisonError::into_inner))
+    out.collect_seq(&*lock(dots))
 }
 
 impl EncodedOfflineCommand {
@@ -85,18 +86,14 @@ pub(super) struct EditDots(Arc<Mutex<BTreeSet<Dot>>>, BTreeSet<Dot>);
 impl EditDots {
     /// Forgets the write of an edit that is undone. Its dot will name another write.
     pub(super) fn restore(self) {
-        *self.0.lock().unwrap_or_else(PoisonError::into_inner) = self.1;
+        *lock(&self.0) = self.1;
     }
 }
 
 impl OfflineCommand {
-    pub(crate) fn own(&self) -> MutexGuard<'_, BTreeSet<Dot>> {
-        self.own.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     /// Returns what must be restored if this command runs again.
     pub(super) fn edit_dots(&self) -> EditDots {
-        EditDots(Arc::clone(&self.own), self.own().clone())
+        EditDots(Arc::clone(&self.own), lock(&self.own).clone())
     }
 
     /// Returns the reply to an edit that no node could recognize if it was applied before.
@@ -151,7 +148,7 @@ impl OfflineCommand {
         context: &RequestContext,
         complete: impl FnOnce(&mut Vec<FieldCell>) -> Result<(), ServiceError>,
     ) -> Result<(Vec<FieldCell>, MergeReply), ServiceError> {
-        let own = self.own();
+        let own = lock(&self.own);
         let (mut cells, outcome) = self.edit.bring(MergeContext {
             entity: edit.entity,
             frontier: edit.frontier,
@@ -175,7 +172,7 @@ impl OfflineCommand {
     /// Records that the edit has made the write `written`, so that later edits of the request have
     /// seen it.
     pub fn note_written(&self, written: Option<Dot>) {
-        self.own().extend(written);
+        lock(&self.own).extend(written);
     }
 }
 

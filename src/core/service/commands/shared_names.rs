@@ -23,11 +23,7 @@ pub(super) fn check(
     if !HIDING.contains(&own) {
         return Ok(());
     }
-    let name = own
-        .rules()
-        .partitioning
-        .group_of(id.key())
-        .unwrap_or(id.key());
+    let name = id.display_key();
     for other in HIDING.into_iter().chain([Collection::Counters]) {
         if other != own
             && let Some(theirs) = last_write(edit.rows, other, name, now_ms)?

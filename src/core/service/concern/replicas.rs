@@ -2,13 +2,14 @@
 
 use std::{
     collections::{BTreeMap, BTreeSet},
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
+    sync::{Arc, Mutex},
     time::Duration,
 };
 
 use grapevine_cluster::{MemberList, ShardMap};
 use grapevine_model::{PartitionId, PartitionSet};
 use grapevine_store::Store;
+use grapevine_util::mutex::lock;
 use tokio::time::Instant;
 use uuid::Uuid;
 
@@ -90,8 +91,4 @@ impl ReplicaCache {
         let until = lock(&self.paused).get(&store).copied();
         until.is_some_and(|until| until > Instant::now())
     }
-}
-
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }

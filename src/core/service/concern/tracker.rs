@@ -1,10 +1,11 @@
 //! Records the writes of a request, or of a Redis connection, until they are confirmed.
 
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex};
 
 use grapevine_api::WriteConcern;
 use grapevine_model::PartitionSet;
 use grapevine_positions::RequiredWrites;
+use grapevine_util::mutex::lock;
 
 use crate::WriteReceipt;
 
@@ -70,19 +71,19 @@ impl WriteTracker {
 
     /// Adds all writes that the replicas of this node's routes have in `partitions`.
     pub fn add_partitions(&self, partitions: PartitionSet) {
-        let recent = &mut self.state().recent;
+        let recent = &mut lock(&self.state).recent;
         recent.unread = recent.unread.union(partitions);
     }
 
     /// Adds writes by their dots.
     pub(crate) fn add_writes(&self, writes: &RequiredWrites) {
-        self.state().recent.needs.join(writes);
+        lock(&self.state).recent.needs.join(writes);
     }
 
     /// Adds the writes of receipts. They may be in other partitions than a request names, and may
     /// keep cells that no version vector covers yet.
     pub(crate) fn add_receipts<'a>(&self, receipts: impl Iterator<Item = &'a WriteReceipt>) {
-        let needs = &mut self.state().recent.needs.0;
+        let needs = &mut lock(&self.state).recent.needs.0;
         for (partition, dot) in receipts.flat_map(WriteReceipt::dots) {
             let vector = needs.entry(partition).or_default();
             vector.advance(dot.replica, dot.seq);
@@ -91,12 +92,12 @@ impl WriteTracker {
 
     /// Takes the writes since the last confirmation.
     pub(super) fn take_recent(&self) -> TrackedWrites {
-        std::mem::take(&mut self.state().recent)
+        std::mem::take(&mut lock(&self.state).recent)
     }
 
     /// Takes the writes that fewer than `required` stores have confirmed.
     pub(super) fn take_below(&self, required: usize) -> TrackedWrites {
-        let mut state = self.state();
+        let mut state = lock(&self.state);
         let mut tracked = std::mem::take(&mut state.recent);
         if let Some((earlier, _)) = state.earlier.take_if(|(_, stores)| *stores < required) {
             tracked.join(&earlier);
@@ -106,7 +107,7 @@ impl WriteTracker {
 
     /// Records that `stores` have confirmed `tracked`.
     pub(super) fn put_back(&self, tracked: &TrackedWrites, stores: usize) {
-        let mut state = self.state();
+        let mut state = lock(&self.state);
         let (earlier, fewest) = state
             .earlier
             .get_or_insert((TrackedWrites::default(), stores));
@@ -116,10 +117,7 @@ impl WriteTracker {
 
     /// Returns the number of stores that have confirmed all earlier writes; `None` without any.
     pub(super) fn confirmed(&self) -> Option<usize> {
-        self.state().earlier.as_ref().map(|(_, stores)| *stores)
-    }
-
-    fn state(&self) -> MutexGuard<'_, TrackerState> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+        let state = lock(&self.state);
+        state.earlier.as_ref().map(|(_, stores)| *stores)
     }
 }

@@ -4,7 +4,7 @@ use std::{
     collections::BTreeMap,
     convert::Infallible,
     ops::ControlFlow,
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
+    sync::{Arc, Mutex},
     time::{Duration, Instant},
 };
 
@@ -13,6 +13,7 @@ use grapevine_crdt::raw::{Rank, Timestamp, VersionVector};
 use grapevine_model::{PartitionId, RecordPool};
 use grapevine_store::{Snapshot, State, Store, StoreError, WriteError};
 use grapevine_telemetry::metrics::{Exposition, to_f64};
+use grapevine_util::mutex::lock;
 
 use super::plan::{RecordPlan, scan_requests};
 use crate::worker::blocking;
@@ -68,18 +69,18 @@ impl IdempotencyKeys {
 
     /// Returns a time up to which this node has received the records of all members.
     pub(crate) fn received_until(&self, partition: PartitionId) -> Timestamp {
-        let time = self.state().received_until.get(&partition).copied();
+        let time = lock(&self.state).received_until.get(&partition).copied();
         time.unwrap_or_default()
     }
 
     /// Returns true if the last round has left no key.
     pub fn is_empty(&self) -> bool {
-        self.state().usage.values().all(|it| it.requests == 0)
+        lock(&self.state).usage.values().all(|it| it.requests == 0)
     }
 
     /// Returns the number of corrections that this node has written since its start.
     pub(crate) fn corrections(&self) -> u64 {
-        self.state().corrections
+        lock(&self.state).corrections
     }
 
     /// Corrects counters, and deletes old records. Returns how long it took to read the store, and
@@ -112,7 +113,7 @@ impl IdempotencyKeys {
         if let Err(WriteError::Store(error)) = written.try_collect::<()>().await {
             return Err(error);
         }
-        self.state().corrections += corrected;
+        lock(&self.state).corrections += corrected;
         self.record(&plan);
         store.apply_all(deletions).await?;
         let due_ms = plan.pools.values().filter_map(|it| it.due_ms).min();
@@ -121,7 +122,7 @@ impl IdempotencyKeys {
 
     /// Returns by how much each pool exceeds its space.
     fn excess_bytes(&self, snapshot: &Snapshot) -> Result<BTreeMap<RecordPool, u64>, StoreError> {
-        if self.state().needs_recount(snapshot.state()) {
+        if lock(&self.state).needs_recount(snapshot.state()) {
             let mut usage: BTreeMap<RecordPool, PoolUsage> = BTreeMap::new();
             scan_requests(snapshot, RecordPool::REQUESTS, |row| {
                 let pool = usage.entry(row.pool).or_default();
@@ -129,10 +130,10 @@ impl IdempotencyKeys {
                 pool.bytes += row.bytes;
                 ControlFlow::<()>::Continue(())
             })?;
-            let mut state = self.state();
+            let mut state = lock(&self.state);
             (state.usage, state.counted) = (usage, snapshot.state().clone());
         }
-        let usage = &self.state().usage;
+        let usage = &lock(&self.state).usage;
         let public = usage.keys().filter(|pool| pool.is_public()).count() as u64;
         let excess = usage.iter().map(|(pool, usage)| {
             let max_bytes = self.max_bytes / if pool.is_public() { public } else { 1 };
@@ -143,7 +144,7 @@ impl IdempotencyKeys {
 
     /// Notes the deletions of `plan`, before they happen.
     fn record(&self, plan: &RecordPlan) {
-        let mut state = self.state();
+        let mut state = lock(&self.state);
         for (partition, time) in &plan.received_until {
             let until = state.received_until.entry(*partition).or_default();
             *until = (*time).max(*until);
@@ -160,7 +161,7 @@ impl IdempotencyKeys {
     }
 
     pub(crate) fn measure(&self, out: &mut Exposition) {
-        let state = self.state();
+        let state = lock(&self.state);
         let pools = || RecordPool::NAMES.map(|name| (vec![("pool", name.to_owned())], name));
         let total = |amount: fn(&PoolUsage) -> u64| {
             pools().map(|(labels, name)| {
@@ -190,10 +191,6 @@ impl IdempotencyKeys {
             "Age of the idempotency key that was forgotten last",
             pools().into_iter().filter_map(lifetime),
         );
-    }
-
-    fn state(&self) -> MutexGuard<'_, KeysState> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

@@ -64,12 +64,9 @@ pub struct ChangeItem {
 impl ChangeItem {
     /// Returns a change that was read from this node's store after the commit `group`.
     pub(super) fn local(id: EntityId, json: Bytes, group: u64) -> Self {
-        let dots = Box::default();
         Self {
-            id,
-            json,
             group,
-            dots,
+            ..Self::remote(id, json, Box::default())
         }
     }
 

@@ -18,13 +18,14 @@ mod task;
 use std::{
     collections::BTreeMap,
     sync::{
-        Arc, Mutex, MutexGuard, PoisonError,
+        Arc, Mutex,
         atomic::{AtomicBool, Ordering},
     },
     time::Duration,
 };
 
 use grapevine_model::{Collection, PartitionSet, Topic};
+use grapevine_util::mutex::lock;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, broadcast};
 use tokio_util::sync::CancellationToken;
 
@@ -67,18 +68,13 @@ impl FeedSubject {
     }
 }
 
-/// The channels of the running task.
+/// The channels of the running task. A panic of the task leaves them valid.
 #[derive(Debug)]
 struct Channels {
     watchers: Sender,
     topics: BTreeMap<Topic, Sender>,
     /// With a layout, these channels replace the others. Each has a follower.
     followers: Option<BTreeMap<FeedSubject, Sender>>,
-}
-
-/// Locks the channels. A panic of the task leaves them valid.
-fn lock(channels: &Mutex<Option<Channels>>) -> MutexGuard<'_, Option<Channels>> {
-    channels.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 /// Sends changes to all listeners.
@@ -140,7 +136,7 @@ impl Feed {
 
     /// Sends the changes of a follower. Listeners that began at `group` or later skip them.
     pub(crate) fn send(&self, listeners: &Sender, group: u64, changes: Changes) {
-        let mut waiting = self.followed.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut waiting = lock(&self.followed);
         let event = waiting.keep(group, Event::Changes(Arc::new(changes)));
         drop(waiting);
         let _no_listener = listeners.send(event);

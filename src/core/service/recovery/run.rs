@@ -251,10 +251,8 @@ fn plan_chunk(
 
 /// Adds the outcome of `id` to `report`. Users do not see the records of idempotency keys.
 fn record(report: &mut RecoveryReport, id: &EntityId, outcome: RecoveryOutcome) {
-    let (collection, mut key) = (id.collection(), id.key());
-    if collection == Collection::Sets {
-        key = collection.rules().partitioning.group_of(key).unwrap_or(key);
-    } else if collection == Collection::Topics
+    let (collection, key) = (id.collection(), id.display_key());
+    if collection == Collection::Topics
         && matches!(read_topic_key(key), Some((_, TopicEntity::Request)))
     {
         return;

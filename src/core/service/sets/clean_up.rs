@@ -89,8 +89,5 @@ fn write(
     decide: impl FnOnce(&Edit<'_>) -> Vec<FieldCell>,
 ) -> Result<(), StoreError> {
     let written = batch.write(id, |edit| Ok::<_, Infallible>((decide(&edit), ())));
-    written.map_err(|error| match error {
-        WriteError::Store(error) => error,
-        WriteError::Rejected(never) => match never {},
-    })
+    written.map_err(|WriteError::Store(error)| error)
 }

@@ -32,7 +32,7 @@ pub fn sample_members(
     let size = usize::try_from(state.size()).unwrap_or(usize::MAX);
     let read = |after: Option<&str>, limit| first_members(rows, (set, Some(state)), after, limit);
     if count >= size / 2 || (size <= MAX_UNIFORM_ROWS && has_few_rows(rows, set)?) {
-        return Ok(choose(read(None, size)?, count));
+        return Ok(sample_items(read(None, size)?, count));
     }
     let mut chosen = BTreeSet::new();
     for starts_left in (1..=count.min(MAX_STARTS)).rev() {
@@ -41,15 +41,17 @@ pub fn sample_members(
         let mut window = read(Some(&random_key(rows, set)?), limit)?;
         window.extend(read(None, limit - window.len())?);
         window.retain(|id| !chosen.contains(id));
-        chosen.extend(choose(window, needed));
+        chosen.extend(sample_items(window, needed));
     }
-    Ok(choose(chosen.into_iter().collect(), count))
+    Ok(sample_items(chosen.into_iter().collect(), count))
 }
 
-fn choose(mut members: Vec<EntityId>, count: usize) -> Vec<EntityId> {
-    members.shuffle(&mut rand::rng());
-    members.truncate(count);
-    members
+/// Returns `count` of the items, in random order.
+#[must_use]
+pub fn sample_items<T>(mut items: Vec<T>, count: usize) -> Vec<T> {
+    items.shuffle(&mut rand::rng());
+    items.truncate(count);
+    items
 }
 
 fn has_few_rows(rows: &impl Rows, set: &SetKey) -> Result<bool, StoreError> {

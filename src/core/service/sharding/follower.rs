@@ -52,16 +52,6 @@ pub(crate) struct FollowerStart {
     pub(crate) losses: u64,
 }
 
-impl From<CutView> for FollowerStart {
-    fn from(view: CutView) -> Self {
-        Self {
-            state: view.state,
-            number: view.number,
-            losses: view.losses.unwrap_or(0),
-        }
-    }
-}
-
 impl Follower {
     /// Starts a follower that sends the changes after `start`. It runs until it has no listeners.
     pub(crate) fn spawn(

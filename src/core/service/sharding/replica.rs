@@ -8,12 +8,13 @@
 use std::{
     collections::{BTreeMap, BTreeSet},
     mem,
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
+    sync::{Arc, Mutex},
 };
 
 use grapevine_crdt::raw::Rank;
 use grapevine_model::{Condition, EntityId, PartitionSet};
 use grapevine_store::{BatchWriter, CommitThread, Rows, Snapshot};
+use grapevine_util::mutex::lock;
 use serde::{Deserialize, Serialize};
 
 use super::{ClusterRows, Origin, sessions::wait_for_required};
@@ -85,16 +86,8 @@ impl OtherPartitions for RemoteAccess {
     ) -> Result<(), ServiceError> {
         let bytes = cbor::to_vec(&BTreeMap::from([(tag, command)]))?;
         let write = Write::new(id.clone(), self.features.decode::<Command>(&bytes)?);
-        self.follow_ups().push(write);
+        lock(&self.follow_ups).push(write);
         Ok(())
-    }
-}
-
-impl RemoteAccess {
-    fn follow_ups(&self) -> MutexGuard<'_, Vec<Write>> {
-        self.follow_ups
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner)
     }
 }
 
@@ -294,7 +287,7 @@ fn commit(
             let (missed, retry) = (remote.missed(), write.clone());
             if !deferred_ids.contains(&retry.id) {
                 let outcome = write.run(context, batch, read_bytes);
-                let more = mem::take(&mut *remote.follow_ups());
+                let more = mem::take(&mut *lock(&remote.follow_ups));
                 if remote.missed() == missed {
                     follow_ups.push(Some(if outcome.is_ok() { more } else { Vec::new() }));
                     return outcome;

@@ -3,13 +3,13 @@
 //! The store has the number of keys of each partition. It includes keys that have expired, until
 //! they are cleaned up. The expiry index finds those.
 
-use std::{collections::BTreeSet, ops::ControlFlow};
+use std::collections::BTreeSet;
 
 use grapevine_crdt::raw::Entity;
 use grapevine_model::{
     Collection, EntityId, ExpiryRow, FeatureName, KEY_COLLECTIONS, PartitionSet, Role,
 };
-use grapevine_store::{Rows, Snapshot, Table, has_key};
+use grapevine_store::{Rows, Snapshot, Table, break_if, has_key};
 use serde::{Deserialize, Serialize};
 
 use grapevine_service::{Call, CallKind, Caller, Service, ServiceError, long_read};
@@ -84,11 +84,7 @@ fn count_expired(
                     let key = EntityId::new(Collection::Kv, group.unwrap_or(id.key())).ok()?;
                     partitions.contains(key.partition()).then_some(key)
                 }));
-                if due.len() < MAX_DUE_KEYS {
-                    ControlFlow::Continue(())
-                } else {
-                    ControlFlow::Break(())
-                }
+                break_if(due.len() >= MAX_DUE_KEYS)
             },
         )?;
     }

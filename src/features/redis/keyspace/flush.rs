@@ -25,8 +25,7 @@ pub(crate) async fn flush_keys(service: &Service, caller: &Caller) -> Result<(),
         }
         Ok(())
     };
-    let result = result.await;
-    audited.record(result)
+    audited.record(result.await)
 }
 
 async fn flush_collection(

@@ -35,11 +35,7 @@ struct MemberReader<'a, S> {
     bytes: usize,
 }
 
-impl<'a, S: KeyData> MemberReader<'a, S> {
-    const fn new(source: &'a mut S) -> Self {
-        Self { source, bytes: 0 }
-    }
-
+impl<S: KeyData> MemberReader<'_, S> {
     fn count(&mut self, bytes: usize) -> Result<()> {
         self.source.note_read(bytes);
         self.bytes = self.bytes.saturating_add(bytes);
@@ -106,7 +102,7 @@ impl SetOperation {
         if self == Self::Intersection {
             sets.sort_by_cached_key(|set| set.as_ref().map(|set| set.state.size()));
         }
-        let (mut sets, mut reader) = (sets.iter(), MemberReader::new(source));
+        let (mut sets, mut reader) = (sets.iter(), MemberReader { source, bytes: 0 });
         let mut members = reader.all(sets.next().and_then(Option::as_ref))?;
         for set in sets.flatten() {
             match self {
@@ -131,7 +127,7 @@ pub(super) fn random_members(
     };
     let sample = |count| {
         let members = sample_members(source.rows(), (key, state), count)?;
-        let members = MemberReader::new(source).bytes_of(&members)?;
+        let members = MemberReader { source, bytes: 0 }.bytes_of(&members)?;
         check_reply_size(members.iter().map(Vec::len).sum()).map(|()| members)
     };
     choose((state.size(), count), sample, Vec::len)

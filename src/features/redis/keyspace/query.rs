@@ -2,14 +2,14 @@
 
 use bytes::Bytes;
 use grapevine_model::{Collection, EntityId, map::Map};
-use grapevine_service::{ServiceError, check_reply_size};
+use grapevine_service::{ServiceError, check_reply_size, sample_items};
 use serde::{Deserialize, Serialize};
 
 use super::{
     KeyReply, KeyType, SetOperation,
     lookup::{KeyData, VisibleValue},
     members::random_members,
-    random::{choose, sample},
+    random::choose,
 };
 
 /// What a command reads of a key.
@@ -166,7 +166,7 @@ fn random_fields(
     let fields: Vec<_> = map.into_iter().flat_map(Map::fields).collect();
     let size = fields.len() as u64;
     let sample = |count| {
-        let fields = sample(fields, count).into_iter();
+        let fields = sample_items(fields, count).into_iter();
         Ok(fields
             .map(|(name, it)| (name.to_owned(), it.into_bytes()))
             .collect())

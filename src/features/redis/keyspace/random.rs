@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use rand::{RngExt as _, seq::SliceRandom as _};
+use rand::RngExt as _;
 
 use grapevine_service::{ServiceError, check_reply_size};
 
@@ -40,11 +40,4 @@ pub(super) fn choose<T: Clone>(
         check_reply_size(bytes).map(|()| item.clone())
     });
     chosen.collect()
-}
-
-/// Returns `count` of the items, in random order.
-pub(super) fn sample<T>(mut items: Vec<T>, count: usize) -> Vec<T> {
-    items.shuffle(&mut rand::rng());
-    items.truncate(count);
-    items
 }

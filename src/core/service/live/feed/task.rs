@@ -13,14 +13,14 @@ use std::{
 
 use grapevine_model::{Collection, Position, Topic, TopicEntity, read_topic_key};
 use grapevine_store::{Commit, Snapshot, State};
-use grapevine_util::clock::WallClock;
+use grapevine_util::{clock::WallClock, mutex::lock};
 use tokio::{
     sync::{broadcast, mpsc},
     time::{Instant, MissedTickBehavior, interval, sleep_until},
 };
 use tokio_util::sync::CancellationToken;
 
-use super::{Channels, Events, Feed, FeedSubject, POSITION_PERIOD, Sender, lock};
+use super::{Channels, Events, Feed, FeedSubject, POSITION_PERIOD, Sender};
 use crate::{
     CutView, Features, Positions, Service,
     access::pause_for,
@@ -81,7 +81,12 @@ impl Feed {
                     FeedSubject::Changes(_) => WATCH_EVENTS,
                     FeedSubject::Messages(_) => TOPIC_EVENTS,
                 });
-                let start = FollowerStart::from(service.checkpoints.positions().view());
+                let view = service.checkpoints.positions().view();
+                let start = FollowerStart {
+                    state: view.state,
+                    number: view.number,
+                    losses: view.losses.unwrap_or(0),
+                };
                 followers.insert(subject.clone(), sender.clone());
                 Follower::spawn(service, subject, sender, &start);
                 events

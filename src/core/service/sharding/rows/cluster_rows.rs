@@ -7,13 +7,14 @@
 use std::{
     collections::BTreeSet,
     ops::ControlFlow,
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
+    sync::{Arc, Mutex},
 };
 
 use bytes::Bytes;
 use futures_util::future::{BoxFuture, join_all};
 use grapevine_model::{EntityId, PartitionSet};
 use grapevine_store::{RowRange, Rows, StoreError, Table, Visit, read_entity};
+use grapevine_util::mutex::lock;
 use tokio::{runtime::Handle, time::Instant};
 use uuid::Uuid;
 
@@ -100,29 +101,25 @@ impl ClusterRows {
     ) -> Self {
         let mut rows = Self::new(replicas, Handle::current(), Arc::new(needs));
         rows.coordinator_routes = Some(routes);
-        rows.state().misses = Some(Vec::new());
+        lock(&rows.state).misses = Some(Vec::new());
         rows
-    }
-
-    fn state(&self) -> MutexGuard<'_, FetchState> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Returns the number of rows that writes have missed since [`Self::fetch_missed`].
     pub(crate) fn missed(&self) -> usize {
-        self.state().misses.as_ref().map_or(0, Vec::len)
+        lock(&self.state).misses.as_ref().map_or(0, Vec::len)
     }
 
     /// Fetches the rows that writes have missed.
     pub(crate) async fn fetch_missed(&self) -> Result<(), ServiceError> {
-        let misses = self.state().misses.replace(Vec::new());
+        let misses = lock(&self.state).misses.replace(Vec::new());
         self.fetch(misses.unwrap_or_default(), MAX_QUERIES).await?;
         self.check_size()
     }
 
     /// Refuses to use an entity that was read as empty because its partition has no replica.
     pub(crate) fn require(&self, id: &EntityId) -> Result<(), ServiceError> {
-        if self.state().unreachable.contains(id.partition()) {
+        if lock(&self.state).unreachable.contains(id.partition()) {
             return Err(self.replicas.router().no_replica(id.partition()));
         }
         Ok(())
@@ -130,14 +127,14 @@ impl ClusterRows {
 
     /// Returns an error if some read has failed.
     pub(crate) fn check(&self) -> Result<(), ServiceError> {
-        self.state().failure.clone().map_or(Ok(()), Err)
+        lock(&self.state).failure.clone().map_or(Ok(()), Err)
     }
 
     /// Drops an entity from the cache, because it has changed.
     pub(crate) fn forget(&self, id: &EntityId) {
-        let cache = std::mem::take(&mut self.state().cache);
+        let cache = std::mem::take(&mut lock(&self.state).cache);
         let (_, misses) = self.speculate(|| read_entity(self, id));
-        let mut state = self.state();
+        let mut state = lock(&self.state);
         state.cache = cache;
         for miss in misses {
             if let RowQuery::Get(table, key) = miss {
@@ -174,7 +171,7 @@ impl ClusterRows {
             if misses.is_empty() {
                 return Ok(true);
             }
-            if self.state().cache.bytes >= MAX_CACHE_BYTES {
+            if lock(&self.state).cache.bytes >= MAX_CACHE_BYTES {
                 break;
             }
             let max_queries = first.saturating_mul(1 << round.saturating_sub(1));
@@ -199,29 +196,30 @@ impl ClusterRows {
     ) -> Result<T, ServiceError> {
         let result = begin_remote_read(&self.runtime).and_then(|()| self.runtime.block_on(future));
         result.inspect_err(|error| {
-            self.state().failure.get_or_insert_with(|| error.clone());
+            let mut state = lock(&self.state);
+            state.failure.get_or_insert_with(|| error.clone());
         })
     }
 
     pub(crate) fn is_speculating(&self) -> bool {
-        self.state().misses.is_some()
+        lock(&self.state).misses.is_some()
     }
 
     fn speculate<T>(&self, read: impl FnOnce() -> T) -> (T, Vec<RowQuery>) {
-        self.state().misses = Some(Vec::new());
+        lock(&self.state).misses = Some(Vec::new());
         let result = read();
-        (result, self.state().misses.take().unwrap_or_default())
+        (result, lock(&self.state).misses.take().unwrap_or_default())
     }
 
     fn trim(&self) {
-        let cache = &mut self.state().cache;
+        let cache = &mut lock(&self.state).cache;
         if cache.bytes >= MAX_CACHE_BYTES {
             *cache = RowCache::default();
         }
     }
 
     fn check_size(&self) -> Result<(), ServiceError> {
-        if self.state().cache.bytes > MAX_RESOLVED_BYTES {
+        if lock(&self.state).cache.bytes > MAX_RESOLVED_BYTES {
             return Err(too_many_rows());
         }
         Ok(())
@@ -230,7 +228,7 @@ impl ClusterRows {
     /// Fetches the rows of `query` and returns true. While a read speculates, it only notes the
     /// query and returns false.
     fn miss(&self, query: RowQuery) -> Result<bool, StoreError> {
-        if let Some(misses) = &mut self.state().misses {
+        if let Some(misses) = &mut lock(&self.state).misses {
             misses.push(query);
             return Ok(false);
         }
@@ -247,7 +245,7 @@ impl ClusterRows {
         (from, to): (&[u8], &[u8]),
     ) -> Result<Option<Arc<Segment>>, StoreError> {
         loop {
-            let coverage = self.state().cache.coverage(source, from);
+            let coverage = lock(&self.state).cache.coverage(source, from);
             let is_small = *source == RowSource::Table(Table::Entities) && self.is_speculating();
             let limit = match coverage {
                 Coverage::Covered(segment) => return Ok(Some(segment)),
@@ -318,11 +316,11 @@ impl ClusterRows {
                     if self.coordinator_routes.is_none() {
                         return Err(self.replicas.router().no_replica(first));
                     }
-                    let mut state = self.state();
+                    let mut state = lock(&self.state);
                     state.unreachable = state.unreachable.union(unreachable);
                 }
                 if let Some(pages) = self.scatter(&queries, routes, &mut attempts).await? {
-                    let cache = &mut self.state().cache;
+                    let cache = &mut lock(&self.state).cache;
                     for (query, pages) in queries.into_iter().zip(pages) {
                         if let Some(pages) = pages {
                             cache.insert(query, pages);
@@ -398,7 +396,7 @@ impl Rows for ClusterRows {
     fn get(&self, table: Table, key: &[u8]) -> Result<Option<Bytes>, StoreError> {
         let key = (table, Bytes::copy_from_slice(key));
         loop {
-            if let Some(row) = self.state().cache.get(&key) {
+            if let Some(row) = lock(&self.state).cache.get(&key) {
                 return Ok(row.clone());
             }
             if !self.miss(RowQuery::Get(table, key.1.clone()))? {
