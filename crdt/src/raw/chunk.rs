@@ -5,7 +5,7 @@
 
 use std::sync::{Arc, OnceLock};
 
-use crate::raw::{CausalContext, Dot, Field, FieldKey, or_map::ChunkSummary};
+use crate::raw::{CausalContext, Dot, Field, FieldKey, ReplicaId, or_map::ChunkSummary};
 
 /// Consecutive fields of an entity, sorted by key. There is at least one. A clone shares them.
 #[derive(Clone, Debug)]
@@ -21,9 +21,22 @@ struct Shared {
 #[derive(Debug)]
 pub(crate) struct ChunkIndex {
     /// The dots of all cells, sorted.
-    pub(crate) dots: Vec<Dot>,
+    dots: Vec<Dot>,
+    /// The last of `dots`. Replica ids rise with time, so it spares most searches for new writes.
+    greatest: Option<Dot>,
     pub(crate) last_dots: CausalContext,
     pub(crate) summary: ChunkSummary,
+}
+
+impl ChunkIndex {
+    pub(crate) fn has_dot(&self, dot: Dot) -> bool {
+        Some(dot) <= self.greatest && self.dots.binary_search(&dot).is_ok()
+    }
+
+    pub(crate) fn last_dot(&self, replica: ReplicaId) -> Option<Dot> {
+        self.greatest.filter(|it| replica <= it.replica)?;
+        self.last_dots.get(replica)
+    }
 }
 
 impl Chunk {
@@ -68,6 +81,7 @@ impl Chunk {
             let mut dots: Vec<Dot> = cells.map(|cell| cell.dot).collect();
             dots.sort_unstable();
             Box::new(ChunkIndex {
+                greatest: dots.last().copied(),
                 last_dots: dots.iter().copied().collect(),
                 dots,
                 summary: ChunkSummary::new(self.fields()),

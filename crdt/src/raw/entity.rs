@@ -175,8 +175,11 @@ impl Entity {
     /// Returns true if the entity has a cell of the write `dot`.
     #[must_use]
     pub fn has_dot(&self, dot: Dot) -> bool {
+        if !self.is_large() {
+            return self.cells().any(|(_, cell)| cell.dot == dot);
+        }
         let mut chunks = self.chunks().iter();
-        chunks.any(|chunk| chunk.index().dots.binary_search(&dot).is_ok())
+        chunks.any(|chunk| chunk.index().has_dot(dot))
     }
 
     /// Returns the last dot of `replica`.
@@ -184,9 +187,7 @@ impl Entity {
     pub fn last_dot(&self, replica: ReplicaId) -> Option<Dot> {
         if self.is_large() {
             let chunks = self.chunks().iter();
-            return chunks
-                .filter_map(|it| it.index().last_dots.get(replica))
-                .max();
+            return chunks.filter_map(|it| it.index().last_dot(replica)).max();
         }
         let dots = self.cells().map(|(_, cell)| cell.dot);
         dots.filter(|dot| dot.replica == replica).max()

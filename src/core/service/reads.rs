@@ -157,18 +157,19 @@ impl Service {
         id: &EntityId,
     ) -> Result<Counter, ServiceError> {
         let partitions = id.partition().into();
-        let Some(needs) = self.begin_reading(caller, session, partitions).await? else {
-            let view = DataView::from_complete(self.store.snapshot())?;
-            return self.reader(caller, view).counter(id);
-        };
-        // A refused client must not learn which partitions are reachable.
-        caller.check(id)?;
-        let read = vec![Ok(Write::new(id.clone(), CounterCommand::Read))];
-        let mut outcomes = self.forward(caller, &needs, read, Commits::None).await;
-        match outcomes.pop().flatten().transpose()? {
-            Some((Reply::Counter(counter), _)) => Ok(counter),
-            Some(_) | None => Err(ServiceError::internal("the replica returned no counter")),
+        if let Some(needs) = self.begin_reading(caller, session, partitions).await? {
+            // A refused client must not learn which partitions are reachable.
+            caller.check(id)?;
+            let read = vec![Ok(Write::new(id.clone(), CounterCommand::Read))];
+            let mut outcomes = self.forward(caller, &needs, read, Commits::None).await;
+            match outcomes.pop().flatten() {
+                Some(Ok((Reply::Counter(counter), _))) => return Ok(counter),
+                // A replica with an older build does not know the command, but it sends its row.
+                Some(Ok(_) | Err(ServiceError::Internal(_))) | None => {}
+                Some(Err(error)) => return Err(error),
+            }
         }
+        self.read_entity(caller, session, id).await?.counter(id)
     }
 
     /// Waits until a counter stands at `least` or higher, at most for `wait`, and returns it.

@@ -38,20 +38,28 @@ pub(super) fn hash_and_encode(id: &EntityId, entity: &Entity) -> Result<(u128, B
 }
 
 /// A part of the row of an entity, and the same part of the input of its hash.
-#[derive(Debug, Default)]
+#[derive(Debug)]
 pub(super) struct Encoding {
     pub(super) row: Vec<u8>,
     pub(super) digested: Vec<u8>,
 }
 
 impl Encoding {
+    pub(super) fn with_capacity(capacity: usize) -> Self {
+        let [row, digested] = [capacity; 2].map(Vec::with_capacity);
+        Self { row, digested }
+    }
+
     /// Encodes everything before the fields, with the hash 0.
     pub(super) fn head(
         id: &EntityId,
         entity: &Entity,
         capacity: usize,
     ) -> Result<Self, StoreError> {
-        let [mut row, mut digested] = [capacity; 2].map(Vec::with_capacity);
+        let Self {
+            mut row,
+            mut digested,
+        } = Self::with_capacity(capacity);
         row.push(ENTITY_FORMAT);
         row.extend_from_slice(&[0; HASH_BYTES]);
         codec::encode_into(&(entity.fence(), entity.field_count()), &mut row)?;

@@ -22,10 +22,14 @@ use crate::{
 };
 
 /// The length of the input of a subtree. It must be a power of two, and at least 1 KiB.
-const SUBTREE_BYTES: usize = 16 * 1024;
+const SUBTREE_BYTES: usize = 8 * 1024;
 
 /// The approximate memory of a decoded field, besides its value.
 const FIELD_BYTES: usize = 256;
+
+/// A version counts for at most this much memory, or for its row if that is longer. Otherwise the
+/// largest maps would fill the memtable with each write.
+const MAX_COUNTED_BYTES: usize = 24 * 1024 * 1024;
 
 /// One version of an entity with many fields.
 #[derive(Debug, Default)]
@@ -36,7 +40,9 @@ pub struct LargeEntity {
     segments: Vec<Segment>,
     subtrees: Vec<ChainingValue>,
     /// The bytes of the row that this version does not share with the one before.
-    pub(crate) new_bytes: usize,
+    new_bytes: usize,
+    /// The bytes that were encoded or hashed for this version, whichever are more.
+    pub(crate) work_bytes: usize,
     /// The sum of `new_bytes` over this version and those that it was made from.
     encoded_bytes: usize,
     pub(crate) row_bytes: usize,
@@ -83,7 +89,7 @@ impl LargeEntity {
             if let Some((_, segment)) = known.next_if(|(it, _)| it.ptr_eq(chunk)) {
                 new.push(Arc::clone(&segment.encoding));
             } else {
-                let mut encoding = Encoding::default();
+                let mut encoding = Encoding::with_capacity(chunk.fields().len() * FIELD_BYTES / 2);
                 encoding.append(chunk, &is_digested)?;
                 new.new_bytes += encoding.row.len();
                 new.push(Arc::new(encoding));
@@ -93,6 +99,7 @@ impl LargeEntity {
         if new.input_bytes() > head_bytes {
             new.hash = new.compute_hash(earlier);
         }
+        new.work_bytes = new.work_bytes.max(new.new_bytes);
         Ok(new)
     }
 
@@ -111,7 +118,9 @@ impl LargeEntity {
         let bytes = since
             .unwrap_or(usize::MAX)
             .clamp(self.new_bytes, self.row_bytes);
-        factor * bytes + 2 * size_of_val(&*self.segments) + size_of_val(&*self.subtrees)
+        (factor * bytes).min(MAX_COUNTED_BYTES).max(bytes)
+            + 2 * size_of_val(&*self.segments)
+            + size_of_val(&*self.subtrees)
     }
 
     fn push(&mut self, encoding: Arc<Encoding>) {
@@ -158,6 +167,12 @@ impl LargeEntity {
             }
         });
         self.subtrees = subtrees.collect();
+        let known = self
+            .subtrees
+            .iter()
+            .zip(&earlier.subtrees)
+            .filter(|(new, old)| new == old);
+        self.work_bytes = (self.subtrees.len() - known.count()) * SUBTREE_BYTES;
         let [left, right] = children(&self.subtrees);
         shorten(&hazmat::merge_subtrees_root(&left, &right, Mode::Hash))
     }

@@ -34,7 +34,7 @@ pub(crate) struct DataView {
     pub(super) number: FileNumber,
     pub(super) entity_cache: EntityCache,
     /// For each partition and each of the first collections: whether it has entities. So a
-    /// prefetch or a background task skips the empty ones.
+    /// look-up skips the empty ones.
     pub(super) has_entities: Vec<[OnceLock<bool>; 8]>,
 }
 
@@ -74,6 +74,9 @@ impl DataView {
         key: &[u8],
         decode: impl FnOnce(&Value, &[u8]) -> Result<T, StoreError>,
     ) -> Result<Option<T>, StoreError> {
+        if table == Table::Entities && !self.may_have_entity(key)? {
+            return Ok(None);
+        }
         let pack = packs::pack_of(self.table(table), key);
         let Some((first, pack)) = pack.map_err(|error| self.failed(error))? else {
             return Ok(None);

@@ -469,7 +469,7 @@ impl<'a> WriteBatch<'a> {
         self.bytes += key.len();
         self.bytes += match &value {
             Some(RowValue::Bytes(bytes)) => bytes.len(),
-            Some(RowValue::Large(large)) => large.new_bytes,
+            Some(RowValue::Large(large)) => large.work_bytes,
             None => 0,
         };
         let before = self.dirty[table.index()].insert(key.clone(), value);
