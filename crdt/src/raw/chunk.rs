@@ -65,9 +65,13 @@ impl Chunk {
         Arc::ptr_eq(&self.0, &other.0)
     }
 
+    pub(crate) fn is_shared(&self) -> bool {
+        Arc::strong_count(&self.0) > 1
+    }
+
     /// Returns the fields for a change. It copies them if a clone exists.
     pub(crate) fn fields_mut(&mut self) -> &mut Vec<(FieldKey, Field)> {
-        if Arc::get_mut(&mut self.0).is_none() {
+        if self.is_shared() {
             *self = Self::new(self.0.fields.clone());
         }
         let shared = Arc::get_mut(&mut self.0).expect("no clone exists");

@@ -20,6 +20,10 @@ pub const LARGE_ENTITY_FIELDS: usize = 256;
 /// A chunk with more fields is split.
 const MAX_CHUNK_FIELDS: usize = 64;
 
+/// The same for a chunk of a large entity that a change has to copy. So a field that changes often,
+/// such as the slot of a running node, soon has a short chunk.
+const MAX_COPIED_FIELDS: usize = 4;
+
 /// A copy-on-write map of fields. An empty one needs no allocation.
 #[derive(Clone, Default)]
 pub(crate) struct SharedFields(Option<Arc<Shared>>);
@@ -103,27 +107,37 @@ impl SharedFields {
             return true;
         };
         shared.summary.take();
+        let is_hot =
+            shared.totals.fields >= LARGE_ENTITY_FIELDS && shared.chunks[chunk].is_shared();
         let fields = shared.chunks[chunk].fields_mut();
-        match fields.binary_search_by(|(it, _)| it.cmp(&key)) {
+        let (changed, max_fields) = match fields.binary_search_by(|(it, _)| it.cmp(&key)) {
             Ok(index) => {
                 let (_, field) = &mut fields[index];
                 shared.totals.count(&key, field, Sign::Minus);
                 let changed = field.merge(key.rule(), cell);
                 shared.totals.count(&key, field, Sign::Plus);
-                changed
+                (
+                    changed,
+                    if is_hot {
+                        MAX_COPIED_FIELDS
+                    } else {
+                        MAX_CHUNK_FIELDS
+                    },
+                )
             }
             Err(index) => {
                 let field = Field::new(cell);
                 shared.totals.count(&key, &field, Sign::Plus);
                 fields.insert(index, (key, field));
-                if fields.len() > MAX_CHUNK_FIELDS {
-                    let upper = Chunk::new(fields.split_off(fields.len() / 2));
-                    fields.shrink_to_fit();
-                    shared.chunks.insert(chunk + 1, upper);
-                }
-                true
+                (true, MAX_CHUNK_FIELDS)
             }
+        };
+        if fields.len() > max_fields {
+            let upper = Chunk::new(fields.split_off(fields.len() / 2));
+            fields.shrink_to_fit();
+            shared.chunks.insert(chunk + 1, upper);
         }
+        changed
     }
 
     /// Returns the summary of the fields as a map. `compute` must depend only on them.

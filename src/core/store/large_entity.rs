@@ -53,6 +53,7 @@ struct Segment {
     encoding: Arc<Encoding>,
     /// The position of the segment in the input of the hash.
     offset: usize,
+    end: usize,
 }
 
 impl LargeEntity {
@@ -126,20 +127,21 @@ impl LargeEntity {
     fn push(&mut self, encoding: Arc<Encoding>) {
         let offset = self.input_bytes();
         self.row_bytes += encoding.row.len();
-        self.segments.push(Segment { encoding, offset });
+        let end = offset + encoding.digested.len();
+        self.segments.push(Segment {
+            encoding,
+            offset,
+            end,
+        });
     }
 
     fn input_bytes(&self) -> usize {
-        self.segments
-            .last()
-            .map_or(0, |it| it.offset + it.encoding.digested.len())
+        self.segments.last().map_or(0, |it| it.end)
     }
 
     /// Returns the parts of the input of the subtree that begins at the position `start`.
     fn input(&self, start: usize) -> impl Iterator<Item = &[u8]> {
-        let first = self
-            .segments
-            .partition_point(|it| it.offset + it.encoding.digested.len() <= start);
+        let first = self.segments.partition_point(|it| it.end <= start);
         let end = start + SUBTREE_BYTES;
         self.segments[first..]
             .iter()
