@@ -64,7 +64,8 @@ impl LargeEntity {
         earlier: Option<&Self>,
     ) -> Result<Self, StoreError> {
         let encoded_before = earlier.map_or(0, |it| it.encoded_bytes);
-        // Otherwise, a change of one chunk can change the digested cells of others.
+        // A hidden entity has no digested cells, and those of a legacy counter depend on other
+        // chunks. So neither can share encodings with another version.
         let is_plain = |it: &Entity| it.is_visible() && !it.is_legacy_counter();
         let nothing = Self::default();
         let earlier = earlier

@@ -1,4 +1,4 @@
-//! The value of a changed row, and the entity in a row.
+//! The value of a changed row: bytes, or a large entity that is not encoded as a whole.
 
 use std::sync::Arc;
 

@@ -42,7 +42,6 @@ pub struct Snapshot {
     pub(super) active: Arc<Generation>,
     pub(super) frozen: Option<Arc<FrozenGeneration>>,
     pub(super) data: Arc<DataView>,
-
     pub(super) state: State,
 }
 

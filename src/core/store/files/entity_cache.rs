@@ -3,10 +3,9 @@
 //! Decoding such an entity costs far more than reading one field. A view never changes, so an
 //! entry is never stale.
 
-use std::{
-    collections::VecDeque,
-    sync::{Mutex, PoisonError},
-};
+use std::{collections::VecDeque, sync::Mutex};
+
+use grapevine_util::mutex::lock;
 
 use crate::{StoreError, StoredEntity};
 
@@ -25,14 +24,13 @@ impl EntityCache {
         length: usize,
         read: impl FnOnce() -> Result<StoredEntity, StoreError>,
     ) -> Result<StoredEntity, StoreError> {
-        let lock = || self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        let cached = lock()
+        let cached = lock(&self.0)
             .iter()
             .find(|(it, ..)| it == key)
             .map(|(.., stored)| stored.clone());
         let stored = cached.map_or_else(read, Ok)?;
         if stored.entity.is_large() && length <= MAX_ROW_BYTES {
-            let (mut entries, mut bytes) = (lock(), 0);
+            let (mut entries, mut bytes) = (lock(&self.0), 0);
             entries.retain(|(other, ..)| other != key);
             entries.push_front((key.to_vec(), length, stored.clone()));
             let fitting = entries

@@ -29,6 +29,9 @@ use crate::{RowChange, RowValue, StoreError, Table, options::BatchLimits, rows::
 /// The memory that a row takes besides its key and its value.
 const ENTRY_BYTES: usize = 64;
 
+/// An idle store lets large entities take this many times as much memory as other rows.
+const IDLE_LARGE_DIVISOR: usize = 16;
+
 /// The maximum number of rows that a scan copies at once. It begins with one.
 const MAX_SCAN_PAGE_ROWS: usize = 64;
 
@@ -176,7 +179,8 @@ impl Generation {
     /// Returns the size by which an idle store decides on a flush. Large entities count less,
     /// because their next write after a flush must decode and encode all their fields.
     pub(crate) fn idle_bytes(&self) -> usize {
-        self.bytes() - self.large_bytes.load(Ordering::Relaxed) / 16 * 15
+        let large_bytes = self.large_bytes.load(Ordering::Relaxed);
+        self.bytes() - large_bytes + large_bytes / IDLE_LARGE_DIVISOR
     }
 
     /// Returns the memory that the rows take, in bytes.

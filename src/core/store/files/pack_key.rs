@@ -1,4 +1,4 @@
-//! The type of the keys in `data.redb`. It lets a look-up find its pack with one read of a leaf.
+//! The keys in `data.redb`. They let a look-up find its pack with one read of a leaf.
 //!
 //! A pack fills a leaf, and has the key of its first row. Between two leaves, redb stores a
 //! *separator*, which is often the key of the left one. Then the search for each further row of
