@@ -88,7 +88,8 @@ impl VersionVector {
             Ok(index) => Arc::make_mut(&mut self.recent)[index].1 = seq,
             Err(index) => {
                 let (lower, higher) = self.recent.split_at(index);
-                self.recent = [lower, &[(replica, seq)], higher].concat().into();
+                let new = [(replica, seq)];
+                self.recent = lower.iter().chain(&new).chain(higher).copied().collect();
             }
         }
         if self.recent.len() > MAX_RECENT {

@@ -47,7 +47,7 @@ use tokio::{
     net::TcpListener,
     time::{Instant, timeout_at},
 };
-use tokio_util::sync::CancellationToken;
+use tokio_util::{sync::CancellationToken, task::AbortOnDropHandle};
 
 use crate::{
     live::events::{self, is_live},
@@ -202,7 +202,8 @@ async fn serve_connection<S, A, F>(
         biased;
         ended = connection.as_mut() => ended,
         () = poll_fn(|context| stream.poll_departure(context)) => return,
-        () = closing.cancelled() => {
+        // Polling a task costs less than polling a token.
+        _ = AbortOnDropHandle::new(tokio::spawn(closing.cancelled_owned())) => {
             connection.as_mut().graceful_shutdown();
             connection.await
         }

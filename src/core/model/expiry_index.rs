@@ -21,6 +21,9 @@ pub(super) const fn rules<const COLLECTION: u8>() -> IndexRules {
     IndexRules {
         version: || vec![3],
         rows: |key, entity| {
+            if !entity.may_need_clean_up() {
+                return BTreeSet::new();
+            }
             let times = LazyOrMap::clean_up_times(entity).into_iter();
             times
                 .map(|(due_ms, bytes)| encode(TAG, due_ms, bytes, COLLECTION, key))

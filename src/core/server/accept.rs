@@ -17,7 +17,11 @@ use tokio::{
     time::{sleep, timeout},
 };
 use tokio_rustls::server::TlsStream;
-use tokio_util::{either::Either, sync::CancellationToken, task::TaskTracker};
+use tokio_util::{
+    either::Either,
+    sync::CancellationToken,
+    task::{AbortOnDropHandle, TaskTracker},
+};
 
 use super::{
     connections::{ConnectionPermit, Connections},
@@ -174,6 +178,8 @@ impl Server {
                 stream,
                 tls: tls.clone(),
             });
+            // Two tasks, so that the token is not polled each time the connection is.
+            let served = AbortOnDropHandle::new(tasks.spawn(served));
             tasks.spawn(async move {
                 permit.abort_token().run_until_cancelled(served).await;
             });

@@ -77,9 +77,6 @@ impl<'a> LazyOrMap<'a> {
     /// Returns [`OrMap::clean_up_times`] of `entity`.
     #[must_use]
     pub fn clean_up_times(entity: &Entity) -> BTreeMap<u64, usize> {
-        if !entity.may_need_clean_up() {
-            return BTreeMap::new();
-        }
         match MapSummary::of_large(entity) {
             Some(summary) => summary.clean_up_times.clone(),
             None => OrMap::new(entity).clean_up_times(),
@@ -175,6 +172,7 @@ mod tests {
                 prop_assert_eq!(get(&partial), get(&whole));
                 prop_assert_eq!(lazy.deadline(), whole.deadline(now_ms));
                 prop_assert_eq!(LazyOrMap::clean_up_times(&entity), whole.clean_up_times());
+                prop_assert!(entity.may_need_clean_up() || whole.clean_up_times().is_empty());
                 prop_assert!(entity.dots().into_iter().all(|dot| entity.has_dot(dot)));
                 prop_assert_eq!(entity.last_dots(), entity.dots().into_iter().collect::<CausalContext>());
                 prop_assert_eq!(entity.fields.totals(), CellTotals::new(&entity.fields.clone().take().collect::<Vec<_>>()));

@@ -6,8 +6,6 @@
 //!
 //! Law: every reply, and the data after the commit, are as if each command had made its own write.
 
-use std::collections::BTreeMap;
-
 use grapevine_model::EntityId;
 use grapevine_store::BatchWriter;
 
@@ -23,29 +21,29 @@ type CommandIndex = (usize, usize);
 
 /// The keys that were changed since the last command that cannot share a write.
 #[derive(Default)]
-pub(super) struct HotKeys {
-    /// Boxed, because each new key moves its neighbours.
-    keys: BTreeMap<EntityId, Box<HotKey>>,
+pub(super) struct HotKeys<'a> {
+    keys: Vec<HotKey<'a>>,
     /// The outcome of each shared write, with its commands.
     outcomes: Vec<(Outcome, Vec<CommandIndex>)>,
 }
 
-struct HotKey {
+struct HotKey<'a> {
+    id: EntityId,
     /// The context of the first command.
-    context: CommitContext,
+    context: &'a CommitContext,
     last_reply: Reply,
     /// The command that has the effect of all `commands`.
     pending: Option<Command>,
     commands: Vec<CommandIndex>,
 }
 
-impl HotKeys {
+impl<'a> HotKeys<'a> {
     /// Runs a command, or adds it to the write of its key.
     pub(super) fn run(
         &mut self,
         index: CommandIndex,
         write: Write,
-        context: &CommitContext,
+        context: &'a CommitContext,
         batch: &mut BatchWriter<'_, '_>,
         read_bytes: &mut usize,
     ) -> Outcome {
@@ -53,7 +51,9 @@ impl HotKeys {
             self.write_all(batch, read_bytes);
             return write.run(context, batch, read_bytes);
         }
-        if let Some(key) = self.keys.get_mut(&write.id) {
+        let partition = write.id.partition();
+        let has_id = |key: &&mut HotKey<'_>| key.id.partition() == partition && key.id == write.id;
+        if let Some(key) = self.keys.iter_mut().find(has_id) {
             if key.context.request.only == context.request.only
                 && let Some((pending, reply)) = write.share(key.pending.as_ref(), &key.last_reply)
             {
@@ -67,13 +67,13 @@ impl HotKeys {
         }
         let id = write.id.clone();
         let (reply, receipts) = write.run(context, batch, read_bytes)?;
-        let key = HotKey {
-            context: context.clone(),
+        self.keys.push(HotKey {
+            id,
+            context,
             last_reply: reply.clone(),
             pending: None,
             commands: Vec::new(),
-        };
-        self.keys.insert(id, Box::new(key));
+        });
         Ok((reply, receipts))
     }
 
@@ -92,9 +92,9 @@ impl HotKeys {
     }
 
     fn write_all(&mut self, batch: &mut BatchWriter<'_, '_>, read_bytes: &mut usize) {
-        for (id, key) in core::mem::take(&mut self.keys) {
+        for key in self.keys.drain(..) {
             let Some(command) = key.pending else { continue };
-            let outcome = match Write::new(id, command).run(&key.context, batch, read_bytes) {
+            let outcome = match Write::new(key.id, command).run(key.context, batch, read_bytes) {
                 Ok((Reply::Feature(reply), _)) if !reply.confirms_shared_write() => {
                     Err(ServiceError::conflict(None, "the value cannot be changed"))
                 }

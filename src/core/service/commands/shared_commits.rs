@@ -138,7 +138,7 @@ async fn gather(
 
 /// Runs requests until the commit is large enough. Returns their results, and the other requests.
 fn run(
-    requests: Vec<Request>,
+    mut requests: Vec<Request>,
     batch: &mut BatchWriter<'_, '_>,
 ) -> (Vec<CommitResult>, Vec<Request>) {
     let mut all: Vec<CommitResult> = Vec::with_capacity(requests.len());
@@ -147,28 +147,29 @@ fn run(
         .iter()
         .map(|request| request.context.request.now_ms)
         .fold(0, u64::max);
-    let mut requests = requests.into_iter();
+
     let mut hot_keys = HotKeys::default();
     let (mut bytes, mut count) = (0, 0);
-    while bytes < MAX_BYTES
-        && count < MAX_WRITES
-        && let Some(request) = requests.next()
-    {
-        let mut context = request.context;
+    for Request { writes, context } in &mut requests {
         context.request.now_ms = now_ms;
+        let context = &*context;
         // A long pipeline lets other clients write between its commands.
         let result = run_all(
-            request.writes,
+            std::mem::take(writes),
             batch,
             MAX_BYTES,
             |index, write, batch, read_bytes| {
-                hot_keys.run((all.len(), index), write, &context, batch, read_bytes)
+                hot_keys.run((all.len(), index), write, context, batch, read_bytes)
             },
         );
         bytes += result.bytes + batch.take_size();
         count += result.replies.len();
         all.push(result);
+        if bytes >= MAX_BYTES || count >= MAX_WRITES {
+            break;
+        }
     }
     hot_keys.finish(batch, &mut all);
-    (all, requests.collect())
+    requests.drain(..all.len());
+    (all, requests)
 }

@@ -339,18 +339,12 @@ impl<'a> WriteBatch<'a> {
             clock: self.state.clock(),
             ops: self.ops,
         };
-        let changes = Changes {
-            rows: Table::ALL
-                .into_iter()
-                .zip(self.dirty)
-                .flat_map(|(table, rows)| {
-                    rows.into_iter()
-                        .map(move |(key, value)| ((table, key), value))
-                })
-                .collect(),
-            state: self.state,
-        };
-        (group, changes)
+        let mut rows = Vec::with_capacity(self.dirty.iter().map(BTreeMap::len).sum());
+        for (table, dirty) in Table::ALL.into_iter().zip(self.dirty) {
+            rows.extend(dirty.into_iter().map(|(key, value)| ((table, key), value)));
+        }
+        let state = self.state;
+        (group, Changes { rows, state })
     }
 
     /// Applies a group from the write-ahead log again.
