@@ -116,6 +116,23 @@ async fn a_counter_is_a_number_until_something_else_is_stored() {
 }
 
 #[tokio::test]
+async fn a_hidden_counter_keeps_its_counts_until_the_key_is_deleted() {
+    let world = world().await;
+    let mut client = connect(&world).await;
+    for change in ["INCR a", "APPEND a 1", "SET a 1", "HSET a f 1", "SADD a m"] {
+        for value in 1..=2 {
+            client.request(change).await;
+            let count = world.request(0, "", "POST", "/v1/counters/a/increment");
+            let counter = expect(send(count).await, 200).await;
+            assert_eq!(counter["value"], value, "{change}");
+        }
+        assert_eq!(client.request("DEL a").await, ":1\r\n");
+        assert_eq!(client.request("GET a").await, NOTHING);
+    }
+    world.close().await;
+}
+
+#[tokio::test]
 async fn a_hash_is_a_map_and_a_set_is_a_set_over_http() {
     let world = world().await;
     let mut client = connect(&world).await;

@@ -55,7 +55,9 @@ impl KeyEdit<'_, '_, '_> {
         if deletes_unknown || (retained != Some(KeyType::String) && has_data(&entities.value)) {
             delete_value(self.id, self.writer, |_| Ok(()))?;
         }
-        if entities.counter.as_ref().is_some_and(Entity::is_visible) {
+        // A hidden counter can be newer than what hides it, so it ends only with the whole key.
+        let ends_counter = retained.is_none() || matches!(self.visible, VisibleValue::Counter(..));
+        if ends_counter && entities.counter.as_ref().is_some_and(Entity::is_visible) {
             let id = at(self.id, Collection::Counters);
             self.writer.write(&id, |edit| {
                 let counter = PnCounter::new(edit.entity, self.now_ms);
