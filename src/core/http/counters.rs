@@ -45,7 +45,7 @@ pub(super) async fn list(request: ApiRequest<PrefixQuery>) -> ApiResult {
 pub(super) struct CounterQuery {
     /// Wait until the counter stands at this value or higher.
     #[serde(rename = "at-least")]
-    #[param(value_type = Option<i64>, example = 0)]
+    #[param(value_type = Option<i128>, example = 0)]
     at_least: Option<String>,
     /// How long to wait for that, such as 500ms, 10s or 1m; at most 60s.
     #[serde(default)]

@@ -171,7 +171,7 @@ impl IdempotencyKeys {
         };
         let help = "Writes that subtract requests which several nodes have counted";
         out.count("grapevine_counter_corrections", help, state.corrections);
-        let help = "Idempotency keys of counters that this node remembers";
+        let help = "Idempotency keys of counters that this node remembers, to within a tenth";
         out.gauges("grapevine_idempotency_keys", help, total(|it| it.requests));
         let help = "Their approximate size, which idempotency_keys_mib limits";
         out.gauges(
