@@ -152,7 +152,7 @@ impl Decoder {
                     }
                     self.begun = Some(PartialCommand {
                         missing,
-                        arguments: Vec::new(),
+                        arguments: Vec::with_capacity(missing.min(8)),
                         next,
                         length: None,
                     });

@@ -9,10 +9,7 @@ use grapevine_service::{ListedTag, Preconditions, ServiceError, Tag, Tags};
 use percent_encoding::percent_decode_str;
 use serde::Serialize;
 
-use super::{
-    body::{empty, json_bytes, to_json},
-    header_lookup,
-};
+use super::body::{empty, json_bytes, to_json};
 use crate::problem::Problem;
 
 /// The lease under which a request writes.
@@ -23,8 +20,12 @@ const MAX_TAGS: usize = 64;
 
 /// Reads the preconditions of a request.
 pub fn read(headers: &HeaderMap) -> Result<Preconditions, ServiceError> {
+    let is_condition = |name| name == header::IF_MATCH || name == header::IF_NONE_MATCH;
+    if !headers.keys().any(is_condition) {
+        return Ok(Preconditions::default());
+    }
     let text = |name: HeaderName| {
-        header_lookup::first(headers, &name)?;
+        headers.get(&name)?;
         let values = headers.get_all(name).iter();
         // A value that is not ASCII becomes `?`, which is refused as a list of tags.
         let texts: Vec<&str> = values.map(|value| value.to_str().unwrap_or("?")).collect();
@@ -48,12 +49,11 @@ pub(crate) fn read_texts(
 
 /// Reads the lease under which a request writes, if it names one.
 pub(crate) fn lease(headers: &HeaderMap) -> Result<Option<Fence>, ServiceError> {
-    let text =
-        |name: HeaderName| Some(header_lookup::first(headers, &name)?.to_str().unwrap_or(""));
-    let (lease, token) = (text(LEASE), text(FENCING_TOKEN));
-    if lease.is_none() && token.is_none() {
+    if !headers.keys().any(|it| it == LEASE || it == FENCING_TOKEN) {
         return Ok(None);
     }
+    let text = |name: HeaderName| Some(headers.get(name)?.to_str().unwrap_or(""));
+    let (lease, token) = (text(LEASE), text(FENCING_TOKEN));
 
     let name = lease.map(|name| percent_decode_str(name).decode_utf8());
     let Some(Ok(name)) = name else {

@@ -25,8 +25,7 @@ impl Service {
             let detail = format!("ttl must be a whole number of seconds from 1 to {MAX_TTL_S}");
             return Err(ServiceError::invalid("ttl", detail));
         }
-        let now_ms = self.now_ms();
-        Ok(ttl_s.map(|seconds| now_ms.saturating_add(seconds.saturating_mul(1_000))))
+        Ok(ttl_s.map(|seconds| self.now_ms().saturating_add(seconds.saturating_mul(1_000))))
     }
 
     /// Returns the write that posts a message to `topic`. `request` is the digest of the

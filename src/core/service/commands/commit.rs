@@ -6,6 +6,7 @@
 
 use std::collections::VecDeque;
 
+use futures_util::FutureExt as _;
 use grapevine_model::{EditOutcome, PartitionSet, Role};
 use grapevine_store::CommitThread;
 
@@ -23,15 +24,18 @@ const WRITES_PER_CHUNK: usize = 500;
 
 impl Service {
     /// Makes one write, and returns its reply and the new session token once the write is durable.
-    pub async fn write(
+    pub fn write(
         &self,
         caller: &Caller,
         session: Session,
         write: Write,
-    ) -> Result<(Reply, String), ServiceError> {
-        let (mut replies, token) = self.write_all(caller, session, vec![Ok(write)]).await?;
-        let reply = replies.pop().expect("there is a reply for each write")?;
-        Ok((reply, token))
+    ) -> impl Future<Output = Result<(Reply, String), ServiceError>> {
+        let written = self.write_all(caller, session, vec![Ok(write)]);
+        written.map(|result| {
+            let (mut replies, token) = result?;
+            let reply = replies.pop().expect("there is a reply for each write")?;
+            Ok((reply, token))
+        })
     }
 
     /// Makes many writes in one durable commit. They run in order, and each sees the changes of

@@ -45,7 +45,8 @@ impl Value for PackKey {
 
 impl Key for PackKey {
     fn compare(one: &[u8], other: &[u8]) -> Ordering {
-        one.cmp(other)
+        // The partition often decides, which saves a call of `memcmp`.
+        one.first().cmp(&other.first()).then_with(|| one.cmp(other))
     }
 
     fn separator<'a>(left: &'a [u8], right: &'a [u8]) -> Cow<'a, [u8]> {

@@ -174,8 +174,9 @@ pub(super) fn find(first: &[u8], pack: &[u8], key: &[u8]) -> Option<Value> {
             Ordering::Less => return None,
             Ordering::Equal => {
                 let (suffix, rest) = (&pack[entry.suffix], &key[common..]);
-                match suffix.cmp(rest) {
-                    Ordering::Less => common += common_length(suffix, rest),
+                let length = common_length(suffix, rest);
+                match suffix.get(length).cmp(&rest.get(length)) {
+                    Ordering::Less => common += length,
                     Ordering::Equal => return Some(entry.value),
                     Ordering::Greater => return None,
                 }
