@@ -139,9 +139,9 @@ impl<'a> OrMap<'a> {
             }
         }
         let mut map = Self::from_fields(entity, fields.into_iter());
-        map.slots.append(&mut sums);
-        map.slots.sort_by_key(|it| (it.name, it.slot.owner));
-        map
+        sums.append(&mut map.slots);
+        sums.sort_by_key(|it| (it.name, it.slot.owner));
+        Self { slots: sums, ..map }
     }
 
     /// Creates a view of some values and slots, which are sorted by key. The deadlines and the
