@@ -2,7 +2,7 @@
 //!
 //! A clone costs no copy, and a change of a clone copies only the chunk with the changed field.
 
-use core::{fmt, mem, slice};
+use core::{fmt, mem, ops::Range, slice};
 use std::sync::{Arc, OnceLock};
 
 use serde::{Deserialize, Deserializer, Serialize, Serializer, ser::SerializeMap as _};
@@ -33,7 +33,11 @@ struct Shared {
     chunks: Vec<Chunk>,
     totals: CellTotals,
     summary: OnceLock<Box<MapSummary>>,
+    counter: OnceLock<Box<CounterSummary>>,
 }
+
+/// The value and the deadline of a counter, with the times at which it has them.
+type CounterSummary = ((i128, Option<u64>), Range<u64>);
 
 impl SharedFields {
     /// `fields` must be sorted by key, and have each key once.
@@ -54,6 +58,7 @@ impl SharedFields {
             chunks,
             totals,
             summary: OnceLock::new(),
+            counter: OnceLock::new(),
         })))
     }
 
@@ -107,6 +112,7 @@ impl SharedFields {
             return true;
         };
         shared.summary.take();
+        shared.counter.take();
         let is_hot =
             shared.totals.fields >= LARGE_ENTITY_FIELDS && shared.chunks[chunk].is_shared();
         let fields = shared.chunks[chunk].fields_mut();
@@ -143,6 +149,14 @@ impl SharedFields {
     /// Returns the summary of the fields as a map. `compute` must depend only on them.
     pub(crate) fn map_summary(&self, compute: impl FnOnce() -> MapSummary) -> Option<&MapSummary> {
         Some(self.0.as_ref()?.summary.get_or_init(|| Box::new(compute())))
+    }
+
+    /// Returns the first result of `compute` since the last change of the fields.
+    pub(crate) fn counter_summary(
+        &self,
+        compute: impl FnOnce() -> CounterSummary,
+    ) -> Option<&CounterSummary> {
+        Some(self.0.as_ref()?.counter.get_or_init(|| Box::new(compute())))
     }
 }
 

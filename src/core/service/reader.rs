@@ -93,9 +93,12 @@ impl Reader {
 
     /// Returns a counter. One that was never changed stands at 0.
     pub fn counter(&self, id: &EntityId) -> Result<Counter, ServiceError> {
-        let entity = self.entity(id)?;
-        let counter = PnCounter::new(&entity, self.now_ms);
-        Ok(to_api::counter(id.key(), &counter))
+        let (value, expires_ms) = PnCounter::read(&self.entity(id)?, self.now_ms);
+        Ok(Counter {
+            name: id.key().to_owned(),
+            value,
+            expires_at: expires_ms.map(to_api::time),
+        })
     }
 
     /// Lists counters.

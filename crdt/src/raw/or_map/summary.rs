@@ -108,7 +108,8 @@ mod tests {
     use proptest::prelude::*;
 
     use crate::raw::{
-        Deadline, Dot, Entity, FieldCell, OrMap, ReplicaId, Seq, Timestamp, VersionVector,
+        Deadline, Dot, Entity, FieldCell, OrMap, PnCounter, ReplicaId, Seq, Timestamp,
+        VersionVector,
     };
 
     const STARTS: u64 = 300;
@@ -183,6 +184,10 @@ mod tests {
                     map.counts().collect::<Vec<_>>(),
                 ));
                 prop_assert!(summed == plain);
+                for at_ms in [now_ms, 0, STARTS + 5, now_ms + 6] {
+                    let counter = PnCounter::new(&entity, at_ms);
+                    prop_assert_eq!(PnCounter::read(&entity, at_ms), (counter.value(), counter.expires_ms()));
+                }
                 entities[side].merge_under(None, summed.0);
                 if kind > 11 {
                     entities[1 - side].merge(&entity);
