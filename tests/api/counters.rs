@@ -387,11 +387,11 @@ async fn concurrent_counts_share_writes_and_each_gets_its_own_value_and_a_sessio
             .to_str()
             .expect("ASCII");
         let token = grapevine_model::SessionToken::from_text(token).expect("a session token");
-        let (_, vector) = token.writes().next().expect("the token names a write");
+        let (_, dot) = token.writes().next().expect("the token names a write");
         let value = expect(response, 200).await["value"]
             .as_u64()
             .expect("a number");
-        seqs.insert(value, vector.iter().map(|(_, seq)| seq.get()).sum::<u64>());
+        seqs.insert(value, dot.seq.get());
     }
     assert!(seqs.keys().copied().eq(1..=200));
     assert!(seqs.values().is_sorted() && seqs[&1] < seqs[&2]);

@@ -6,7 +6,7 @@
 
 use std::{cell::RefCell, collections::BTreeMap};
 
-use grapevine_crdt::raw::VersionVector;
+use grapevine_crdt::raw::{Dot, VersionVector};
 use grapevine_model::{
     CompactVector, Cut, HashedVector, MAX_VECTOR_ENTRIES, PartitionId, PartitionSet, PartitionState,
 };
@@ -47,6 +47,13 @@ impl RequiredWrites {
     pub fn insert(&mut self, partition: PartitionId, vector: &VersionVector) {
         if !vector.is_empty() {
             self.0.entry(partition).or_default().join(vector);
+        }
+    }
+
+    /// Adds single writes.
+    pub fn add(&mut self, writes: impl Iterator<Item = (PartitionId, Dot)>) {
+        for (partition, Dot { replica, seq }) in writes {
+            self.0.entry(partition).or_default().advance(replica, seq);
         }
     }
 

@@ -91,7 +91,7 @@ impl Service {
             Box::pin(coordinator.verify_writes(caller, &needs)).await?;
             return Ok(Some(needs));
         }
-        if let Session(Some(token)) = session {
+        if let Some(token) = &session.token {
             let lacking = |snapshot: &Snapshot| self.lacking(token, snapshot);
             self.wait_until(caller, lacking).await?;
         }

@@ -11,7 +11,7 @@
 //!
 //! With a layout, the replicas wait instead of this node: see `sharding::sessions`.
 
-use grapevine_crdt::raw::Timestamp;
+use grapevine_crdt::raw::{Dot, Timestamp};
 use grapevine_model::{Moment, PartitionSet, SessionToken};
 use grapevine_store::Snapshot;
 use tokio::time::{Instant, sleep_until};
@@ -26,15 +26,30 @@ pub(crate) const MAX_CHARS_LACKING: usize = 440;
 
 /// The session that a request belongs to.
 #[derive(Debug, Default)]
-pub struct Session(pub Option<SessionToken>);
+pub struct Session {
+    /// The token that the client has sent.
+    pub token: Option<SessionToken>,
+    /// True if it has more than [`MAX_CHARS_LACKING`] characters.
+    pub(crate) is_long: bool,
+}
 
 impl Session {
     /// Reads the session token of a request, if it has one.
-    pub fn parse(token: Option<&str>) -> Result<Self, ServiceError> {
-        let token = token.map(SessionToken::from_text).transpose();
-        token
-            .map(Self)
-            .map_err(|error| ServiceError::malformed(FIELD, error.to_string()))
+    pub fn parse(text: Option<&str>) -> Result<Self, ServiceError> {
+        let token = text.map(SessionToken::from_text).transpose();
+        Ok(Self {
+            token: token.map_err(|error| ServiceError::malformed(FIELD, error.to_string()))?,
+            is_long: text.is_some_and(|text| text.len() > MAX_CHARS_LACKING),
+        })
+    }
+}
+
+impl From<SessionToken> for Session {
+    fn from(token: SessionToken) -> Self {
+        Self {
+            is_long: token.to_text().len() > MAX_CHARS_LACKING,
+            token: Some(token),
+        }
     }
 }
 
@@ -101,8 +116,7 @@ impl Service {
     /// Counts the writes of `token` that are missing in `snapshot`.
     #[must_use]
     pub fn lacking(&self, token: &SessionToken, snapshot: &Snapshot) -> u64 {
-        let writes = token.lacking(|partition| &snapshot.state().partition(partition).vector);
-        writes.saturating_add(self.lacking_moments(token, snapshot))
+        self.lacking_in(token, PartitionSet::ALL, snapshot)
     }
 
     /// Like [`Self::lacking`], for some partitions.
@@ -113,10 +127,9 @@ impl Service {
         partitions: PartitionSet,
         snapshot: &Snapshot,
     ) -> u64 {
-        let state = snapshot.state();
-        let lacking = |partition| token.lacking_in(partition, &state.partition(partition).vector);
-        let writes = partitions.iter().map(lacking);
-        writes.fold(self.lacking_moments(token, snapshot), u64::saturating_add)
+        let vector = |partition| &snapshot.state().partition(partition).vector;
+        let writes = token.lacking_in(|id| partitions.contains(id).then(|| vector(id)));
+        writes.saturating_add(self.lacking_moments(token, snapshot))
     }
 
     /// Waits until this node has the session's earlier writes to `partitions`.
@@ -126,7 +139,7 @@ impl Service {
         session: &Session,
         partitions: PartitionSet,
     ) -> Result<(), ServiceError> {
-        if let Session(Some(token)) = session
+        if let Some(token) = &session.token
             && !partitions.is_empty()
         {
             self.wait_until(caller, |snapshot| {
@@ -147,12 +160,10 @@ impl Service {
         session: &Session,
         written: usize,
     ) -> Result<(), ServiceError> {
-        let Session(token) = session;
-        let chars = token.as_ref().map_or(0, |token| token.to_text().len());
-        if written > 1 || chars > MAX_CHARS_LACKING {
+        if written > 1 || session.is_long {
             Box::pin(self.checkpoints.begin()).await?;
         }
-        let Some(token) = token.as_ref().filter(|_| chars > MAX_CHARS_LACKING) else {
+        let Some(token) = session.token.as_ref().filter(|_| session.is_long) else {
             return Ok(());
         };
         self.wait_until(caller, |snapshot| {
@@ -177,7 +188,7 @@ impl Service {
     /// Makes the next writes through this node later than those of `session`. A client can forge the
     /// time, so it counts only as far as the clocks of two members may differ.
     pub(super) fn observe_session(&self, caller: &Caller, session: &Session) {
-        let time = session.0.as_ref().and_then(SessionToken::time);
+        let time = session.token.as_ref().and_then(SessionToken::time);
         if let Some(time) = time.filter(|_| !caller.is_public()) {
             let limit = Timestamp::from_unix_ms(self.now_ms() + self.settings.max_session_lead_ms);
             self.store.observe(time.min(limit));
@@ -187,9 +198,9 @@ impl Service {
     /// Returns the token of the session after `writes`. If it gets too long, one moment stands for
     /// everything that this node holds now.
     pub fn token_after(&self, session: Session, writes: Writes) -> String {
-        let Writes(mut token) = writes;
-        if let Some(earlier) = session.0 {
-            token.join(&earlier);
+        let mut token = session.token.unwrap_or_default();
+        for ((partition, replica), seq) in writes.0 {
+            token.insert(partition, Dot::new(replica, seq));
         }
         if self.is_sharded() {
             token.observe(self.store.clock());

@@ -1,20 +1,23 @@
 //! The writes that a node must hold to show a client's write. Session tokens name them.
 
-use grapevine_crdt::raw::{Dot, Entity, FieldCell};
-use grapevine_model::{EntityId, PartitionId, SessionToken};
+use std::collections::BTreeMap;
+
+use grapevine_crdt::raw::{Dot, Entity, FieldCell, ReplicaId, Seq};
+use grapevine_model::{EntityId, PartitionId};
 use grapevine_store::Edit;
 use serde::{Deserialize, Serialize};
 
 /// The same as [`WriteReceipt`], added up for many writes. The memory is bounded, however many
 /// writes there are.
 #[derive(Debug, Default)]
-pub struct Writes(pub(crate) SessionToken);
+pub struct Writes(pub(crate) BTreeMap<(PartitionId, ReplicaId), Seq>);
 
 impl Writes {
     /// Adds one write.
     pub fn add(&mut self, receipt: &WriteReceipt) {
         for (partition, dot) in receipt.dots() {
-            self.0.insert(partition, dot);
+            let last = self.0.entry((partition, dot.replica)).or_default();
+            *last = dot.seq.max(*last);
         }
     }
 }

@@ -226,7 +226,7 @@ impl Handover<'_> {
     pub(super) async fn session_of_new_holder(
         &self,
         caller: &Caller,
-        Session(session): Session,
+        Session { token: session, .. }: Session,
         released: Option<String>,
     ) -> Result<String, ServiceError> {
         if self.service.is_sharded() {
@@ -323,7 +323,7 @@ impl Handover<'_> {
 
     /// Waits, for a limited time, until this node or some replicas have the writes of `session`.
     async fn has_arrived(&self, caller: &Caller, session: &SessionToken) -> bool {
-        let session = Session(Some(session.clone()));
+        let session = Session::from(session.clone());
         let needs = self
             .service
             .begin_reading(caller, &session, PartitionSet::USER);

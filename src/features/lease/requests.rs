@@ -173,7 +173,7 @@ impl Leases {
     ) -> Result<String, ServiceError> {
         check_lease(caller, Role::Write, &name)?;
         let audited = caller.begin(Role::Write, "leases release");
-        let (own, handover) = (session.0.unwrap_or_default(), self.handover());
+        let (own, handover) = (session.token.unwrap_or_default(), self.handover());
         let released = async {
             let recorded = handover.session_of_release(caller, &name, &own).await?;
             let released = self.leasing.release(name, token, recorded).await;

@@ -36,9 +36,7 @@ pub(crate) async fn writes_of_earlier_holders(
         .writes_of_all_replicas(partitions)
         .await;
     let elsewhere = released_elsewhere(service, caller, released, partitions).await;
-    for (partition, vector) in elsewhere.writes() {
-        writes.insert(partition, vector);
-    }
+    writes.add(elsewhere.writes());
     writes
 }
 

@@ -8,12 +8,12 @@
 
 use std::collections::BTreeMap;
 
-use grapevine_crdt::raw::{Dot, Origin, Timestamp, VersionVector};
+use grapevine_crdt::raw::{Dot, Origin, Seq, Timestamp, VersionVector};
 use serde::{Deserialize, Serialize};
 
 use super::{
     Moment, PartitionId,
-    token_text::{self, InvalidToken, Packed, Vectors},
+    token_text::{self, InvalidToken, Packed},
 };
 
 const FORMAT: u8 = 1;
@@ -41,7 +41,9 @@ pub const MAX_SESSION_TOKEN_BYTES: usize = 375;
 /// ```
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct SessionToken {
-    writes: Vectors,
+    /// The last write of each partition and replica, sorted. Each request of a session reads and
+    /// writes all of them, so they are a plain list.
+    writes: Vec<(PartitionId, Dot)>,
     moments: BTreeMap<Origin, Moment>,
     time: Option<Timestamp>,
 }
@@ -60,21 +62,25 @@ impl SessionToken {
                 Ok(stored) => (stored, None),
                 Err(_) => token_text::read(TIMED_FORMAT, text, MAX_SESSION_TOKEN_BYTES)?,
             };
-        let mut writes = stored.writes.unpack()?;
-        writes.retain(|_, vector| !vector.is_empty());
         let moments = stored.moments.into_iter();
-        Ok(Self {
-            writes,
+        let mut token = Self {
+            writes: Vec::new(),
             time,
             moments: moments.map(|moment| (moment.origin, moment)).collect(),
-        })
+        };
+        for (partition, dots) in stored.writes.unpack()? {
+            dots.for_each(|dot| token.insert(partition, dot));
+        }
+        Ok(token)
     }
 
     /// Writes the token as text, in visible ASCII that needs no escaping in a URL.
     #[must_use]
     pub fn to_text(&self) -> String {
+        let entry = |(_, dot): &(PartitionId, Dot)| (dot.replica, dot.seq);
+        let partitions = self.writes.chunk_by(|one, next| one.0 == next.0);
         let stored = Stored {
-            writes: Packed::pack(&self.writes),
+            writes: Packed::pack(partitions.map(|writes| (writes[0].0, writes.iter().map(entry)))),
             moments: self.moments().collect(),
         };
         match self.time {
@@ -103,8 +109,15 @@ impl SessionToken {
 
     /// Adds one write.
     pub fn insert(&mut self, partition: PartitionId, dot: Dot) {
-        let vector = self.writes.entry(partition).or_default();
-        vector.advance(dot.replica, dot.seq);
+        let key = |(partition, dot): &(PartitionId, Dot)| (*partition, dot.replica);
+        match self
+            .writes
+            .binary_search_by_key(&(partition, dot.replica), key)
+        {
+            Ok(index) => self.writes[index].1 = self.writes[index].1.max(dot),
+            Err(index) if dot.seq > Seq::ZERO => self.writes.insert(index, (partition, dot)),
+            Err(_) => {}
+        }
     }
 
     /// Adds everything that an incarnation held at a moment.
@@ -113,9 +126,9 @@ impl SessionToken {
         current.group = current.group.max(moment.group);
     }
 
-    /// Returns the writes that the token names by their dots, for each partition.
-    pub fn writes(&self) -> impl Iterator<Item = (PartitionId, &VersionVector)> {
-        self.writes.iter().map(|(id, vector)| (*id, vector))
+    /// Returns the writes that the token names by their dots, sorted.
+    pub fn writes(&self) -> impl Iterator<Item = (PartitionId, Dot)> {
+        self.writes.iter().copied()
     }
 
     /// Returns the moments. The node must hold everything that was held at them.
@@ -131,18 +144,14 @@ impl SessionToken {
     /// Keeps only the writes and the moments of the incarnations for which `keep` returns true.
     pub fn retain(&mut self, keep: impl Fn(Origin) -> bool) {
         self.moments.retain(|origin, _| keep(*origin));
-        for writes in self.writes.values_mut() {
-            let retained = writes.iter().filter(|(replica, _)| keep((*replica).into()));
-            *writes = retained.collect();
-        }
-        self.writes.retain(|_, vector| !vector.is_empty());
+        self.writes.retain(|(_, dot)| keep(dot.replica.into()));
     }
 
     /// Adds the writes of another session.
     pub fn join(&mut self, other: &Self) {
         self.time = self.time.max(other.time);
-        for (partition, vector) in &other.writes {
-            self.writes.entry(*partition).or_default().join(vector);
+        for (partition, dot) in other.writes() {
+            self.insert(partition, dot);
         }
         other
             .moments()
@@ -151,35 +160,28 @@ impl SessionToken {
 
     /// Counts the named writes that the partitions' vectors do not cover.
     pub fn lacking<'a>(&self, vector: impl Fn(PartitionId) -> &'a VersionVector) -> u64 {
-        self.writes
-            .keys()
-            .map(|partition| self.lacking_in(*partition, vector(*partition)))
-            .fold(0, u64::saturating_add)
+        self.lacking_in(|partition| Some(vector(partition)))
     }
 
-    /// Counts the named writes to this partition that `vector` does not cover.
-    #[must_use]
-    pub fn lacking_in(&self, partition: PartitionId, vector: &VersionVector) -> u64 {
-        let required = self.writes.get(&partition);
-        required.map_or(0, |required| vector.lag_behind(required))
+    /// Like [`Self::lacking`], in the partitions for which `vector` returns one.
+    pub fn lacking_in<'a>(&self, vector: impl Fn(PartitionId) -> Option<&'a VersionVector>) -> u64 {
+        let lags = self.writes().filter_map(|(partition, dot)| {
+            let received = vector(partition)?.get(dot.replica);
+            dot.seq.get().checked_sub(received.get())
+        });
+        lags.fold(0, u64::saturating_add)
     }
 
     /// Removes the writes that `vector` covers, because something else in the token covers them.
     pub fn forget<'a>(&mut self, vector: impl Fn(PartitionId) -> &'a VersionVector) {
-        for (partition, writes) in &mut self.writes {
-            let current = vector(*partition);
-            *writes = writes
-                .iter()
-                .filter(|(replica, seq)| current.get(*replica) < *seq)
-                .collect();
-        }
-        self.writes.retain(|_, vector| !vector.is_empty());
+        self.writes
+            .retain(|(partition, dot)| !vector(*partition).covers(*dot));
     }
 }
 
 #[cfg(test)]
 mod tests {
-    use grapevine_crdt::raw::{ReplicaId, Seq};
+    use grapevine_crdt::raw::ReplicaId;
 
     use super::*;
 
@@ -210,6 +212,36 @@ mod tests {
         for text in ["", "A", "????", "AgAA", "AQABBwEAAQ", "AQAAAAA", &long] {
             assert!(SessionToken::from_text(text).is_err(), "{text}");
         }
+    }
+
+    #[test]
+    fn a_partition_cannot_come_twice() {
+        let text = |partitions: [u8; 2]| {
+            let vectors = partitions.map(|partition| (partition, vec![(0_usize, 3_u64)]));
+            let stored = (vec![[1_u8; 16]], vectors.to_vec(), Vec::<Moment>::new());
+            token_text::write(FORMAT, &stored)
+        };
+        assert!(SessionToken::from_text(&text([7, 8])).is_ok());
+        assert!(SessionToken::from_text(&text([7, 7])).is_err());
+    }
+
+    #[test]
+    fn a_token_keeps_the_last_write_of_each_partition_and_replica() {
+        let [seven, eight] = [7, 8].map(PartitionId::new);
+        let (mut token, mut other) = (SessionToken::default(), SessionToken::default());
+        token.insert(eight, dot(2, 5));
+        token.insert(seven, dot(2, 4));
+        token.insert(seven, dot(3, 0));
+        other.insert(eight, dot(2, 3));
+        other.insert(seven, dot(2, 9));
+        other.insert(seven, dot(1, 1));
+        token.join(&other);
+        let expected = [(seven, dot(1, 1)), (seven, dot(2, 9)), (eight, dot(2, 5))];
+        assert_eq!(token.writes().collect::<Vec<_>>(), expected);
+        let received: VersionVector = [(dot(2, 7).replica, Seq::new(7))].into_iter().collect();
+        assert_eq!(token.lacking(|_| &received), 3);
+        assert_eq!(token.lacking_in(|id| (id == eight).then_some(&received)), 0);
+        assert_eq!(SessionToken::from_text(&token.to_text()), Ok(token));
     }
 
     #[test]

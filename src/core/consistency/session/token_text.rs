@@ -3,17 +3,14 @@
 //!
 //! Clients do not interpret tokens, but they send them back. So the input here may be forged.
 
-use std::collections::BTreeMap;
+use std::collections::BTreeSet;
 
 use base64::{Engine as _, engine::general_purpose::URL_SAFE_NO_PAD};
-use grapevine_crdt::raw::{ReplicaId, Seq, VersionVector};
+use grapevine_crdt::raw::{Dot, ReplicaId, Seq};
 use grapevine_util::codec;
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
 
 use super::PartitionId;
-
-/// The version vectors of some partitions.
-pub type Vectors = BTreeMap<PartitionId, VersionVector>;
 
 /// The reason why a text is refused as a token. No state changed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
@@ -35,45 +32,39 @@ pub struct Packed {
 }
 
 impl Packed {
-    /// Lists each replica once.
-    #[must_use]
-    pub fn pack(vectors: &Vectors) -> Self {
-        let all = vectors.values().flat_map(VersionVector::iter);
-        let mut replicas: Vec<_> = all.map(|(replica, _)| *replica.as_bytes()).collect();
-        replicas.sort_unstable();
-        replicas.dedup();
-        let index = |replica: ReplicaId| replicas.partition_point(|it| it < replica.as_bytes());
-        let entries = |vector: &VersionVector| {
-            let entries = vector.iter();
-            entries
-                .map(|(replica, seq)| (index(replica), seq.get()))
-                .collect()
+    /// Packs the entries of the vectors of some partitions, which must be sorted.
+    pub fn pack<V: Iterator<Item = (ReplicaId, Seq)>>(
+        vectors: impl Iterator<Item = (PartitionId, V)> + Clone,
+    ) -> Self {
+        let mut replicas = BTreeSet::new();
+        for (_, vector) in vectors.clone() {
+            replicas.extend(vector.map(|(replica, _)| replica));
+        }
+        let replicas = Vec::from_iter(replicas);
+        let entry = |(replica, seq): (ReplicaId, Seq)| {
+            (replicas.partition_point(|it| *it < replica), seq.get())
         };
+        let partitions = vectors.map(|(id, vector)| (id.get(), vector.map(entry).collect()));
         Self {
-            partitions: vectors
-                .iter()
-                .map(|(partition, vector)| (partition.get(), entries(vector)))
-                .collect(),
-            replicas,
+            partitions: partitions.collect(),
+            replicas: replicas.iter().map(|it| *it.as_bytes()).collect(),
         }
     }
 
-    /// Restores the vectors. Fails for entries that [`Self::pack`] does not write.
-    pub fn unpack(self) -> Result<Vectors, InvalidToken> {
-        let mut vectors = Vectors::new();
-        for (partition, entries) in self.partitions {
-            let mut vector = Vec::new();
-            for (index, seq) in entries {
-                let replica = self.replicas.get(index);
-                let replica = replica.ok_or(InvalidToken::Unreadable)?;
-                vector.push((ReplicaId::from_bytes(*replica), Seq::new(seq)));
-            }
-            let twice = vectors.insert(PartitionId::new(partition), vector.into_iter().collect());
-            if twice.is_some() {
-                return Err(InvalidToken::Unreadable);
-            }
+    /// Returns the entries of each vector. Fails for data that [`Self::pack`] does not write.
+    pub fn unpack(
+        &self,
+    ) -> Result<impl Iterator<Item = (PartitionId, impl Iterator<Item = Dot>)>, InvalidToken> {
+        let mut entries = self.partitions.iter().flat_map(|(_, entries)| entries);
+        let is_sorted = self.partitions.is_sorted_by(|one, next| one.0 < next.0);
+        if !is_sorted || entries.any(|(index, _)| *index >= self.replicas.len()) {
+            return Err(InvalidToken::Unreadable);
         }
-        Ok(vectors)
+        let dot = |&(index, seq): &(usize, u64)| {
+            Dot::new(ReplicaId::from_bytes(self.replicas[index]), Seq::new(seq))
+        };
+        let partitions = self.partitions.iter();
+        Ok(partitions.map(move |(id, entries)| (PartitionId::new(*id), entries.iter().map(dot))))
     }
 }
 

@@ -5,7 +5,7 @@
 
 use std::collections::BTreeSet;
 
-use grapevine_consistency::session::token_text::{self, InvalidToken, Packed, Vectors};
+use grapevine_consistency::session::token_text::{self, InvalidToken, Packed};
 use grapevine_crdt::raw::{ReplicaId, VersionVector};
 use serde::{Deserialize, Serialize};
 
@@ -109,9 +109,9 @@ impl Cut {
 
 impl From<Cut> for Packed {
     fn from(Cut(vectors): Cut) -> Self {
-        let named = PartitionId::all().zip(vectors);
-        let named: Vectors = named.filter(|(_, vector)| !vector.is_empty()).collect();
-        Self::pack(&named)
+        let named = (0..=u8::MAX).map(PartitionId::new).zip(&vectors);
+        let named = named.filter(|(_, vector)| !vector.is_empty());
+        Self::pack(named.map(|(partition, vector)| (partition, vector.iter())))
     }
 }
 
@@ -119,12 +119,11 @@ impl TryFrom<Packed> for Cut {
     type Error = InvalidToken;
 
     fn try_from(packed: Packed) -> Result<Self, InvalidToken> {
-        let vectors = packed.unpack()?;
-        Ok(Self::from_vectors(
-            vectors
-                .iter()
-                .map(|(partition, vector)| (*partition, vector)),
-        ))
+        let mut cut = Self::default();
+        for (partition, dots) in packed.unpack()? {
+            cut.set(partition, dots.map(|dot| (dot.replica, dot.seq)).collect());
+        }
+        Ok(cut)
     }
 }
 

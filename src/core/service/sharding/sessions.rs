@@ -73,15 +73,14 @@ impl Coordinator<'_> {
         session: &Session,
         partitions: PartitionSet,
     ) -> Result<RequiredWrites, ServiceError> {
-        let chars = session.0.as_ref().map_or(0, |token| token.to_text().len());
-        if partitions.len() > 1 || chars > MAX_CHARS_LACKING {
+        if partitions.len() > 1 || session.is_long {
             // A full disk must not stop the requests that other nodes run.
             let _stays_long = self.checkpoints.begin().await;
         }
-        let Session(Some(token)) = session else {
+        let Some(token) = &session.token else {
             return Ok(RequiredWrites::default());
         };
-        if chars > MAX_CHARS_LACKING {
+        if session.is_long {
             let excess = |view: &CutView| self.excess(token, view);
             let waited = self.wait_for_cut(caller, PartitionSet::USER, excess).await;
             waited.map_err(|missing| behind(missing_writes(missing)))?;
@@ -98,9 +97,7 @@ impl Coordinator<'_> {
         partitions: PartitionSet,
     ) -> Result<RequiredWrites, ServiceError> {
         let mut needs = RequiredWrites::default();
-        for (id, vector) in token.writes().filter(|(id, _)| partitions.contains(*id)) {
-            needs.insert(id, vector);
-        }
+        needs.add(token.writes().filter(|(id, _)| partitions.contains(*id)));
         let positions = self.checkpoints.positions();
         for moment in token.moments() {
             let writes = |view: &CutView| positions.writes_at(view, moment, partitions);
