@@ -15,11 +15,9 @@
 
 use core::fmt;
 use std::{
-    cmp::Reverse,
+    cmp::{Ordering, Reverse},
     collections::BTreeMap,
     hash::{Hash, Hasher},
-    iter::Peekable,
-    slice,
     sync::Arc,
 };
 
@@ -151,10 +149,10 @@ impl VersionVector {
     ) -> impl Iterator<Item = (ReplicaId, Seq)> + 'a {
         let mut entries = self.entries();
         if self.shares_settled(other) {
-            entries.settled = [].iter().peekable();
+            entries.settled = &[];
         }
         if Arc::ptr_eq(&self.recent, &other.recent) && self.shares_settled(other) {
-            entries.recent = [].iter().peekable();
+            entries.recent = &[];
         }
         let (mut recent, mut settled) = (&*other.recent, &*other.settled);
         entries.filter(move |(replica, seq)| {
@@ -200,8 +198,8 @@ impl VersionVector {
 
     fn entries(&self) -> Entries<'_> {
         Entries {
-            settled: self.settled.iter().peekable(),
-            recent: self.recent.iter().peekable(),
+            settled: &self.settled,
+            recent: &self.recent,
         }
     }
 
@@ -333,8 +331,8 @@ impl VersionVector {
         upto: ReplicaId,
     ) -> impl Iterator<Item = (ReplicaId, Seq)> + '_ {
         Entries {
-            settled: between(&self.settled, from, upto).iter().peekable(),
-            recent: between(&self.recent, from, upto).iter().peekable(),
+            settled: between(&self.settled, from, upto),
+            recent: between(&self.recent, from, upto),
         }
     }
 
@@ -368,26 +366,29 @@ fn between(level: &[Entry], from: ReplicaId, upto: ReplicaId) -> &[Entry] {
 
 /// Iterates over the entries of a vector, sorted by replica.
 struct Entries<'a> {
-    settled: Peekable<slice::Iter<'a, Entry>>,
-    recent: Peekable<slice::Iter<'a, Entry>>,
+    settled: &'a [Entry],
+    recent: &'a [Entry],
 }
 
 impl Iterator for Entries<'_> {
     type Item = (ReplicaId, Seq);
 
+    #[inline]
     fn next(&mut self) -> Option<Self::Item> {
-        let settled = self.settled.peek().map(|(replica, _)| *replica);
-        let recent = self.recent.peek().map(|(replica, _)| *replica);
-        match (settled, recent) {
-            (Some(settled), Some(recent)) if recent <= settled => {
-                if recent == settled {
-                    self.settled.next();
-                }
-            }
-            (Some(_), _) => return self.settled.next().copied(),
-            (None, _) => {}
+        let order = match (self.settled, self.recent) {
+            ([(settled, _), ..], [(recent, _), ..]) => settled.cmp(recent),
+            (_, []) => Ordering::Less,
+            ([], _) => Ordering::Greater,
+        };
+        if order.is_eq() {
+            self.settled.split_off_first();
         }
-        self.recent.next().copied()
+        let level = if order.is_lt() {
+            &mut self.settled
+        } else {
+            &mut self.recent
+        };
+        level.split_off_first().copied()
     }
 }
 
