@@ -149,19 +149,23 @@ fn changed_topics(
     since: Option<&State>,
 ) -> Result<BTreeSet<Topic>, StoreError> {
     let mut topics = BTreeSet::new();
-    let Some(since) = since else {
-        list_groups(snapshot, Collection::Topics, "", None, &mut |name, _| {
-            topics.extend(Topic::new(name));
-            ControlFlow::Continue(())
-        })?;
-        return Ok(topics);
-    };
     for id in snapshot.state().present().iter() {
-        let (state, base) = (snapshot.state().partition(id), &since.partition(id).vector);
-        // One look-up saves reading the log of a busy partition that has no topics.
-        if state.steps == since.partition(id).steps || !snapshot.may_have(id, Collection::Topics)? {
+        let (state, old) = (
+            snapshot.state().partition(id),
+            since.map(|it| it.partition(id)),
+        );
+        let is_unchanged = old.is_some_and(|old| old.steps == state.steps);
+        // One look-up saves reading a partition that has no topics.
+        if is_unchanged || !snapshot.may_have(id, Collection::Topics)? {
             continue;
         }
+        let Some(base) = old.map(|old| &old.vector) else {
+            list_groups(snapshot, Collection::Topics, "", None, &mut |name, _| {
+                topics.extend(Topic::new(name));
+                ControlFlow::Continue(())
+            })?;
+            break;
+        };
         let add =
             &mut |id: EntityId| topics.extend(read_topic_key(id.key()).map(|(topic, _)| topic));
         visit_changed(snapshot, (id, state), base, Collection::Topics, add)?;

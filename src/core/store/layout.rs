@@ -25,23 +25,22 @@ const HISTORY_FORMAT: u8 = 1;
 const TIME_BYTES: usize = 8;
 
 /// Encodes the key (partition, collection, key).
-pub(super) fn entity_key(partition: PartitionId, id: &EntityId) -> Bytes {
+pub(super) fn entity_key(partition: PartitionId, id: &EntityId) -> Vec<u8> {
     collection_key(partition, id.collection(), id.key())
 }
 
 /// Encodes the key (partition, collection, key). `key` can be any text, because scans use the
 /// result as a bound.
-pub(super) fn collection_key(partition: PartitionId, collection: Collection, key: &str) -> Bytes {
+pub(super) fn collection_key(partition: PartitionId, collection: Collection, key: &str) -> Vec<u8> {
     let mut bytes = Vec::with_capacity(2 + key.len());
-    bytes.push(partition.get());
-    bytes.push(u8::from(collection));
+    bytes.extend([partition.get(), collection.into()]);
     bytes.extend_from_slice(key.as_bytes());
-    bytes.into()
+    bytes
 }
 
 /// Returns the key of the size of the group that an entity belongs to, if the collection counts its
 /// groups.
-pub(super) fn size_key(partition: PartitionId, id: &EntityId) -> Option<Bytes> {
+pub(super) fn size_key(partition: PartitionId, id: &EntityId) -> Option<Vec<u8>> {
     let Partitioning::Groups {
         separator,
         are_counted: true,
@@ -73,7 +72,7 @@ pub(super) fn counted_generations(id: &EntityId, hash: u128, entity: &Entity) ->
 
 /// Counts a stored entity in `sizes`, which has the sizes of groups by their keys.
 pub(super) fn count_in(
-    sizes: &mut BTreeMap<Bytes, GroupSize>,
+    sizes: &mut BTreeMap<Vec<u8>, GroupSize>,
     id: &EntityId,
     stored: &StoredEntity,
 ) {
@@ -115,12 +114,12 @@ fn parse_name(partition: PartitionId, bytes: &[u8]) -> Result<EntityId, StoreErr
 }
 
 /// Encodes the key (partition, replica, seq). Such keys sort in the order of the dots.
-pub(super) fn log_key(partition: PartitionId, dot: Dot) -> Bytes {
+pub(super) fn log_key(partition: PartitionId, dot: Dot) -> Vec<u8> {
     let mut bytes = Vec::with_capacity(25);
     bytes.push(partition.get());
     bytes.extend_from_slice(dot.replica.as_bytes());
     bytes.extend_from_slice(&dot.seq.get().to_be_bytes());
-    bytes.into()
+    bytes
 }
 
 /// Returns the exclusive end of a partition's rows. It is empty for the last partition, which means
@@ -135,10 +134,7 @@ pub(super) fn partition_end(partition: PartitionId) -> Vec<u8> {
 
 /// Returns the bounds of the entity keys of `partition` that follow `after`. Both are exclusive.
 pub(super) fn keys_after(partition: PartitionId, after: Option<&EntityId>) -> [Vec<u8>; 2] {
-    let from = after.map_or_else(
-        || vec![partition.get()],
-        |id| entity_key(partition, id).into(),
-    );
+    let from = after.map_or_else(|| vec![partition.get()], |id| entity_key(partition, id));
     [from, partition_end(partition)]
 }
 
@@ -155,8 +151,7 @@ pub(super) fn parse_log_key(bytes: &[u8]) -> Result<Dot, StoreError> {
 
 pub(super) fn log_value(id: &EntityId) -> Bytes {
     let mut bytes = Vec::with_capacity(2 + id.key().len());
-    bytes.push(LOG_FORMAT);
-    bytes.push(u8::from(id.collection()));
+    bytes.extend([LOG_FORMAT, id.collection().into()]);
     bytes.extend_from_slice(id.key().as_bytes());
     bytes.into()
 }
@@ -173,11 +168,8 @@ pub(super) fn parse_log_value(
 
 /// Encodes the key (entity key, 0, number). No entity key has a zero byte, so the versions of an
 /// entity are adjacent.
-pub(super) fn history_key(partition: PartitionId, id: &EntityId, number: u64) -> Bytes {
-    let mut bytes = entity_key(partition, id).to_vec();
-    bytes.push(0);
-    bytes.extend_from_slice(&number.to_be_bytes());
-    bytes.into()
+pub(super) fn history_key(partition: PartitionId, id: &EntityId, number: u64) -> Vec<u8> {
+    [&entity_key(partition, id), &[0][..], &number.to_be_bytes()].concat()
 }
 
 /// Returns the start and the end of the versions of an entity.
@@ -231,15 +223,14 @@ pub(super) fn decode_version<V: DeserializeOwned>(
 }
 
 /// Encodes the key (time, key of a version).
-pub(super) fn history_time_key(time: Timestamp, version: &[u8]) -> Bytes {
-    let time = time.as_u64().to_be_bytes();
-    [&time[..], version].concat().into()
+pub(super) fn history_time_key(time: Timestamp, version: &[u8]) -> Vec<u8> {
+    [&time.as_u64().to_be_bytes(), version].concat()
 }
 
-pub(super) fn parse_history_time(key: &[u8]) -> Option<(Timestamp, Bytes)> {
+pub(super) fn parse_history_time(key: &[u8]) -> Option<(Timestamp, Vec<u8>)> {
     let (time, version) = key.split_first_chunk::<TIME_BYTES>()?;
     let time = Timestamp::from_u64(u64::from_be_bytes(*time));
-    Some((time, Bytes::copy_from_slice(version)))
+    Some((time, version.to_vec()))
 }
 
 /// Returns the value of an index row that has all its information in the key.

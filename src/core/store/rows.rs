@@ -14,7 +14,7 @@ use grapevine_model::{Collection, EntityId, PartitionId, PartitionSet};
 use super::{RowRange, RowValue, StoreError, StoredEntity, Table, layout};
 
 /// A change of a row: the new value, or `None` to delete the row.
-pub type RowChange = ((Table, Bytes), Option<RowValue>);
+pub type RowChange = ((Table, Vec<u8>), Option<RowValue>);
 
 /// Called with the key and the value of a row. Breaks to end the scan.
 pub type Visit<'a> = dyn FnMut(&[u8], &[u8]) -> ControlFlow<()> + 'a;
@@ -167,7 +167,7 @@ pub(crate) fn try_scan(
 
 /// Rows in memory, for the simulation and for tests of the kernel.
 #[derive(Clone, Debug, Default)]
-pub struct MemoryRows(BTreeMap<(Table, Bytes), Bytes>);
+pub struct MemoryRows(BTreeMap<(Table, Vec<u8>), Bytes>);
 
 impl MemoryRows {
     /// Applies changes.
@@ -182,7 +182,7 @@ impl MemoryRows {
 
     /// Returns every row, in order.
     #[cfg(test)]
-    pub(crate) fn iter(&self) -> impl Iterator<Item = (Table, &Bytes, &Bytes)> {
+    pub(crate) fn iter(&self) -> impl Iterator<Item = (Table, &Vec<u8>, &Bytes)> {
         self.0
             .iter()
             .map(|((table, key), value)| (*table, key, value))
@@ -191,13 +191,11 @@ impl MemoryRows {
 
 impl Rows for MemoryRows {
     fn get(&self, table: Table, key: &[u8]) -> Result<Option<Bytes>, StoreError> {
-        Ok(self.0.get(&(table, Bytes::copy_from_slice(key))).cloned())
+        Ok(self.0.get(&(table, key.to_vec())).cloned())
     }
 
     fn scan(&self, range: RowRange<'_>, visit: &mut Visit<'_>) -> Result<(), StoreError> {
-        let start = range
-            .start()
-            .map(|key| (range.table, Bytes::copy_from_slice(key)));
+        let start = range.start().map(|key| (range.table, key.to_vec()));
         for ((table, key), value) in self.0.range((start, Bound::Unbounded)) {
             if *table != range.table || range.ends_before(key) || visit(key, value).is_break() {
                 break;

@@ -14,7 +14,7 @@ use grapevine_model::{Collection, EntityId, PartitionSet, Position, Since};
 use grapevine_service::{
     DataView, Filter, Selection, ServiceError, Session, ViewSource, long_read,
 };
-use grapevine_store::{DeltaBudget, Listing};
+use grapevine_store::{DeltaBudget, Listing, break_if};
 use tokio::runtime::Handle;
 
 use crate::{
@@ -114,11 +114,7 @@ impl Output {
     fn add(&mut self, event: CardEvent<'_>) -> ControlFlow<()> {
         self.has_ended |= matches!(event, CardEvent::End { .. });
         self.has_ended |= (self.render)(event, &mut self.chunk).is_break();
-        if self.has_ended || self.chunk.len() >= CHUNK_BYTES {
-            ControlFlow::Break(())
-        } else {
-            ControlFlow::Continue(())
-        }
+        break_if(self.has_ended || self.chunk.len() >= CHUNK_BYTES)
     }
 
     fn add_card(

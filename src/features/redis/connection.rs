@@ -1,7 +1,7 @@
 //! One connection: reads what arrives, answers it in order, and sends the messages of its
 //! subscriptions.
 
-use std::{io, sync::Arc};
+use std::{io, pin::pin, sync::Arc};
 
 use grapevine_server::{ArrivalDeadline, ConnectionPermit, Reservation};
 use tokio::{
@@ -57,6 +57,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
         let [mut read_bytes, max_bytes] = READ_BYTES;
         // When more of a command, or of a large transaction, must have arrived.
         let mut deadline: Option<ArrivalDeadline> = None;
+        let mut closed = pin!(closing.cancelled());
         loop {
             let has_replied = self.process_input().await?;
             self.flush().await?;
@@ -104,7 +105,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
                     let late = "the rest of the command or transaction did not arrive in time";
                     self.end(format!("ERR Protocol error: {late}"));
                 }
-                () = closing.cancelled() => return Ok(()),
+                () = &mut closed => return Ok(()),
             }
             // A stranger cannot keep its permit by reading slowly.
             if !self.client.is_public() {

@@ -196,11 +196,11 @@ impl IdempotencyKeys {
 
 impl KeysState {
     fn needs_recount(&self, now: &State) -> bool {
-        let writes = now
-            .partitions()
-            .map(|(id, it)| self.counted.partition(id).vector.lag_behind(&it.vector));
         let requests: u64 = self.usage.values().map(|usage| usage.requests).sum();
-        writes.fold(0, u64::saturating_add) > requests / RECOUNT_DIVISOR
-            || now.present() != self.counted.present()
+        let mut partitions = now.partitions();
+        let writes_left = partitions.try_fold(requests / RECOUNT_DIVISOR, |left, (id, it)| {
+            left.checked_sub(self.counted.partition(id).vector.lag_behind(&it.vector))
+        });
+        writes_left.is_none() || now.present() != self.counted.present()
     }
 }

@@ -14,7 +14,7 @@ use super::{
     log_deletions::MarkReader,
     long_values,
     pack_key::PackKey,
-    packs::{self, PackIndex, Value},
+    packs::{self, PackIndex, Value, has_collection},
 };
 use crate::{
     StoreError, StoredEntity, Table, layout,
@@ -123,12 +123,13 @@ impl DataView {
         if let Some(has_any) = known.get() {
             return Ok(*has_any);
         }
-        let (from, to) = ([partition, collection], [partition, collection + 1]);
-        let bounds = (Bound::Included(&from[..]), Bound::Excluded(&to[..]));
-        let has_any = self
-            .range(Table::Entities, bounds, Order::Ascending)?
-            .next()?
-            .is_some();
+        // UTF-8 has no such byte. So if the collection has rows, its last one is in this pack.
+        let pack = packs::pack_of(
+            self.table(Table::Entities),
+            &[partition, collection, u8::MAX],
+        );
+        let has_any = (pack.map_err(|error| self.failed(error))?)
+            .is_some_and(|(first, pack)| has_collection(first.value(), pack.value(), collection));
         Ok(*known.get_or_init(|| has_any))
     }
 

@@ -11,6 +11,7 @@
 
 use std::{
     cmp::Ordering,
+    iter,
     ops::{Bound, Range},
 };
 
@@ -184,6 +185,15 @@ pub(super) fn find(first: &[u8], pack: &[u8], key: &[u8]) -> Option<Value> {
         }
     }
     None
+}
+
+/// Returns true if `collection` is the second byte of a key in the pack that begins with the row
+/// `first`.
+pub(super) fn has_collection(first: &[u8], pack: &[u8], collection: u8) -> bool {
+    let mut at = 0;
+    let mut entries = iter::from_fn(|| Entry::read(pack, &mut at));
+    first.get(1) == Some(&collection)
+        || entries.any(|it| it.shared == 1 && pack[it.suffix].first() == Some(&collection))
 }
 
 /// A pack with its key, as redb returns them.

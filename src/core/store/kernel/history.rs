@@ -9,13 +9,12 @@
 
 use std::ops::ControlFlow;
 
-use bytes::Bytes;
 use grapevine_crdt::raw::Timestamp;
 use grapevine_model::{EntityId, PartitionId};
 use serde::de::DeserializeOwned;
 
 use super::WriteBatch;
-use crate::{RowValue, Rows, StoreError, Table, layout};
+use crate::{RowValue, Rows, StoreError, Table, break_if, layout};
 
 /// The maximum number of expired versions that each new version deletes.
 const MAX_SWEPT_VERSIONS: usize = 2;
@@ -60,11 +59,11 @@ impl WriteBatch<'_> {
         &self,
         partition: PartitionId,
         id: &EntityId,
-    ) -> Result<Vec<(Bytes, Timestamp)>, StoreError> {
+    ) -> Result<Vec<(Vec<u8>, Timestamp)>, StoreError> {
         let [from, end] = layout::history_range(partition, id);
         let mut versions = Vec::new();
         self.scan(Table::History.range(&from, &end), &mut |key, value| {
-            versions.push((Bytes::copy_from_slice(key), layout::history_time(value)));
+            versions.push((key.to_vec(), layout::history_time(value)));
             ControlFlow::Continue(())
         })?;
         Ok(versions)
@@ -80,7 +79,7 @@ impl WriteBatch<'_> {
         let [from, end] = layout::history_range(id.partition(), id);
         let mut last = None;
         self.scan(Table::History.range(&from, &end), &mut |key, _| {
-            last = Some(Bytes::copy_from_slice(key));
+            last = Some(key.to_vec());
             ControlFlow::Continue(())
         })?;
         let row = last.map(|key| self.get(Table::History, &key));
@@ -93,12 +92,9 @@ impl WriteBatch<'_> {
         Ok(is_retained.then_some(version))
     }
 
-    pub(super) fn forget_version(&mut self, key: Bytes, time: Timestamp) {
-        self.put(
-            Table::HistoryTimes,
-            layout::history_time_key(time, &key),
-            None,
-        );
+    pub(super) fn forget_version(&mut self, key: Vec<u8>, time: Timestamp) {
+        let time_key = layout::history_time_key(time, &key);
+        self.put(Table::HistoryTimes, time_key, None);
         self.put(Table::History, key, None);
     }
 
@@ -107,18 +103,11 @@ impl WriteBatch<'_> {
         let cutoff = self.history.forgotten_before(self.began);
         let end = cutoff.as_u64().to_be_bytes();
         let mut old = Vec::new();
-        let from = self.swept.clone();
-        self.rows.scan(
-            Table::HistoryTimes.range_after(&from, &end),
-            &mut |key, _| {
-                old.push(Bytes::copy_from_slice(key));
-                if old.len() == MAX_SWEPT_VERSIONS {
-                    ControlFlow::Break(())
-                } else {
-                    ControlFlow::Continue(())
-                }
-            },
-        )?;
+        let range = Table::HistoryTimes.range_after(&self.swept, &end);
+        self.rows.scan(range, &mut |key, _| {
+            old.push(key.to_vec());
+            break_if(old.len() == MAX_SWEPT_VERSIONS)
+        })?;
         for key in old {
             if let Some((time, version)) = layout::parse_history_time(&key) {
                 self.forget_version(version, time);

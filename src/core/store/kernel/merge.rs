@@ -165,8 +165,15 @@ impl WriteBatch<'_> {
         if self.source != CellOrigin::Peer {
             return Ok(());
         }
+        let before = self.state().partition(partition);
         for dot in difference(&old.dots_after(entity), &old.dots) {
-            let Some(row) = self.get(Table::Log, &layout::log_key(partition, *dot))? else {
+            let key = layout::log_key(partition, *dot);
+            // Usually, the state proves that only this operation can have stored the dot.
+            let is_new = before.unclaimed == 0 && !before.vector.covers(*dot);
+            if is_new && !self.dirty[Table::Log.index()].contains_key(&key) {
+                continue;
+            }
+            let Some(row) = self.get(Table::Log, &key)? else {
                 continue;
             };
             let other = layout::parse_log_value(partition, &row)?;
@@ -190,7 +197,7 @@ impl WriteBatch<'_> {
         upto: Seq,
     ) -> Result<u64, StoreError> {
         let from = layout::log_key(partition, Dot::new(replica, after));
-        let mut end = layout::log_key(partition, Dot::new(replica, upto)).to_vec();
+        let mut end = layout::log_key(partition, Dot::new(replica, upto));
         end.push(0);
         let mut count: u64 = 0;
         self.scan(Table::Log.range_after(&from, &end), &mut |_, _| {

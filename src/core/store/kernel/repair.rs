@@ -207,7 +207,7 @@ impl WriteBatch<'_> {
     }
 
     /// Returns the deletions of an entity, as the indexes say.
-    fn deleted(&self, key: &Bytes) -> Result<Option<GarbageKind>, StoreError> {
+    fn deleted(&self, key: &[u8]) -> Result<Option<GarbageKind>, StoreError> {
         if let Some(row) = self.get(Table::Remembered, key)? {
             return Ok(Some(GarbageKind::Remembered(layout::parse_bytes_value(
                 &row,
@@ -263,7 +263,7 @@ impl WriteBatch<'_> {
             &mut |key, row| match sizes.get(key) {
                 Some(size) if *size == layout::parse_size_value(row) => drop(sizes.remove(key)),
                 Some(_) => {}
-                None => drop(sizes.insert(Bytes::copy_from_slice(key), GroupSize::default())),
+                None => drop(sizes.insert(key.to_vec(), GroupSize::default())),
             },
         )?;
         for (key, size) in &sizes {

@@ -112,10 +112,10 @@ impl WriteBatch<'_> {
         }
         let found_by = self.schema.index_rows(id, entity);
         for row in old.found_by.difference(&found_by) {
-            self.put(Table::Search, row.clone(), None);
+            self.put(Table::Search, row.to_vec(), None);
         }
         for row in found_by.difference(&old.found_by) {
-            self.put(Table::Search, row.clone(), index_value(true));
+            self.put(Table::Search, row.to_vec(), index_value(true));
         }
         let (hash, row_bytes, row) = if entity.is_large() {
             let large = LargeEntity::new(id, entity, old.large.as_deref())?;
@@ -147,7 +147,7 @@ impl WriteBatch<'_> {
     fn index_deleted(
         &mut self,
         state: &mut PartitionState,
-        key: &Bytes,
+        key: &[u8],
         deleted: Option<GarbageKind>,
         is_stored: bool,
     ) {
@@ -170,7 +170,7 @@ impl WriteBatch<'_> {
             *count = count.saturating_sub(1);
             *bytes = bytes.saturating_sub(deleted.bytes());
         }
-        self.put(table, key.clone(), is_stored.then_some(row));
+        self.put(table, key.to_vec(), is_stored.then_some(row));
     }
 
     /// Returns an entity, including the changes of this batch. It is empty if nothing is stored.

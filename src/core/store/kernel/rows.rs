@@ -41,7 +41,7 @@ impl Rows for WriteBatch<'_> {
         self.rows.scan(range, &mut |key, row| {
             let mut is_changed = false;
             while flow.is_continue()
-                && let Some((new, row)) = changed.next_if(|(new, _)| new.as_ref() <= key)
+                && let Some((new, row)) = changed.next_if(|(new, _)| new.as_slice() <= key)
             {
                 is_changed = new == key;
                 flow = row.clone().map_or(flow, |it| visit(new, &it.into_bytes()));
@@ -104,7 +104,7 @@ mod tests {
         ) {
             let encode = |changes: BTreeMap<u8, Option<u8>>| {
                 let changes = changes.into_iter();
-                changes.map(|(key, row)| ((Table::Log, vec![key].into()), row.map(|row| RowValue::Bytes(vec![row].into()))))
+                changes.map(|(key, row)| ((Table::Log, vec![key]), row.map(|row| RowValue::Bytes(vec![row].into()))))
             };
             let mut rows = MemoryRows::default();
             rows.apply(encode(stored));

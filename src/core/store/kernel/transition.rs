@@ -13,7 +13,7 @@ use grapevine_model::{
 };
 
 use super::{ONLY_DELETIONS, WriteBatch, frontier::raise_frontier, origin::CellOrigin};
-use crate::{Rows, StoreError, Table, layout};
+use crate::{Rows, StoreError, Table, break_if, layout};
 
 /// Maximum number of rows of each table that one purge deletes.
 const MAX_PURGED_ROWS: usize = 512;
@@ -151,17 +151,13 @@ impl WriteBatch<'_> {
         table: Table,
         partition: PartitionId,
         limit: usize,
-    ) -> Result<Vec<(Bytes, Bytes)>, StoreError> {
+    ) -> Result<Vec<[Vec<u8>; 2]>, StoreError> {
         let (mut rows, mut bytes) = (Vec::new(), 0);
         let end = layout::partition_end(partition);
         self.scan(table.range(&[partition.get()], &end), &mut |key, row| {
-            rows.push((Bytes::copy_from_slice(key), Bytes::copy_from_slice(row)));
+            rows.push([key.to_vec(), row.to_vec()]);
             bytes += row.len();
-            if rows.len() < limit && bytes < MAX_PURGED_BYTES {
-                ControlFlow::Continue(())
-            } else {
-                ControlFlow::Break(())
-            }
+            break_if(rows.len() >= limit || bytes >= MAX_PURGED_BYTES)
         })?;
         Ok(rows)
     }
@@ -169,7 +165,7 @@ impl WriteBatch<'_> {
     /// Deletes the first rows of the partition in each table.
     fn purge(&mut self, partition: PartitionId) -> Result<(), StoreError> {
         for table in PARTITIONED {
-            for (key, row) in self.first_rows(table, partition, MAX_PURGED_ROWS)? {
+            for [key, row] in self.first_rows(table, partition, MAX_PURGED_ROWS)? {
                 if table == Table::History {
                     self.forget_version(key, layout::history_time(&row));
                     continue;
@@ -179,7 +175,7 @@ impl WriteBatch<'_> {
                     && self.schema.is_indexed(&id)
                 {
                     for index_row in self.index_rows(&id, &row)? {
-                        self.put(Table::Search, index_row, None);
+                        self.put(Table::Search, index_row.into(), None);
                     }
                 }
                 self.put(table, key, None);

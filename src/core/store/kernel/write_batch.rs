@@ -28,7 +28,7 @@ use crate::{RowValue, Rows, State, StoreError, StoredEntity, Table, rows::requir
 pub struct WriteBatch<'a> {
     pub(super) rows: &'a dyn Rows,
     pub(super) schema: &'static Schema,
-    pub(super) dirty: [BTreeMap<Bytes, Option<RowValue>>; Table::ALL.len()],
+    pub(super) dirty: [BTreeMap<Vec<u8>, Option<RowValue>>; Table::ALL.len()],
     /// The changes of the current operation, or of all operations of the current unit, in a form
     /// that can be undone. An operation or a unit that fails leaves no trace.
     undo: Vec<Undo>,
@@ -48,7 +48,7 @@ pub struct WriteBatch<'a> {
     /// The clock before the first operation.
     pub(super) began: Timestamp,
     /// The last row of the history that this batch has deleted because of its age.
-    pub(super) swept: Bytes,
+    pub(super) swept: Vec<u8>,
     /// Whether the disk has space for new data. If not, only deletions are accepted.
     pub(crate) has_space: bool,
 }
@@ -66,9 +66,9 @@ enum Undo {
     /// The partition had this state.
     State(PartitionId, Arc<PartitionState>),
     /// `dirty` did not have the row.
-    Remove(Table, Bytes),
+    Remove(Table, Vec<u8>),
     /// `dirty` had this value.
-    Restore(Table, Bytes, Option<RowValue>),
+    Restore(Table, Vec<u8>, Option<RowValue>),
 }
 
 impl<'a> WriteBatch<'a> {
@@ -92,7 +92,7 @@ impl<'a> WriteBatch<'a> {
                 age_ms: 0,
             },
             began: Timestamp::ZERO,
-            swept: Bytes::new(),
+            swept: Vec::new(),
             has_space: true,
         }
     }
@@ -455,11 +455,11 @@ impl<'a> WriteBatch<'a> {
         }
     }
 
-    pub(super) fn put(&mut self, table: Table, key: Bytes, value: Option<Bytes>) {
+    pub(super) fn put(&mut self, table: Table, key: Vec<u8>, value: Option<Bytes>) {
         self.put_value(table, key, value.map(RowValue::Bytes));
     }
 
-    pub(super) fn put_value(&mut self, table: Table, key: Bytes, value: Option<RowValue>) {
+    pub(super) fn put_value(&mut self, table: Table, key: Vec<u8>, value: Option<RowValue>) {
         self.bytes += key.len();
         self.bytes += match &value {
             Some(RowValue::Bytes(bytes)) => bytes.len(),

@@ -6,7 +6,6 @@
 
 use std::{collections::BTreeMap, ops::ControlFlow};
 
-use bytes::Bytes;
 use grapevine_crdt::raw::{Dot, Timestamp};
 use grapevine_model::{
     EntityId, GarbageKind, GroupSize, HashedVector, PartitionId, Presence, Schema,
@@ -41,7 +40,7 @@ struct Sums {
     conflicts: u64,
     latest: Timestamp,
     /// The visible entities of each group, by the key of its size.
-    sizes: BTreeMap<Bytes, GroupSize>,
+    sizes: BTreeMap<Vec<u8>, GroupSize>,
 }
 
 /// Checks all rows of one partition against each other and against `state`. Calls `find` for each

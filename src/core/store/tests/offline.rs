@@ -375,13 +375,16 @@ async fn a_write_cannot_belong_to_two_entities() -> TestResult {
         }],
         claim: Claim::Nothing,
     };
+    let refuses = async |op| {
+        let outcome = store.enqueue(op, Timestamp::MAX).await.ok()?.await.ok()?;
+        Some(matches!(outcome, Err(StoreError::TwoEntities { .. })))
+    };
+    let mut both = op(kv("k"), 1);
+    both.entities.extend(op(twin.clone(), 1).entities);
+    assert_eq!(refuses(both).await, Some(true), "in one operation");
     let outcome = store.enqueue(op(kv("k"), 1), Timestamp::MAX).await?;
     assert_eq!(outcome.await??, Outcome::Applied);
-    let outcome = store.enqueue(op(twin, 1), Timestamp::MAX).await?;
-    assert!(matches!(
-        outcome.await?,
-        Err(StoreError::TwoEntities { .. })
-    ));
+    assert_eq!(refuses(op(twin, 1)).await, Some(true), "in two operations");
     // The same dot with another value: the greater cell wins in any order, and the clash is
     // counted.
     for (value, stays) in [(3, 3), (2, 3)] {

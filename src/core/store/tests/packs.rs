@@ -95,6 +95,26 @@ proptest! {
     }
 
     #[test]
+    fn a_view_knows_which_collections_have_rows(
+        sizes in prop::collection::btree_map((0..3_u8, 0..8_u8), prop_oneof![1..3, 1..90], 0..12),
+    ) {
+        let directory = tempdir().expect("a temporary directory can be made");
+        let data = open_data(directory.path()).expect("the file can be created");
+        let keys = sizes.iter().flat_map(|(&(partition, collection), size)| {
+            (0..*size).map(move |name: u8| vec![partition, collection, name])
+        });
+        let rows = keys.map(|key| (key, Some(vec![7; 100])));
+        write_rows(&data, Table::Entities, rows).expect("the rows are written");
+        let view = data.view().expect("the file can be read");
+        for partition in 0..4 {
+            for collection in 0..8 {
+                let has_rows = view.may_have_entity(&[partition, collection]);
+                prop_assert_eq!(has_rows.ok(), Some(sizes.contains_key(&(partition, collection))));
+            }
+        }
+    }
+
+    #[test]
     fn packs_hold_the_rows_of_all_changes(batches in prop::collection::vec(changes(), 1..8)) {
         let directory = tempdir().expect("a temporary directory can be made");
         let data = open_data(directory.path()).expect("the file can be created");

@@ -5,7 +5,6 @@
 
 use std::{collections::HashSet, sync::Arc};
 
-use bytes::Bytes;
 use grapevine_model::EntityId;
 use tokio::{runtime::Handle, sync::Semaphore};
 
@@ -50,7 +49,7 @@ impl Prefetcher {
             let key = layout::entity_key(id.partition(), &id);
             keys.extend(distinct.insert(key.clone()).then_some(key));
         }
-        let keys: Arc<[Bytes]> = keys.into();
+        let keys: Arc<[Vec<u8>]> = keys.into();
         let permits = std::iter::from_fn(|| Arc::clone(&self.permits).try_acquire_owned().ok());
         let permits: Vec<_> = permits
             .take(keys.len().min(MAX_THREADS_PER_REQUEST))

@@ -16,7 +16,7 @@ use grapevine_contacts_model::{
     ContactQuery, ContactTerms, IndexList, IndexRow,
     index::{name_words, starts},
 };
-use grapevine_store::{Rows, StoreError};
+use grapevine_store::{Rows, StoreError, break_if};
 use serde::{Deserialize, Serialize};
 
 use super::walk::{
@@ -151,11 +151,7 @@ fn rarest(
             let from = stretch.list.start(word, true);
             let counted = walk_prefix(rows, &from, &mut |_, _| {
                 count += 1;
-                Ok(if count < MAX_COUNTED_ROWS && count <= best.0 {
-                    ControlFlow::Continue(())
-                } else {
-                    ControlFlow::Break(())
-                })
+                Ok(break_if(count >= MAX_COUNTED_ROWS || count > best.0))
             })?;
             if counted.is_some() {
                 break;
