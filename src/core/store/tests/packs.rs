@@ -96,7 +96,7 @@ proptest! {
 
     #[test]
     fn a_view_knows_which_collections_have_rows(
-        sizes in prop::collection::btree_map((0..3_u8, 0..8_u8), prop_oneof![1..3, 1..90], 0..12),
+        sizes in prop::collection::btree_map((0..3_u8, 0..8_u8), prop_oneof![1..3_u8, 1..90_u8], 0..12),
     ) {
         let directory = tempdir().expect("a temporary directory can be made");
         let data = open_data(directory.path()).expect("the file can be created");
