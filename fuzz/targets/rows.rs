@@ -32,7 +32,7 @@ fn entity(row: &[u8]) {
     key.extend_from_slice(b"key");
     let mut rows = MemoryRows::default();
     rows.apply([(
-        (Table::Entities, key.into()),
+        (Table::Entities, key),
         Some(RowValue::Bytes(row.to_vec().into())),
     )]);
     if let Ok(Some(entity)) = read_entity(&rows, &id) {

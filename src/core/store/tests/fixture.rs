@@ -225,7 +225,7 @@ pub(super) fn check_state(stored_rows: &dyn Rows, state: &State) {
                     expected_conflicts.insert(key.clone());
                 }
                 for dot in stored.entity.dots() {
-                    dots.insert(layout::log_key(partition, dot).to_vec(), id.clone());
+                    dots.insert(layout::log_key(partition, dot), id.clone());
                     let covered = state.partition(partition).vector.covers(dot);
                     *unclaimed.entry(partition).or_default() += u64::from(!covered);
                 }
@@ -332,7 +332,7 @@ pub(super) fn write_rows(
     let changes = changes.into_iter();
     let changes = changes.map(|(key, value)| {
         (
-            (table, key.into()),
+            (table, key),
             value.map(|it| crate::RowValue::Bytes(it.into())),
         )
     });

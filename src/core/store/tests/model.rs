@@ -50,7 +50,7 @@ impl Bound {
         if self.whole_partition {
             vec![id.partition().get()]
         } else {
-            layout::entity_key(id.partition(), &id).to_vec()
+            layout::entity_key(id.partition(), &id)
         }
     }
 }
