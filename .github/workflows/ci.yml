@@ -111,12 +111,14 @@ jobs:
         if: matrix.script == 'upgrade'
         run: |
           # Before the tag exists, the first commit with its protocol stands for the release.
-          revision=$(git rev-parse --quiet --verify v0.3.0 ||
-            git log --no-renames --diff-filter=A --format=%H -- tests/data/protocol/13.txt | tail -1)
+          revision=$(git rev-parse --quiet --verify v0.4.0 ||
+            git log --no-renames --diff-filter=A --format=%H -- tests/data/protocol/14.txt | tail -1)
           .ci/upgrade "$revision"
-      - name: Upgrade from 0.2.0 with a full stop
+      - name: Upgrade from 0.2.0 and 0.3.0 with a full stop
         if: matrix.script == 'upgrade'
         run: |
-          # It has no tag, so the commit that added its fixtures stands for it.
-          revision=$(git log --no-renames --diff-filter=A --format=%H -- tests/data/releases/0.2.0 | tail -1)
-          .ci/upgrade --full-stop "$revision"
+          # They have no tags, so the commit that added the fixtures stands for each.
+          for release in 0.2.0 0.3.0; do
+            revision=$(git log --no-renames --diff-filter=A --format=%H -- "tests/data/releases/$release" | tail -1)
+            .ci/upgrade --full-stop "$revision"
+          done

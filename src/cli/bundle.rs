@@ -19,7 +19,8 @@ use super::{
     nodes::OneNode,
     recover::Recover,
     secret_file::{FileAccess, SecretFile},
-    terminal::{Output, Summary, input, partial},
+    skip_damaged::SkipDamaged,
+    terminal::{Output, Summary, input, partial, printable},
 };
 
 /// A longer token is not shown to a person.
@@ -76,6 +77,8 @@ pub(crate) struct Export {
     #[arg(short, long, value_name = "FILE")]
     output: PathBuf,
     #[command(flatten)]
+    skip_damaged: SkipDamaged,
+    #[command(flatten)]
     summary: Summary,
 }
 
@@ -129,7 +132,7 @@ impl Token {
 impl Export {
     /// Exports to a temporary file, which gets its name only when it is complete.
     async fn run(self) -> anyhow::Result<()> {
-        let node = self.node.client()?;
+        let node = self.skip_damaged.apply(self.node.client()?);
         let since = match self.since {
             // A token has neither of these characters.
             Some(path) if path.contains(['.', '/']) || Path::new(&path).is_file() => {
@@ -191,6 +194,12 @@ impl Import {
                  replicas too"
             );
         }
+        for entity in &result.omitted {
+            eprintln!(
+                "grapevine: the bundle is incomplete: it lacks {}, which was damaged",
+                printable(entity)
+            );
+        }
         if result.token.len() > MAX_SHOWN_TOKEN_CHARS && !self.summary.is_json() {
             "run `grapevine bundle token -o FILE`".clone_into(&mut result.token);
         }
@@ -202,7 +211,7 @@ impl Import {
 pub(super) async fn save_verified(
     output: &Path,
     doing: &'static str,
-    write: impl AsyncFnOnce(&mut File, &ProgressBar) -> Result<(), ClientError>,
+    write: impl AsyncFn(&mut File, &ProgressBar) -> Result<(), ClientError>,
 ) -> anyhow::Result<bundle::ImportStats> {
     let file = partial::download(output, doing, write).await?;
     let verified = verify(file.path()).await?;

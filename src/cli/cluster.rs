@@ -413,6 +413,14 @@ fn status_text(status: &ClusterStatus) -> String {
     for peer in &status.refused {
         warn("refused", &peer.name, Some(&peer.reason), None);
     }
+    for entity in &status.damaged {
+        warn(
+            "damaged",
+            entity,
+            Some("it waits for a copy from a peer"),
+            None,
+        );
+    }
     for member in &status.divergences {
         warn("different data", &member.name, None, None);
     }

@@ -27,6 +27,7 @@ use super::{
     dump::lines::{Counts, DUMP_VERSION, Kind},
     kv,
     nodes::OneNode,
+    skip_damaged::SkipDamaged,
     terminal::{Summary, escape_lines, output_error, partial, progress},
 };
 
@@ -50,13 +51,15 @@ pub(super) struct Dump {
     #[arg(short, long, value_name = "FILE")]
     output: Option<PathBuf>,
     #[command(flatten)]
+    skip_damaged: SkipDamaged,
+    #[command(flatten)]
     summary: Summary,
 }
 
 impl Dump {
     /// Runs the command.
     pub(super) async fn run(self) -> anyhow::Result<()> {
-        let client = self.node.client()?;
+        let client = self.skip_damaged.apply(self.node.client()?);
         let Some(output) = &self.output else {
             return write(&client, &mut io::stdout()).await.map(drop);
         };

@@ -41,6 +41,7 @@ mod secret;
 mod secret_file;
 mod serve;
 mod set;
+mod skip_damaged;
 mod store;
 mod stress;
 mod terminal;

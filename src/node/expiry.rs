@@ -254,7 +254,7 @@ impl Expiry {
                     match set.step(batch, &mut budget) {
                         Ok(false) => sets.push(set),
                         // A damaged row or a released partition must not block the others.
-                        Ok(true) | Err(StoreError::Row { .. } | StoreError::NotReplica(_)) => {}
+                        Ok(true) | Err(StoreError::Damaged(_) | StoreError::NotReplica(_)) => {}
                         Err(error) => return Err(error),
                     }
                 }
@@ -362,7 +362,7 @@ impl Expiry {
                         Ok(dot) => written.extend(dot.map(|dot| (row, dot))),
                         // A damaged row or a released partition must not block the others.
                         Err(WriteError::Store(
-                            StoreError::Row { .. } | StoreError::NotReplica(_),
+                            StoreError::Damaged(_) | StoreError::NotReplica(_),
                         )) => {}
                         Err(WriteError::Store(error)) => return Err(error),
                     }

@@ -142,10 +142,13 @@ impl AuditedCollection {
     ) -> Result<Self, StoreError> {
         let listing = Listing::new(collection, "", None);
         let mut entries = BTreeMap::new();
-        snapshot.list(&listing, &mut |id, entity| {
-            entries.extend(entry(&id, &entity).map(|entry| (id.key().to_owned(), entry)));
-            ControlFlow::Continue(())
-        })?;
+        // A node with a damaged entry must start, to get a copy.
+        snapshot
+            .without_damaged()
+            .list(&listing, &mut |id, entity| {
+                entries.extend(entry(&id, &entity).map(|entry| (id.key().to_owned(), entry)));
+                ControlFlow::Continue(())
+            })?;
         Ok(Self {
             collection,
             partition,

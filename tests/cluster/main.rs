@@ -28,7 +28,6 @@ mod names;
 mod network_partition;
 mod offline_client;
 mod photos;
-mod scrub;
 mod secret;
 mod session_hops;
 mod session_order;

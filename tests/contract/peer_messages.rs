@@ -1,5 +1,5 @@
 //! The bytes of each message between peers. A change needs a new protocol version, and the build
-//! must still write and read these bytes while it offers version 13.
+//! must still write and read these bytes while it offers version 14.
 
 use std::fmt::Write as _;
 
@@ -20,7 +20,7 @@ use serde::{Serialize, de::DeserializeOwned};
 use uuid::Uuid;
 
 /// One message on each line, in hexadecimal.
-const GOLDEN: &str = include_str!("../data/protocol/13.txt");
+const GOLDEN: &str = include_str!("../data/protocol/14.txt");
 
 /// Makes a value whose fields are private.
 fn from_fields<T: DeserializeOwned>(fields: &impl Serialize) -> T {

@@ -13,6 +13,7 @@ mod bundle;
 mod cancellation;
 mod conflicts;
 mod copies;
+mod damage;
 mod disk_full;
 mod drain;
 #[cfg(target_os = "linux")]

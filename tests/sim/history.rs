@@ -116,6 +116,7 @@ impl History {
                 Claim::Nothing
                 | Claim::Repair
                 | Claim::Recount
+                | Claim::Restore
                 | Claim::Collect { .. }
                 | Claim::Transition(_) => {}
             }

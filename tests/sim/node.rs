@@ -466,6 +466,7 @@ impl Node {
                 | Claim::Absorb { .. }
                 | Claim::Repair
                 | Claim::Recount
+                | Claim::Restore
                 | Claim::Collect { .. }
                 | Claim::Rejoin(_)
                 | Claim::Transition(_) => None,

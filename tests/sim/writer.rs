@@ -247,6 +247,7 @@ impl World {
             | Claim::Absorb { .. }
             | Claim::Repair
             | Claim::Recount
+            | Claim::Restore
             | Claim::Collect { .. }
             | Claim::Transition(_) => None,
         });
@@ -321,6 +322,7 @@ impl World {
                 | Claim::Absorb { .. }
                 | Claim::Repair
                 | Claim::Recount
+                | Claim::Restore
                 | Claim::Rejoin(_)
                 | Claim::Transition(_) => &[],
             };

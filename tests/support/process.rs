@@ -88,6 +88,11 @@ pub(crate) struct NodeProcess {
 impl NodeProcess {
     /// Starts a node and waits until it serves.
     pub(crate) fn start(start: Start) -> Self {
+        Self::try_start(start).unwrap_or_else(|failure| panic!("{failure}"))
+    }
+
+    /// Like [`Self::start`]. If the node does not start, it returns the exit status and the log.
+    pub(crate) fn try_start(start: Start) -> Result<Self, String> {
         let log = log_beside(&start.data);
         let mut command = start
             .prelude
@@ -107,17 +112,17 @@ impl NodeProcess {
         let Ok(line) = lines.recv_timeout(DEADLINE) else {
             let _gone = child.kill();
             let status = child.wait();
-            panic!(
+            return Err(format!(
                 "{} did not start ({status:?}); it logged:\n{}",
                 start.name,
                 fs::read_to_string(&log).unwrap_or_default()
-            );
+            ));
         };
         let announcement: Announcement = serde_json::from_str(&line)
             .unwrap_or_else(|error| panic!("{line:?} does not say where the node serves: {error}"));
         assert!(announcement.ready);
         assert_eq!(announcement.name, start.name);
-        Self {
+        Ok(Self {
             child,
             log,
             http: announcement.http,
@@ -125,7 +130,7 @@ impl NodeProcess {
             redis: announcement.redis,
             lines,
             start,
-        }
+        })
     }
 
     pub(crate) fn name(&self) -> &str {

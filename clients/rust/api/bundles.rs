@@ -3,6 +3,9 @@
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
+/// The header with which a read accepts that damaged entities are left out. Its value is `true`.
+pub const SKIP_DAMAGED_HEADER: &str = "grapevine-skip-damaged";
+
 /// The header with the key of one sealed file, for a node that does not have its secret.
 pub const FILE_KEY_HEADER: &str = "grapevine-file-key";
 
@@ -38,6 +41,9 @@ pub struct BundleImported {
     /// The partitions of the bundle that this node does not have. Import it on their replicas too.
     #[schema(value_type = Vec<u32>)]
     pub skipped: Vec<u8>,
+    /// The damaged entities that the other node has left out of the bundle.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub omitted: Vec<String>,
     /// The bundle token to use as `since` for the next export.
     pub token: String,
 }

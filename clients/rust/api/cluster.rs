@@ -26,6 +26,11 @@ pub struct ClusterStatus {
     pub collection: GarbageCollection,
     /// Partitions that differ from those of a member although both nodes hold the same writes.
     pub divergences: Vec<Divergence>,
+    /// Up to 1,000 entities that are damaged on this node, and wait for a copy from a peer. Each is
+    /// its collection, a slash, and its key.
+    #[serde(default)]
+    #[schema(required)]
+    pub damaged: Vec<String>,
     /// Counts of events that must never happen.
     pub alarms: Alarms,
     /// The writes that this node stores until a replica can be reached.
@@ -212,7 +217,7 @@ pub struct Divergence {
 /// Counts of events that must never happen, since the node started.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct Alarms {
-    /// Entities with damaged rows.
+    /// How often the data file was damaged, and was rebuilt.
     pub damaged: u64,
     /// How often a partition differed from a member's copy although both held the same writes.
     pub divergences: u64,

@@ -32,7 +32,7 @@ use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
 pub use batch::{BatchBody, BatchResults, WriteBody, WriteResult};
-pub use bundles::{BundleImported, BundleToken, ExportBody, FILE_KEY_HEADER};
+pub use bundles::{BundleImported, BundleToken, ExportBody, FILE_KEY_HEADER, SKIP_DAMAGED_HEADER};
 pub use card_data::{CardData, CardProperty};
 pub use cluster::{
     Alarms, Blocker, Check, ClusterStatus, Converged, Divergence, GarbageCollection, Health,

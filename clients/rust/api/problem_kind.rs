@@ -76,6 +76,8 @@ problem_kinds! {
     Internal: INTERNAL_SERVER_ERROR, "internal", "The node had an internal error", true;
     /// The node is temporarily unable to do this. A write may have happened.
     Unavailable: SERVICE_UNAVAILABLE, "unavailable", "The node cannot do this now", true;
+    /// The disk of the node has damaged data that the request needs. Nothing was written.
+    Damaged: SERVICE_UNAVAILABLE, "damaged", "The data is damaged on this node", false;
     /// Too few voters can be reached for leases. A lease may have been acquired.
     NoMajority: SERVICE_UNAVAILABLE, "no-majority", "Too few voters can be reached", true;
     /// No replica of a partition can be reached. Nothing was written to that partition.

@@ -3,10 +3,10 @@
 use std::{sync::Arc, time::Duration};
 
 use bytes::BytesMut;
-use grapevine_api::WriteConcern;
+use grapevine_api::{SKIP_DAMAGED_HEADER, WriteConcern};
 use hyper::{
     Request, Response,
-    header::{self, HeaderValue},
+    header::{self, HeaderName, HeaderValue},
 };
 use tokio::{
     io::{AsyncWrite, AsyncWriteExt as _},
@@ -21,6 +21,7 @@ use super::{
     error::{ClientError, Result},
     failover::Failover,
     options::ClientOptions,
+    problem::{Problem, ProblemKind},
     retry::{Failure, RetryState},
     session::Session,
     transport::{Responder, Transport},
@@ -38,13 +39,15 @@ const DOWNLOAD_PATIENCE: u32 = 4;
 
 /// A client for a cluster. Clones share the connections and the session.
 #[derive(Clone, Debug)]
-pub struct Client(Arc<Inner>, WriteOptions);
+pub struct Client(Arc<Inner>, RequestOptions);
 
 /// The options that differ between clients of one session.
 #[derive(Clone, Debug)]
-struct WriteOptions {
+struct RequestOptions {
     lease: Option<Arc<HeldLease>>,
     concern: Option<WriteConcern>,
+    /// If it is set, reads go on without damaged entities.
+    on_damage: Option<fn(&Problem)>,
 }
 
 /// A lease under which a client writes.
@@ -86,14 +89,18 @@ impl Client {
     }
 
     fn with_transport(options: ClientOptions, transport: Transport) -> Self {
-        let (lease, concern) = (None, options.write_concern);
+        let request_options = RequestOptions {
+            lease: None,
+            concern: options.write_concern,
+            on_damage: None,
+        };
         let inner = Inner {
             failover: Failover::new(transport, options.nodes.clone()),
             uploads: Arc::default(),
             options,
             session: Session::default(),
         };
-        Self(Arc::new(inner), WriteOptions { lease, concern })
+        Self(Arc::new(inner), request_options)
     }
 
     /// Returns a client with the same nodes and connections, and a new session that continues from
@@ -133,6 +140,16 @@ impl Client {
     pub fn with_write_concern(&self, concern: WriteConcern) -> Self {
         let mut client = self.clone();
         client.1.concern = Some(concern);
+        client
+    }
+
+    /// Returns a client of the same session for exports from a damaged node. If no node has an
+    /// intact copy of some entities, it calls `on_damage` with the problem that names them, and
+    /// reads the rest.
+    #[must_use]
+    pub fn skip_damaged(&self, on_damage: fn(&Problem)) -> Self {
+        let mut client = self.clone();
+        client.1.on_damage = Some(on_damage);
         client
     }
 
@@ -180,8 +197,25 @@ impl Client {
 
     /// Sends `call` until a node answers with success, and returns the response.
     pub(super) async fn send(&self, call: Call) -> Result<BufferedResponse> {
-        self.in_runtime(Box::pin(self.send_with_retries(call)))
-            .await
+        let send = |call| self.in_runtime(Box::pin(self.send_with_retries(call)));
+        let without_damaged = match send(&call).await {
+            Err(error) => self.without_damaged(&call, error)?,
+            response => return response,
+        };
+        send(&without_damaged).await
+    }
+
+    /// Returns the call that reads all but the damaged entities, if `error` is about such entities
+    /// and this client skips them. Otherwise it returns `error`.
+    fn without_damaged(&self, call: &Call, error: ClientError) -> Result<Call> {
+        match (self.1.on_damage, error.problem()) {
+            (Some(on_damage), Some(problem)) if error.is(ProblemKind::Damaged) => {
+                on_damage(problem);
+                call.clone()
+                    .header(HeaderName::from_static(SKIP_DAMAGED_HEADER), "true")
+            }
+            _ => Err(error),
+        }
     }
 
     /// See [`Transport::in_runtime`].
@@ -203,11 +237,11 @@ impl Client {
             .await
     }
 
-    async fn send_with_retries(&self, call: Call) -> Result<BufferedResponse> {
-        let mut retry = self.retry(&call);
+    async fn send_with_retries(&self, call: &Call) -> Result<BufferedResponse> {
+        let mut retry = self.retry(call);
         while let Some(node) = retry.next().await {
-            let result = match self.open(node, &call, &retry).await {
-                Ok(response) => read_response(node, response, self.limit(&call)).await,
+            let result = match self.open(node, call, &retry).await {
+                Ok(response) => read_response(node, response, self.limit(call)).await,
                 Err(failure) => Err(failure),
             };
             match result {
@@ -250,7 +284,10 @@ impl Client {
         progress: &mut (dyn FnMut(u64) + Send),
     ) -> Result<()> {
         let target_error = |source| ClientError::Target { source };
-        let (node, response) = self.stream(call).await?;
+        let (node, response) = match self.stream(call).await {
+            Err(error) => self.stream(&self.without_damaged(call, error)?).await?,
+            Ok(opened) => opened,
+        };
         let mut body = response.into_body();
         let mut bytes = 0;
         let silence = self.limit(call) * DOWNLOAD_PATIENCE;

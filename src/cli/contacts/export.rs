@@ -14,7 +14,10 @@ use grapevine_client::{Client, ClientError, ExportFormat};
 use indicatif::ProgressBar;
 use tokio::{fs::File, io::AsyncWrite};
 
-use crate::terminal::{output_error, partial};
+use crate::{
+    skip_damaged::SkipDamaged,
+    terminal::{output_error, partial},
+};
 
 #[derive(Debug, Args)]
 pub(crate) struct Export {
@@ -27,6 +30,8 @@ pub(crate) struct Export {
     /// Only contacts in this group
     #[arg(long, value_name = "NAME")]
     group: Option<String>,
+    #[command(flatten)]
+    skip_damaged: SkipDamaged,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
@@ -49,6 +54,7 @@ impl Export {
             None => by_extension(&self.file)?,
         };
         let group = self.group.as_deref();
+        let client = self.skip_damaged.apply(client.clone());
         let contacts = client.contacts();
         if self.file == Path::new("-") {
             let mut out = ToReader(io::stdout());

@@ -22,6 +22,7 @@ use crate::{
     bundle::{contents, save_verified},
     nodes::OneNode,
     secret_file::{FileAccess, SecretFile},
+    skip_damaged::SkipDamaged,
     terminal::{Summary, printable},
 };
 
@@ -49,13 +50,15 @@ pub(crate) struct Backup {
     #[arg(short, long, value_name = "FILE")]
     output: PathBuf,
     #[command(flatten)]
+    skip_damaged: SkipDamaged,
+    #[command(flatten)]
     summary: Summary,
 }
 
 impl Backup {
     /// Runs the command.
     pub(crate) async fn run(self) -> anyhow::Result<()> {
-        let node = self.node.client()?;
+        let node = self.skip_damaged.apply(self.node.client()?);
         let written = async |file: &mut File, bar: &ProgressBar| {
             let progress = |bytes| bar.set_position(bytes);
             node.bundles().backup(file, progress).await
@@ -155,8 +158,15 @@ impl Restore {
             "at": at,
             "partitions": contents.partitions,
             "entities": contents.entities,
+            "complete": contents.omitted.is_empty(),
         });
         self.summary.print(&result)?;
+        for entity in &contents.omitted {
+            eprintln!(
+                "grapevine: the backup is incomplete: it lacks {}, which was damaged",
+                printable(entity)
+            );
+        }
         if is_unsealed {
             eprintln!(
                 "grapevine: the backup has no seal; do not use it if its cluster had a secret"

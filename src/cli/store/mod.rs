@@ -4,4 +4,5 @@ pub(crate) mod backup;
 pub(crate) mod closed;
 pub(crate) mod compact;
 pub(crate) mod repair_clock;
+pub(crate) mod salvage;
 pub(crate) mod verify;

@@ -8,13 +8,16 @@ use grapevine_node::{BUILT_FEATURES, schema};
 use grapevine_store as store;
 
 use super::closed::{ClosedStore, cannot_open};
-use crate::terminal::{Exit, counted, failure};
+use crate::terminal::{Exit, counted, failure, printable};
+
+/// The files of a data directory that are not part of the store.
+const SMALL_FILES: [&str; 2] = ["hints.redb", "lease.redb"];
 
 /// Check the data of a stopped node for damage, without changing it
 ///
-/// It reads every row and recomputes the hashes of the entities, the log, the indexes, the digests,
-/// the counts, the version vectors and the chain of the write-ahead log. It prints one line for
-/// each error.
+/// It compares all pages and rows with their checksums. Then it recomputes the hashes of the
+/// entities, the log, the indexes, the digests, the counts, the version vectors and the chain of the
+/// write-ahead log. It prints one line for each error.
 #[derive(Debug, Args)]
 #[command(
     after_help = "Example:\n  grapevine verify --data /var/lib/grapevine\n\nExit codes: 0 no errors, 1 errors were found, 2 the store cannot be opened."
@@ -33,10 +36,7 @@ impl Verify {
             &self.store.data,
             &mut |finding| {
                 wrong += 1;
-                match finding.partition {
-                    Some(partition) => println!("partition {partition}: {}", finding.what),
-                    None => println!("{}", finding.what),
-                }
+                println!("{}", printable(&finding.to_string()));
             },
             &mut |partition| {
                 if on_terminal {
@@ -49,6 +49,15 @@ impl Verify {
             eprintln!();
         }
         let entities = counted(checked.map_err(cannot_open)?, "entity", "entities");
+        for name in SMALL_FILES {
+            let path = self.store.data.join(name);
+            if path.exists()
+                && let Err(error) = store::integrity::open_small_file(&path)
+            {
+                wrong += 1;
+                println!("{name}: {error}");
+            }
+        }
         println!("{entities} checked: {}", counted(wrong, "error", "errors"));
         anyhow::ensure!(wrong == 0, Exit(failure::FAILED));
         Ok(())

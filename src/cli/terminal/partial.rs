@@ -3,15 +3,18 @@
 //! The temporary file is in the same directory. Its name is random and must be new, so a planted
 //! link is not followed. Only its owner can read it.
 
-use std::{io, path::Path};
+use std::{io, path::Path, time::Duration};
 
 use anyhow::Context as _;
 use grapevine_client::ClientError;
 use indicatif::ProgressBar;
 use tempfile::{Builder, NamedTempFile};
-use tokio::fs::File;
+use tokio::{fs::File, io::AsyncSeekExt as _, time::sleep};
 
 use super::progress;
+
+/// The pause before a download that was cut off begins again.
+const RESTART_PAUSE: Duration = Duration::from_secs(2);
 
 /// Creates a temporary file beside `destination`. [`NamedTempFile::persist`] moves it to
 /// `destination`; dropping it removes it.
@@ -31,12 +34,21 @@ pub(crate) fn beside(destination: &Path) -> io::Result<NamedTempFile> {
 pub(crate) async fn download(
     destination: &Path,
     doing: &'static str,
-    write: impl AsyncFnOnce(&mut File, &ProgressBar) -> Result<(), ClientError>,
+    write: impl AsyncFn(&mut File, &ProgressBar) -> Result<(), ClientError>,
 ) -> anyhow::Result<NamedTempFile> {
     let cannot_write = || format!("cannot write {}", destination.display());
     let partial = beside(destination).with_context(cannot_write)?;
     let mut file = File::from_std(partial.reopen().with_context(cannot_write)?);
-    write(&mut file, &progress::growing(doing)).await?;
+    let mut result = write(&mut file, &progress::growing(doing)).await;
+    // A node cuts the response off when it finds damage. A moment later it has repaired that, or
+    // can name it.
+    if matches!(result, Err(ClientError::NoResponse { .. })) && file.stream_position().await? > 0 {
+        sleep(RESTART_PAUSE).await;
+        file.set_len(0).await.with_context(cannot_write)?;
+        file.rewind().await.with_context(cannot_write)?;
+        result = write(&mut file, &progress::growing(doing)).await;
+    }
+    result?;
     file.sync_all().await.with_context(cannot_write)?;
     Ok(partial)
 }

@@ -347,38 +347,48 @@ fn listed(snapshot: &Snapshot) -> Result<MemberListSnapshot, StoreError> {
     let member_list = snapshot.state().partition(PartitionId::member_list());
     listed.vector.clone_from(&member_list.vector);
     let is_whole = |dot| member_list.vector.covers(dot);
-    snapshot.list(&listing, &mut |id, entity| {
-        if [COPY_KEY, SEEDS_KEY, Layout::KEY, losses::LOSSES_KEY].contains(&id.key()) {
-            return ControlFlow::Continue(());
-        }
-        let Ok(incarnation) = Uuid::parse_str(id.key()) else {
-            tracing::warn!(
-                entry = id.key(),
-                "ignored a member list entry: its key is not a replica id"
-            );
-            return ControlFlow::Continue(());
-        };
-        let incarnation = ReplicaId::from_bytes(*incarnation.as_bytes());
-        match bytes_of(&entity).map(|bytes| codec::decode_versioned(FORMAT, bytes)) {
-            Some(Ok(member)) => {
-                listed.members.insert(incarnation, member);
+    // The node needs its members to get a copy of a damaged entry.
+    let damaged = member_list
+        .damaged
+        .keys()
+        .filter_map(|id| Uuid::parse_str(id.key()).ok());
+    listed
+        .unreadable
+        .extend(damaged.map(|id| ReplicaId::from_bytes(*id.as_bytes())));
+    snapshot
+        .without_damaged()
+        .list(&listing, &mut |id, entity| {
+            if [COPY_KEY, SEEDS_KEY, Layout::KEY, losses::LOSSES_KEY].contains(&id.key()) {
+                return ControlFlow::Continue(());
             }
-            Some(Err(error)) => {
-                tracing::debug!(entry = id.key(), %error, "cannot read a member list entry");
-                listed.unreadable.insert(incarnation);
-            }
-            None => {
-                let stored = entity.field(&field()).map(Field::winner);
-                if stored.is_some_and(|stored| !is_whole(stored.dot)) {
+            let Ok(incarnation) = Uuid::parse_str(id.key()) else {
+                tracing::warn!(
+                    entry = id.key(),
+                    "ignored a member list entry: its key is not a replica id"
+                );
+                return ControlFlow::Continue(());
+            };
+            let incarnation = ReplicaId::from_bytes(*incarnation.as_bytes());
+            match bytes_of(&entity).map(|bytes| codec::decode_versioned(FORMAT, bytes)) {
+                Some(Ok(member)) => {
+                    listed.members.insert(incarnation, member);
+                }
+                Some(Err(error)) => {
+                    tracing::debug!(entry = id.key(), %error, "cannot read a member list entry");
                     listed.unreadable.insert(incarnation);
                 }
+                None => {
+                    let stored = entity.field(&field()).map(Field::winner);
+                    if stored.is_some_and(|stored| !is_whole(stored.dot)) {
+                        listed.unreadable.insert(incarnation);
+                    }
+                }
             }
-        }
-        listed
-            .evictions
-            .extend(evictions_of(incarnation, &entity, &is_whole));
-        break_if(listed.members.len() + listed.unreadable.len() >= MAX_MEMBERS)
-    })?;
+            listed
+                .evictions
+                .extend(evictions_of(incarnation, &entity, &is_whole));
+            break_if(listed.members.len() + listed.unreadable.len() >= MAX_MEMBERS)
+        })?;
     Ok(listed)
 }
 

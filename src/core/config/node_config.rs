@@ -124,7 +124,7 @@ settings! {
     hints_max_mib: u64 = 256, "MIB", number(0..=65_536, "MiB");
 
     ["Storage"]
-    /// Pause after each partition or 1,000 entities in the background check of the stored data (scrub); 0 turns the
+    /// Pause after each partition or mebibyte in the background check of the stored data (scrub); 0 turns the
     /// check off
     scrub_pause_ms: u64 = 60_000, "MS", number(0..=86_400_000, "milliseconds");
     /// Memory for the storage cache

@@ -198,6 +198,7 @@ impl From<ServiceError> for Problem {
                 Self::new(ProblemKind::PreconditionFailed, detail).about(&condition)
             }
             ServiceError::TooLarge { field, .. } => Self::too_large(detail).about_any(field),
+            ServiceError::Damaged(_) => Self::new(ProblemKind::Damaged, detail),
             ServiceError::Overloaded(_) => Self::new(ProblemKind::Overloaded, detail),
             ServiceError::Unavailable(_) => {
                 tracing::warn!(

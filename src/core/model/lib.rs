@@ -83,7 +83,7 @@ pub use message_id::MessageId;
 pub use offline_edit::{
     EditOutcome, MergeContext, OfflineEdit, OfflineOperation, ReadOperation, WinningEdit,
 };
-pub use partition::{MAX_VECTOR_ENTRIES, PartitionState, root_term, vector_term};
+pub use partition::{DamagedEntities, MAX_VECTOR_ENTRIES, PartitionState, root_term, vector_term};
 pub use partition_set::PartitionSet;
 pub use placement::{MAX_LAYOUT_MEMBERS, MAX_REPLICATION_FACTOR, PlacementError, PlacementLimits};
 pub use positions::checkpoint::{

@@ -1,15 +1,18 @@
 //! The state of a partition as a whole: its version vector, its digest, and whether it is open.
 //! Also the hashes by which peers compare partitions.
 
-use std::sync::Arc;
+use std::{collections::BTreeMap, sync::Arc};
 
-use grapevine_crdt::raw::{ReplicaId, Seq, VersionVector};
+use grapevine_crdt::raw::{CausalContext, ReplicaId, Seq, VersionVector};
 
-use super::{Frontier, PartitionId, PartitionSummary, Presence, StoredLayout};
+use super::{EntityId, Frontier, PartitionId, PartitionSummary, Presence, StoredLayout};
 use crate::hash::short_hash;
 
 /// Maximum number of replicas in a vector from a peer or a bundle. Each start of a node adds one.
 pub const MAX_VECTOR_ENTRIES: usize = 1_000_000;
+
+/// Entities whose rows a disk has damaged, each with the writes that were in its row.
+pub type DamagedEntities = BTreeMap<EntityId, CausalContext>;
 
 /// The state of one partition.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -42,6 +45,9 @@ pub struct PartitionState {
     pub keys: super::KeyCounts,
     /// Says whether this node has the partition. If not, the vector is empty.
     pub presence: Presence,
+    /// The entities that wait for a copy from a peer. Their rows have only the cells that arrived
+    /// after the damage, so no client may use them.
+    pub damaged: Arc<DamagedEntities>,
     /// The layout that the partition stores. Only that of the member list can have one.
     pub layout: Option<Arc<StoredLayout>>,
 }
@@ -49,12 +55,31 @@ pub struct PartitionState {
 impl PartitionState {
     /// Returns the part of the state that peers compare.
     #[must_use]
-    pub const fn summary(&self) -> PartitionSummary {
+    pub fn summary(&self) -> PartitionSummary {
         PartitionSummary {
             vector_hash: self.vector_hash,
             digest: self.digest,
-            open: self.unclaimed > 0,
+            open: self.is_open(),
         }
+    }
+
+    /// Returns true if the vector does not describe the stored cells: there are more, or some are
+    /// damaged. Then the digest cannot be compared, and no member may collect garbage.
+    #[must_use]
+    pub fn is_open(&self) -> bool {
+        self.unclaimed > 0 || !self.damaged.is_empty()
+    }
+
+    /// Returns the damaged entities with a lost write that `vector` does not cover.
+    pub fn lost_after<'a>(
+        &'a self,
+        vector: &'a VersionVector,
+    ) -> impl Iterator<Item = &'a EntityId> {
+        let lost = self
+            .damaged
+            .iter()
+            .filter(|(_, dots)| !dots.iter().all(|dot| vector.covers(dot)));
+        lost.map(|(id, _)| id)
     }
 
     /// Raises the vector's entry of `replica`, and updates the hash.

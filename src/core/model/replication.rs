@@ -55,11 +55,9 @@ pub enum Claim {
         frontier: Frontier,
     },
     /// No change. The cells are merged even if the vector covers their dots, because the stored
-    /// ones may be damaged. This only adds cells.
+    /// ones differ from those of a peer. This only adds cells.
     Repair,
-    /// No change, and no cells are merged. The log and index rows of these entities are rebuilt
-    /// from the stored cells. Damaged entities no longer count in the digest, so that peers notice
-    /// the difference.
+    /// Does nothing. Only the write-ahead logs of versions up to 0.3.0 have it.
     Recount,
     /// No change. Deletes the garbage of these entities that every member has received.
     Collect {
@@ -73,6 +71,9 @@ pub enum Claim {
     Rejoin(Box<Rejoin>),
     /// Moves the partition to or from this node.
     Transition(Transition),
+    /// Like [`Self::Repair`], with whole copies of damaged entities, which are then intact again. A
+    /// copy has no cells if the entity was deleted and garbage-collected.
+    Restore,
 }
 
 /// One step of a partition: cells and a claim, written together as one row of the write-ahead log.
@@ -217,7 +218,7 @@ pub struct PartitionSummary {
     pub vector_hash: u128,
     /// A sum of hashes over the visible entities.
     pub digest: u128,
-    /// True if the partition holds cells that the vector does not cover yet.
+    /// See [`PartitionState::is_open`](crate::PartitionState::is_open).
     pub open: bool,
 }
 

@@ -36,7 +36,9 @@ impl Service {
         let since = since.map_err(|error| ServiceError::malformed("since", error.to_string()))?;
         let header = self.bundle_header(self.bundle_link()).await?;
         let pieces = Export::new(self.store.clone(), header, since.unwrap_or_default())?;
-        Ok(self.seal(pieces)?.map(|piece| Ok(piece?)))
+        Ok(self
+            .seal(pieces.skip_damaged(caller.skips_damaged))?
+            .map(|piece| Ok(piece?)))
     }
 
     /// Makes a backup: a bundle of everything that this node holds at this moment.
@@ -56,8 +58,11 @@ impl Service {
             ..self.bundle_link()
         };
         let header = self.bundle_header(link).await;
-        let pieces =
-            header.and_then(|header| self.seal(Export::backup(self.store.snapshot(), header)?));
+        let pieces = header.and_then(|header| {
+            self.seal(
+                Export::backup(self.store.snapshot(), header)?.skip_damaged(caller.skips_damaged),
+            )
+        });
         Ok(audited.record(pieces)?.map(move |piece| {
             let _until_the_end = &permit;
             Ok(piece?)
@@ -172,6 +177,7 @@ impl BundleImport<'_> {
             entities: imported.entities,
             changes: imported.changes,
             deferred: imported.deferred,
+            omitted: imported.omitted,
             skipped: imported.skipped.into_iter().map(PartitionId::get).collect(),
             token: service.current_token(),
         })

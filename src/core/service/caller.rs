@@ -20,6 +20,8 @@ pub struct Caller {
     pub(super) audit: AuditLog,
     /// The write concern and the writes so far. Without it, one replica is enough.
     pub(super) tracker: Option<WriteTracker>,
+    /// True if its lists and exports leave damaged entities out, instead of failing.
+    pub(super) skips_damaged: bool,
 }
 
 impl Caller {
@@ -35,6 +37,13 @@ impl Caller {
     #[must_use]
     pub fn with_tracker(mut self, tracker: Option<WriteTracker>) -> Self {
         self.tracker = tracker;
+        self
+    }
+
+    /// Makes the lists and exports of this client leave damaged entities out, instead of failing.
+    #[must_use]
+    pub const fn skip_damaged(mut self, skips_damaged: bool) -> Self {
+        self.skips_damaged = skips_damaged;
         self
     }
 

@@ -40,6 +40,9 @@ pub struct Convergence {
 /// The result of a check: its name, and what is wrong, if something is.
 pub type HealthCheck = (&'static str, Option<String>);
 
+/// Maximum number of damaged entities that the status names.
+const MAX_DAMAGED_LISTED: usize = 1_000;
+
 impl Service {
     /// Returns the state of the cluster.
     pub async fn cluster_status(&self, caller: &Caller) -> Result<ClusterStatus, ServiceError> {
@@ -57,7 +60,17 @@ impl Service {
             partition: divergence.partition.get(),
             lasted_ms: divergence.lasted_ms,
         });
+        let snapshot = self.store.snapshot();
+        let damaged = snapshot
+            .state()
+            .damaged()
+            .iter()
+            .filter(|id| caller.may_see(id));
         let mut status = ClusterStatus {
+            damaged: damaged
+                .take(MAX_DAMAGED_LISTED)
+                .map(EntityId::to_string)
+                .collect(),
             node: self.node_status(),
             sharding: self.router.map().as_deref().map(count_partitions),
             refused: self.cluster.refused().into_iter().map(refused).collect(),

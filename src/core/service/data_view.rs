@@ -29,6 +29,16 @@ impl DataView {
         Ok(Self::Local(snapshot))
     }
 
+    /// Leaves the damaged entities out if `skips_damaged` is true. Call it before the first read.
+    pub(crate) fn skip_damaged(mut self, skips_damaged: bool) -> Self {
+        match &mut self {
+            _ if !skips_damaged => {}
+            Self::Local(snapshot) => *snapshot = Arc::new(snapshot.without_damaged()),
+            Self::Cluster(rows) => rows.skip_damaged(),
+        }
+        self
+    }
+
     /// Returns the stored cells of an entity, hidden or not; `None` if there are none.
     pub fn entity(&self, id: &EntityId) -> Result<Option<Entity>, StoreError> {
         match self {
@@ -154,6 +164,10 @@ impl DataView {
 }
 
 impl Rows for DataView {
+    fn damaged(&self) -> &[EntityId] {
+        self.rows().damaged()
+    }
+
     fn may_have_keys(&self, partition: PartitionId, collection: Collection) -> bool {
         self.rows().may_have_keys(partition, collection)
     }

@@ -99,6 +99,9 @@ pub enum ServiceError {
     /// The node cannot do this now. Another node may.
     #[error("{0}")]
     Unavailable(String),
+    /// The disk of this node has damaged data that the request needs. Another node may have it.
+    #[error("{0}")]
+    Damaged(String),
     /// This node does not have a partition. A coordinator then asks another replica.
     #[error("{0}")]
     NotReplica(String),
@@ -201,7 +204,7 @@ impl ServiceError {
         }
     }
 
-    /// An error that only a bug or damage explains.
+    /// An error that only a bug explains.
     pub fn internal(error: impl std::fmt::Display) -> Self {
         Self::Internal(error.to_string())
     }
@@ -342,8 +345,10 @@ impl From<Infallible> for ServiceError {
 impl From<StoreError> for ServiceError {
     fn from(error: StoreError) -> Self {
         match error {
-            // A damaged row stays damaged. Other errors of the store may pass, and another node may
-            // not have them.
+            StoreError::Damaged(_) | StoreError::Corrupted(_) | StoreError::Unrepairable(_) => {
+                Self::Damaged(error.to_string())
+            }
+            // A row with a right checksum that cannot be read is a bug.
             StoreError::Row { .. } | StoreError::Codec(_) | StoreError::Key(_) => {
                 Self::internal(error)
             }

@@ -73,7 +73,8 @@ impl Service {
         partitions: PartitionSet,
     ) -> Result<Reader, ServiceError> {
         let needs = self.begin_reading(caller, session, partitions).await?;
-        Ok(self.reader(caller, self.view_with(needs)?))
+        let view = self.view_with(needs)?.skip_damaged(caller.skips_damaged);
+        Ok(self.reader(caller, view))
     }
 
     /// Waits until this node has the writes of the session. With a layout, it returns those to
@@ -136,6 +137,7 @@ impl Service {
             store: self.store.clone(),
             service: self.this.get().cloned().unwrap_or_default(),
             runtime: Handle::current(),
+            skips_damaged: false,
             needs: needs.unwrap_or_default().into(),
         }
     }
@@ -223,12 +225,24 @@ pub struct ViewSource {
     store: Store,
     service: Weak<Service>,
     runtime: Handle,
+    skips_damaged: bool,
     needs: Arc<RequiredWrites>,
 }
 
 impl ViewSource {
+    /// Makes the views leave damaged entities out, if `caller` accepts that.
+    #[must_use]
+    pub const fn for_caller(mut self, caller: &Caller) -> Self {
+        self.skips_damaged = caller.skips_damaged;
+        self
+    }
+
     /// Returns the data now.
     pub fn view(&self) -> Result<DataView, ServiceError> {
+        Ok(self.whole_view()?.skip_damaged(self.skips_damaged))
+    }
+
+    fn whole_view(&self) -> Result<DataView, ServiceError> {
         let Some(service) = self.service.upgrade() else {
             return DataView::from_complete(self.store.snapshot());
         };

@@ -318,6 +318,7 @@ impl Service {
             clock: self.clock.clone(),
             audit: self.audit,
             tracker: None,
+            skips_damaged: false,
         })
     }
 

@@ -2,7 +2,7 @@
 
 use std::{io::ErrorKind, path::PathBuf};
 
-use grapevine_model::Condition;
+use grapevine_model::{Condition, EntityId};
 use grapevine_util::codec::CodecError;
 
 /// The reason why the store could not do what was asked. Unless a variant says otherwise, no state
@@ -18,6 +18,18 @@ pub enum StoreError {
         /// The decoding error.
         source: CodecError,
     },
+    /// `data.redb` has bytes that are not as they were written. The store rebuilds the file.
+    #[error("data.redb is damaged ({0}); the node repairs it")]
+    Corrupted(String),
+    /// The disk has damaged these entities, and no peer has sent them again yet.
+    #[error("the disk of this node has damaged {}; use another node until a peer has sent a copy", list_names(.0))]
+    Damaged(Vec<EntityId>),
+    /// `data.redb` is damaged, and the store cannot tell what it has lost. It serves nothing.
+    #[error(
+        "data.redb is damaged ({0}), and this node cannot tell what it has lost; replace the node, \
+         restore a backup, or run `grapevine salvage`"
+    )]
+    Unrepairable(String),
     /// A value cannot be encoded.
     #[error("{0}")]
     Codec(#[from] CodecError),
@@ -87,7 +99,7 @@ pub enum StoreError {
     /// later one can.
     #[error(
         "group {expected} cannot be read from wal.log, but group {found} can: the file is damaged at byte {offset}, \
-         or it was copied at another time than data.redb"
+         or it was copied at another time than data.redb; replace the node, or run `grapevine salvage`"
     )]
     WalGap {
         /// The number of the missing group.
@@ -98,7 +110,7 @@ pub enum StoreError {
         offset: usize,
     },
     /// The header of the write-ahead log cannot be read.
-    #[error("wal.log is damaged at byte 0: its header cannot be read")]
+    #[error("wal.log is damaged at byte 0: its header cannot be read; run `grapevine salvage`")]
     WalHeader,
     /// The groups of the write-ahead log were not written on top of the state in `data.redb`. The
     /// files are copies of different moments, and the store went on separately from each.
@@ -176,8 +188,44 @@ impl StoreError {
         match error.into() {
             redb::Error::DatabaseClosed => Self::Closed,
             redb::Error::Io(error) if is_no_space(&error) => Self::NoSpace(error.to_string()),
+            redb::Error::Corrupted(reason) => Self::Corrupted(reason),
+            redb::Error::Io(error)
+                if matches!(
+                    error.kind(),
+                    ErrorKind::UnexpectedEof | ErrorKind::InvalidData
+                ) =>
+            {
+                Self::Corrupted(error.to_string())
+            }
+            error @ (redb::Error::TableDoesNotExist(_)
+            | redb::Error::TableTypeMismatch { .. }
+            | redb::Error::TypeDefinitionChanged { .. }) => Self::Corrupted(error.to_string()),
             error => Self::Storage(Box::new(error)),
         }
+    }
+
+    /// Says that a rebuild cannot remove this damage. Other errors stay as they are.
+    pub(super) fn into_unrepairable(self) -> Self {
+        match self {
+            Self::Corrupted(reason) => Self::Unrepairable(reason),
+            Self::Row { .. } | Self::Key(_) => Self::Unrepairable(self.to_string()),
+            other => other,
+        }
+    }
+}
+
+/// Maximum number of entities that an error names.
+const MAX_NAMES: usize = 100;
+
+fn list_names(ids: &[EntityId]) -> String {
+    let names: Vec<String> = ids
+        .iter()
+        .take(MAX_NAMES)
+        .map(EntityId::to_string)
+        .collect();
+    match ids.len() - names.len() {
+        0 => names.join(", "),
+        more => format!("{} and {more} more", names.join(", ")),
     }
 }
 

@@ -1,6 +1,11 @@
 //! The handle through which the layers above use the store.
 
-use std::{os::unix::fs::MetadataExt as _, path::PathBuf, sync::Arc, time::Duration};
+use std::{
+    os::unix::fs::MetadataExt as _,
+    path::PathBuf,
+    sync::{Arc, atomic::Ordering},
+    time::Duration,
+};
 
 use grapevine_crdt::raw::{FieldCell, ReplicaId, Timestamp};
 use grapevine_model::{CommitRecord, Condition, EntityId, Op, Schema};
@@ -65,6 +70,7 @@ struct Inner {
     publication: Arc<Publication>,
     prefetcher: Prefetcher,
     reads: Arc<DiskReads>,
+    alarm: Arc<Alarm>,
     clock: Arc<WatchedClock>,
     closed: watch::Receiver<bool>,
 }
@@ -109,16 +115,13 @@ impl Store {
             disk,
             alarm: alarm.clone(),
         };
-        let mut files = opener.open()?;
-        opener.compact_if_configured(&mut files)?;
-        let RecoveredState { live, base } = opener.recover(&mut files)?;
-        let Files { wal, data } = files;
+        let (Files { wal, data }, RecoveredState { live, base }) = opener.start()?;
         let identity = Identity {
             store_id: data.store_id()?,
             boots: data.count_boot()?,
         };
         let publication = Arc::new(Publication::new(live, limits));
-        let flusher = Flusher::start(publication.clone(), data, base, alarm)?;
+        let flusher = Flusher::start(publication.clone(), data, base, opener.rebuild())?;
         let (closed, is_closed) = watch::channel(false);
         let clock = Arc::new(WatchedClock::new(clock));
         let writer = Writer {
@@ -145,6 +148,7 @@ impl Store {
                 writer,
                 prefetcher: Prefetcher::new(publication.clone(), reads.clone()),
                 reads,
+                alarm,
                 publication,
                 clock,
                 closed: is_closed,
@@ -175,6 +179,7 @@ impl Store {
     pub fn stats(&self) -> StoreStats {
         let mut stats = *self.inner.publication.stats();
         (stats.disk_reads, stats.disk_read_time) = self.inner.reads.totals();
+        stats.corruptions = self.inner.alarm.corruptions.load(Ordering::Relaxed);
         stats
     }
 
@@ -192,6 +197,9 @@ impl Store {
         let rows = self.snapshot().memtable_rows();
         let help = "Rows in the write-ahead log that are not in data.redb yet";
         out.gauge("grapevine_store_memtable_rows", help, to_f64(rows));
+        let damaged = self.snapshot().state().damaged().len();
+        let help = "Damaged entities that wait for a copy from a peer";
+        out.gauge("grapevine_store_damaged_entities", help, to_f64(damaged));
         let is_writable = self.disk_fault().is_none();
         let help = "1 if the store accepts writes";
         out.flag("grapevine_store_writable", help, is_writable);

@@ -11,7 +11,7 @@ use grapevine_model::{
 use grapevine_util::codec;
 use serde::de::DeserializeOwned;
 
-pub(crate) use crate::entity_row::{encode_entity, entity_hash, stored_hash, with_hash};
+pub(crate) use crate::entity_row::{encode_entity, entity_hash, stored_hash};
 use crate::{
     StoreError, Table,
     entity_row::{ENTITY_FORMAT, HASH_BYTES},
@@ -243,12 +243,6 @@ pub(super) fn bytes_value(bytes: u64) -> Bytes {
     [&[INDEX_FORMAT][..], &bytes.to_be_bytes()].concat().into()
 }
 
-/// Decodes a value of [`bytes_value`]; 0 for anything else.
-pub(super) fn parse_bytes_value(row: &[u8]) -> u64 {
-    let bytes = row.get(1..).and_then(|bytes| bytes.try_into().ok());
-    bytes.map_or(0, u64::from_be_bytes)
-}
-
 /// A stored entity: its share of the digest, and its cells.
 #[derive(Clone, Debug, Default)]
 pub struct StoredEntity {
@@ -282,12 +276,12 @@ pub(super) fn decode_entity(bytes: &[u8]) -> Result<StoredEntity, StoreError> {
     })
 }
 
-/// Like [`decode_entity`], but returns `None` for a damaged row: it cannot be read, or its cells do
-/// not match its hash.
-pub(super) fn decode_sound(id: &EntityId, row: &[u8]) -> Result<Option<StoredEntity>, StoreError> {
-    let Ok(stored) = decode_entity(row) else {
-        return Ok(None);
+/// Returns true if the row of an entity can be read, and its cells match its hash.
+pub(super) fn matches_hash(key: &[u8], row: &[u8]) -> bool {
+    let (Ok(id), Ok(stored)) = (parse_entity_key(key), decode_entity(row)) else {
+        return false;
     };
-    let hash = entity_hash(id, &stored.entity)?;
-    Ok((stored.hash == hash).then_some(stored))
+    let is_in_its_partition =
+        EntityId::new(id.collection(), id.key()).is_ok_and(|named| named == id);
+    is_in_its_partition && entity_hash(&id, &stored.entity).is_ok_and(|hash| hash == stored.hash)
 }

@@ -14,6 +14,7 @@
 //! the [`CollectionRules`](grapevine_model::CollectionRules) say what is special about one.
 
 pub mod bundle;
+pub mod integrity;
 
 mod entity_row;
 mod error;
@@ -47,14 +48,16 @@ pub use handle::{CommitThread, Store};
 pub(crate) use kernel::MAX_MERGED_BYTES;
 pub use kernel::{Changes, CommitGroup, Edit, GcStats, HistoryLimits, WriteBatch, has_key};
 pub use layout::StoredEntity;
-pub use maintenance::check::{Finding, ScrubPage, scrub};
+pub use maintenance::check::Finding;
 pub(crate) use maintenance::check::{check_partition, check_search};
 pub use maintenance::clock_watch::{CLOCK_LEAP_MS, ClockWatch};
-pub use maintenance::offline::{ClockRepair, CompactionStats, compact, repair_clock, verify};
+pub use maintenance::offline::{
+    ClockRepair, CompactionStats, compact, repair_clock, salvage, verify,
+};
+pub use maintenance::scrub::{ScrubCursor, scrub};
 pub use options::{Identity, StoreOptions};
 pub use reading::census::{CensusPage, EntityCounts, count_entities};
 pub use reading::changes::{ChangesCursor, ChangesPage, read_changes};
-pub(crate) use reading::delta::UncoveredLog;
 pub use reading::delta::{DeltaBudget, read_delta, visit_changed};
 pub use reading::groups::{
     EntityRow, Range, group_size, list_groups, list_range, list_range_reversed,
@@ -65,7 +68,10 @@ pub use reading::listing::{Listing, list_entities};
 pub use reading::partition_pages::{compare_listing, read_entities, read_listing, read_state};
 pub use replica_id::has_store_mark;
 pub use row_value::RowValue;
-pub use rows::{MemoryRows, RowChange, Rows, Visit, break_if, break_on_error, read_entity};
+pub use rows::{
+    MemoryRows, RowChange, Rows, Visit, break_if, break_on_error, read_entity, require_intact,
+    require_intact_range, require_intact_row,
+};
 pub use runtime::{run_blocking, runtime_builder};
 pub use snapshot::Snapshot;
 pub use state::State;

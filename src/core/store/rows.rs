@@ -74,6 +74,12 @@ pub trait Rows {
         PartitionSet::ALL
     }
 
+    /// Returns the entities that a disk has damaged. They lack cells and index rows, so a reader
+    /// of rows must call [`require_intact`]. The functions of this crate that read entities do.
+    fn damaged(&self) -> &[EntityId] {
+        &[]
+    }
+
     /// Returns false if `collection` has no visible key in `partition`. It reads no row.
     fn may_have_keys(&self, _partition: PartitionId, _collection: Collection) -> bool {
         true
@@ -121,10 +127,40 @@ pub(crate) fn require(rows: &dyn Rows, partition: PartitionId) -> Result<(), Sto
     }
 }
 
+/// Returns [`StoreError::Damaged`] if a read needs damaged entities (invariant 35).
+pub fn require_intact(
+    rows: &dyn Rows,
+    is_needed: impl Fn(&EntityId) -> bool,
+) -> Result<(), StoreError> {
+    let damaged = rows.damaged().iter().filter(|id| is_needed(id));
+    let damaged: Vec<EntityId> = damaged.cloned().collect();
+    if damaged.is_empty() {
+        Ok(())
+    } else {
+        Err(StoreError::Damaged(damaged))
+    }
+}
+
+/// Like [`require_intact`], for a read of the row of one entity, or of the size of one group.
+pub fn require_intact_row(rows: &dyn Rows, key: &[u8]) -> Result<(), StoreError> {
+    require_intact(rows, |id| {
+        layout::entity_key(id.partition(), id) == key
+            || layout::size_key(id.partition(), id).is_some_and(|group| group == key)
+    })
+}
+
+/// Like [`require_intact`], for a range of entity keys.
+pub fn require_intact_range(rows: &dyn Rows, range: RowRange<'_>) -> Result<(), StoreError> {
+    require_intact(rows, |id| {
+        range.contains(&layout::entity_key(id.partition(), id))
+    })
+}
+
 /// Returns the stored cells of an entity, which may be hidden; `None` if there are none.
 pub fn read_entity(rows: &dyn Rows, id: &EntityId) -> Result<Option<Entity>, StoreError> {
     let partition = id.partition();
     require(rows, partition)?;
+    require_intact(rows, |damaged| damaged == id)?;
     let stored = rows.stored_entity(&layout::entity_key(partition, id))?;
     Ok(stored.map(|stored| stored.entity))
 }
@@ -178,14 +214,6 @@ impl MemoryRows {
                 None => self.0.remove(&key),
             };
         }
-    }
-
-    /// Returns every row, in order.
-    #[cfg(test)]
-    pub(crate) fn iter(&self) -> impl Iterator<Item = (Table, &Vec<u8>, &Bytes)> {
-        self.0
-            .iter()
-            .map(|((table, key), value)| (*table, key, value))
     }
 }
 

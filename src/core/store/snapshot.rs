@@ -16,13 +16,12 @@ use grapevine_crdt::raw::{Entity, VersionVector};
 use grapevine_model::{Collection, Cursor, DeltaPage, EntityId, PartitionId, PartitionSet};
 
 use super::{
-    DeltaBudget, Listing, RowRange, Rows, State, StoreError, StoredEntity, Table, UncoveredLog,
-    Visit,
+    DeltaBudget, Listing, RowRange, Rows, State, StoreError, StoredEntity, Table, Visit,
     files::{
         data_view::DataView,
         memtable::{Generation, Lookup, ScannedRow},
     },
-    list_entities, read_delta, read_entity,
+    layout, list_entities, read_delta, read_entity,
     reading::listing::list_indexed,
     rows::{Order, require},
 };
@@ -33,7 +32,7 @@ use crate::files::data::Mark;
 /// A live snapshot keeps old pages of `data.redb` in use, so take a new one every few seconds. If
 /// the store closes, or reopens its files after an error, older snapshots return
 /// [`StoreError::Closed`].
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub struct Snapshot {
     /// The last group that this snapshot includes.
     pub(super) group: u64,
@@ -43,9 +42,44 @@ pub struct Snapshot {
     pub(super) frozen: Option<Arc<FrozenGeneration>>,
     pub(super) data: Arc<DataView>,
     pub(super) state: State,
+    pub(super) access: Access,
+}
+
+/// The way in which the reads of a snapshot handle damage.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) enum Access {
+    /// A read fails if it needs a damaged entity.
+    Normal,
+    /// Damaged entities seem not to exist.
+    SkipDamaged,
+    /// All reads fail for this reason, because any entity may be damaged.
+    Refused(Arc<str>),
 }
 
 impl Snapshot {
+    /// Returns a snapshot without a memtable.
+    pub(super) fn from_file(data: Arc<DataView>, state: State, group: u64) -> Self {
+        Self {
+            group,
+            changed: group,
+            active: Arc::default(),
+            frozen: None,
+            data,
+            state,
+            access: Access::Normal,
+        }
+    }
+
+    /// Returns the same data without the damaged entities, for a reader that accepts their absence.
+    #[must_use]
+    pub fn without_damaged(&self) -> Self {
+        let mut snapshot = self.clone();
+        if snapshot.access == Access::Normal {
+            snapshot.access = Access::SkipDamaged;
+        }
+        snapshot
+    }
+
     /// Returns the vectors, digests, root digest and clock of the snapshot.
     #[must_use]
     pub const fn state(&self) -> &State {
@@ -54,12 +88,14 @@ impl Snapshot {
 
     /// Returns [`StoreError::NotReplica`] unless the snapshot has all of `partitions` in full.
     pub fn require(&self, partitions: PartitionSet) -> Result<(), StoreError> {
+        self.check_access()?;
         let missing = partitions.difference(self.state.whole()).iter().next();
         missing.map_or(Ok(()), |partition| Err(StoreError::NotReplica(partition)))
     }
 
     /// Like [`Self::require`], for sync. That also reads a partial partition.
     pub fn require_present(&self, partition: PartitionId) -> Result<(), StoreError> {
+        self.check_access()?;
         require(self, partition)
     }
 
@@ -101,7 +137,8 @@ impl Snapshot {
         let is_in_memtable = frozen
             .chain([&self.active])
             .any(|it| it.has_prefix(Table::Entities, &prefix));
-        Ok(is_in_memtable || self.data.may_have_entity(&prefix)?)
+        let is_damaged = !self.state.partition(partition).damaged.is_empty();
+        Ok(is_damaged || is_in_memtable || self.data.may_have_entity(&prefix)?)
     }
 
     /// Calls `visit` for the entities of a listing in the order of their keys, hidden ones too,
@@ -139,20 +176,6 @@ impl Snapshot {
         read_delta(self, partition, state, base, cursor, budget)
     }
 
-    /// Like [`Self::delta`], but leaves out damaged entities and adds them to `damaged`, unless a
-    /// recount has already marked them.
-    pub fn sound_delta(
-        &self,
-        partition: PartitionId,
-        base: &VersionVector,
-        cursor: Option<Cursor>,
-        budget: DeltaBudget,
-        damaged: &mut Vec<EntityId>,
-    ) -> Result<DeltaPage, StoreError> {
-        let state = self.state.partition(partition);
-        UncoveredLog::new(partition, state, base).sound_delta(self, cursor, budget, damaged)
-    }
-
     /// Calls `visit` for the rows of `range` in `order`, until it breaks. A long value of
     /// `data.redb` or a large entity is read only if `reads_long` is true; otherwise it is empty.
     pub(super) fn walk(
@@ -162,6 +185,14 @@ impl Snapshot {
         reads_long: bool,
         visit: &mut Visit<'_>,
     ) -> Result<(), StoreError> {
+        self.check_access()?;
+        let visit = &mut |key: &[u8], value: &[u8]| {
+            if self.skips(range.table, key) {
+                ControlFlow::Continue(())
+            } else {
+                visit(key, value)
+            }
+        };
         if range.ends_before(range.from) {
             return Ok(());
         }
@@ -230,8 +261,26 @@ impl Snapshot {
         }
     }
 
+    fn check_access(&self) -> Result<(), StoreError> {
+        match &self.access {
+            Access::Normal | Access::SkipDamaged => Ok(()),
+            Access::Refused(reason) => Err(StoreError::Unrepairable(reason.to_string())),
+        }
+    }
+
+    /// Returns true for the row of a damaged entity, if this snapshot leaves them out.
+    fn skips(&self, table: Table, key: &[u8]) -> bool {
+        let has_key = |id: &EntityId| layout::entity_key(id.partition(), id) == key;
+        self.access == Access::SkipDamaged
+            && table == Table::Entities
+            && self.state.damaged().iter().any(has_key)
+    }
+
     /// Looks up the newest version of a row in the memtable.
     fn lookup(&self, table: Table, key: &[u8]) -> Lookup {
+        if self.skips(table, key) {
+            return Lookup::Deleted;
+        }
         match (self.active.get(table, key, self.group), &self.frozen) {
             (Lookup::Absent, Some(frozen)) => frozen.rows.get(table, key, self.group),
             (found, _) => found,
@@ -244,11 +293,19 @@ impl Rows for Snapshot {
         self.state.present()
     }
 
+    fn damaged(&self) -> &[EntityId] {
+        match self.access {
+            Access::Normal | Access::Refused(_) => self.state.damaged(),
+            Access::SkipDamaged => &[],
+        }
+    }
+
     fn may_have_keys(&self, partition: PartitionId, collection: Collection) -> bool {
         self.state.may_have_keys(partition, collection)
     }
 
     fn stored_entity(&self, key: &[u8]) -> Result<Option<StoredEntity>, StoreError> {
+        self.check_access()?;
         match self.lookup(Table::Entities, key) {
             Lookup::Row(value) => value.to_entity().map(Some),
             Lookup::Deleted => Ok(None),
@@ -257,6 +314,7 @@ impl Rows for Snapshot {
     }
 
     fn get(&self, table: Table, key: &[u8]) -> Result<Option<Bytes>, StoreError> {
+        self.check_access()?;
         match self.lookup(table, key) {
             Lookup::Row(value) => Ok(Some(value.into_bytes())),
             Lookup::Deleted => Ok(None),

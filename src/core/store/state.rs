@@ -8,7 +8,7 @@ use std::{
 
 use grapevine_crdt::raw::Timestamp;
 use grapevine_model::{
-    ClusterMark, Collection, Cut, Inventory, KEY_COLLECTIONS, PARTITIONS, PartitionId,
+    ClusterMark, Collection, Cut, EntityId, Inventory, KEY_COLLECTIONS, PARTITIONS, PartitionId,
     PartitionSet, PartitionState, Root, StoredLayout, root_term,
 };
 
@@ -27,6 +27,8 @@ pub struct State {
     clock: Timestamp,
     /// It follows from the partitions, and every read asks for it.
     inventory: Inventory,
+    /// The damaged entities of all partitions. Every read asks for them too.
+    damaged: Arc<[EntityId]>,
 }
 
 impl Default for State {
@@ -38,6 +40,7 @@ impl Default for State {
             root: OnceLock::new(),
             clock: Timestamp::ZERO,
             inventory: Inventory::FULL,
+            damaged: Arc::default(),
         }
     }
 }
@@ -78,7 +81,15 @@ impl State {
     pub(crate) fn may_have_keys(&self, partition: PartitionId, collection: Collection) -> bool {
         let index = KEY_COLLECTIONS.iter().position(|it| *it == collection);
         let counts = &self.partition(partition).keys.by_collection;
-        index.is_none_or(|index| counts[index] > 0) || !self.present().contains(partition)
+        index.is_none_or(|index| counts[index] > 0)
+            || !self.present().contains(partition)
+            || !self.damaged.is_empty()
+    }
+
+    /// Returns the entities that wait for a copy from a peer.
+    #[must_use]
+    pub fn damaged(&self) -> &[EntityId] {
+        &self.damaged
     }
 
     /// Returns the cluster mark of the member list.
@@ -137,6 +148,10 @@ impl State {
     /// Replaces a partition.
     pub fn set(&mut self, partition: PartitionId, state: PartitionState) {
         self.inventory.set(partition, state.presence);
+        if state.damaged != self.partition(partition).damaged {
+            let others = self.damaged.iter().filter(|id| id.partition() != partition);
+            self.damaged = others.chain(state.damaged.keys()).cloned().collect();
+        }
         let block = &mut Arc::make_mut(&mut self.blocks)[partition.index() / BLOCK];
         Arc::make_mut(block)[partition.index() % BLOCK] = Arc::new(state);
         self.root.take();

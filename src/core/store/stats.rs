@@ -28,6 +28,8 @@ counters! {
         pub disk_read_time: Duration,
         /// Times that the files were opened again after an error.
         pub recoveries: u64 => "grapevine_store_recoveries",
+        /// Times that `data.redb` was damaged, and was rebuilt. More than 0 is an alarm.
+        pub corruptions: u64,
         /// Cells of peers that differ from a stored cell with the same dot. More than 0 is an
         /// alarm: there is a bug, a damaged file, or two processes that wrote under one replica id.
         pub clashes: u64,

@@ -121,6 +121,10 @@ impl<'a> RowRange<'a> {
         }
     }
 
+    pub(crate) fn contains(&self, key: &[u8]) -> bool {
+        (key > self.from || (key == self.from && !self.exclusive)) && !self.ends_before(key)
+    }
+
     /// Returns true if `key` is at or above the upper bound.
     pub(crate) fn ends_before(&self, key: &[u8]) -> bool {
         !self.to.is_empty() && key >= self.to

@@ -265,14 +265,14 @@ pub enum Message {
     },
     /// Entities with all their cells.
     Cells {
-        /// The entities, with all their cells, in order.
+        /// The entities, with all their cells, in order. One that the sender does not have has no
+        /// cells. One that is damaged there is left out.
         entities: Vec<EntityCells>,
         /// The request that it answers.
         id: PageId,
         /// The sender's clock. No timestamp in the cells is greater.
         clock: Timestamp,
         /// The number of requested entities that this message answers, from the first one on.
-        /// Entities that the sender does not have are included in this number.
         handled: u32,
     },
     /// New writes of the sender, or of a member that has no link to the receiver.

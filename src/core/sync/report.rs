@@ -157,7 +157,7 @@ impl CompactCut {
             let written = entries.filter(|(_, seq)| *seq > Seq::ZERO);
             (*replica, written.collect())
         };
-        let open = partitions().filter(|(_, state)| state.unclaimed > 0);
+        let open = partitions().filter(|(_, state)| state.is_open());
         let writes = states.iter().map(|state| state.vector.writes());
         Self {
             named: members.iter().take(MAX_REPORTED).map(entries).collect(),

@@ -6,7 +6,7 @@
 use std::fmt;
 
 /// The newest version of the protocol that this build speaks.
-pub const PROTOCOL_VERSION: u8 = 13;
+pub const PROTOCOL_VERSION: u8 = 14;
 
 /// The versions that a node speaks, with both ends included.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -18,9 +18,9 @@ pub struct VersionRange {
 }
 
 impl VersionRange {
-    /// The range of this build. From 0.3.0 on, it must overlap that of the next release.
+    /// The range of this build.
     pub const SUPPORTED: Self = Self {
-        min: 13,
+        min: 14,
         max: PROTOCOL_VERSION,
     };
 

@@ -58,7 +58,7 @@ impl Contacts {
             .begin_reading(caller, session, PartitionSet::USER)
             .await?;
         Ok(Export {
-            source: self.view_source(needs),
+            source: self.view_source(needs).for_caller(caller),
             format,
             query,
             group,

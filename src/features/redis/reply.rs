@@ -72,6 +72,7 @@ impl From<ServiceError> for RedisError {
             ServiceError::NotReplica(_) | ServiceError::NoReplica(_) => "CLUSTERDOWN",
             ServiceError::TooFewReplicas { .. } => "NOREPLICAS",
             ServiceError::Unconfirmed { .. } => "UNCONFIRMED",
+            ServiceError::Damaged(_) => "DAMAGED",
             ServiceError::CrossPartition => "CROSSSLOT",
             _ => "ERR",
         };

@@ -38,6 +38,7 @@ fn issuers(group: &CommitGroup) -> impl Iterator<Item = ReplicaId> {
         | Claim::Absorb { .. }
         | Claim::Repair
         | Claim::Recount
+        | Claim::Restore
         | Claim::Collect { .. }
         | Claim::Transition(_) => None,
     })
@@ -59,6 +60,7 @@ fn claim(partition: PartitionId, mut vector: VersionVector, group: &CommitGroup)
             Claim::Nothing
             | Claim::Repair
             | Claim::Recount
+            | Claim::Restore
             | Claim::Collect { .. }
             | Claim::Transition(_) => {}
         }

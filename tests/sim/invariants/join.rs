@@ -63,6 +63,7 @@ fn join(id: &EntityId, mut entity: Entity, before: &PriorState, group: &CommitGr
             Claim::Nothing
             | Claim::Repair
             | Claim::Recount
+            | Claim::Restore
             | Claim::Collect { .. }
             | Claim::Transition(_) => {}
         }

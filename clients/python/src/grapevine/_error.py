@@ -2,7 +2,7 @@
 
 import httpx
 
-_NOTHING_WRITTEN = {"behind", "clock-off", "no-replica", "overloaded"}
+_NOTHING_WRITTEN = {"behind", "clock-off", "damaged", "no-replica", "overloaded"}
 _HAS_WAITED = {"not-converged", "unconfirmed"}
 
 

@@ -34,8 +34,6 @@ counters! {
         pub steps_failed: u64 => "grapevine_sync_steps_failed",
         /// Garbage collection steps. Only steps that deleted something count.
         pub collections: u64 => "grapevine_collection_steps",
-        /// Entities with damaged rows, found by the scrub or while they were read for a peer.
-        pub damaged: u64,
         /// Tasks for the store that were postponed because the queue was full.
         pub tasks_dropped: u64 => "grapevine_sync_tasks_dropped",
         /// Gossip messages that were too large for a datagram and were sent over links.

@@ -315,7 +315,7 @@ impl Driver {
             collection,
             divergences,
             alarms: Alarms {
-                damaged: totals.damaged,
+                damaged: self.shared.store.stats().corruptions,
                 divergences: totals.divergences,
                 clashes: self.shared.store.stats().clashes,
             },

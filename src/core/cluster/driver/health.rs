@@ -9,7 +9,7 @@ use grapevine_sync::{
 /// even if the damage was repaired.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Alarms {
-    /// Entities with damaged rows.
+    /// How often the data file was damaged, and was rebuilt.
     pub damaged: u64,
     /// How often a partition differed from a member's copy although both held the same writes.
     pub divergences: u64,

@@ -67,7 +67,6 @@ pub use guards::Guard;
 pub use handle::Driver;
 pub use handshake_limit::{MAX_HANDSHAKES, MAX_HANDSHAKES_OF_ONE};
 pub use health::{Alarms, Health, PeerReport};
-pub use scrub::MAX_SCRUBBED_A_STEP;
 pub use session::{MAX_ROOM_BYTES, MAX_ROOM_OF_ALL_BYTES};
 pub use tasks::MAX_IDS_A_STEP;
 pub use tcp_fallback::MAX_FALLBACK_BYTES;

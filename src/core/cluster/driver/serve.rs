@@ -2,19 +2,15 @@
 
 use std::sync::Arc;
 
-use grapevine_model::{EntityId, PartitionId};
 use grapevine_store::{DeltaBudget, StoreError, read_entities, read_listing, read_state};
 use grapevine_sync::{
     Message,
     engine::{MAX_ENTRIES_LISTED, Request},
 };
 use grapevine_util::future::boxed;
-use tokio::{
-    runtime::Handle,
-    sync::{Semaphore, mpsc},
-};
+use tokio::sync::{Semaphore, mpsc};
 
-use super::{scrub, shared::Shared};
+use super::shared::Shared;
 use crate::transport::{Frame, LinkSender};
 
 /// The limits of one page of cells.
@@ -56,23 +52,17 @@ async fn serve(shared: Arc<Shared>, mut waiting: mpsc::Receiver<PageRequest>) {
         };
         let (tasks, shared) = (&shared.tasks, Arc::clone(&shared));
         tasks.spawn_blocking(move || {
-            let damaged = respond(&shared, request);
+            respond(&shared, request);
             drop(reader);
-            if let Some((partition, damaged)) = damaged {
-                let recounted = scrub::recount(&shared, partition, damaged);
-                if let Err(error) = Handle::current().block_on(recounted) {
-                    shared.warn(&format!("cannot recount damaged entities: {error}"));
-                }
-            }
         });
     }
 }
 
-/// Sends the page. Returns the damaged entities that were found while reading it.
-fn respond(shared: &Shared, page_request: PageRequest) -> Option<(PartitionId, Vec<EntityId>)> {
+/// Sends the page.
+fn respond(shared: &Shared, page_request: PageRequest) {
     let (request, sender) = page_request;
-    let mut damaged = Vec::new();
-    match read_page(shared, request, &mut damaged) {
+
+    match read_page(shared, request) {
         Ok(frame) => {
             shared.counters().pages_served += 1;
             sender.send_page(frame);
@@ -84,15 +74,9 @@ fn respond(shared: &Shared, page_request: PageRequest) -> Option<(PartitionId, V
             shared.warn(&format!("cannot read a page for a peer: {error}"));
         }
     }
-    let partition = damaged.first()?.partition();
-    Some((partition, damaged))
 }
 
-fn read_page(
-    shared: &Shared,
-    request: Request,
-    damaged: &mut Vec<EntityId>,
-) -> anyhow::Result<Frame> {
+fn read_page(shared: &Shared, request: Request) -> anyhow::Result<Frame> {
     let (snapshot, partition) = (&*shared.store.snapshot(), request.partition());
     snapshot.require_present(partition)?;
     let clock = snapshot.state().clock();
@@ -100,7 +84,7 @@ fn read_page(
     let message = match request {
         Request::Page(request) => {
             let (base, cursor) = (&request.base, request.cursor);
-            let page = snapshot.sound_delta(partition, base, cursor, PAGE_BUDGET, damaged)?;
+            let page = snapshot.delta(partition, base, cursor, PAGE_BUDGET)?;
             request.response(clock, state, page)
         }
         Request::State(request) => {

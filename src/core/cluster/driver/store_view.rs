@@ -4,7 +4,8 @@ use std::sync::Arc;
 
 use grapevine_crdt::raw::ReplicaId;
 use grapevine_model::{
-    Inventory, PartitionId, PartitionState, PartitionSummary, Root, StoredLayout,
+    EntityId, Inventory, PartitionId, PartitionSet, PartitionState, PartitionSummary, Root,
+    StoredLayout,
 };
 use grapevine_store::{Snapshot, Store};
 use grapevine_sync::engine::View;
@@ -58,6 +59,15 @@ impl View for StoreView<'_> {
 
     fn inventory(&self) -> Inventory {
         self.snapshot.state().inventory()
+    }
+
+    fn damaged(&self) -> PartitionSet {
+        self.snapshot
+            .state()
+            .damaged()
+            .iter()
+            .map(EntityId::partition)
+            .collect()
     }
 
     fn has_space(&self) -> bool {

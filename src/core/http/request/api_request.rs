@@ -7,6 +7,7 @@ use axum::{
     http::{HeaderMap, request::Parts},
     response::Response,
 };
+use grapevine_api::SKIP_DAMAGED_HEADER;
 use grapevine_model::EntityId;
 use grapevine_service::{Caller, Command, Preconditions, Reader, ServiceError, Session, Write};
 use serde::de::DeserializeOwned;
@@ -65,7 +66,10 @@ impl<Q: DeserializeOwned> ApiRequest<Q> {
         let no_caller = || Problem::internal(&"the handler of an open path needs a client");
         Ok(Self {
             state: request.state,
-            caller: request.caller.ok_or_else(no_caller)?,
+            caller: request
+                .caller
+                .ok_or_else(no_caller)?
+                .skip_damaged(skips_damaged(&request.parts.headers)?),
             session: session(&request.parts.headers)?,
             query: query::parse(&request.parts.uri)?,
             parts: request.parts,
@@ -169,6 +173,16 @@ impl<Q> ApiRequest<Q> {
 
 fn no_body() -> Problem {
     Problem::malformed("body", "this request needs a JSON body")
+}
+
+fn skips_damaged(headers: &HeaderMap) -> Result<bool, Problem> {
+    match headers.get(SKIP_DAMAGED_HEADER) {
+        Some(value) if value != "true" => Err(Problem::malformed(
+            "Grapevine-Skip-Damaged",
+            "the only value of this header is true",
+        )),
+        value => Ok(value.is_some()),
+    }
 }
 
 /// Reads the session token. Without one, a new session begins.

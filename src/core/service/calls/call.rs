@@ -136,7 +136,7 @@ impl Service {
         while !left.is_empty() {
             let (routes, unreachable) = attempts.plan(left).await;
             if let Some(partition) = unreachable.iter().next() {
-                return Err(self.router.no_replica(partition));
+                return Err(attempts.into_error(partition));
             }
             for (store, partitions) in routes {
                 let (began, call) = (Instant::now(), for_partitions(partitions));
@@ -144,6 +144,9 @@ impl Service {
                     Ok(response) => {
                         responses.push(response);
                         left = left.difference(partitions);
+                    }
+                    Err(CallFailure::Failed(error @ ServiceError::Damaged(_))) => {
+                        attempts.damaged(store, partitions, error);
                     }
                     Err(CallFailure::Failed(error)) => return Err(error),
                     Err(CallFailure::NotRun(_) | CallFailure::NoResponse(_)) => {

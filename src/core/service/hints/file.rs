@@ -5,20 +5,22 @@
 use std::{collections::BTreeMap, fs::File, ops::Bound, path::Path};
 
 use grapevine_model::{EntityId, PartitionId, PartitionSet};
-use redb::{Database, ReadableDatabase as _, ReadableTable as _, TableDefinition};
+use grapevine_store::integrity::{begin_write, checked, open_small_file, with_checksum};
+use redb::{
+    Database, ReadableDatabase as _, ReadableTable as _, TableDefinition, TableHandle as _,
+};
 use serde::de::DeserializeOwned;
 use uuid::Uuid;
 
 use super::id::HintId;
 
-/// For each id: the partition, the entity, and the write as CBOR.
-const HINTS: TableDefinition<'static, u128, (u8, &str, &[u8])> = TableDefinition::new("hints_v1");
+/// For each id: the partition, the entity, and the write as CBOR with a checksum over all.
+const HINTS: TableDefinition<'static, u128, (u8, &str, &[u8])> = TableDefinition::new("hints_v2");
 /// For each entity with hints: the time of its latest one, in milliseconds since 1970.
-const LATEST: TableDefinition<'static, &str, u64> = TableDefinition::new("latest_v1");
+const LATEST: TableDefinition<'static, &str, &[u8]> = TableDefinition::new("latest_v2");
 /// For each hint that a replica has refused: the reason.
-const REFUSALS: TableDefinition<'static, u128, &str> = TableDefinition::new("refusals_v1");
+const REFUSALS: TableDefinition<'static, u128, &[u8]> = TableDefinition::new("refusals_v2");
 
-const CACHE_BYTES: usize = 4 * 1_024 * 1_024;
 /// The approximate space of a hint beside its write.
 const HINT_OVERHEAD_BYTES: u64 = 128;
 /// The maximum number of hints that one read returns.
@@ -87,16 +89,13 @@ pub(super) struct HintFile {
 impl HintFile {
     /// Opens the file, or creates it.
     pub(super) fn open(path: &Path) -> Result<Self, HintFileError> {
-        let database = Database::builder()
-            .set_cache_size(CACHE_BYTES)
-            .create(path)?;
+        let database = open_small_file(path)?;
         if let Some(directory) = path.parent() {
             File::open(directory)?.sync_all()?;
         }
         let mut totals = Totals::default();
-        let transaction = database.begin_write()?;
-        transaction.open_table(LATEST)?;
-        transaction.open_table(REFUSALS)?;
+        let transaction = begin_write(&database)?;
+        create_tables(&transaction)?;
         for row in transaction.open_table(HINTS)?.iter()? {
             let (_, value) = row?;
             let (partition, entity, write) = value.value();
@@ -115,19 +114,23 @@ impl HintFile {
         after_ms: u64,
         max_bytes: u64,
     ) -> Result<Vec<Option<HintId>>, HintFileError> {
-        let (transaction, mut ids) = (self.database.begin_write()?, Vec::new());
+        let (transaction, mut ids) = (begin_write(&self.database)?, Vec::new());
         let mut hints = transaction.open_table(HINTS)?;
         let mut latest = transaction.open_table(LATEST)?;
         for (target, write) in writes {
             let (entity, partition) = (target.to_string(), target.partition());
-            let bytes = size(&entity, write);
+            let id = HintId::new(latest_ms(&latest, &entity)?.max(after_ms) + 1);
+            let write = with_checksum(
+                HINTS.name(),
+                &hint_key(id.0.as_u128(), partition.get(), &entity),
+                write,
+            );
+            let bytes = size(&entity, &write);
             if self.totals.bytes + bytes > max_bytes {
                 ids.push(None);
                 continue;
             }
-            let last_ms = latest.get(&*entity)?.map_or(0, |it| it.value());
-            let id = HintId::new(last_ms.max(after_ms) + 1);
-            latest.insert(&*entity, id.unix_ms())?;
+            set_latest(&mut latest, &entity, id)?;
             hints.insert(id.0.as_u128(), (partition.get(), &*entity, &write[..]))?;
             self.totals.add(partition, bytes);
             ids.push(Some(id));
@@ -159,12 +162,24 @@ impl HintFile {
             if !partitions.contains(partition) {
                 continue;
             }
+            let write = checked(
+                HINTS.name(),
+                &hint_key(key.value(), partition.get(), entity),
+                write,
+            );
+            let refusal = refusals.get(key.value())?.and_then(|row| {
+                let reason =
+                    checked(REFUSALS.name(), &key.value().to_be_bytes(), row.value()).ok()?;
+                Some(String::from_utf8_lossy(reason).into_owned())
+            });
             hints.push(StoredHint {
                 id: HintId(Uuid::from_u128(key.value())),
                 partition,
-                write: ciborium::from_reader(write).ok(),
+                write: write
+                    .ok()
+                    .and_then(|write| ciborium::from_reader(write).ok()),
                 bytes,
-                refusal: refusals.get(key.value())?.map(|it| it.value().to_owned()),
+                refusal,
             });
             read_bytes += bytes;
             if hints.len() == MAX_HINTS_PER_READ || read_bytes >= MAX_BYTES_PER_READ {
@@ -181,7 +196,7 @@ impl HintFile {
         done: &[HintId],
         refused: &[(HintId, String)],
     ) -> Result<u64, HintFileError> {
-        let (transaction, mut deleted) = (self.database.begin_write()?, 0);
+        let (transaction, mut deleted) = (begin_write(&self.database)?, 0);
         let mut hints = transaction.open_table(HINTS)?;
         let mut latest = transaction.open_table(LATEST)?;
         let mut refusals = transaction.open_table(REFUSALS)?;
@@ -190,10 +205,7 @@ impl HintFile {
                 continue;
             };
             let (partition, entity, write) = value.value();
-            if latest
-                .get(entity)?
-                .is_some_and(|it| it.value() == id.unix_ms())
-            {
+            if latest_ms(&latest, entity)? == id.unix_ms() {
                 latest.remove(entity)?;
             }
             refusals.remove(id.0.as_u128())?;
@@ -204,7 +216,8 @@ impl HintFile {
         for (id, reason) in refused {
             // The operator may have dropped it meanwhile.
             if hints.get(id.0.as_u128())?.is_some() {
-                refusals.insert(id.0.as_u128(), &**reason)?;
+                let row = with_checksum(REFUSALS.name(), id.0.as_bytes(), reason.as_bytes());
+                refusals.insert(id.0.as_u128(), row.as_slice())?;
             }
         }
         drop((hints, latest, refusals));
@@ -220,6 +233,56 @@ impl HintFile {
         drop(hints);
         Ok(transaction.commit()?)
     }
+}
+
+type LatestTable<'txn> = redb::Table<'txn, &'static str, &'static [u8]>;
+
+/// Returns the time of the latest hint of an entity; 0 if it has none.
+fn latest_ms(latest: &LatestTable<'_>, entity: &str) -> Result<u64, HintFileError> {
+    let Some(row) = latest.get(entity)? else {
+        return Ok(0);
+    };
+    let time = checked(LATEST.name(), entity.as_bytes(), row.value())?;
+    Ok(time.try_into().map_or(0, u64::from_be_bytes))
+}
+
+fn set_latest(latest: &mut LatestTable<'_>, entity: &str, id: HintId) -> Result<(), HintFileError> {
+    let row = with_checksum(
+        LATEST.name(),
+        entity.as_bytes(),
+        &id.unix_ms().to_be_bytes(),
+    );
+    latest.insert(entity, row.as_slice())?;
+    Ok(())
+}
+
+/// Returns what the checksum of a hint covers besides its write.
+fn hint_key(id: u128, partition: u8, entity: &str) -> Vec<u8> {
+    [&id.to_be_bytes()[..], &[partition], entity.as_bytes()].concat()
+}
+
+/// Creates the tables, and moves the hints of versions up to 0.3.0 into them. Those have no
+/// checksums. A refused hint gets its reason back when it is sent again.
+fn create_tables(transaction: &redb::WriteTransaction) -> Result<(), HintFileError> {
+    let mut hints = transaction.open_table(HINTS)?;
+    let mut latest = transaction.open_table(LATEST)?;
+    transaction.open_table(REFUSALS)?;
+    let old_table = TableDefinition::<u128, (u8, &str, &[u8])>::new;
+    for row in transaction.open_table(old_table("hints_v1"))?.iter()? {
+        let (id, value) = row?;
+        let (partition, entity, write) = value.value();
+        let write = with_checksum(
+            HINTS.name(),
+            &hint_key(id.value(), partition, entity),
+            write,
+        );
+        hints.insert(id.value(), (partition, entity, write.as_slice()))?;
+        set_latest(&mut latest, entity, HintId(Uuid::from_u128(id.value())))?;
+    }
+    for name in ["hints_v1", "latest_v1", "refusals_v1"] {
+        transaction.delete_table(old_table(name))?;
+    }
+    Ok(())
 }
 
 fn size(entity: &str, write: &[u8]) -> u64 {

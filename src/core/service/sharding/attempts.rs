@@ -2,11 +2,14 @@
 
 use std::{collections::BTreeMap, time::Duration};
 
-use grapevine_model::PartitionSet;
+use grapevine_model::{PartitionId, PartitionSet};
 use tokio::time::{Instant, sleep};
 use uuid::Uuid;
 
-use crate::calls::{RECONNECT_WITHIN, Router, Routes};
+use crate::{
+    ServiceError,
+    calls::{RECONNECT_WITHIN, Router, Routes},
+};
 
 /// The time for which a request tries replicas again that have refused it. While a partition moves,
 /// the shard map is out of date for a moment.
@@ -23,6 +26,8 @@ pub(crate) struct Attempts<'a> {
     refusals: BTreeMap<Uuid, PartitionSet>,
     first_refusal: Option<Instant>,
     planned_at: Instant,
+    /// The error of the last replica that had damaged data.
+    damage: Option<ServiceError>,
 }
 
 impl<'a> Attempts<'a> {
@@ -38,6 +43,7 @@ impl<'a> Attempts<'a> {
             preferred,
             refusals: BTreeMap::new(),
             first_refusal: None,
+            damage: None,
             planned_at: Instant::now(),
         }
     }
@@ -92,6 +98,18 @@ impl<'a> Attempts<'a> {
         let refused = self.refusals.entry(store).or_default();
         *refused = refused.union(partitions);
         self.first_refusal.get_or_insert(self.planned_at);
+    }
+
+    /// Like [`Self::refused`], for a replica with damaged data.
+    pub(crate) fn damaged(&mut self, store: Uuid, partitions: PartitionSet, error: ServiceError) {
+        self.refused(store, partitions);
+        self.damage = Some(error);
+    }
+
+    /// Returns the error for a partition whose replicas were all tried.
+    pub(crate) fn into_error(self, partition: PartitionId) -> ServiceError {
+        self.damage
+            .unwrap_or_else(|| self.router.no_replica(partition))
     }
 
     /// Like [`Self::refused`], for a call that ended without a response after `took`.

@@ -245,10 +245,14 @@ impl Forwarding<'_> {
                     self.ended.push((part, Some(Err(error))));
                 }
                 // The replica wrote nothing, and another one may accept the write.
-                Err(error @ (ServiceError::NotReplica(_) | ServiceError::NoSpace(_))) => {
+                Err(
+                    error @ (ServiceError::NotReplica(_)
+                    | ServiceError::NoSpace(_)
+                    | ServiceError::Damaged(_)),
+                ) => {
                     self.attempts
                         .refused(store, part.write.id.partition().into());
-                    part.refusal = matches!(error, ServiceError::NoSpace(_)).then_some(error);
+                    part.refusal = (!matches!(error, ServiceError::NotReplica(_))).then_some(error);
                     self.pending.push(part);
                 }
                 Ok((Reply::Feature(reply), _)) if reply.is_unfinished() => {

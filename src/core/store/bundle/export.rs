@@ -7,14 +7,14 @@
 use std::sync::Arc;
 
 use grapevine_crdt::raw::VersionVector;
-use grapevine_model::{Cursor, Cut, EntityId, PartitionId};
+use grapevine_model::{Cursor, Cut, PartitionId};
 use grapevine_secret::SecretKeys;
 
 use super::{
     format::{BundleError, BundleHeader, BundleWriter, PartitionHead, Section},
     seal::{Sealer, Summary},
 };
-use crate::{DeltaBudget, Snapshot, Store, UncoveredLog};
+use crate::{DeltaBudget, Snapshot, Store, StoreError, require_intact};
 
 /// The limits of one page.
 const PAGE: DeltaBudget = DeltaBudget {
@@ -38,6 +38,8 @@ pub struct Export {
     /// The numbers of written partitions and entities, and the partitions of the header.
     summary: Summary,
     ended: bool,
+    /// True if damaged entities are left out. Otherwise they make the export fail.
+    skips_damaged: bool,
 }
 
 /// The data for a bundle.
@@ -82,6 +84,22 @@ impl Export {
         Ok(self)
     }
 
+    /// Leaves damaged entities out, and names them in the file. Call it before the first piece.
+    #[must_use]
+    pub const fn skip_damaged(mut self, skips_damaged: bool) -> Self {
+        self.skips_damaged = skips_damaged;
+        self
+    }
+
+    /// Fails if the bundle needs damaged entities. It names those of all partitions, so the first
+    /// piece fails already.
+    fn require_intact(&self, snapshot: &Snapshot) -> Result<(), StoreError> {
+        let state = snapshot.state();
+        require_intact(snapshot, |id| {
+            PartitionHead::new(state, id.partition(), self.since.vector(id.partition())).is_some()
+        })
+    }
+
     fn seal(&mut self, piece: Vec<u8>) -> Result<Vec<u8>, BundleError> {
         let Some(sealer) = &mut self.sealer else {
             return Ok(piece);
@@ -122,6 +140,7 @@ impl Export {
                 listed: partitions,
             },
             ended: false,
+            skips_damaged: false,
         })
     }
 
@@ -138,7 +157,12 @@ impl Export {
             self.ended = true;
             return self.writer.finish();
         };
-        let snapshot = self.source.snapshot();
+        let mut snapshot = self.source.snapshot();
+        if self.skips_damaged {
+            snapshot = Arc::new(snapshot.without_damaged());
+        }
+        self.require_intact(&snapshot)?;
+        let damaged = Arc::clone(&snapshot.state().partition(id).damaged);
         // The header lists the partition, so it would count as empty after a release.
         snapshot.require_present(id)?;
         let head = PartitionHead::new(snapshot.state(), id, self.since.vector(id));
@@ -151,22 +175,17 @@ impl Export {
             });
             self.summary.partitions += 1;
             self.writer.section(&Section::Partition(head))?;
+            for id in damaged.keys() {
+                self.writer.section(&Section::Omitted(id.clone()))?;
+            }
         }
         Ok(())
     }
 
     fn page(&mut self, mut open: OpenPartition) -> Result<(), BundleError> {
-        let mut is_complete = true;
-        let omitted = &mut |id: &EntityId, _is_marked| {
-            tracing::warn!("{id} is damaged in the store and is left out of the bundle");
-            is_complete = false;
-        };
-        let (rows, state) = (&*open.snapshot, open.snapshot.state().partition(open.id));
-        let log = UncoveredLog::new(open.id, state, &open.base);
-        let page = log.sound_page(rows, open.cursor, PAGE, omitted)?;
-        if !is_complete {
-            self.writer.section(&Section::Omission)?;
-        }
+        let page = open
+            .snapshot
+            .delta(open.id, &open.base, open.cursor, PAGE)?;
         if !page.entities.is_empty() {
             self.summary.entities += page.entities.len() as u64;
             self.writer.section(&Section::Page(page.entities))?;

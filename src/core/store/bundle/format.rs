@@ -8,7 +8,7 @@
 use std::io::{self, ErrorKind, Read, Seek, Write};
 
 use grapevine_crdt::raw::{Timestamp, VersionVector};
-use grapevine_model::{EntityCells, Frontier, Invalid, PartitionId, PartitionSet};
+use grapevine_model::{EntityCells, EntityId, Frontier, Invalid, PartitionId, PartitionSet};
 use grapevine_secret::Fingerprint;
 use grapevine_util::codec::{self, CodecError};
 use serde::{Deserialize, Serialize};
@@ -58,8 +58,10 @@ pub(super) enum Section {
         partitions: u64,
         entities: u64,
     },
-    /// The pages of this partition lack an entity, because it is damaged in the store.
+    /// Like [`Self::Omitted`], without the name. Versions up to 0.3.0 wrote it.
     Omission,
+    /// The pages of this partition lack an entity, because it is damaged in the store.
+    Omitted(EntityId),
 }
 
 /// The reason why a bundle cannot be written or imported. Unless a variant says otherwise, nothing

@@ -32,6 +32,8 @@ const MAX_PENDING_OPS: usize = 8;
 pub enum Admission {
     /// Both stores are members.
     Merge,
+    /// This store is new, and is made from the bundle.
+    Restore,
     /// This store was evicted, and rejoins from the bundle.
     Rejoin,
     /// The bundle may be forged or foreign. The partitions of the system are left out, and none
@@ -76,7 +78,6 @@ impl BundleIndex {
             Piece::Partition(head) => self.heads.push(head.clone()),
             Piece::Omission(partition) => {
                 self.omissions.insert(*partition);
-                return Ok(());
             }
             Piece::Page(_) | Piece::Done => {}
         }
@@ -172,7 +173,10 @@ impl Importer {
                 Ok(())
             }
             Piece::Page(entities) => ops.page(entities),
-            Piece::Omission(_) => Ok(()),
+            Piece::Omission(_) => {
+                ops.is_incomplete = admission != Admission::Restore;
+                Ok(())
+            }
             Piece::Done => ops.claim(),
         };
         // The member list comes first, so that garbage collection waits for a writer that has
@@ -266,9 +270,16 @@ fn walk(
                 imported.entities += entities.len() as u64;
                 visit(Piece::Page(entities))?;
             }
-            Section::Omission => {
+            section @ (Section::Omission | Section::Omitted(_)) => {
                 let head = current.as_ref();
                 let head = head.ok_or_else(|| damaged("an omission belongs to no partition"))?;
+                imported
+                    .omitted
+                    .push(if let Section::Omitted(id) = section {
+                        id.to_string()
+                    } else {
+                        format!("an entity of partition {}", head.partition)
+                    });
                 visit(Piece::Omission(head.partition))?;
             }
             Section::End {
@@ -325,6 +336,9 @@ struct PendingOps<'a> {
     runtime: Handle,
     /// The partition that is being read, unless it is left out.
     current: Option<PartitionImport>,
+    /// True if that partition lacks an entity. Then its vector is not claimed, so that a later
+    /// bundle or a peer still brings the missing writes.
+    is_incomplete: bool,
     pending: VecDeque<oneshot::Receiver<Result<Outcome, StoreError>>>,
     changes: u64,
 }
@@ -335,6 +349,7 @@ impl<'a> PendingOps<'a> {
             store,
             runtime: Handle::current(),
             current: None,
+            is_incomplete: false,
             pending: VecDeque::new(),
             changes: 0,
         }
@@ -344,6 +359,7 @@ impl<'a> PendingOps<'a> {
         let snapshot = self.store.snapshot();
         let ours = snapshot.state().partition(head.partition);
         self.current = PartitionImport::begin(head, plan, ours);
+        self.is_incomplete = false;
     }
 
     fn page(&mut self, entities: Vec<EntityCells>) -> Result<(), BundleError> {
@@ -356,7 +372,7 @@ impl<'a> PendingOps<'a> {
 
     /// Ends the partition. Its vector may be claimed only after all its pages were stored.
     fn claim(&mut self) -> Result<(), BundleError> {
-        let Some(current) = self.current.take() else {
+        let Some(current) = self.current.take().filter(|_| !self.is_incomplete) else {
             return Ok(());
         };
         self.settle(0)?;

@@ -145,7 +145,7 @@ fn create_store(
         now_unix_ms,
     };
     // A new store has no evictions and imports everything.
-    let import_result = importer.import(input, &mut |_| Ok(Admission::Merge));
+    let import_result = importer.import(input, &mut |_| Ok(Admission::Restore));
     let result = import_result.map_err(RestoreError::from);
     let result = result.and_then(|_| Ok(set_presence(&store, header)?));
     let result = result.and_then(|()| finish(&store));

@@ -20,6 +20,8 @@ pub struct ImportStats {
     pub listed: Vec<PartitionId>,
     /// The partitions with data in the bundle that this node does not have.
     pub skipped: Vec<PartitionId>,
+    /// The names of the damaged entities that the writer has left out.
+    pub omitted: Vec<String>,
     /// The secret that has sealed the file. Only [`verify`](super::verify) sets it.
     pub sealed_with: Option<Fingerprint>,
 }

@@ -1,6 +1,6 @@
 //! The encoding of long version vectors on disk: the settled blocks and the GC frontiers.
 //!
-//! All partitions contain the same incarnations. So one table for the whole file gives each
+//! All partitions contain the same incarnations. So one list for the whole file gives each
 //! incarnation a small number, and a vector is a list of numbers and sequence numbers. The list is
 //! sorted by replica id, and each number is stored as the difference from the one before. Numbers
 //! are given in the order in which incarnations first appear. That is mostly the order of their
@@ -14,14 +14,12 @@ use std::collections::BTreeMap;
 use grapevine_crdt::raw::{Rank, ReplicaId, Seq, VersionVector};
 use grapevine_model::Frontier;
 use grapevine_util::codec;
-use redb::ReadableTable;
 use serde::{Deserialize, Serialize};
 
-use super::pack_key::PackKey;
 use crate::StoreError;
 
-/// The name of the table of numbers.
-pub(crate) const REPLICAS_NAME: &str = "replicas_v1";
+/// The name of the list of numbers in errors.
+const REPLICAS_NAME: &str = "replicas";
 
 const FORMAT: u8 = 1;
 
@@ -46,17 +44,16 @@ pub(crate) struct Replicas {
 }
 
 impl Replicas {
-    /// Reads the whole table.
-    pub(crate) fn read(
-        table: &impl ReadableTable<PackKey, &'static [u8]>,
+    /// Reads all numbers from their rows.
+    pub(crate) fn read<'a>(
+        rows: impl Iterator<Item = (&'a [u8], &'a [u8])>,
     ) -> Result<Self, StoreError> {
         let mut replicas = Self::default();
-        for row in table.iter()? {
-            let (key, value) = row?;
+        for (key, value) in rows {
             let number = u32::try_from(replicas.ids.len()).ok().map(u32::to_be_bytes);
-            let id = value.value().strip_prefix(&[FORMAT]);
+            let id = value.strip_prefix(&[FORMAT]);
             let id = id.and_then(|id| id.try_into().ok());
-            let is_next = number.is_some_and(|number| key.value() == number);
+            let is_next = number.is_some_and(|number| key == number);
             let id = id
                 .filter(|_| is_next)
                 .ok_or(StoreError::Key(REPLICAS_NAME))?;
@@ -69,13 +66,13 @@ impl Replicas {
     /// Writes the numbers that were given after the table was read.
     pub(crate) fn write(
         &self,
-        table: &mut redb::Table<'_, PackKey, &'static [u8]>,
+        mut put: impl FnMut(&[u8], &[u8]) -> Result<(), StoreError>,
     ) -> Result<(), StoreError> {
         for (number, id) in self.ids.iter().enumerate().skip(self.stored) {
             let number = u32::try_from(number).map_err(|_| StoreError::Exhausted)?;
             let mut value = vec![FORMAT];
             value.extend_from_slice(id.as_bytes());
-            table.insert(number.to_be_bytes().as_slice(), value.as_slice())?;
+            put(&number.to_be_bytes(), &value)?;
         }
         Ok(())
     }

@@ -6,92 +6,40 @@
 use std::{collections::BTreeSet, ops::Bound, path::Path, sync::Arc};
 
 use bytes::Bytes;
-use grapevine_crdt::raw::{ReplicaId, Seq, Timestamp, VersionVector};
-use grapevine_model::{KeyCounts, Layout, PartitionId, Presence, Schema, StoredLayout};
-use grapevine_util::codec;
-use redb::{
-    AccessGuard, Database, ReadableDatabase, ReadableTable, TableDefinition, TableHandle,
-    WriteTransaction,
-};
-use serde::{Deserialize, Serialize, de::DeserializeOwned};
+use grapevine_crdt::raw::Timestamp;
+use grapevine_model::{Layout, PartitionId, Schema, StoredLayout};
+use redb::{Database, ReadableDatabase, TableHandle, WriteTransaction};
+use serde::{Serialize, de::DeserializeOwned};
 use uuid::Uuid;
 
+pub(crate) use super::state_table::Mark;
 use super::{
-    blocks::{REPLICAS_NAME, Replicas},
+    checked_table::Definition,
     data_view::DataView,
     entity_cache::EntityCache,
     log_deletions::LOG_DELETIONS,
     log_writer::LogWriter,
     long_values::{LONG_VALUES, LongValues},
     memtable::Generation,
-    pack_key::PackKey,
     packs::Merger,
+    state_table::{
+        IDENTITY, MARK, RowKind, SEARCH, STATE_TABLES, StateRows, StateWriter, StoredIdentity,
+    },
 };
 use crate::{
     PartitionState, State, StoreError, Table, layout,
-    maintenance::alarm::{Alarm, FileNumber},
+    maintenance::alarm::{Alarm, FileAlarm},
     rows::Order,
 };
 
-type Bytewise = TableDefinition<'static, PackKey, &'static [u8]>;
-type OpenForWrite<'a> = redb::Table<'a, PackKey, &'static [u8]>;
-
-const VECTORS: Bytewise = TableDefinition::new(VECTORS_NAME);
-const SETTLED: Bytewise = TableDefinition::new(SETTLED_NAME);
-const PARTITIONS: Bytewise = TableDefinition::new(PARTITIONS_NAME);
-const FRONTIERS: Bytewise = TableDefinition::new(FRONTIERS_NAME);
-const REPLICAS: Bytewise = TableDefinition::new(REPLICAS_NAME);
-const META: TableDefinition<'static, &'static str, &'static [u8]> = TableDefinition::new(META_NAME);
-/// The tables of the vectors, digests and GC frontiers.
-const STATE_TABLES: [Bytewise; 5] = [VECTORS, SETTLED, PARTITIONS, FRONTIERS, REPLICAS];
-/// The least and the greatest replica id, as bounds of a range.
-const LEAST: ReplicaId = ReplicaId::from_bytes([0; 16]);
-const GREATEST: ReplicaId = ReplicaId::from_bytes([0xFF; 16]);
-const IDENTITY: &str = "identity";
-const MARK: &str = "mark";
-/// The version of the search index. The row is missing while the index is being built.
-const SEARCH: &str = "search";
 /// The number of index rows that one transaction writes.
 const SEARCH_BATCH_ROWS: usize = 64_000;
-const FORMAT: u8 = 1;
-
-/// The position of `data.redb` in the sequence of groups.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct Mark {
-    /// The last group whose rows the file holds; 0 before the first.
-    pub(crate) number: u64,
-    /// The chain of the write-ahead log after that group.
-    pub(crate) chain: u128,
-    /// The high-water mark of the clock after that group.
-    pub(crate) clock: Timestamp,
-}
-
-#[derive(Serialize, Deserialize)]
-struct StoredIdentity {
-    store_id: [u8; 16],
-    boots: u64,
-}
-
-#[derive(Serialize, Deserialize)]
-struct StoredPartition {
-    vector_hash: u128,
-    frontier_hash: u128,
-    digest: u128,
-    unclaimed: u64,
-    steps: u64,
-    garbage: u64,
-    remembered: u64,
-    remembered_bytes: u64,
-    keys: KeyCounts,
-    presence: Presence,
-}
 
 /// The open file.
 #[derive(Debug)]
 pub(crate) struct Data {
-    database: Database,
-    alarm: Arc<Alarm>,
-    number: FileNumber,
+    pub(crate) database: Database,
+    pub(super) alarm: Arc<FileAlarm>,
     schema: &'static Schema,
 }
 
@@ -104,25 +52,23 @@ impl Data {
         alarm: Arc<Alarm>,
         schema: &'static Schema,
     ) -> Result<Self, StoreError> {
-        let number = alarm.next_file();
         let data = Self {
             database,
-            alarm,
-            number,
+            alarm: Arc::new(FileAlarm::new(alarm)),
             schema,
         };
         let transaction = data.begin()?;
         let tables = Table::ALL.map(definition);
         let tables = [&tables[..], &STATE_TABLES, &[LONG_VALUES, LOG_DELETIONS]].concat();
         for table in transaction.list_tables()? {
-            if table.name() != META_NAME && tables.iter().all(|it| it.name() != table.name()) {
+            if tables.iter().all(|known| known.name() != table.name()) {
                 return Err(StoreError::UnknownTable {
                     file: "data.redb",
                     table: table.name().to_owned(),
                 });
             }
         }
-        let is_new = transaction.open_table(META)?.get(IDENTITY)?.is_none();
+        let is_new = transaction.list_tables()?.next().is_none();
         if is_new {
             for table in tables {
                 transaction.open_table(table)?;
@@ -156,9 +102,7 @@ impl Data {
     pub(crate) fn count_boot(&self) -> Result<u64, StoreError> {
         let mut identity: StoredIdentity = self.meta(IDENTITY)?;
         identity.boots += 1;
-        let transaction = self.begin()?;
-        put_meta(&transaction, IDENTITY, &identity)?;
-        transaction.commit()?;
+        self.set_meta(IDENTITY, &identity)?;
         Ok(identity.boots)
     }
 
@@ -167,18 +111,19 @@ impl Data {
     /// with quick repair, a commit syncs them before the page that refers to them.
     pub(crate) fn settle(&self) -> Result<(), StoreError> {
         let mark: Mark = self.meta(MARK)?;
+        self.set_meta(MARK, &mark)
+    }
+
+    /// Writes the identity, the mark or the version of the search index, durably.
+    pub(crate) fn set_meta(&self, name: &str, value: &impl Serialize) -> Result<(), StoreError> {
         let transaction = self.begin()?;
-        put_meta(&transaction, MARK, &mark)?;
+        put_meta(&transaction, name, value)?;
         Ok(transaction.commit()?)
     }
 
     /// Returns true if the search index exists in the format of this version.
     pub(crate) fn has_current_search(&self) -> Result<bool, StoreError> {
-        let transaction = self.database.begin_read()?;
-        let meta = transaction.open_table(META)?;
-        let row = meta.get(SEARCH)?;
-        let found: Option<Vec<u8>> = row.map(|row| decode(META_NAME, row.value())).transpose()?;
-        Ok(found == Some(self.schema.index_version()))
+        Ok(self.meta::<Vec<u8>>(SEARCH)? == self.schema.index_version())
     }
 
     /// Builds the search index from the entities, unless a current one exists. It uses many
@@ -192,7 +137,7 @@ impl Data {
         let transaction = self.begin()?;
         transaction.delete_table(definition(Table::Search))?;
         transaction.open_table(definition(Table::Search))?;
-        transaction.open_table(META)?.remove(SEARCH)?;
+        put_meta(&transaction, SEARCH, &Vec::<u8>::new())?;
         transaction.commit()?;
         let view = self.view()?;
         let all = (Bound::Unbounded, Bound::Unbounded);
@@ -200,17 +145,13 @@ impl Data {
         let mut batch = BTreeSet::new();
         let mut entities_read: u64 = 0;
         while let Some(row) = rows.next()? {
-            // An unreadable entity cannot be found until it is repaired.
-            let Ok(id) = layout::parse_entity_key(row.key) else {
-                continue;
-            };
+            let id = layout::parse_entity_key(row.key)?;
             if !self.schema.is_indexed(&id) {
                 continue;
             }
-            if let Ok(stored) = layout::decode_entity(&row.value()?) {
-                batch.extend(self.schema.index_rows(&id, &stored.entity));
-                entities_read += 1;
-            }
+            let stored = layout::decode_entity(&row.value()?)?;
+            batch.extend(self.schema.index_rows(&id, &stored.entity));
+            entities_read += 1;
             if batch.len() >= SEARCH_BATCH_ROWS {
                 self.put_search(&core::mem::take(&mut batch), false)?;
                 tracing::info!(entities_read, "building the search index");
@@ -236,66 +177,17 @@ impl Data {
 
     /// Reads the mark and the state at the mark.
     pub(crate) fn load(&self) -> Result<(Mark, State), StoreError> {
-        let mark: Mark = self.meta(MARK)?;
-        let transaction = self.database.begin_read()?;
-        let mut partitions = vec![PartitionState::default(); grapevine_model::PARTITIONS];
-        let table = transaction.open_table(REPLICAS)?;
-        let replicas = Replicas::read(&table)?;
-        for row in transaction.open_table(PARTITIONS)?.iter()? {
-            let (key, value) = row?;
-            let partition = parse_partition_key(PARTITIONS_NAME, key.value())?;
-            let stored: StoredPartition = decode(PARTITIONS_NAME, value.value())?;
-            let state = &mut partitions[partition.index()];
-            // The hashes are not computed again: that would make a start slower with every
-            // incarnation. `verify` checks them.
-            state.vector_hash = stored.vector_hash;
-            state.frontier_hash = stored.frontier_hash;
-            state.digest = stored.digest;
-            state.unclaimed = stored.unclaimed;
-            state.steps = stored.steps;
-            state.garbage = stored.garbage;
-            state.remembered = stored.remembered;
-            state.remembered_bytes = stored.remembered_bytes;
-            state.keys = stored.keys;
-            state.presence = stored.presence;
-        }
-        for row in transaction.open_table(FRONTIERS)?.iter()? {
-            let (key, value) = row?;
-            let partition = parse_partition_key(FRONTIERS_NAME, key.value())?;
-            partitions[partition.index()].frontier =
-                Arc::new(replicas.decode_frontier(FRONTIERS_NAME, value.value())?);
-        }
-        for row in transaction.open_table(SETTLED)?.iter()? {
-            let (key, value) = row?;
-            let partition = parse_partition_key(SETTLED_NAME, key.value())?;
-            partitions[partition.index()].vector =
-                replicas.decode_vector(SETTLED_NAME, value.value())?;
-        }
-        for row in transaction.open_table(VECTORS)?.iter()? {
-            let (key, value) = row?;
-            let (partition, replica) = parse_vector_key(key.value())?;
-            let seq: u64 = decode(VECTORS_NAME, value.value())?;
-            let vector = &mut partitions[partition.index()].vector;
-            vector.advance(replica, Seq::new(seq));
-        }
-        partitions[PartitionId::member_list().index()].layout = self.layout()?;
-        let mut state = State::default();
-        for (partition, partition_state) in PartitionId::all().zip(partitions) {
-            state.set(partition, partition_state);
-        }
-        state.observe(mark.clock);
-        Ok((mark, state))
-    }
-
-    /// Reads the layout. A damaged one is missing until a peer repairs it.
-    fn layout(&self) -> Result<Option<Arc<StoredLayout>>, StoreError> {
+        let (mark, mut state) = self.state_rows(&[])?.decode()?;
         let id = Layout::entity_id();
-        let key = layout::entity_key(id.partition(), &id);
-        let Some(row) = self.view()?.get(Table::Entities, &key)? else {
-            return Ok(None);
-        };
-        let stored = layout::decode_sound(&id, &row)?;
-        Ok(stored.and_then(|stored| StoredLayout::from_entity(&stored.entity)))
+        if let Some(stored) = self
+            .view()?
+            .entity(&layout::entity_key(id.partition(), &id))?
+        {
+            let mut member_list = PartitionState::clone(state.partition(id.partition()));
+            member_list.layout = StoredLayout::from_entity(&stored.entity);
+            state.set(id.partition(), member_list);
+        }
+        Ok((mark, state))
     }
 
     /// Writes `rows`, the difference between the states `before` and `after`, and `mark`, in one
@@ -322,8 +214,7 @@ impl Data {
         }
         // An open view would keep the old pages in use.
         drop(view);
-        put_state(&transaction, before, after)?;
-        put_meta(&transaction, MARK, mark)?;
+        StateWriter::new(&transaction)?.put_state(before, after, mark)?;
         Ok(transaction.commit()?)
     }
 
@@ -339,7 +230,10 @@ impl Data {
             long_values: open_table(LONG_VALUES)?,
             log_deletions: open_table(LOG_DELETIONS)?,
             alarm: self.alarm.clone(),
-            number: self.number,
+            state_copies: STATE_TABLES
+                .into_iter()
+                .map(open_table)
+                .collect::<Result<_, _>>()?,
             entity_cache: EntityCache::default(),
             has_entities: PartitionId::all().map(|_| Default::default()).collect(),
         }))
@@ -364,7 +258,10 @@ impl Data {
     /// Returns true if the file can still be written to. After an error, redb refuses writes until
     /// the file is reopened.
     pub(crate) fn is_good(&self) -> bool {
-        self.begin().is_ok_and(|it| it.abort().is_ok())
+        !self.alarm.is_corrupted()
+            && self
+                .begin()
+                .is_ok_and(|transaction| transaction.abort().is_ok())
     }
 
     /// Begins a durable write transaction. It also saves the state of the allocator, so that
@@ -375,27 +272,18 @@ impl Data {
         Ok(transaction)
     }
 
-    fn meta<T: DeserializeOwned>(&self, key: &str) -> Result<T, StoreError> {
-        let transaction = self.database.begin_read()?;
-        let meta = transaction.open_table(META)?;
-        let row = meta.get(key)?;
-        let bytes = row.as_ref().map(AccessGuard::value).unwrap_or_default();
-        decode(META_NAME, bytes)
+    fn meta<T: DeserializeOwned>(&self, name: &str) -> Result<T, StoreError> {
+        self.state_rows(&RowKind::Meta.key(&[]))?.meta(name)
+    }
+
+    fn state_rows(&self, prefix: &[u8]) -> Result<StateRows, StoreError> {
+        let table = self.database.begin_read()?.open_table(STATE_TABLES[0])?;
+        Ok(StateRows::read(&table, prefix)?)
     }
 }
 
-const META_NAME: &str = "meta_v1";
-const PARTITIONS_NAME: &str = "partitions_v4";
-const FRONTIERS_NAME: &str = "frontiers_v1";
-const VECTORS_NAME: &str = "vectors_v1";
-const SETTLED_NAME: &str = "settled_v1";
-
-const fn definition(table: Table) -> Bytewise {
-    TableDefinition::new(table.name())
-}
-
-fn decode<T: DeserializeOwned>(table: &'static str, bytes: &[u8]) -> Result<T, StoreError> {
-    codec::decode_versioned(FORMAT, bytes).map_err(|source| StoreError::Row { table, source })
+pub(super) const fn definition(table: Table) -> Definition {
+    Definition::new(table.name())
 }
 
 /// Changes rows of a table. `change` passes them to the merger in the order of their keys.
@@ -417,113 +305,5 @@ fn put_meta<T: Serialize>(
     key: &str,
     value: &T,
 ) -> Result<(), StoreError> {
-    let mut meta = transaction.open_table(META)?;
-    let bytes = codec::encode_versioned(FORMAT, value)?;
-    meta.insert(key, bytes.as_slice())?;
-    Ok(())
-}
-
-/// Writes the partitions that differ. Equal partitions share their memory, so a comparison of
-/// pointers finds them.
-fn put_state(
-    transaction: &WriteTransaction,
-    before: &State,
-    after: &State,
-) -> Result<(), StoreError> {
-    let mut partitions = transaction.open_table(PARTITIONS)?;
-    let mut vectors = transaction.open_table(VECTORS)?;
-    let mut settled = transaction.open_table(SETTLED)?;
-    let mut frontiers = transaction.open_table(FRONTIERS)?;
-    let mut replicas = transaction.open_table(REPLICAS)?;
-    let mut numbers = None;
-    for (id, state) in after.partitions() {
-        let old = before.partition(id);
-        if Arc::ptr_eq(old, state) {
-            continue;
-        }
-        let stored = StoredPartition {
-            vector_hash: state.vector_hash,
-            frontier_hash: state.frontier_hash,
-            digest: state.digest,
-            unclaimed: state.unclaimed,
-            steps: state.steps,
-            garbage: state.garbage,
-            remembered: state.remembered,
-            remembered_bytes: state.remembered_bytes,
-            keys: state.keys,
-            presence: state.presence,
-        };
-        let bytes = codec::encode_versioned(FORMAT, &stored)?;
-        partitions.insert([id.get()].as_slice(), bytes.as_slice())?;
-        if old.frontier != state.frontier {
-            let bytes = numbers_in(&mut numbers, &replicas)?.encode_frontier(&state.frontier)?;
-            frontiers.insert([id.get()].as_slice(), bytes.as_slice())?;
-        }
-        if !state.vector.shares_settled(&old.vector) {
-            let block = state.vector.settled();
-            let bytes = numbers_in(&mut numbers, &replicas)?.encode_vector(&block)?;
-            settled.insert([id.get()].as_slice(), bytes.as_slice())?;
-        }
-        put_recent(&mut vectors, id, &old.vector, &state.vector)?;
-    }
-    if let Some(numbers) = &numbers {
-        numbers.write(&mut replicas)?;
-    }
-    Ok(())
-}
-
-/// Returns the numbers of the replicas, and reads them at the first call: few flushes write a long
-/// vector.
-fn numbers_in<'a>(
-    numbers: &'a mut Option<Replicas>,
-    table: &OpenForWrite<'_>,
-) -> Result<&'a mut Replicas, StoreError> {
-    if numbers.is_none() {
-        *numbers = Some(Replicas::read(table)?);
-    }
-    Ok(numbers.get_or_insert_default())
-}
-
-/// Writes the recent part of a vector, one row for each replica. The rows are deleted when the
-/// entries move into the settled block, which is written whenever it changes. Block and rows
-/// together are the vector.
-fn put_recent(
-    vectors: &mut OpenForWrite<'_>,
-    id: PartitionId,
-    before: &VersionVector,
-    after: &VersionVector,
-) -> Result<(), StoreError> {
-    let block = after.settled();
-    // A release lowers the vector.
-    let is_new = !after.shares_settled(before) || !after.includes(before);
-    if is_new {
-        let (from, to) = (vector_key(id, LEAST), vector_key(id, GREATEST));
-        vectors.retain_in(from.as_slice()..=to.as_slice(), |_, _| false)?;
-    }
-    for (replica, seq) in after.raised_above(if is_new { &block } else { before }) {
-        let bytes = codec::encode_versioned(FORMAT, &seq.get())?;
-        vectors.insert(vector_key(id, replica).as_slice(), bytes.as_slice())?;
-    }
-    Ok(())
-}
-
-fn vector_key(partition: PartitionId, replica: ReplicaId) -> [u8; 17] {
-    let mut key = [0; 17];
-    key[0] = partition.get();
-    key[1..].copy_from_slice(replica.as_bytes());
-    key
-}
-
-fn parse_partition_key(table: &'static str, key: &[u8]) -> Result<PartitionId, StoreError> {
-    match key {
-        [partition] => Ok(PartitionId::new(*partition)),
-        _ => Err(StoreError::Key(table)),
-    }
-}
-
-fn parse_vector_key(key: &[u8]) -> Result<(PartitionId, ReplicaId), StoreError> {
-    let malformed = || StoreError::Key(VECTORS_NAME);
-    let (partition, replica) = key.split_first().ok_or_else(malformed)?;
-    let replica = replica.try_into().map_err(|_| malformed())?;
-    Ok((PartitionId::new(*partition), ReplicaId::from_bytes(replica)))
+    StateWriter::new(transaction)?.put_meta(key, value)
 }

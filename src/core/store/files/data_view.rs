@@ -7,31 +7,29 @@ use std::{
 };
 
 use bytes::Bytes;
-use redb::{AccessGuard, ReadOnlyTable, ReadableTable};
+use redb::{ReadableTable, StorageError};
 
 use super::{
+    checked_table::{CheckedEntry, CheckedTable, Cursor, ReadOnlyTable},
     entity_cache::EntityCache,
     log_deletions::MarkReader,
     long_values,
-    pack_key::PackKey,
     packs::{self, PackIndex, Value, has_collection},
+    state_table::StateRows,
 };
 use crate::{
-    StoreError, StoredEntity, Table, layout,
-    maintenance::alarm::{Alarm, FileNumber},
-    rows::Order,
+    StoreError, StoredEntity, Table, integrity::catch_corruption, layout,
+    maintenance::alarm::FileAlarm, rows::Order,
 };
-
-type OpenTable = ReadOnlyTable<PackKey, &'static [u8]>;
 
 /// The rows of `data.redb` at one mark: the open tables of one read transaction.
 pub(crate) struct DataView {
     /// In the order of [`Table::ALL`].
-    pub(super) tables: Vec<OpenTable>,
-    pub(super) long_values: OpenTable,
-    pub(super) log_deletions: OpenTable,
-    pub(super) alarm: Arc<Alarm>,
-    pub(super) number: FileNumber,
+    pub(super) tables: Vec<ReadOnlyTable>,
+    pub(super) long_values: ReadOnlyTable,
+    pub(super) log_deletions: ReadOnlyTable,
+    pub(super) state_copies: Vec<ReadOnlyTable>,
+    pub(crate) alarm: Arc<FileAlarm>,
     pub(super) entity_cache: EntityCache,
     /// For each partition and each of the first collections: whether it has entities. So a
     /// look-up skips the empty ones.
@@ -45,7 +43,7 @@ impl core::fmt::Debug for DataView {
 }
 
 impl DataView {
-    fn table(&self, table: Table) -> &OpenTable {
+    fn table(&self, table: Table) -> &ReadOnlyTable {
         &self.tables[table.index()]
     }
 
@@ -77,11 +75,7 @@ impl DataView {
         if table == Table::Entities && !self.may_have_entity(key)? {
             return Ok(None);
         }
-        let pack = packs::pack_of(self.table(table), key);
-        let Some((first, pack)) = pack.map_err(|error| self.failed(error))? else {
-            return Ok(None);
-        };
-        let Some(value) = packs::find(first.value(), pack.value(), key) else {
+        let Some((pack, value)) = self.guard(|| packs::find(self.table(table), key))? else {
             return Ok(None);
         };
         if self.is_deleted(table, key, &mut MarkReader::default())? {
@@ -93,7 +87,7 @@ impl DataView {
     /// Brings the pack with the entity `key` into the caches. The next reader reports errors.
     pub(crate) fn load_pack(&self, key: &[u8]) {
         if self.may_have_entity(key).unwrap_or(false) {
-            let _pack = packs::pack_of(self.table(Table::Entities), key);
+            let _pack = self.guard(|| self.table(Table::Entities).floor(key));
         }
     }
 
@@ -107,8 +101,7 @@ impl DataView {
         if table != Table::Log {
             return Ok(false);
         }
-        let is_marked = marks.is_marked(&self.log_deletions, key);
-        is_marked.map_err(|error| self.failed(error))
+        self.guard(|| marks.is_marked(&self.log_deletions, key))
     }
 
     /// Returns false if the collection of the entity `key` is empty in its partition.
@@ -124,12 +117,16 @@ impl DataView {
             return Ok(*has_any);
         }
         // UTF-8 has no such byte. So if the collection has rows, its last one is in this pack.
-        let pack = packs::pack_of(
-            self.table(Table::Entities),
-            &[partition, collection, u8::MAX],
-        );
-        let has_any = (pack.map_err(|error| self.failed(error))?)
-            .is_some_and(|(first, pack)| has_collection(first.value(), pack.value(), collection));
+        let end = [partition, collection, u8::MAX];
+        let entities = self.table(Table::Entities);
+        let pack = self.guard(|| entities.floor(&end))?;
+        let has_any = pack.is_some_and(|pack| {
+            pack.key().first() == Some(&partition)
+                && has_collection(pack.key(), pack.value(), collection)
+        });
+        if !has_any {
+            self.guard(|| entities.higher(&end))?;
+        }
         Ok(*known.get_or_init(|| has_any))
     }
 
@@ -141,11 +138,19 @@ impl DataView {
         value: &Value,
         pack: &'a [u8],
     ) -> Result<Cow<'a, [u8]>, StoreError> {
-        if !value.is_long() {
-            return Ok(Cow::Borrowed(&pack[value.range.clone()]));
-        }
-        let read = long_values::read(&self.long_values, table, key, value.length);
-        read.map(Cow::Owned).map_err(|error| self.failed(error))
+        self.guard(|| {
+            let stored = if value.is_long() {
+                Cow::Owned(long_values::read(
+                    &self.long_values,
+                    table,
+                    key,
+                    value.length,
+                )?)
+            } else {
+                Cow::Borrowed(&pack[value.range.clone()])
+            };
+            packs::checked_row(table, key, stored)
+        })
     }
 
     pub(crate) fn range(
@@ -154,19 +159,13 @@ impl DataView {
         (from, to): (Bound<&[u8]>, Bound<&[u8]>),
         order: Order,
     ) -> Result<StoredRange<'_>, StoreError> {
-        let rows = self.table(table);
-        let first = match from {
-            Bound::Included(from) | Bound::Excluded(from) => packs::pack_of(rows, from),
-            Bound::Unbounded => Ok(None),
+        let start = match order {
+            Order::Ascending => from,
+            Order::Descending => to,
         };
-        let packs = first.and_then(|first| {
-            let start = first
-                .as_ref()
-                .map_or(from, |(first, _)| Bound::Included(first.value()));
-            ReadableTable::range::<&[u8]>(rows, (start, to))
-        });
         Ok(StoredRange {
-            packs: packs.map_err(|error| self.failed(error))?,
+            packs: self.guard(|| seek(self.table(table), start, order))?,
+            is_last_pack: false,
             table,
             order,
             from: from.map(<[u8]>::to_vec),
@@ -179,22 +178,53 @@ impl DataView {
         })
     }
 
-    fn failed(&self, error: redb::StorageError) -> StoreError {
-        // A closed file raises the alarm too: perhaps it could not be reopened yet.
-        self.alarm.raise_for(self.number);
-        StoreError::storage(error)
+    /// Checks the tables that only a start reads.
+    pub(crate) fn check_state(&self) -> Result<(), StoreError> {
+        let mut copies = self.state_copies.iter();
+        copies.try_for_each(|table| self.guard(|| StateRows::read(table, &[])).map(drop))
     }
+
+    /// Runs `read`, and raises the alarm if it fails.
+    fn guard<T>(&self, read: impl FnOnce() -> Result<T, StorageError>) -> Result<T, StoreError> {
+        let result = catch_corruption(read).map_err(StoreError::from);
+        result.inspect_err(|error| self.alarm.report(error))
+    }
+}
+
+/// Returns a cursor whose next pack in `order` is the one that can have the row `start`.
+fn seek<'a>(
+    table: &'a ReadOnlyTable,
+    start: Bound<&[u8]>,
+    order: Order,
+) -> Result<Cursor<'a>, StorageError> {
+    let (Bound::Included(key) | Bound::Excluded(key)) = start else {
+        return match order {
+            Order::Ascending => table.lower_bound(start),
+            Order::Descending => table.upper_bound(start),
+        };
+    };
+    let mut cursor = table.upper_bound(Bound::Included(key))?;
+    match order {
+        Order::Ascending => {
+            let pack = cursor.prev()?;
+            table.check_order(pack.is_none_or(|(first, _)| first.value() <= key))?;
+        }
+        Order::Descending => drop(table.higher(key)?),
+    }
+    Ok(cursor)
 }
 
 /// Rows of `data.redb` in ascending or descending order.
 pub(crate) struct StoredRange<'a> {
-    packs: redb::Range<'a, PackKey, &'static [u8]>,
+    packs: Cursor<'a>,
+    /// True if the range ends in the open pack.
+    is_last_pack: bool,
     table: Table,
     order: Order,
     from: Bound<Vec<u8>>,
     to: Bound<Vec<u8>>,
     /// The open pack, and its rows that are not read yet.
-    pack: Option<AccessGuard<'a, &'static [u8]>>,
+    pack: Option<CheckedEntry<'a>>,
     pack_index: PackIndex,
     left: Range<usize>,
     marks: MarkReader,
@@ -211,14 +241,36 @@ impl StoredRange<'_> {
                     return Ok(Some(row));
                 }
             }
-            let pack = self.order.next_of(&mut self.packs).transpose();
-            let Some((first, pack)) = pack.map_err(|error| self.view.failed(error))? else {
+            if self.is_last_pack {
                 return Ok(None);
-            };
-            self.pack_index.read(first.value(), pack.value());
-            self.left = self.pack_index.between(&self.from, &self.to);
-            self.pack = Some(pack);
+            }
+            self.view.guard(|| self.open_next_pack())?;
         }
+    }
+
+    /// Opens the next pack. Only a checked pack ends the range, because a damaged key could seem
+    /// to be outside of it.
+    fn open_next_pack(&mut self) -> Result<(), StorageError> {
+        let table = self.view.table(self.table);
+        let next = match self.order {
+            Order::Ascending => self.packs.next()?,
+            Order::Descending => self.packs.prev()?,
+        };
+        let Some(pack) = table.check(next)? else {
+            self.is_last_pack = true;
+            return Ok(());
+        };
+        if let Some(previous) = &self.pack {
+            table.check_order(self.order.compare(previous.key(), pack.key()).is_lt())?;
+        }
+        self.pack_index.read(pack.key(), pack.value());
+        self.left = self.pack_index.between(&self.from, &self.to);
+        self.is_last_pack = match self.order {
+            Order::Ascending => self.left.end < self.pack_index.len(),
+            Order::Descending => self.left.start > 0,
+        };
+        self.pack = Some(pack);
+        Ok(())
     }
 
     pub(crate) fn next(&mut self) -> Result<Option<StoredRow<'_>>, StoreError> {

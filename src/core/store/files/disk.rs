@@ -12,6 +12,9 @@ use redb::{Database, DatabaseError, StorageBackend};
 
 use super::{disk_reads::DiskReads, reserve, wal_file::WalFile, write_back::WriteBack};
 
+pub(crate) const WAL: &str = "wal.log";
+pub(crate) const DATA: &str = "data.redb";
+
 /// Opens the files of a store.
 pub(crate) trait Disk: Send + Sync + 'static {
     /// Opens or creates the write-ahead log at `path`. Returns [`ErrorKind::WouldBlock`] if it is

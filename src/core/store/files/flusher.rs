@@ -1,5 +1,7 @@
 //! The flusher: a thread that writes the memtable to `data.redb`, one frozen generation at a time.
 //!
+//! It also rebuilds a damaged file. Meanwhile, writes go on until the memtable is full.
+//!
 //! It owns `data.redb` and returns it when it ends. It never waits for the writer. Its priority is
 //! low, so that requests do not wait for it. If it falls behind, the writer slows down
 //! ([`wait_for_space`](Publication::wait_for_space)).
@@ -10,10 +12,14 @@ use std::{
     time::{Duration, Instant},
 };
 
-use super::data::Data;
+use super::{
+    data::Data,
+    rebuild::{Losses, Rebuild},
+};
 use crate::{
     State, StoreError,
     error::Fault,
+    integrity::catch_corruption,
     maintenance::alarm::Alarm,
     snapshot::FrozenGeneration,
     writing::publication::{Publication, Work},
@@ -28,20 +34,23 @@ pub(crate) struct Flusher {
 
 /// The result of a flusher that has ended.
 #[derive(Debug)]
-pub(crate) struct FlusherExit {
-    pub(crate) data: Data,
-    /// True if the file failed and must be reopened.
-    pub(crate) failed: bool,
+pub(crate) enum FlusherExit {
+    /// It was told to end.
+    Stopped(Data),
+    /// The file failed, and must be reopened.
+    Failed(Data),
+    /// A new file has replaced this damaged one, and must be opened.
+    Rebuilt(Data),
 }
 
 impl Flusher {
     /// Starts the thread over `data`, which is in the state `state`. If the file fails, the thread
-    /// raises `alarm`.
+    /// raises the alarm of `rebuild`.
     pub(crate) fn start(
         publication: Arc<Publication>,
         data: Data,
         state: State,
-        alarm: Arc<Alarm>,
+        rebuild: Rebuild,
     ) -> Result<Self, StoreError> {
         let shared = publication.clone();
         let thread = thread::Builder::new()
@@ -49,10 +58,10 @@ impl Flusher {
             .spawn(move || {
                 let _guard = PanicGuard {
                     publication: &shared,
-                    alarm: &alarm,
+                    alarm: &rebuild.alarm,
                 };
                 lower_priority();
-                run(&shared, data, state, &alarm)
+                run(&shared, data, state, &rebuild)
             })
             .map_err(StoreError::Thread)?;
         Ok(Self {
@@ -118,36 +127,59 @@ fn free(frozen: Arc<FrozenGeneration>) {
     drop(frozen);
 }
 
-fn run(publication: &Publication, data: Data, mut state: State, alarm: &Alarm) -> FlusherExit {
-    while let Work::Apply(frozen) = publication.next_work() {
-        let started = Instant::now();
-        let applied = data.apply(&frozen.rows, &state, &frozen.state, &frozen.mark);
-        match applied.and_then(|()| data.view()) {
-            Ok(view) => {
-                let histograms = &publication.histograms;
-                histograms
-                    .batch_seconds
-                    .observe(started.elapsed().as_secs_f64());
-                state = frozen.state.clone();
-                publication.applied(view);
-                tracing::debug!(
-                    rows = frozen.rows.len(),
-                    group = frozen.mark.number,
-                    elapsed_ms = started.elapsed().as_millis(),
-                    "flushed the memtable to data.redb"
-                );
-                free(frozen);
-            }
-            Err(error) => {
-                tracing::error!(%error, "cannot flush the memtable to data.redb");
-                publication.flusher_failed(Fault::from(&error));
-                alarm.raise();
-                return FlusherExit { data, failed: true };
-            }
+fn run(publication: &Publication, data: Data, mut state: State, rebuild: &Rebuild) -> FlusherExit {
+    let result = loop {
+        match publication.next_work() {
+            Work::End => return FlusherExit::Stopped(data),
+            Work::Rebuild => break rebuild.run(&data.database, Losses::Known),
+            Work::Apply(frozen) => match flush(publication, &data, &mut state, frozen) {
+                Ok(()) => {}
+                Err(error @ StoreError::Corrupted(_)) => {
+                    data.alarm.report(&error);
+                    break rebuild.run(&data.database, Losses::Known);
+                }
+                Err(error) => break Err(error),
+            },
         }
-    }
-    FlusherExit {
-        data,
-        failed: false,
-    }
+    };
+    let exit = match result {
+        Ok(_) => {
+            publication.flusher_failed(Fault::new("data.redb was rebuilt"));
+            FlusherExit::Rebuilt(data)
+        }
+        Err(error) => {
+            tracing::error!(%error, "cannot write data.redb");
+            publication.flusher_failed(Fault::from(&error));
+            FlusherExit::Failed(data)
+        }
+    };
+    rebuild.alarm.raise();
+    exit
+}
+
+/// Writes a generation to `data`, which is in the state `state`.
+fn flush(
+    publication: &Publication,
+    data: &Data,
+    state: &mut State,
+    frozen: Arc<FrozenGeneration>,
+) -> Result<(), StoreError> {
+    let started = Instant::now();
+    catch_corruption(|| data.apply(&frozen.rows, state, &frozen.state, &frozen.mark))?;
+    let view = data.view()?;
+    let elapsed = started.elapsed();
+    publication
+        .histograms
+        .batch_seconds
+        .observe(elapsed.as_secs_f64());
+    *state = frozen.state.clone();
+    publication.applied(view);
+    tracing::debug!(
+        rows = frozen.rows.len(),
+        group = frozen.mark.number,
+        elapsed_ms = elapsed.as_millis(),
+        "flushed the memtable to data.redb"
+    );
+    free(frozen);
+    Ok(())
 }

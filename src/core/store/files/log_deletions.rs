@@ -7,9 +7,9 @@
 //!
 //! Invariants: readers never see a marked row. Less than a quarter of a chunk's rows are marked.
 
-use super::pack_key::PackKey;
+use super::{checked_table::CheckedTable, pack_key::PackKey};
 
-use redb::{ReadableTable, StorageError, TableDefinition};
+use redb::{StorageError, TableDefinition};
 
 /// The chunks with marked rows, by the common part of their keys.
 pub(super) const LOG_DELETIONS: TableDefinition<'static, PackKey, &'static [u8]> =
@@ -44,19 +44,22 @@ pub(super) struct Chunk {
 }
 
 impl Chunk {
-    /// Reads a chunk; `None` if it has no marked rows. A damaged one has none: readers of the log
-    /// check each entity, and `verify` reports the extra rows.
+    /// Reads a chunk; `None` if it has no marked rows.
     pub(super) fn read(
-        table: &impl ReadableTable<PackKey, &'static [u8]>,
+        table: &impl CheckedTable,
         key: &[u8],
     ) -> Result<Option<Self>, StorageError> {
-        Ok(table.get(key)?.and_then(|row| {
-            let (stored, marked) = row.value().strip_prefix(&[FORMAT])?.split_first_chunk()?;
-            Some(Self {
-                stored: Bitmap(*stored),
-                marked: Bitmap(marked.try_into().ok()?),
-            })
-        }))
+        Ok(table
+            .find(key)?
+            .and_then(|entry| Self::decode(entry.value())))
+    }
+
+    pub(super) fn decode(bytes: &[u8]) -> Option<Self> {
+        let (stored, marked) = bytes.strip_prefix(&[FORMAT])?.split_first_chunk()?;
+        Some(Self {
+            stored: Bitmap(*stored),
+            marked: Bitmap(marked.try_into().ok()?),
+        })
     }
 
     pub(super) fn encode(&self) -> Vec<u8> {
@@ -71,7 +74,7 @@ pub(super) struct MarkReader(Option<(Vec<u8>, Bitmap)>);
 impl MarkReader {
     pub(super) fn is_marked(
         &mut self,
-        table: &impl ReadableTable<PackKey, &'static [u8]>,
+        table: &impl CheckedTable,
         key: &[u8],
     ) -> Result<bool, StorageError> {
         let Some((row, chunk_key)) = key.split_last() else {

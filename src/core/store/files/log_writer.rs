@@ -5,6 +5,7 @@ use std::ops::Bound;
 use redb::StorageError;
 
 use super::{
+    checked_table,
     data_view::DataView,
     log_deletions::{Bitmap, Chunk},
     pack_key::PackKey,
@@ -77,8 +78,11 @@ impl<'a, 't, 'txn> LogWriter<'a, 't, 'txn> {
             }
             if chunk.marked.len() * ROWS_PER_MARK < chunk.stored.len() {
                 let key = self.chunk_key.as_slice();
-                let inserted = self.chunks.insert(key, chunk.encode().as_slice());
-                return inserted.map(drop).map_err(StoreError::storage);
+                return Ok(checked_table::insert(
+                    &mut self.chunks,
+                    key,
+                    &chunk.encode(),
+                )?);
             }
         }
         if old.is_some() {

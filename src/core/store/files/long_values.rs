@@ -4,10 +4,16 @@
 //! redb gives a long value a power of two of pages, so a value of 8 MiB took 16 MiB. A piece takes
 //! one page. And a scan that needs no long values does not read them.
 
-use redb::{ReadableTable, StorageError, TableDefinition};
+use redb::{StorageError, TableDefinition};
 
-use super::pack_key::PackKey;
-use crate::{MAX_MERGED_BYTES, Table};
+use super::{
+    checked_table::{self, CheckedTable, ReadOnlyTable},
+    pack_key::PackKey,
+};
+use crate::{
+    MAX_MERGED_BYTES, Table,
+    integrity::{CHECKSUM_BYTES, corrupted},
+};
 
 /// The table of the pieces.
 pub(super) const LONG_VALUES: TableDefinition<'static, PackKey, &'static [u8]> =
@@ -18,7 +24,7 @@ pub(super) const MAX_SHORT_BYTES: usize = 3 * 1_024;
 
 /// Returns the key of a piece: the number of the table, the key of the row, and the number of the
 /// piece.
-fn piece_key(table: Table, row: &[u8], piece: usize) -> Vec<u8> {
+pub(super) fn piece_key(table: Table, row: &[u8], piece: usize) -> Vec<u8> {
     let table = u8::try_from(table.index()).expect("there are few tables");
     let piece = u32::try_from(piece).expect("a value has at most 96 MiB");
     [&[table], row, &piece.to_be_bytes()].concat()
@@ -29,19 +35,20 @@ fn piece_bytes(row: &[u8]) -> usize {
     MAX_PACK_BYTES - row.len() - 5
 }
 
-/// Reads the long value of a row. If pieces are missing, the value is too short.
+/// Reads the long value of a row.
 pub(super) fn read(
-    pieces: &impl ReadableTable<PackKey, &'static [u8]>,
+    pieces: &ReadOnlyTable,
     table: Table,
     row: &[u8],
     length: usize,
 ) -> Result<Vec<u8>, StorageError> {
-    let length = length.min(MAX_MERGED_BYTES);
-    let last = length / piece_bytes(row);
-    let (first, last) = (piece_key(table, row, 0), piece_key(table, row, last));
-    let mut value = Vec::with_capacity(length);
-    for piece in pieces.range::<&[u8]>(first.as_slice()..=last.as_slice())? {
-        value.extend_from_slice(piece?.1.value());
+    let mut value = Vec::with_capacity(length.min(MAX_MERGED_BYTES));
+    let mut number = 0;
+    while value.len() < length {
+        let piece = pieces.find(&piece_key(table, row, number))?;
+        let piece = piece.ok_or_else(|| corrupted(table.name(), "an incomplete value"))?;
+        value.extend_from_slice(piece.value());
+        number += 1;
     }
     Ok(value)
 }
@@ -64,7 +71,7 @@ impl LongValues<'_, '_> {
         let length = piece_bytes(row);
         for (number, piece) in value.chunks(length).enumerate() {
             let key = piece_key(self.table, row, number);
-            self.pieces.insert(key.as_slice(), piece)?;
+            checked_table::insert(self.pieces, &key, piece)?;
         }
         for number in value.len().div_ceil(length)..before.div_ceil(length) {
             let key = piece_key(self.table, row, number);
@@ -76,4 +83,4 @@ impl LongValues<'_, '_> {
 
 /// The maximum length of a pack and its key, unless a single row is longer. It fills a page of
 /// redb, which needs 12 bytes for itself.
-pub(super) const MAX_PACK_BYTES: usize = 4_096 - 12;
+pub(super) const MAX_PACK_BYTES: usize = 4_096 - 12 - CHECKSUM_BYTES;

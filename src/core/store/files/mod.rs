@@ -1,6 +1,7 @@
 //! The files of a store, and the memtable above them.
 
 pub(crate) mod blocks;
+mod checked_table;
 pub(crate) mod data;
 pub(crate) mod data_view;
 pub(crate) mod disk;
@@ -14,9 +15,11 @@ pub(crate) mod memtable;
 mod pack_key;
 mod packs;
 mod prewarm;
+pub(crate) mod rebuild;
 pub(crate) mod recovery;
 pub(crate) mod reserve;
 mod shard;
+pub(crate) mod state_table;
 pub(crate) mod wal;
 mod wal_file;
 mod write_back;

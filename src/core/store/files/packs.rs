@@ -5,23 +5,32 @@
 //! and omits from each key what it has in common with the key before. A [long
 //! value](super::long_values) is not in the pack.
 //!
+//! A pack has a checksum. The row of an entity has one of its own too, so that the other entities
+//! of a damaged pack are not lost.
+//!
 //! Invariants: the key of a pack is its first row's key. The packs of a table do not overlap. All
 //! keys of a pack begin with the same byte, which is mostly the partition: so each partition can
 //! grow at its end.
 
 use std::{
+    borrow::Cow,
     cmp::Ordering,
     iter,
     ops::{Bound, Range},
 };
 
-use redb::{AccessGuard, ReadableTable, StorageError};
+use redb::StorageError;
 
 use super::{
+    checked_table::{self, CheckedEntry, CheckedTable},
     long_values::{LongValues, MAX_PACK_BYTES, MAX_SHORT_BYTES},
     pack_key::{PackKey, common_length},
 };
-use crate::rows::between;
+use crate::{
+    Table,
+    integrity::{checked, with_checksum},
+    rows::between,
+};
 
 /// The merged rows that wait to be written, in bytes. The more there are, the fewer packs are not
 /// full.
@@ -56,8 +65,7 @@ pub(super) struct PackIndex {
 }
 
 impl PackIndex {
-    /// Finds the rows of a pack. Damage ends the pack, so that the rows before it can be read. The
-    /// next exchange with a peer repairs the others.
+    /// Finds the rows of a pack. It accepts any bytes, because a rebuild reads damaged packs.
     pub(super) fn read(&mut self, first: &[u8], pack: &[u8]) {
         self.keys.clear();
         self.rows.clear();
@@ -107,17 +115,6 @@ struct Entry {
 impl Entry {
     #[inline]
     fn read(pack: &[u8], at: &mut usize) -> Option<Self> {
-        if *at == pack.len() {
-            return None;
-        }
-        let entry = Self::parse(pack, at);
-        if entry.is_none() {
-            report_damage();
-        }
-        entry
-    }
-
-    fn parse(pack: &[u8], at: &mut usize) -> Option<Self> {
         let (shared, suffix) = (read_number(pack, at)?, read_number(pack, at)?);
         let length = read_number(pack, at)?;
         let suffix = *at..at.checked_add(suffix)?;
@@ -130,11 +127,6 @@ impl Entry {
             value: Value { range, length },
         })
     }
-}
-
-#[cold]
-fn report_damage() {
-    tracing::error!("data.redb is damaged: rows cannot be read");
 }
 
 fn read_number(pack: &[u8], at: &mut usize) -> Option<usize> {
@@ -158,33 +150,43 @@ fn write_number(pack: &mut Vec<u8>, mut number: usize) {
     pack.push(number.to_le_bytes()[0]);
 }
 
-/// Returns the value of a row in the pack that begins with the row `first`, which is not after
-/// `key`.
-pub(super) fn find(first: &[u8], pack: &[u8], key: &[u8]) -> Option<Value> {
+/// The result of a search in a pack.
+enum Search {
+    Found(Value),
+    /// The key is between two rows.
+    Missing,
+    /// The key is after the last row.
+    AfterEnd,
+}
+
+/// Searches the pack that begins with the row `first`, which is not after `key`.
+fn search(first: &[u8], pack: &[u8], key: &[u8]) -> Search {
     let mut at = 0;
-    let entry = Entry::read(pack, &mut at)?;
+    let Some(entry) = Entry::read(pack, &mut at) else {
+        return Search::AfterEnd;
+    };
     // The length of what the last row has in common with `key`. All rows so far are before `key`.
     let mut common = common_length(first, key);
     if first == key {
-        return Some(entry.value);
+        return Search::Found(entry.value);
     }
     while let Some(entry) = Entry::read(pack, &mut at) {
         match entry.shared.cmp(&common) {
             // The row differs from `key` where the row before did.
             Ordering::Greater => {}
-            Ordering::Less => return None,
+            Ordering::Less => return Search::Missing,
             Ordering::Equal => {
                 let (suffix, rest) = (&pack[entry.suffix], &key[common..]);
                 let length = common_length(suffix, rest);
                 match suffix.get(length).cmp(&rest.get(length)) {
                     Ordering::Less => common += length,
-                    Ordering::Equal => return Some(entry.value),
-                    Ordering::Greater => return None,
+                    Ordering::Equal => return Search::Found(entry.value),
+                    Ordering::Greater => return Search::Missing,
                 }
             }
         }
     }
-    None
+    Search::AfterEnd
 }
 
 /// Returns true if `collection` is the second byte of a key in the pack that begins with the row
@@ -196,16 +198,40 @@ pub(super) fn has_collection(first: &[u8], pack: &[u8], collection: u8) -> bool 
         || entries.any(|it| it.shared == 1 && pack[it.suffix].first() == Some(&collection))
 }
 
-/// A pack with its key, as redb returns them.
-type StoredPack<'a> = (AccessGuard<'a, PackKey>, AccessGuard<'a, &'static [u8]>);
-
-/// Returns the pack that holds `key`, if there is such a row. Rows after `key` can be in it too.
-pub(super) fn pack_of<'a>(
-    table: &'a impl ReadableTable<PackKey, &'static [u8]>,
+/// Returns the pack that has the row `key`, and the value in it.
+pub(super) fn find<'a>(
+    table: &'a impl CheckedTable,
     key: &[u8],
-) -> Result<Option<StoredPack<'a>>, StorageError> {
-    let before = table.upper_bound(Bound::Included(key))?.peek_prev()?;
-    Ok(before.filter(|(first, _)| first.value().first() == key.first()))
+) -> Result<Option<(CheckedEntry<'a>, Value)>, StorageError> {
+    if let Some(pack) = table.floor(key)? {
+        match search(pack.key(), pack.value(), key) {
+            Search::Found(value) => return Ok(Some((pack, value))),
+            Search::Missing => return Ok(None),
+            Search::AfterEnd => {}
+        }
+    }
+    // The row could be in the next pack, if the key of that pack is damaged.
+    table.higher(key)?;
+    Ok(None)
+}
+
+/// Checks and removes the checksum of a row, if the rows of its table have one.
+pub(super) fn checked_row<'a>(
+    table: Table,
+    key: &[u8],
+    stored: Cow<'a, [u8]>,
+) -> Result<Cow<'a, [u8]>, StorageError> {
+    if table != Table::Entities {
+        return Ok(stored);
+    }
+    let length = checked(table.name(), key, &stored)?.len();
+    Ok(match stored {
+        Cow::Borrowed(bytes) => Cow::Borrowed(&bytes[..length]),
+        Cow::Owned(mut bytes) => {
+            bytes.truncate(length);
+            Cow::Owned(bytes)
+        }
+    })
 }
 
 /// Writes sorted changes into the packs of a table.
@@ -253,6 +279,10 @@ impl<'t, 'txn> Merger<'t, 'txn> {
 
     /// Changes a row, or deletes it if there is no value. The keys must come in ascending order.
     pub(super) fn put(&mut self, key: &[u8], value: Option<&[u8]>) -> Result<(), StorageError> {
+        let table = self.long_values.table;
+        let entity = value.filter(|_| table == Table::Entities);
+        let entity = entity.map(|row| with_checksum(table.name(), key, row));
+        let value = entity.as_deref().or(value);
         let is_open = match &self.end {
             Some(Bound::Excluded(end)) => key < end.as_slice(),
             Some(Bound::Included(_) | Bound::Unbounded) => true,
@@ -290,21 +320,18 @@ impl<'t, 'txn> Merger<'t, 'txn> {
             Some(next) => Bound::Excluded(vec![next]),
             None => Bound::Unbounded,
         };
-        let has_start = |(first, _): &StoredPack<'_>| first.value().first() == Some(&start);
-        let mut packs = self.table.upper_bound(Bound::Included(key))?;
-        let pack = match packs.peek_prev()?.filter(has_start) {
+        let has_start = |pack: &CheckedEntry<'_>| pack.key().first() == Some(&start);
+        let pack = match self.table.floor(key)?.filter(has_start) {
             Some(pack) => Some(pack),
-            None => packs.next()?.filter(has_start),
+            None => self.table.higher(key)?.filter(has_start),
         };
-        let first = pack.map(|(first, pack)| {
+        let first = pack.map(|pack| {
             pack.value().clone_into(&mut self.pack);
-            first.value().to_vec()
+            pack.key().to_vec()
         });
-        let next = packs.peek_next()?.filter(has_start);
-        let end = next.map_or(next_start, |(next, _)| {
-            Bound::Excluded(next.value().to_vec())
-        });
-        drop(packs);
+        let after = key.max(first.as_deref().unwrap_or_default());
+        let next = self.table.higher(after)?.filter(has_start);
+        let end = next.map_or(next_start, |next| Bound::Excluded(next.key().to_vec()));
         let is_next = matches!((&first, &self.end), (Some(first), Some(Bound::Excluded(end))) if first == end);
         if !is_next {
             self.write(true)?;
@@ -363,7 +390,7 @@ impl<'t, 'txn> Merger<'t, 'txn> {
             }
         }
         for (row, pack) in packs {
-            self.table.insert(self.run.key(row), pack.as_slice())?;
+            checked_table::insert(self.table, self.run.key(row), &pack)?;
         }
         self.run.forget(first);
         Ok(())

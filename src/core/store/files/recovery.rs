@@ -5,22 +5,21 @@
 
 use std::{fs, io::ErrorKind, sync::Arc};
 
-use redb::{DatabaseError, StorageError};
+use redb::{Database, DatabaseError, StorageError};
 use uuid::Uuid;
 
+pub(crate) use super::disk::{DATA, WAL};
 use super::{
     data::{Data, Mark},
     disk::{Disk, create_directory, sync_directory},
     memtable::Generation,
+    rebuild::{Losses, Rebuild, find_damage, is_old_format},
     wal::Wal,
 };
 use crate::{
-    Snapshot, State, StoreError, StoreOptions, WriteBatch, maintenance::alarm::Alarm,
-    writing::publication::LiveData,
+    Snapshot, State, StoreError, StoreOptions, WriteBatch, integrity::catch_corruption,
+    maintenance::alarm::Alarm, writing::publication::LiveData,
 };
-
-pub(crate) const WAL: &str = "wal.log";
-pub(crate) const DATA: &str = "data.redb";
 
 /// The names of the store's files. The write-ahead log comes last, because a store does not open
 /// without it.
@@ -40,6 +39,10 @@ const FULLEST_PERCENT: usize = 200;
 
 /// With `compact_at_start`, a start compacts `data.redb` if a greater share of it is free.
 const COMPACT_ABOVE_FREE_PERCENT: u64 = 50;
+
+/// redb checks its whole tree whenever a `data.redb` of at most this size is opened. For a larger
+/// file, that would delay each start by seconds.
+const MAX_CHECKED_BYTES: u64 = 512 * 1024 * 1024;
 
 /// Opens the files of one store, as often as needed.
 pub(crate) struct Opener {
@@ -96,14 +99,14 @@ impl Opener {
         if !wal_exists {
             sync_directory(directory).map_err(|source| self.directory_error(source))?;
         }
-        let data = self.open_data(wal.store_id())?;
+        let data = self.use_data(self.open_intact()?, wal.store_id())?;
         sync_directory(directory).map_err(|source| self.directory_error(source))?;
         check_same_store(wal.store_id(), &data)?;
         Ok(Files { wal, data })
     }
 
-    /// Opens both files, and returns an error if one does not exist.
-    pub(crate) fn open_existing(&self) -> Result<Files, StoreError> {
+    /// Returns an error if one of the files does not exist.
+    pub(crate) fn require_files(&self) -> Result<(), StoreError> {
         for (name, other) in [(WAL, DATA), (DATA, WAL)] {
             if self.exists(name)? {
                 continue;
@@ -117,7 +120,31 @@ impl Opener {
                 self.directory_error(std::io::ErrorKind::NotFound.into())
             });
         }
-        self.open()
+        Ok(())
+    }
+
+    /// Opens both files and reads all data. If that meets damage, it rebuilds `data.redb` first.
+    pub(crate) fn start(&self) -> Result<(Files, RecoveredState), StoreError> {
+        let attempt = || {
+            let mut files = self.open()?;
+            self.compact_if_configured(&mut files)?;
+            let recovered = self.recover(&mut files)?;
+            Ok((files, recovered))
+        };
+        match catch_corruption(attempt) {
+            Err(StoreError::Corrupted(_)) => {
+                self.rebuild().request()?;
+                catch_corruption(attempt).map_err(StoreError::into_unrepairable)
+            }
+            result => result,
+        }
+    }
+
+    pub(crate) fn rebuild(&self) -> Rebuild {
+        Rebuild {
+            options: self.options.clone(),
+            alarm: self.alarm.clone(),
+        }
     }
 
     /// Reopens the write-ahead log, and `data.redb` too if `data` is `None`. On an error it returns
@@ -138,7 +165,7 @@ impl Opener {
 
     /// Opens only `data.redb`, so that reads can go on.
     pub(crate) fn open_for_reads(&self, store_id: Uuid) -> Result<Data, StoreError> {
-        let data = self.open_data(Uuid::nil())?;
+        let data = self.use_data(self.open_database()?, Uuid::nil())?;
         check_same_store(store_id, &data)?;
         Ok(data)
     }
@@ -179,13 +206,8 @@ impl Opener {
         wal.replay(&at, |group, chain| {
             let number = group.number;
             let snapshot = Snapshot {
-                group: number,
-                changed: number,
                 active: active.clone(),
-                frozen: None,
-
-                data: view.clone(),
-                state: State::default(),
+                ..Snapshot::from_file(view.clone(), State::default(), number)
             };
             let mut write_batch =
                 WriteBatch::new(&snapshot, core::mem::take(&mut state), self.options.schema)
@@ -223,7 +245,7 @@ impl Opener {
     }
 
     /// Compacts `data.redb` if the options ask for it and more than half of the file is free.
-    pub(crate) fn compact_if_configured(&self, files: &mut Files) -> Result<(), StoreError> {
+    fn compact_if_configured(&self, files: &mut Files) -> Result<(), StoreError> {
         if !self.options.compact_at_start {
             return Ok(());
         }
@@ -236,7 +258,7 @@ impl Opener {
         Ok(())
     }
 
-    fn open_wal(&self, new_store_id: Option<Uuid>) -> Result<Wal, StoreError> {
+    pub(crate) fn open_wal(&self, new_store_id: Option<Uuid>) -> Result<Wal, StoreError> {
         let directory = &self.options.directory;
         let file = self.disk.open_wal(&directory.join(WAL));
         let file = file.map_err(|error| match error.kind() {
@@ -247,18 +269,46 @@ impl Opener {
         Wal::new(file, new_store_id, directory)
     }
 
-    fn open_data(&self, new_store_id: Uuid) -> Result<Data, StoreError> {
+    /// Opens `data.redb`. Rebuilds it first if it is damaged, or in an old format.
+    fn open_intact(&self) -> Result<Database, StoreError> {
+        let mut database = self.open_database()?;
+        let rebuild = self.rebuild();
+        let file = self.options.directory.join(DATA).metadata();
+        let is_small = file.is_ok_and(|file| file.len() <= MAX_CHECKED_BYTES);
+        if catch_corruption(|| is_old_format(&database))? {
+            check_old_file(&mut database).map_err(StoreError::into_unrepairable)?;
+        } else if !rebuild.is_pending() && (!is_small || is_intact(&mut database)?) {
+            return Ok(database);
+        }
+        let result = rebuild.run(&database, Losses::Known);
+        close_damaged(database);
+        result.and_then(|_| self.open_database())
+    }
+
+    /// Opens `data.redb` as it is.
+    pub(crate) fn open_database(&self) -> Result<Database, StoreError> {
         let path = self.options.directory.join(DATA);
-        let database = self.disk.open_data(&path, self.options.cache_bytes);
-        let database = database.map_err(|error| match error {
+        let database = catch_corruption(|| self.disk.open_data(&path, self.options.cache_bytes));
+        database.map_err(|error| match error {
             DatabaseError::DatabaseAlreadyOpen => self.in_use(),
             DatabaseError::Storage(StorageError::Io(error)) if is_access_error(error.kind()) => {
                 self.directory_error(error)
             }
-            other => StoreError::storage(other),
-        })?;
-        let (alarm, schema) = (self.alarm.clone(), self.options.schema);
-        Data::new(database, new_store_id, alarm, schema)
+            other => StoreError::storage(other).into_unrepairable(),
+        })
+    }
+
+    pub(crate) fn use_data(
+        &self,
+        database: Database,
+        new_store_id: Uuid,
+    ) -> Result<Data, StoreError> {
+        Data::new(
+            database,
+            new_store_id,
+            self.alarm.clone(),
+            self.options.schema,
+        )
     }
 
     fn exists(&self, name: &str) -> Result<bool, StoreError> {
@@ -280,6 +330,43 @@ impl Opener {
     }
 }
 
+/// Lets redb compare each page of the file with its checksum.
+pub(crate) fn is_intact(database: &mut Database) -> Result<bool, StoreError> {
+    match catch_corruption(|| database.check_integrity()).map_err(StoreError::storage) {
+        // redb has at most repaired its list of free pages, because our commits have two phases.
+        Ok(_) => Ok(true),
+        Err(StoreError::Corrupted(reason)) => {
+            tracing::error!(reason, "data.redb is damaged");
+            Ok(false)
+        }
+        Err(error) => Err(error),
+    }
+}
+
+/// Refuses a file of an old format with damage that its hashes do not show. They leave out
+/// deletions, so a conversion could give a damaged deletion a valid checksum.
+fn check_old_file(database: &mut Database) -> Result<(), StoreError> {
+    let mut is_explained = is_intact(database)?;
+    if !is_explained {
+        find_damage(database, &mut |_, _| is_explained = true)?;
+    }
+    if is_explained {
+        Ok(())
+    } else {
+        Err(StoreError::Corrupted(
+            "a page has a wrong checksum".to_owned(),
+        ))
+    }
+}
+
+/// Closes a damaged file. redb reads some of its pages for that, and can panic.
+pub(crate) fn close_damaged(database: Database) {
+    let _unreadable = catch_corruption::<_, StorageError>(|| {
+        drop(database);
+        Ok(())
+    });
+}
+
 /// Returns true if the cause lies in the directory, so that the message must name it.
 const fn is_access_error(kind: ErrorKind) -> bool {
     matches!(
@@ -288,7 +375,7 @@ const fn is_access_error(kind: ErrorKind) -> bool {
     )
 }
 
-fn check_same_store(wal: Uuid, data: &Data) -> Result<(), StoreError> {
+pub(crate) fn check_same_store(wal: Uuid, data: &Data) -> Result<(), StoreError> {
     let data = data.store_id()?;
     if wal == data {
         Ok(())

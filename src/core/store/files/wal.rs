@@ -30,7 +30,7 @@ const MAGIC: &[u8; 8] = b"GRAPEWAL";
 
 /// The format of the whole data directory. Raise it whenever the format of the data in either file
 /// changes, so that the store refuses directories of other versions.
-const DIRECTORY_FORMAT: u8 = 14;
+const DIRECTORY_FORMAT: u8 = 15;
 /// The format of version 0.2.0. A start converts such a directory.
 const OLDEST_FORMAT: u8 = 13;
 /// The position of the format in the header.
@@ -129,6 +129,30 @@ impl Wal {
         }
         wal.found = wal.find_records()?;
         Ok(wal)
+    }
+
+    /// Writes a new header over a damaged one. The first record has a copy of the marker.
+    pub(crate) fn restore_header(file: &dyn StorageBackend, store_id: Uuid) -> std::io::Result<()> {
+        let mut marker = Marker::default();
+        if file.len()? > HEADER_BYTES as u64 {
+            file.read(HEADER_BYTES as u64, &mut marker)?;
+        }
+        if marker == Marker::default() {
+            marker = rand::random();
+        }
+        file.write(0, &encode_header(DIRECTORY_FORMAT, store_id, &marker))?;
+        file.sync_data()
+    }
+
+    /// Erases the records from the group `first` on, durably.
+    pub(crate) fn erase_from(&mut self, first: u64) -> Result<(), StoreError> {
+        for (number, position) in self.find_records()? {
+            if number >= first {
+                self.write(position, &Marker::default())?;
+            }
+        }
+        self.found = self.find_records()?;
+        self.file.sync_data().map_err(StoreError::storage)
     }
 
     /// Returns the store id.

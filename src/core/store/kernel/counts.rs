@@ -8,7 +8,7 @@ use grapevine_model::{
 };
 
 use super::{WriteBatch, replace::PreviousRows};
-use crate::{Rows, StoreError, Table, layout};
+use crate::{Rows, StoreError, Table, layout, require_intact_row};
 
 impl WriteBatch<'_> {
     /// Updates the counts after a change of an entity, which now has `hash`.
@@ -56,7 +56,11 @@ impl WriteBatch<'_> {
         let mut is_alone = true;
         for (other, collection) in KEY_COLLECTIONS.into_iter().enumerate() {
             if is_alone && other != index && state.keys.by_collection[other] > 0 {
-                is_alone = !has_key(self, partition, collection, name)?;
+                is_alone = !is_counted(
+                    self,
+                    collection,
+                    &layout::collection_key(partition, collection, name),
+                )?;
             }
         }
         let counts = &mut state.keys;
@@ -90,10 +94,15 @@ pub fn has_key(
     name: &str,
 ) -> Result<bool, StoreError> {
     let key = layout::collection_key(partition, collection, name);
+    require_intact_row(rows, &key)?;
+    is_counted(rows, collection, &key)
+}
+
+fn is_counted(rows: &dyn Rows, collection: Collection, key: &[u8]) -> Result<bool, StoreError> {
     if let Partitioning::Groups { .. } = collection.rules().partitioning {
-        return Ok(rows.get(Table::Sizes, &key)?.is_some());
+        return Ok(rows.get(Table::Sizes, key)?.is_some());
     }
-    let row = rows.get(Table::Entities, &key)?;
+    let row = rows.get(Table::Entities, key)?;
     Ok(row.is_some_and(|row| layout::stored_hash(&row) != 0))
 }
 

@@ -27,15 +27,10 @@ impl WriteBatch<'_> {
         let mut collected = GcStats::default();
         let mut changed = false;
         for id in ids {
-            if id.partition() != partition {
+            if id.partition() != partition || state.damaged.contains_key(id) {
                 continue;
             }
-            let stored = match self.load(partition, id) {
-                Ok(stored) => stored,
-                // A damaged row must not block the garbage collection of the others.
-                Err(StoreError::Row { .. }) => continue,
-                Err(error) => return Err(error),
-            };
+            let stored = self.load(partition, id)?;
             let old = PreviousRows::new(id, &stored, self.schema);
             let mut entity = stored.entity;
             if !old.dots.iter().all(|dot| state.vector.covers(*dot)) {

@@ -18,11 +18,12 @@ use grapevine_model::{
 use super::{
     WriteBatch,
     frontier::raise_frontier,
+    origin::CellOrigin,
     replace::PreviousRows,
     rewrite::{DotAllocator, replace_wrong_times},
     unseen_edits::Side,
 };
-use crate::StoreError;
+use crate::{StoreError, require_intact};
 
 impl WriteBatch<'_> {
     /// Takes over a peer's state of a partition, after it has merged `entities`. Returns true if
@@ -34,7 +35,14 @@ impl WriteBatch<'_> {
         rejoin: &Rejoin,
         entities: &[EntityCells],
     ) -> Result<bool, StoreError> {
-        let issue = rejoin.issue.ok_or(StoreError::NotIssued)?;
+        let mut issue = rejoin.issue.ok_or(StoreError::NotIssued)?;
+        if let Err(damaged) = require_intact(self, |id| id.partition() == partition) {
+            if self.source != CellOrigin::Wal {
+                return Err(damaged);
+            }
+            // The damage came after the rejoin. A replay would give its dots to other cells now.
+            issue.kind = IssueKind::Legacy;
+        }
         let ours = state.clone();
         self.claim(partition, state, &rejoin.vector)?;
         let mut changed = raise_frontier(state, &rejoin.frontier);
@@ -57,12 +65,7 @@ impl WriteBatch<'_> {
             if !needs_rejoin {
                 continue;
             }
-            let stored = match self.load(partition, &id) {
-                Ok(stored) => stored,
-                // The row is damaged. Repair handles it later.
-                Err(StoreError::Row { .. }) => continue,
-                Err(error) => return Err(error),
-            };
+            let stored = self.load(partition, &id)?;
             let mut entity = stored.entity.clone();
             let theirs = their_cells.get(&id).copied().into_iter().flatten();
             let comparison = Comparison {

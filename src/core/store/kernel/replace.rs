@@ -12,7 +12,7 @@ use grapevine_model::{
 use super::WriteBatch;
 use crate::{
     RowValue, Rows, StoreError, StoredEntity, Table, entity_row::hash_and_encode,
-    large_entity::LargeEntity, layout, rows::require,
+    large_entity::LargeEntity, layout, read_entity,
 };
 
 /// The stored rows about an entity before it changes.
@@ -175,9 +175,7 @@ impl WriteBatch<'_> {
 
     /// Returns an entity, including the changes of this batch. It is empty if nothing is stored.
     pub fn entity(&self, id: &EntityId) -> Result<Entity, StoreError> {
-        let partition = id.partition();
-        require(self, partition)?;
-        Ok(self.load(partition, id)?.entity)
+        Ok(read_entity(self, id)?.unwrap_or_default())
     }
 
     /// Reads a stored entity. Returns an entity without cells if there is no row.
@@ -190,18 +188,15 @@ impl WriteBatch<'_> {
         Ok(stored.unwrap_or_default())
     }
 
-    /// Calls `visit` for every row of a partition, including the changes of this batch.
-    pub(super) fn for_each(
-        &self,
-        table: Table,
-        partition: PartitionId,
-        visit: &mut dyn FnMut(&[u8], &[u8]),
-    ) -> Result<(), StoreError> {
-        let end = layout::partition_end(partition);
-        self.scan(table.range(&[partition.get()], &end), &mut |key, row| {
-            visit(key, row);
+    /// Returns the entities of a partition, in order.
+    pub(super) fn ids(&self, partition: PartitionId) -> Result<Vec<EntityId>, StoreError> {
+        let [from, end] = layout::keys_after(partition, None);
+        let mut ids = Vec::new();
+        self.scan(Table::Entities.range(&from, &end), &mut |key, _| {
+            ids.push(layout::parse_entity_key(key));
             ControlFlow::Continue(())
-        })
+        })?;
+        ids.into_iter().collect()
     }
 }
 

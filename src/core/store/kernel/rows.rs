@@ -3,7 +3,7 @@
 use std::ops::{Bound, ControlFlow};
 
 use bytes::Bytes;
-use grapevine_model::{Collection, PartitionId, PartitionSet};
+use grapevine_model::{Collection, EntityId, PartitionId, PartitionSet};
 
 use super::WriteBatch;
 use crate::{RowRange, RowValue, Rows, StoreError, StoredEntity, Table, Visit};
@@ -11,6 +11,10 @@ use crate::{RowRange, RowValue, Rows, StoreError, StoredEntity, Table, Visit};
 impl Rows for WriteBatch<'_> {
     fn present(&self) -> PartitionSet {
         self.state().present()
+    }
+
+    fn damaged(&self) -> &[EntityId] {
+        self.state().damaged()
     }
 
     fn may_have_keys(&self, partition: PartitionId, collection: Collection) -> bool {

@@ -4,12 +4,9 @@
 //! Invariants: only a present partition takes local writes and foreign data (13). A release checks
 //! that the layout and the partition are still those that the owners confirmed (17).
 
-use std::ops::ControlFlow;
-
-use bytes::Bytes;
 use grapevine_model::{
-    Claim, EntityCells, EntityId, Op, PartitionId, PartitionSet, PartitionState, Presence,
-    ReleaseCondition, Transition,
+    Claim, EntityCells, Op, PartitionId, PartitionSet, PartitionState, Presence, ReleaseCondition,
+    Transition,
 };
 
 use super::{ONLY_DELETIONS, WriteBatch, frontier::raise_frontier, origin::CellOrigin};
@@ -53,6 +50,7 @@ impl WriteBatch<'_> {
             | Claim::Absorb { .. }
             | Claim::Repair
             | Claim::Recount
+            | Claim::Restore
             | Claim::Collect { .. }
             | Claim::Rejoin(_) => presence.is_present(),
         };
@@ -174,7 +172,8 @@ impl WriteBatch<'_> {
                     && let Ok(id) = layout::parse_entity_key(&key)
                     && self.schema.is_indexed(&id)
                 {
-                    for index_row in self.index_rows(&id, &row)? {
+                    let entity = layout::decode_entity(&row)?.entity;
+                    for index_row in self.schema.index_rows(&id, &entity) {
                         self.put(Table::Search, index_row.into(), None);
                     }
                 }
@@ -182,21 +181,5 @@ impl WriteBatch<'_> {
             }
         }
         Ok(())
-    }
-
-    /// Returns the rows of an entity in the search index. For a damaged one, it scans the index.
-    fn index_rows(&self, id: &EntityId, row: &[u8]) -> Result<Vec<Bytes>, StoreError> {
-        if let Some(stored) = layout::decode_sound(id, row)? {
-            let rows = self.schema.index_rows(id, &stored.entity);
-            return Ok(rows.into_iter().collect());
-        }
-        let mut rows = Vec::new();
-        self.scan(Table::Search.full_range(), &mut |key, _| {
-            if self.schema.indexed_entity(key).as_ref() == Some(id) {
-                rows.push(Bytes::copy_from_slice(key));
-            }
-            ControlFlow::Continue(())
-        })?;
-        Ok(rows)
     }
 }

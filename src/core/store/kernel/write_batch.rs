@@ -22,7 +22,9 @@ use super::{
     rewrite::tick_after,
     weight::op_bytes,
 };
-use crate::{RowValue, Rows, State, StoreError, StoredEntity, Table, rows::require};
+use crate::{
+    RowValue, Rows, State, StoreError, StoredEntity, Table, require_intact, rows::require,
+};
 
 /// The stored rows and state, with the operations of one group on top.
 pub struct WriteBatch<'a> {
@@ -35,7 +37,7 @@ pub struct WriteBatch<'a> {
     /// The operations that belong together now: see [`Self::begin_unit`].
     unit: Option<Unit>,
     bytes: usize,
-    state: State,
+    pub(super) state: State,
     ops: Vec<Op>,
     /// The origin of the current operation.
     pub(super) source: CellOrigin,
@@ -198,6 +200,7 @@ impl<'a> WriteBatch<'a> {
     ) -> Result<Result<Option<Dot>, E>, StoreError> {
         let partition = id.partition();
         require(self, partition)?;
+        require_intact(self, |damaged| damaged == id)?;
         let after = self.state.partition(partition).vector.get(replica);
         let upto = after.next().ok_or(StoreError::Exhausted)?;
         let mut clock = HybridClock::resume(self.state.clock());
@@ -291,6 +294,7 @@ impl<'a> WriteBatch<'a> {
             | Claim::Nothing
             | Claim::Repair
             | Claim::Recount
+            | Claim::Restore
             | Claim::Collect { .. }
             | Claim::Rejoin(_)
             | Claim::Transition(_) => {}
@@ -395,7 +399,7 @@ impl<'a> WriteBatch<'a> {
         let before = self.state.partition(id).clone();
         let mut state = PartitionState::clone(&before);
         let mut changed = match &op.claim {
-            Claim::Nothing => false,
+            Claim::Nothing | Claim::Recount => false,
             Claim::Advance { replica, upto, .. } if state.unclaimed == 0 => {
                 state.advance(*replica, *upto);
                 false
@@ -418,7 +422,7 @@ impl<'a> WriteBatch<'a> {
                 raise_frontier(&mut state, frontier)
             }
             Claim::Repair => self.repair(id, &mut state, &op.entities)?,
-            Claim::Recount => self.recount(id, &mut state, &op.entities)?,
+            Claim::Restore => self.restore(id, &mut state, &op.entities)?,
             Claim::Collect { stable, ids } => self.collect(id, &mut state, stable, ids)?,
             Claim::Rejoin(rejoin) => self.rejoin(id, &mut state, rejoin, &op.entities)?,
             Claim::Transition(transition) => {
@@ -431,6 +435,7 @@ impl<'a> WriteBatch<'a> {
             }
             Claim::Repair
             | Claim::Recount
+            | Claim::Restore
             | Claim::Collect { .. }
             | Claim::Rejoin(_)
             | Claim::Transition(_) => {}

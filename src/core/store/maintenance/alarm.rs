@@ -5,11 +5,13 @@ use std::{
     fmt,
     sync::{
         Arc,
-        atomic::{AtomicU8, AtomicU64, Ordering},
+        atomic::{AtomicBool, AtomicU8, AtomicU64, Ordering},
     },
     thread,
     time::Duration,
 };
+
+use crate::StoreError;
 
 /// An open file has failed.
 const FAILED: u8 = 1;
@@ -21,6 +23,8 @@ pub(crate) struct Alarm {
     raised: AtomicU8,
     /// The number of files that were opened for readers so far.
     files: AtomicU64,
+    /// The number of times that `data.redb` was found damaged.
+    pub(crate) corruptions: AtomicU64,
     wake_writer: Box<dyn Fn() + Send + Sync>,
 }
 
@@ -30,37 +34,59 @@ impl fmt::Debug for Alarm {
     }
 }
 
-/// The number of a file for readers. Each reopened file gets a new one.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct FileNumber(u64);
+/// The alarm for the readers of one open `data.redb`.
+#[derive(Debug)]
+pub(crate) struct FileAlarm {
+    alarm: Arc<Alarm>,
+    /// Each reopened file gets a new number.
+    number: u64,
+    is_corrupted: AtomicBool,
+}
+
+impl FileAlarm {
+    /// Returns the alarm for a file that readers use from now on.
+    pub(crate) fn new(alarm: Arc<Alarm>) -> Self {
+        Self {
+            number: alarm.files.fetch_add(1, Ordering::AcqRel) + 1,
+            alarm,
+            is_corrupted: AtomicBool::new(false),
+        }
+    }
+
+    /// Wakes the writer, because the file cannot be read.
+    pub(crate) fn report(&self, error: &StoreError) {
+        if matches!(error, StoreError::Corrupted(_)) {
+            if !self.is_corrupted.swap(true, Ordering::AcqRel) {
+                tracing::error!("{error}");
+                self.alarm.notify(RETRY);
+            }
+        } else if self.number == self.alarm.files.load(Ordering::Acquire) {
+            self.alarm.raise();
+        } else {
+            // A newer file has replaced this one, but perhaps it could not be reopened yet.
+            self.alarm.notify(RETRY);
+        }
+    }
+
+    /// Returns true if the file has changed bytes, and must be rebuilt.
+    pub(crate) fn is_corrupted(&self) -> bool {
+        self.is_corrupted.load(Ordering::Acquire)
+    }
+}
 
 impl Alarm {
     pub(crate) fn new(wake_writer: impl Fn() + Send + Sync + 'static) -> Self {
         Self {
             raised: AtomicU8::new(0),
             files: AtomicU64::new(0),
+            corruptions: AtomicU64::new(0),
             wake_writer: Box::new(wake_writer),
         }
-    }
-
-    /// Returns the number for a file that readers use from now on.
-    pub(crate) fn next_file(&self) -> FileNumber {
-        FileNumber(self.files.fetch_add(1, Ordering::AcqRel) + 1)
     }
 
     /// Wakes the writer, because an open file has failed.
     pub(crate) fn raise(&self) {
         self.notify(FAILED | RETRY);
-    }
-
-    /// Wakes the writer because `file` cannot be read. If a newer file has replaced it, the open
-    /// file has not failed.
-    pub(crate) fn raise_for(&self, file: FileNumber) {
-        if file.0 == self.files.load(Ordering::Acquire) {
-            self.raise();
-        } else {
-            self.notify(RETRY);
-        }
     }
 
     /// Wakes the writer after `delay`, so that a failed storage is tried again even if nobody uses

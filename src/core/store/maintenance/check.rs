@@ -28,6 +28,15 @@ impl Finding {
     }
 }
 
+impl std::fmt::Display for Finding {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        match self.partition {
+            Some(partition) => write!(f, "partition {partition}: {}", self.what),
+            None => f.write_str(&self.what),
+        }
+    }
+}
+
 /// The sums over the rows of one partition.
 #[derive(Debug, Default)]
 struct Sums {
@@ -264,46 +273,4 @@ fn check_count(
         find(format!("{excess} rows of {table} belong to no stored data"));
     }
     Ok(())
-}
-
-/// One page of a scrub.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct ScrubPage {
-    /// The entities whose cells do not match their hashes. They need a recount
-    /// ([`Claim::Recount`](grapevine_model::Claim::Recount)).
-    pub damaged: Vec<EntityId>,
-    /// The start of the next page; `None` after the last one.
-    pub next: Option<EntityId>,
-}
-
-/// Checks the hashes of the first `limit` entities of `partition` after `after`.
-pub fn scrub(
-    rows: &dyn Rows,
-    partition: PartitionId,
-    after: Option<&EntityId>,
-    limit: usize,
-) -> Result<ScrubPage, StoreError> {
-    let [from, end] = layout::keys_after(partition, after);
-    let (mut page, mut last, mut read) = (ScrubPage::default(), None, 0);
-    if !rows.present().contains(partition) {
-        return Ok(page);
-    }
-    let range = Table::Entities.range_after(&from, &end);
-    try_scan(rows, range, &mut |key, row| {
-        if read >= limit {
-            page.next = last.take();
-            return Ok(ControlFlow::Break(()));
-        }
-        let Ok(id) = layout::parse_entity_key(key) else {
-            return Ok(ControlFlow::Continue(()));
-        };
-        read += 1;
-        // A damaged entity has the hash 0 after its recount, and needs no second recount.
-        if layout::stored_hash(row) != 0 && layout::decode_sound(&id, row)?.is_none() {
-            page.damaged.push(id.clone());
-        }
-        last = Some(id);
-        Ok(ControlFlow::Continue(()))
-    })?;
-    Ok(page)
 }

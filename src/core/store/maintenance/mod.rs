@@ -5,4 +5,5 @@ pub(crate) mod check;
 pub(crate) mod clock_watch;
 pub(crate) mod disk_health;
 pub(crate) mod offline;
+pub(crate) mod scrub;
 pub(crate) mod watched_clock;

@@ -1,4 +1,4 @@
-//! Operations on a closed store: check it, compact its files, repair its clock.
+//! Operations on a closed store: check it, salvage it, compact its files, repair its clock.
 //!
 //! They lock the files as a node does. So they fail while a node runs, and no node can start while
 //! they run.
@@ -6,7 +6,7 @@
 use std::{path::Path, sync::Arc};
 
 use grapevine_crdt::raw::{HybridClock, Rank, ReplicaId, Timestamp};
-use grapevine_model::{Claim, Issue, IssueKind, Op, PartitionId, Rejoin, Schema};
+use grapevine_model::{Claim, Issue, IssueKind, Op, PartitionId, PartitionState, Rejoin, Schema};
 use uuid::Uuid;
 
 use super::alarm::Alarm;
@@ -15,10 +15,15 @@ use crate::{
     check_search,
     files::{
         data::{Data, Mark},
-        disk::FileSystem,
+        disk::{FileSystem, WAL},
         memtable::Generation,
-        recovery::{Files, Opener, RecoveredState, STORE_FILES},
+        rebuild::{Losses, find_damage, is_old_format},
+        recovery::{
+            Opener, RecoveredState, STORE_FILES, check_same_store, close_damaged, is_intact,
+        },
+        wal::Wal,
     },
+    integrity::catch_corruption,
     layout,
 };
 
@@ -42,7 +47,7 @@ pub struct ClockRepair {
     pub clock_after: Timestamp,
 }
 
-fn open(directory: &Path, schema: &'static Schema) -> Result<(Opener, Files), StoreError> {
+fn opener(directory: &Path, schema: &'static Schema) -> Result<Opener, StoreError> {
     let opener = Opener {
         options: StoreOptions {
             cache_bytes: 64 * 1024 * 1024,
@@ -51,20 +56,12 @@ fn open(directory: &Path, schema: &'static Schema) -> Result<(Opener, Files), St
         disk: Box::<FileSystem>::default(),
         alarm: Arc::new(Alarm::new(|| ())),
     };
-    let files = opener.open_existing()?;
-    Ok((opener, files))
+    opener.require_files()?;
+    Ok(opener)
 }
 
 fn view(data: &Data, state: State, mark: Mark) -> Result<Snapshot, StoreError> {
-    Ok(Snapshot {
-        group: mark.number,
-        changed: mark.number,
-        active: Arc::default(),
-        frozen: None,
-
-        data: data.view()?,
-        state,
-    })
+    Ok(Snapshot::from_file(data.view()?, state, mark.number))
 }
 
 /// Checks a closed store without changing its data: every row of `data.redb` against the other rows
@@ -77,13 +74,63 @@ pub fn verify(
     progress: &mut dyn FnMut(PartitionId),
     schema: &'static Schema,
 ) -> Result<u64, StoreError> {
-    let (_, Files { mut wal, data }) = open(directory, schema)?;
+    let opener = opener(directory, schema)?;
+    let wal = opener.open_wal(None)?;
+    let mut database = opener.open_database()?;
+    if !is_intact(&mut database)? {
+        find(Finding::new(
+            None,
+            "a page of data.redb has a wrong checksum".to_owned(),
+        ));
+    } else if !is_old_format(&database)? {
+        let data = opener.use_data(database, wal.store_id())?;
+        match check_files(&data, wal, find, progress, schema) {
+            Err(StoreError::Corrupted(what)) => find(Finding::new(None, what)),
+            result => return result,
+        }
+        database = data.database;
+    }
+    let entities = report_damage(&database, find);
+    close_damaged(database);
+    entities
+}
+
+/// Calls `find` for what a rebuild would lose. Returns the number of intact entities.
+fn report_damage(
+    database: &redb::Database,
+    find: &mut dyn FnMut(Finding),
+) -> Result<u64, StoreError> {
+    let mut find = |partition, what| find(Finding::new(Some(partition), what));
+    catch_corruption(|| find_damage(database, &mut find)).map_err(StoreError::into_unrepairable)
+}
+
+fn check_files(
+    data: &Data,
+    mut wal: Wal,
+    find: &mut dyn FnMut(Finding),
+    progress: &mut dyn FnMut(PartitionId),
+    schema: &'static Schema,
+) -> Result<u64, StoreError> {
+    check_same_store(wal.store_id(), data)?;
     let (mark, state) = data.load()?;
+    for id in state.damaged() {
+        find(Finding::new(
+            Some(id.partition()),
+            format!("{id} is damaged"),
+        ));
+    }
+
     if let Err(error) = wal.replay(&mark, |_, _| Ok(())) {
         let what = format!("the write-ahead log is damaged: {error}");
         find(Finding::new(None, what));
     }
-    let snapshot = view(&data, state, mark)?;
+    let snapshot = view(data, state, mark)?;
+    snapshot.data.check_state()?;
+    for table in Table::ALL {
+        snapshot.scan(table.full_range(), &mut |_, _| {
+            std::ops::ControlFlow::Continue(())
+        })?;
+    }
     let mut entities = 0;
     for partition in PartitionId::all() {
         progress(partition);
@@ -96,9 +143,64 @@ pub fn verify(
     Ok(entities)
 }
 
+/// Makes a damaged store usable without a copy from a peer. It keeps all that is intact, gives up
+/// the rest, and calls `lose` for each loss.
+pub fn salvage(
+    directory: &Path,
+    lose: &mut dyn FnMut(Finding),
+    schema: &'static Schema,
+) -> Result<(), StoreError> {
+    let opener = opener(directory, schema)?;
+    // The open log locks the directory while `data.redb` is replaced.
+    let wal = match opener.open_wal(None) {
+        Err(StoreError::WalHeader) => None,
+        wal => Some(wal?),
+    };
+    let database = opener.open_database()?;
+    let rebuilt = opener.rebuild().run(&database, Losses::Any);
+    close_damaged(database);
+    for partition in rebuilt?.iter() {
+        lose(Finding::new(
+            Some(partition),
+            "unknown entities are lost".to_owned(),
+        ));
+    }
+    if wal.is_none() {
+        let store_id = opener
+            .use_data(opener.open_database()?, Uuid::nil())?
+            .store_id()?;
+        let file = opener.disk.open_wal(&directory.join(WAL));
+        file.and_then(|file| Wal::restore_header(&*file, store_id))
+            .map_err(StoreError::storage)?;
+    }
+    drop(wal);
+    let mut files = opener.open()?;
+    let RecoveredState { live, base } = match opener.recover(&mut files) {
+        Err(StoreError::WalGap { expected, .. }) => {
+            let what = format!("the newest writes are lost, from group {expected} of wal.log on");
+            lose(Finding::new(None, what));
+            files.wal.erase_from(expected)?;
+            opener.recover(&mut files)?
+        }
+        recovered => recovered?,
+    };
+    let snapshot = live.snapshot();
+    let mut state = snapshot.state().clone();
+    for id in snapshot.state().damaged() {
+        lose(Finding::new(Some(id.partition()), format!("{id} is lost")));
+        let mut partition = PartitionState::clone(state.partition(id.partition()));
+        partition.damaged = Arc::default();
+        state.set(id.partition(), partition);
+    }
+    files
+        .data
+        .apply(&snapshot.active, &base, &state, &live.mark())
+}
+
 /// Compacts both files of a closed store.
 pub fn compact(directory: &Path, schema: &'static Schema) -> Result<CompactionStats, StoreError> {
-    let (opener, mut files) = open(directory, schema)?;
+    let opener = opener(directory, schema)?;
+    let mut files = opener.open()?;
     let size = || {
         let sizes = STORE_FILES.map(|name| directory.join(name).metadata().map(|file| file.len()));
         let bytes: std::io::Result<u64> = sizes.into_iter().sum();
@@ -127,7 +229,8 @@ pub fn repair_clock(
     now_unix_ms: u64,
     schema: &'static Schema,
 ) -> Result<ClockRepair, StoreError> {
-    let (opener, mut files) = open(directory, schema)?;
+    let opener = opener(directory, schema)?;
+    let mut files = opener.open()?;
     let RecoveredState { live, base } = opener.recover(&mut files)?;
     let recovered = live.snapshot();
     let mut mark = live.mark();

@@ -79,6 +79,7 @@ pub fn read_changes(
         }
         let has_same_base = after.is_none() || cursor.has_same_base;
         let log = UncoveredLog::new(partition, current, base);
+        log.require_intact(rows, filter)?;
         while let Some((dot, id)) = log.next(rows, after)? {
             if page.entities.len() >= budget.entities
                 || bytes >= budget.bytes

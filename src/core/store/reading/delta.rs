@@ -16,8 +16,9 @@ use grapevine_model::{
 };
 
 use crate::{
-    Rows, StoreError, StoredEntity, Table,
+    Rows, StoreError, Table,
     layout::{self, parse_log_key, parse_log_value},
+    require_intact,
     rows::require,
 };
 
@@ -42,12 +43,8 @@ pub fn read_delta(
     cursor: Option<Cursor>,
     budget: DeltaBudget,
 ) -> Result<DeltaPage, StoreError> {
-    let decode = &mut |_: &EntityId, row: &[u8]| layout::decode_entity(row).map(Some);
-    UncoveredLog::new(partition, state, base).page(rows, cursor, budget, decode)
+    UncoveredLog::new(partition, state, base).page(rows, cursor, budget)
 }
-
-/// Decodes a row; `None` leaves the entity out.
-type Decode<'a> = dyn FnMut(&EntityId, &[u8]) -> Result<Option<StoredEntity>, StoreError> + 'a;
 
 /// Visits the entities of `collection` that have a write which `base` does not cover. An entity can
 /// come several times.
@@ -58,7 +55,9 @@ pub fn visit_changed(
     collection: Collection,
     visit: &mut dyn FnMut(EntityId),
 ) -> Result<(), StoreError> {
-    UncoveredLog::new(partition, state, base).scan(rows, None, &mut |_, id| {
+    let log = UncoveredLog::new(partition, state, base);
+    log.require_intact(rows, &|id| id.collection() == collection)?;
+    log.scan(rows, None, &mut |_, id| {
         if id.collection() == collection {
             visit(id);
         }
@@ -91,48 +90,11 @@ impl<'a> UncoveredLog<'a> {
         }
     }
 
-    /// Like [`read_delta`], but leaves out entities with damaged rows. It calls `omitted` for each,
-    /// and says whether a recount has marked it. The peer must not get damaged cells: they could
-    /// replace sound ones, or make it refuse the whole partition. After a recount, the digests show
-    /// that the entities are missing, and repair fetches them from a peer that has them.
-    pub(crate) fn sound_page(
-        &self,
-        rows: &dyn Rows,
-        cursor: Option<Cursor>,
-        budget: DeltaBudget,
-        omitted: &mut dyn FnMut(&EntityId, bool),
-    ) -> Result<DeltaPage, StoreError> {
-        self.page(rows, cursor, budget, &mut |id, row| {
-            let sound = layout::decode_sound(id, row)?;
-            if sound.is_none() {
-                omitted(id, layout::stored_hash(row) == 0);
-            }
-            Ok(sound)
-        })
-    }
-
-    /// Like [`Self::sound_page`], but adds the omitted entities to `damaged`, unless a recount has
-    /// already marked them.
-    pub(crate) fn sound_delta(
-        &self,
-        rows: &dyn Rows,
-        cursor: Option<Cursor>,
-        budget: DeltaBudget,
-        damaged: &mut Vec<EntityId>,
-    ) -> Result<DeltaPage, StoreError> {
-        self.sound_page(rows, cursor, budget, &mut |id, is_marked| {
-            if !is_marked {
-                damaged.push(id.clone());
-            }
-        })
-    }
-
     fn page(
         &self,
         rows: &dyn Rows,
         cursor: Option<Cursor>,
         budget: DeltaBudget,
-        decode: &mut Decode<'_>,
     ) -> Result<DeltaPage, StoreError> {
         let (partition, state, base) = (self.partition, self.state, self.base);
         require(rows, partition)?;
@@ -164,10 +126,7 @@ impl<'a> UncoveredLog<'a> {
                 page.next = before.map(Cursor);
                 return Ok(page);
             }
-            let Some(stored) = decode(&id, &row)? else {
-                sent.insert(id);
-                continue;
-            };
+            let stored = layout::decode_entity(&row)?;
             let dots = stored.entity.cells().map(|(_, cell)| cell.dot);
             let mut dots = dots.filter(|dot| !base.covers(*dot));
             if dots.any(|other| other.replica == dot.replica && other.seq < dot.seq) {
@@ -179,8 +138,25 @@ impl<'a> UncoveredLog<'a> {
                 .push(EntityCells::delta(id.clone(), &stored.entity, base));
             sent.insert(id);
         }
-        page.frontier = Some(Frontier::clone(&state.frontier));
+        match self.require_intact(rows, &|_| true) {
+            Ok(()) => page.frontier = Some(Frontier::clone(&state.frontier)),
+            // The peer gets all intact cells, but never the last page. So its vector does not
+            // advance over writes that it lacks.
+            Err(_) if !page.entities.is_empty() => page.next = position.map(Cursor),
+            Err(damaged) => return Err(damaged),
+        }
         Ok(page)
+    }
+
+    /// Returns [`StoreError::Damaged`] if this part of the log has lost writes of an entity that
+    /// `filter` accepts.
+    pub(crate) fn require_intact(
+        &self,
+        rows: &dyn Rows,
+        filter: &dyn Fn(&EntityId) -> bool,
+    ) -> Result<(), StoreError> {
+        let lost: BTreeSet<&EntityId> = self.state.lost_after(self.base).collect();
+        require_intact(rows, |id| lost.contains(id) && filter(id))
     }
 
     /// Returns the first row after `position`.

@@ -6,7 +6,10 @@ use std::{cmp::Reverse, collections::BinaryHeap, ops::ControlFlow};
 use grapevine_crdt::raw::Entity;
 use grapevine_model::{Collection, EntityId, GroupSize, PartitionId, Partitioning};
 
-use crate::{RowRange, Rows, StoreError, Table, Visit, break_on_error, layout, rows::require};
+use crate::{
+    RowRange, Rows, StoreError, Table, Visit, break_on_error, layout,
+    rows::{require, require_intact, require_intact_range, require_intact_row},
+};
 
 /// The encoded row of an entity.
 #[derive(Clone, Copy, Debug)]
@@ -61,8 +64,7 @@ pub fn list_range(
     range: &Range<'_>,
     visit: &mut VisitEntityRow<'_>,
 ) -> Result<(), StoreError> {
-    require(rows, range.partition)?;
-    scan_range(range, visit, |keys, visit| rows.scan(keys, visit))
+    scan_range(rows, range, visit, |keys, visit| rows.scan(keys, visit))
 }
 
 /// Like [`list_range`], in descending order.
@@ -71,8 +73,9 @@ pub fn list_range_reversed(
     range: &Range<'_>,
     visit: &mut VisitEntityRow<'_>,
 ) -> Result<(), StoreError> {
-    require(rows, range.partition)?;
-    scan_range(range, visit, |keys, visit| rows.scan_reversed(keys, visit))
+    scan_range(rows, range, visit, |keys, visit| {
+        rows.scan_reversed(keys, visit)
+    })
 }
 
 /// Called with an entity and its row. Breaks to end the list.
@@ -80,6 +83,7 @@ type VisitEntityRow<'a> = dyn FnMut(EntityId, EntityRow<'_>) -> ControlFlow<()> 
 
 /// Runs `scan` over the rows of `range` and calls `visit` for each entity.
 fn scan_range(
+    rows: &dyn Rows,
     range: &Range<'_>,
     visit: &mut VisitEntityRow<'_>,
     scan: impl FnOnce(RowRange<'_>, &mut Visit<'_>) -> Result<(), StoreError>,
@@ -87,6 +91,8 @@ fn scan_range(
     let from = layout::collection_key(range.partition, range.collection, range.from);
     let to = layout::collection_key(range.partition, range.collection, range.to);
     let keys = RowRange::new(Table::Entities, &from, range.exclusive, &to);
+    require(rows, range.partition)?;
+    require_intact_range(rows, keys)?;
     let mut result = Ok(());
     scan(keys, &mut |key, row| {
         let flow = layout::parse_entity_key(key).map(|id| visit(id, EntityRow(row)));
@@ -113,6 +119,9 @@ pub fn list_groups(
     let end_of_group = |group: &str| format!("{group}{}", after_separator(separator));
     let begin = after.map(end_of_group).unwrap_or_default();
     let begin = begin.max(prefix.to_owned());
+    require_intact(rows, |id| {
+        id.collection() == collection && id.key().starts_with(prefix) && id.key() >= begin.as_str()
+    })?;
     let mut heads = BinaryHeap::new();
     let first = |partition, from: &str| first_key(rows, collection, partition, from);
     for partition in rows.present().iter() {
@@ -154,6 +163,7 @@ pub fn group_size(
 ) -> Result<GroupSize, StoreError> {
     require(rows, partition)?;
     let key = layout::collection_key(partition, collection, group);
+    require_intact_row(rows, &key)?;
     let row = rows.get(Table::Sizes, &key)?;
     Ok(row.map_or_else(GroupSize::default, |row| layout::parse_size_value(&row)))
 }

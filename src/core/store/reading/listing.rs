@@ -7,7 +7,7 @@ use bytes::Bytes;
 use grapevine_crdt::raw::Entity;
 use grapevine_model::{Collection, EntityId, Partitioning};
 
-use crate::{RowRange, Rows, StoreError, Table, layout};
+use crate::{RowRange, Rows, StoreError, Table, layout, require_intact};
 
 /// The entities to list.
 #[derive(Clone, Debug)]
@@ -56,6 +56,11 @@ pub(crate) fn list_indexed(
     listing: &Listing<'_>,
     visit: &mut dyn FnMut(EntityId, Entity) -> ControlFlow<()>,
 ) -> Result<(), StoreError> {
+    require_intact(rows, |id| {
+        id.collection() == listing.collection
+            && id.key().starts_with(listing.prefix)
+            && Some(id.key()) > listing.after
+    })?;
     // Returns the next entity of a partition, with its row unless that must be read later.
     let head = |partition, from: &str, exclusive| {
         let from = layout::collection_key(partition, listing.collection, from);

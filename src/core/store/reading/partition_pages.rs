@@ -14,8 +14,9 @@ use grapevine_model::{
 };
 
 use crate::{
-    DeltaBudget, Rows, StoreError, Table, entity_hash,
+    DeltaBudget, Rows, StoreError, Table,
     layout::{self, parse_entity_key},
+    require_intact,
     rows::{require, try_scan},
 };
 
@@ -49,14 +50,7 @@ pub fn read_state(
         }
         let stored = layout::decode_entity(row)?;
         let names = CellName::all(&stored.entity);
-        // A damaged entity keeps its dots in the page. Without them, the peer would drop its own
-        // sound cells as garbage-collected. The damaged cells are not sent.
-        let sound = stored.hash == entity_hash(&id, &stored.entity)?;
-        let cells = if sound {
-            stored.entity.delta(vector)
-        } else {
-            Vec::new()
-        };
+        let cells = stored.entity.delta(vector);
         bytes += id.key().len() + names.len() * DOT_BYTES;
         bytes += if cells.is_empty() { 0 } else { row.len() };
         page.entities.push(EntityState {
@@ -88,8 +82,7 @@ pub fn read_listing(
             page.next = page.entries.last().map(|(last, _)| last.clone());
             return Ok(ControlFlow::Break(()));
         }
-        // Damaged entities are left out. This node fetches them from the peer.
-        let hash = layout::decode_sound(&id, row)?.map_or(0, |stored| stored.hash);
+        let hash = layout::stored_hash(row);
         if hash != 0 {
             bytes += id.key().len() + ENTRY_BYTES;
             page.entries.push((id, hash));
@@ -100,8 +93,8 @@ pub fn read_listing(
 }
 
 /// Reads the entities `ids` in order, as many as the budget allows, but at least one. Returns the
-/// number of ids that it has handled, and all cells of their entities. Missing and damaged entities
-/// are left out, because they must not replace sound ones.
+/// number of ids that it has handled, and all cells of their entities. A missing entity has no
+/// cells. A damaged one is left out, because this node does not know its cells.
 pub fn read_entities(
     rows: &dyn Rows,
     partition: PartitionId,
@@ -112,15 +105,21 @@ pub fn read_entities(
     let mut entities = Vec::new();
     let mut bytes = 0;
     for (handled, id) in ids.iter().enumerate() {
+        if rows.damaged().contains(id) {
+            continue;
+        }
         let Some(row) = rows.get(Table::Entities, &layout::entity_key(partition, id))? else {
+            entities.push(EntityCells {
+                id: id.clone(),
+                fence: None,
+                cells: Vec::new(),
+            });
             continue;
         };
         if handled > 0 && (bytes + row.len() > budget.bytes || handled >= budget.entities) {
             return Ok((handled, entities));
         }
-        let Some(stored) = layout::decode_sound(id, &row)? else {
-            continue;
-        };
+        let stored = layout::decode_entity(&row)?;
         bytes += row.len();
         let nothing = VersionVector::default();
         entities.push(EntityCells::delta(id.clone(), &stored.entity, &nothing));
@@ -129,8 +128,7 @@ pub fn read_entities(
 }
 
 /// Returns the entities after `after` and up to `upto` that differ between this node and a peer, in
-/// order. `theirs` lists the visible entities of the peer. An entity that is damaged here always
-/// differs.
+/// order. `theirs` lists the visible entities of the peer.
 pub fn compare_listing(
     rows: &dyn Rows,
     partition: PartitionId,
@@ -144,7 +142,7 @@ pub fn compare_listing(
     let mut differing = Vec::new();
     for_each_entity(rows, partition, after, upto, &mut |id, row| {
         let their_hash = listed.remove(&id).unwrap_or(0);
-        if layout::decode_sound(&id, row)?.is_none_or(|stored| stored.hash != their_hash) {
+        if layout::stored_hash(row) != their_hash {
             differing.push(id);
         }
         Ok(ControlFlow::Continue(()))
@@ -165,6 +163,8 @@ fn for_each_entity(
     visit: &mut Visit<'_>,
 ) -> Result<(), StoreError> {
     require(rows, partition)?;
+    // A peer would take a damaged entity for a deleted one.
+    require_intact(rows, |id| id.partition() == partition)?;
     let [from, mut end] = layout::keys_after(partition, after);
     if let Some(upto) = upto {
         end = [&layout::entity_key(partition, upto)[..], &[0]].concat();

@@ -1,21 +1,24 @@
-//! Damaged rows: the cost of their repair, and that they do not spread to peers.
+//! Changed bytes in the files: they are never read as data, and all other data stays.
 
-use std::cell::Cell as Counter;
+use std::{collections::BTreeSet, error::Error, fs, os::unix::fs::FileExt as _, path::Path};
 
-use bytes::Bytes;
 use grapevine_crdt::raw::{
     CausalContext, Cell, Dot, Entity, FieldCell, FieldKey, Rank, ReplicaId, Seq, Timestamp, Value,
     VersionVector,
 };
 use grapevine_model::{Claim, Collection, EntityCells, EntityId, Op, PartitionId};
+use tempfile::{TempDir, tempdir};
 
 use super::{
-    fixture::{check_state, register},
+    fixture::{
+        TestResult, check_state, copy_files, get, open, options, put, register, rows, until,
+    },
     schema::SCHEMA,
 };
 use crate::{
-    DeltaBudget, Listing, MemoryRows, RowRange, Rows, State, StoreError, Table, UncoveredLog,
-    Visit, WriteBatch, list_entities, read_delta, read_entity, read_state,
+    DeltaBudget, Listing, MemoryRows, ScrubCursor, State, Store, StoreError, StoreOptions,
+    WriteBatch, layout, list_entities, read_entities, read_entity, read_state, salvage, scrub,
+    verify,
 };
 
 const PARTITION: PartitionId = PartitionId::new(3);
@@ -24,26 +27,6 @@ const ALL: DeltaBudget = DeltaBudget {
     entities: 1_000,
     bytes: usize::MAX,
 };
-
-/// Rows that count how many rows of the log are read.
-struct CountingRows<'a> {
-    rows: &'a MemoryRows,
-    log_rows: Counter<usize>,
-}
-
-impl Rows for CountingRows<'_> {
-    fn get(&self, table: Table, key: &[u8]) -> Result<Option<Bytes>, StoreError> {
-        self.rows.get(table, key)
-    }
-
-    fn scan(&self, range: RowRange<'_>, visit: &mut Visit<'_>) -> Result<(), StoreError> {
-        self.rows.scan(range, &mut |key, row| {
-            self.log_rows
-                .set(self.log_rows.get() + usize::from(range.table == Table::Log));
-            visit(key, row)
-        })
-    }
-}
 
 fn ids(count: usize) -> Vec<EntityId> {
     let mut ids: Vec<EntityId> = (0..)
@@ -56,45 +39,6 @@ fn ids(count: usize) -> Vec<EntityId> {
     ids
 }
 
-/// Creates `count` key-value entries of one partition, each with a value of two bytes.
-fn filled(count: usize) -> (MemoryRows, State, Vec<EntityId>) {
-    let (mut rows, ids) = (MemoryRows::default(), ids(count));
-    let mut write_batch = WriteBatch::new(&rows, State::default(), SCHEMA);
-    for id in &ids {
-        let written = write_batch.write(id, US, 1, |edit| {
-            Ok::<_, core::convert::Infallible>(register(&edit, b"ok"))
-        });
-        written
-            .expect("rows in memory do not fail")
-            .expect("the edit never refuses");
-    }
-    let (_, changes) = write_batch.finish(1);
-    rows.apply(changes.rows);
-    (rows, changes.state, ids)
-}
-
-/// Flips a bit of the value in the rows of these entities.
-fn damage(rows: &mut MemoryRows, ids: &[EntityId]) {
-    let damaged: Vec<_> = rows
-        .iter()
-        .filter(|(table, key, _)| {
-            let id = |id: &EntityId| key.ends_with(id.key().as_bytes());
-            *table == Table::Entities && ids.iter().any(id)
-        })
-        .map(|(table, key, row)| {
-            let mut row = row.to_vec();
-            let at = row.windows(2).position(|two| two == b"ok");
-            row[at.expect("the row has the value")] = b'k';
-            (
-                (table, key.clone()),
-                Some(crate::RowValue::Bytes(Bytes::from(row))),
-            )
-        })
-        .collect();
-    assert_eq!(damaged.len(), ids.len());
-    rows.apply(damaged);
-}
-
 fn op(claim: Claim, entities: Vec<EntityCells>) -> Op {
     Op {
         partition: PARTITION,
@@ -103,86 +47,236 @@ fn op(claim: Claim, entities: Vec<EntityCells>) -> Op {
     }
 }
 
-#[test]
-fn many_damaged_rows_are_repaired_with_few_reads_of_the_log() {
-    let (mut rows, state, ids) = filled(200);
-    let stored = |rows: &MemoryRows, id: &EntityId| {
-        let entity = read_entity(rows, id).expect("the row can be read");
-        entity.expect("the entity is stored")
-    };
-    let cells: Vec<EntityCells> = ids
-        .iter()
-        .map(|id| EntityCells {
-            id: id.clone(),
-            fence: None,
-            cells: stored(&rows, id).delta(&VersionVector::default()),
-        })
-        .collect();
-    let sound = rows.clone();
-    damage(&mut rows, &ids);
-    for claim in [Claim::Recount, Claim::Repair] {
-        let counting = CountingRows {
-            rows: &rows,
-            log_rows: Counter::new(0),
-        };
-        let mut write_batch = WriteBatch::new(&counting, state.clone(), SCHEMA);
-        let taken = write_batch.apply(op(claim, cells.clone()), Timestamp::MAX);
-        taken.expect("the operation can be applied");
-        let read = counting.log_rows.get();
-        assert!(read <= 3 * ids.len(), "{read} rows of the log were read");
-        let (_, changes) = write_batch.finish(2);
-        rows.apply(changes.rows);
-    }
-    for id in &ids {
-        assert_eq!(stored(&rows, id), stored(&sound, id));
-    }
-    check_state(&rows, &state);
+fn value_of(id: &EntityId) -> Vec<u8> {
+    format!("value of {id};").into_bytes()
 }
 
-#[test]
-fn damaged_cells_are_not_sent_to_peers() {
-    let (mut rows, state, ids) = filled(3);
-    let damaged_ids = &ids[1..2];
-    damage(&mut rows, damaged_ids);
-    let partition = state.partition(PARTITION);
-    let nothing = VersionVector::default();
-    let sound_delta = |rows: &MemoryRows| {
-        let mut damaged = Vec::new();
-        let log = UncoveredLog::new(PARTITION, partition, &nothing);
-        let page = log.sound_delta(rows, None, ALL, &mut damaged);
-        let page = page.expect("the row can be read");
-        assert!(page.next.is_none() && page.frontier.is_some());
-        let mut sent: Vec<_> = page.entities.into_iter().map(|entity| entity.id).collect();
-        sent.sort();
-        (sent, damaged)
-    };
-    let healthy = vec![ids[0].clone(), ids[2].clone()];
-    assert_eq!(sound_delta(&rows), (healthy.clone(), damaged_ids.to_vec()));
-    let all = read_delta(&rows, PARTITION, partition, &nothing, None, ALL);
-    assert_eq!(all.expect("the row can be read").entities.len(), 3);
-    // A rejoining peer must learn that the entity exists here. Otherwise it would drop its own
-    // cells.
-    let page =
-        read_state(&rows, PARTITION, partition, &nothing, None, ALL).expect("the row can be read");
-    assert_eq!(page.entities.len(), 3);
-    for entity in page.entities {
-        assert!(!entity.names.is_empty());
-        assert_eq!(entity.cells.is_empty(), damaged_ids.contains(&entity.id));
+/// Returns an open store without a cache, whose entities are all in one pack of `data.redb`.
+async fn filled() -> Result<(TempDir, Store, Vec<EntityId>), Box<dyn Error>> {
+    let directory = tempdir()?;
+    let store = open(options(directory.path()))?;
+    let ids = ids(5);
+    for id in &ids {
+        put(&store, id.key(), &value_of(id)).await?;
     }
-    // After a recount the entity is not reported as damaged again. It is still not sent.
-    let mut write_batch = WriteBatch::new(&rows, state.clone(), SCHEMA);
-    let entities = damaged_ids.iter().map(|id| EntityCells {
-        id: id.clone(),
-        fence: None,
-        cells: Vec::new(),
-    });
-    let recount = op(Claim::Recount, entities.collect());
-    write_batch
-        .apply(recount, Timestamp::ZERO)
-        .expect("the operation can be applied");
-    let (_, changes) = write_batch.finish(2);
-    rows.apply(changes.rows);
-    assert_eq!(sound_delta(&rows), (healthy, Vec::new()));
+    store.close().await;
+    let store = open(StoreOptions {
+        cache_bytes: 0,
+        ..options(directory.path())
+    })?;
+    Ok((directory, store, ids))
+}
+
+/// Flips a bit in the last byte of each occurrence of `pattern`.
+fn flip(directory: &Path, name: &str, pattern: &[u8]) -> TestResult {
+    let path = directory.join(name);
+    let bytes = fs::read(&path)?;
+    let file = fs::OpenOptions::new().write(true).open(path)?;
+    let ends = (0..bytes.len()).filter(|end| bytes[..=*end].ends_with(pattern));
+    let ends: Vec<usize> = ends.collect();
+    assert!(!ends.is_empty(), "{name} does not have the pattern");
+    for end in ends {
+        file.write_all_at(&[bytes[end] ^ 0x40], end as u64)?;
+    }
+    Ok(())
+}
+
+/// Runs the scrub over the whole file, and waits for the rebuild that it causes.
+async fn scrub_and_rebuild(store: &Store) {
+    let snapshot = store.snapshot();
+    let scrubbed = (0..256).try_fold(ScrubCursor::new(0), |cursor, _| scrub(&snapshot, cursor));
+    assert!(
+        matches!(scrubbed, Err(StoreError::Corrupted(_))),
+        "{scrubbed:?}"
+    );
+    until(|| store.stats().recoveries > 0).await;
+}
+
+fn losses(directory: &Path) -> Result<Vec<String>, StoreError> {
+    let mut losses = Vec::new();
+    salvage(directory, &mut |loss| losses.push(loss.what), SCHEMA)?;
+    verify(
+        directory,
+        &mut |error| panic!("{error}"),
+        &mut |_| (),
+        SCHEMA,
+    )?;
+    Ok(losses)
+}
+
+#[tokio::test]
+async fn a_damaged_entity_is_refused_until_a_copy_restores_it() -> TestResult {
+    let (directory, store, ids) = filled().await?;
+    let before = rows(&*store.snapshot());
+    let (_, copy) = read_entities(&*store.snapshot(), PARTITION, &ids[2..3], ALL)?;
+    flip(directory.path(), "data.redb", &value_of(&ids[2]))?;
+    scrub_and_rebuild(&store).await;
+    assert_eq!(store.stats().corruptions, 1);
+    store.close().await;
+
+    let store = open(options(directory.path()))?;
+    let snapshot = store.snapshot();
+    assert_eq!(snapshot.state().damaged(), &ids[2..3]);
+    assert!(matches!(
+        snapshot.entity(&ids[2]),
+        Err(StoreError::Damaged(_))
+    ));
+    assert!(put(&store, ids[2].key(), b"new").await.is_err());
+    for neighbour in [&ids[1], &ids[3]] {
+        assert_eq!(get(&snapshot, neighbour.key()), Some(value_of(neighbour)));
+    }
+    store.apply_all(vec![op(Claim::Restore, copy)]).await?;
+    assert_eq!(store.snapshot().state().damaged(), []);
+    assert_eq!(rows(&*store.snapshot()), before);
+    Ok(())
+}
+
+#[tokio::test]
+async fn a_peer_gets_the_intact_cells_but_no_vector_that_covers_a_lost_write() -> TestResult {
+    let (directory, store, ids) = filled().await?;
+    flip(directory.path(), "data.redb", &value_of(&ids[2]))?;
+    scrub_and_rebuild(&store).await;
+    let snapshot = store.snapshot();
+    let state = snapshot.state().partition(PARTITION);
+    let nothing = VersionVector::default();
+    let page = snapshot.delta(PARTITION, &nothing, None, ALL)?;
+    assert_eq!(page.entities.len(), 4);
+    assert!(page.next.is_some());
+    assert!(snapshot.delta(PARTITION, &nothing, page.next, ALL).is_err());
+    assert!(
+        snapshot
+            .delta(PARTITION, &state.vector, None, ALL)?
+            .next
+            .is_none()
+    );
+    assert!(read_state(&*snapshot, PARTITION, state, &nothing, None, ALL).is_err());
+    assert_eq!(
+        read_entities(&*snapshot, PARTITION, &ids[2..3], ALL)?,
+        (1, vec![])
+    );
+    Ok(())
+}
+
+#[tokio::test]
+async fn a_damaged_key_does_not_make_its_entity_seem_absent() -> TestResult {
+    let (directory, store, ids) = filled().await?;
+    flip(
+        directory.path(),
+        "data.redb",
+        &layout::entity_key(PARTITION, &ids[0]),
+    )?;
+    assert!(store.snapshot().entity(&ids[0]).is_err());
+    until(|| store.stats().recoveries > 0).await;
+    assert!(store.snapshot().state().damaged().contains(&ids[0]));
+    Ok(())
+}
+
+#[tokio::test]
+async fn a_damaged_index_or_vector_is_repaired_without_a_peer() -> TestResult {
+    for is_index in [true, false] {
+        let (directory, store, ids) = filled().await?;
+        let snapshot = store.snapshot();
+        let before = rows(&*snapshot);
+        let pattern = if is_index {
+            layout::log_value(&ids[2]).to_vec()
+        } else {
+            let vector = &snapshot.state().partition(PARTITION).vector;
+            let (replica, _) = vector.iter().next().ok_or("the vector is empty")?;
+            let key = [&[2, PARTITION.get()][..], replica.as_bytes()].concat();
+            crate::integrity::with_checksum("state_v1", &key, &[1, 5])
+        };
+        flip(directory.path(), "data.redb", &pattern)?;
+        scrub_and_rebuild(&store).await;
+        assert_eq!(store.snapshot().state(), snapshot.state());
+        assert_eq!(rows(&*store.snapshot()), before);
+    }
+    Ok(())
+}
+
+#[tokio::test]
+async fn a_store_that_cannot_name_its_losses_serves_nothing_until_it_is_salvaged() -> TestResult {
+    let (directory, store, ids) = filled().await?;
+    flip(directory.path(), "data.redb", &layout::log_value(&ids[2]))?;
+    flip(directory.path(), "data.redb", &value_of(&ids[2]))?;
+    until(|| {
+        matches!(
+            store.snapshot().entity(&ids[0]),
+            Err(StoreError::Unrepairable(_))
+        )
+    })
+    .await;
+    assert!(put(&store, "other", b"new").await.is_err());
+    store.close().await;
+    assert!(matches!(
+        open(options(directory.path())),
+        Err(StoreError::Unrepairable(_))
+    ));
+
+    assert_eq!(losses(directory.path())?, ["unknown entities are lost"]);
+    let store = open(options(directory.path()))?;
+    assert_eq!(get(&store.snapshot(), ids[2].key()), None);
+    assert_eq!(
+        get(&store.snapshot(), ids[3].key()),
+        Some(value_of(&ids[3]))
+    );
+    Ok(())
+}
+
+#[tokio::test]
+async fn a_salvage_keeps_the_records_before_the_damage_in_the_write_ahead_log() -> TestResult {
+    let directory = tempdir()?;
+    let store = open(StoreOptions::new(directory.path(), SCHEMA))?;
+    for key in ["first", "second", "third"] {
+        put(&store, key, b"value").await?;
+    }
+    for (pattern, intact) in [(&b"second"[..], 1), (b"GRAPEWAL", 3)] {
+        let crashed = tempdir()?;
+        copy_files(directory.path(), crashed.path())?;
+        flip(crashed.path(), "wal.log", pattern)?;
+        assert!(open(options(crashed.path())).is_err());
+        assert_eq!(losses(crashed.path())?.is_empty(), intact == 3);
+        let store = open(options(crashed.path()))?;
+        let values = ["first", "second", "third"].map(|key| get(&store.snapshot(), key));
+        assert_eq!(values.iter().flatten().count(), intact);
+    }
+    Ok(())
+}
+
+#[tokio::test]
+async fn a_page_of_zeros_loses_only_its_own_entities() -> TestResult {
+    const PAGE_BYTES: usize = 4_096;
+    let directory = tempdir()?;
+    let store = open(options(directory.path()))?;
+    let ids = ids(40);
+    for id in &ids {
+        put(&store, id.key(), &value_of(id).repeat(50)).await?;
+    }
+    store.close().await;
+    crate::compact(directory.path(), SCHEMA)?;
+    let path = directory.path().join("data.redb");
+    let mut bytes = fs::read(&path)?;
+    let mut erased = BTreeSet::new();
+    for page in bytes.chunks_mut(PAGE_BYTES) {
+        let text = String::from_utf8_lossy(page).into_owned();
+        let is_in_page = |id: &&EntityId| text.contains(&format!("{id};"));
+        if is_in_page(&&ids[20]) {
+            erased.extend(ids.iter().filter(is_in_page));
+            page.fill(0);
+        }
+    }
+    fs::write(path, bytes)?;
+    let store = open(options(directory.path()))?;
+    let snapshot = store.snapshot();
+    assert!(snapshot.state().damaged().contains(&ids[20]));
+    assert!(
+        snapshot
+            .state()
+            .damaged()
+            .iter()
+            .all(|id| erased.contains(id))
+    );
+    check_state(&*snapshot, snapshot.state());
+    Ok(())
 }
 
 #[test]

@@ -11,6 +11,7 @@ use tempfile::tempdir;
 
 use super::fixture::{TestResult, kv, open, options, register, until};
 use super::schema::SCHEMA;
+use crate::files::state_table::RowKind;
 use crate::{MemoryRows, Outcome, State, Store, StoreOptions, WriteBatch};
 
 /// More incarnations than a vector keeps as recent entries.
@@ -51,15 +52,16 @@ async fn take(store: &Store, op: Op) -> TestResult {
 }
 
 /// Counts the rows of a table in the closed `data.redb`, for each partition.
-fn rows_of(directory: &Path, table: &str) -> Result<BTreeMap<u8, u32>, Box<dyn std::error::Error>> {
+fn rows_of(directory: &Path, kind: u8) -> Result<BTreeMap<u8, u32>, Box<dyn std::error::Error>> {
     let database = Database::open(directory.join("data.redb"))?;
-    let definition: TableDefinition<'_, &[u8], &[u8]> = TableDefinition::new(table);
+    let definition: TableDefinition<'_, &[u8], &[u8]> = TableDefinition::new("state_v1");
     let table = database.begin_read()?.open_table(definition)?;
     let mut rows = BTreeMap::new();
     for row in table.iter()? {
         let (key, _) = row?;
-        let partition = *key.value().first().ok_or("a partition")?;
-        *rows.entry(partition).or_default() += 1;
+        if let Some([partition, ..]) = key.value().strip_prefix(&[kind]) {
+            *rows.entry(*partition).or_default() += 1;
+        }
     }
     Ok(rows)
 }
@@ -91,10 +93,10 @@ async fn old_incarnations_of_a_partition_share_one_row() -> TestResult {
             .await?;
         before = Some(store.snapshot().state().clone());
         store.close().await;
-        let recent = rows_of(directory.path(), "vectors_v1")?;
+        let recent = rows_of(directory.path(), RowKind::RecentEntry as u8)?;
         assert_eq!(recent.get(&few.get()), Some(&round));
         assert!(recent.get(&many.get()).is_none_or(|rows| *rows <= 64));
-        let settled = rows_of(directory.path(), "settled_v1")?;
+        let settled = rows_of(directory.path(), RowKind::SettledVector as u8)?;
         assert_eq!(settled.get(&many.get()), Some(&1));
     }
     Ok(())
@@ -118,7 +120,7 @@ async fn a_group_without_row_changes_is_written_to_data_redb() -> TestResult {
     until(|| store.stats().applied_batches > 0).await;
     store.close().await;
     assert_eq!(
-        rows_of(directory.path(), "vectors_v1")?,
+        rows_of(directory.path(), RowKind::RecentEntry as u8)?,
         BTreeMap::from([(9, 3)])
     );
     Ok(())

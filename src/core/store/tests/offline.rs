@@ -13,7 +13,7 @@ use super::fixture::{
 use super::schema::SCHEMA;
 use crate::{
     DeltaBudget, Outcome, Store, StoreError, StoreOptions, Table, WriteError, compact, indexed,
-    read_delta, repair_clock, scrub, verify,
+    read_delta, repair_clock, verify,
 };
 
 fn findings(directory: &Path) -> Result<Vec<String>, StoreError> {
@@ -46,7 +46,7 @@ fn tamper(
     let transaction = database.begin_write()?;
     {
         let definition: TableDefinition<'_, &[u8], &[u8]> = TableDefinition::new(table);
-        transaction.open_table(definition)?.pop_first()?;
+        transaction.open_table(definition)?.pop_last()?;
     }
     transaction.commit()?;
     Ok(())
@@ -100,7 +100,7 @@ async fn damage_of_a_closed_store_is_reported() -> TestResult {
             |_| None,
             "is not in the index remembered_v1",
         ),
-        ("vectors_v1", |_| None, "are not covered by the vector"),
+        ("state_v1", |_| None, "are not covered by the vector"),
     ];
     for (table, change, expected) in cases {
         let copy = tempdir()?;
@@ -125,89 +125,6 @@ async fn a_check_refuses_a_store_in_use_and_creates_no_files() -> TestResult {
         Err(StoreError::InUse { .. })
     ));
     store.close().await;
-    Ok(())
-}
-
-/// A flipped bit on the disk: the scrub finds it, a recount changes the digest, and the cells of a
-/// peer repair the row.
-#[tokio::test]
-async fn a_damaged_row_is_found_and_repaired() -> TestResult {
-    for unreadable in [false, true] {
-        let directory = tempdir()?;
-        let store = filled(directory.path()).await?;
-        let id = {
-            let snapshot = store.snapshot();
-            // The first row in the file.
-            let first = PartitionId::all().find_map(|partition| {
-                let page = read_delta(
-                    &*snapshot,
-                    partition,
-                    snapshot.state().partition(partition),
-                    &VersionVector::default(),
-                    None,
-                    DeltaBudget {
-                        entities: 100,
-                        bytes: 1 << 20,
-                    },
-                );
-                let page = page.expect("the row can be read");
-                page.entities.into_iter().map(|entity| entity.id).min()
-            });
-            first.ok_or("an entity")?
-        };
-        let sound = store
-            .snapshot()
-            .entity(&id)?
-            .ok_or("the entity is stored")?;
-        let digest = store.snapshot().state().partition(id.partition()).digest;
-        store.close().await;
-        tamper(directory.path(), "entities_v1", |row| {
-            Some(if unreadable {
-                row[..20].to_vec()
-            } else {
-                flip(row)
-            })
-        })?;
-        let store = open(options(directory.path()))?;
-        let partition = id.partition();
-        let found = scrub(&*store.snapshot(), partition, None, 100)?;
-        assert_eq!((found.damaged, found.next), (vec![id.clone()], None));
-        let op = |claim, cells| Op {
-            partition,
-            entities: vec![EntityCells {
-                id: id.clone(),
-                fence: None,
-                cells,
-            }],
-            claim,
-        };
-        let recount = op(Claim::Recount, Vec::new());
-        for expected in [Outcome::Applied, Outcome::Covered] {
-            let outcome = store.enqueue(recount.clone(), Timestamp::ZERO).await?;
-            assert_eq!(outcome.await??, expected);
-        }
-        assert_ne!(
-            store.snapshot().state().partition(partition).digest,
-            digest,
-            "the digest must show that the entity is missing"
-        );
-        assert!(
-            scrub(&*store.snapshot(), partition, None, 100)?
-                .damaged
-                .is_empty()
-        );
-        let cells = sound.delta(&VersionVector::default());
-        let repair = op(Claim::Repair, cells);
-        let outcome = store.enqueue(repair, Timestamp::ZERO).await?;
-        assert_eq!(outcome.await??, Outcome::Applied);
-        let snapshot = store.snapshot();
-        assert_eq!(snapshot.state().partition(partition).digest, digest);
-        check_state(&*snapshot, snapshot.state());
-        assert_eq!(store.stats().clashes, 0);
-        drop(snapshot);
-        store.close().await;
-        assert_eq!(findings(directory.path())?, [""; 0]);
-    }
     Ok(())
 }
 

@@ -1,17 +1,14 @@
 //! The search index on disk: it may be missing, of another version, or damaged.
 
-use std::{collections::BTreeSet, path::Path};
+use std::path::Path;
 
-use grapevine_crdt::raw::{LwwMap, Timestamp, VersionVector};
-use grapevine_model::{Claim, Collection, EntityCells, EntityId, Op};
-use redb::{Database, TableDefinition};
+use grapevine_crdt::raw::LwwMap;
+use grapevine_model::{Collection, EntityId};
 use tempfile::tempdir;
 
-use super::fixture::{TestResult, change_rows, check_state, open, options, rows, until};
+use super::fixture::{TestResult, change_rows, check_state, open, open_data, options, rows, until};
 use super::schema::SCHEMA;
-use crate::{Outcome, Store, StoreError, Table, WriteError, verify};
-
-const META: TableDefinition<'_, &str, &[u8]> = TableDefinition::new("meta_v1");
+use crate::{Store, StoreError, Table, WriteError, salvage, verify};
 
 fn contact(key: &str) -> EntityId {
     EntityId::new(Collection::Contacts, key).expect("a valid key")
@@ -59,23 +56,12 @@ fn findings(directory: &Path) -> Result<Vec<String>, StoreError> {
 
 #[tokio::test]
 async fn a_start_rebuilds_an_outdated_or_incomplete_search_index() -> TestResult {
-    for change in ["another version", "half made"] {
+    for (change, version) in [("another version", vec![9_u8]), ("half made", vec![])] {
         let directory = tempdir()?;
         let store = filled(directory.path()).await?;
         let complete = rows(&*store.snapshot());
         store.close().await;
-        {
-            let database = Database::open(directory.path().join("data.redb"))?;
-            let transaction = database.begin_write()?;
-            {
-                let mut meta = transaction.open_table(META)?;
-                match change {
-                    "another version" => drop(meta.insert("search", &[1, 1, 9][..])?),
-                    _ => drop(meta.remove("search")?),
-                }
-            }
-            transaction.commit()?;
-        }
+        open_data(directory.path())?.set_meta("search", &version)?;
         change_rows(directory.path(), Table::Search, |rows| {
             // A contact has a row for each of its two attributes. The deleted one has one row.
             assert_eq!(rows.len(), 29 * 2 + 1);
@@ -127,65 +113,12 @@ async fn a_damaged_search_index_is_reported_and_repaired() -> TestResult {
         found.contains("1 rows of search_v1 belong to no stored data"),
         "{found}"
     );
+    salvage(directory.path(), &mut |loss| panic!("{loss}"), SCHEMA)?;
     let store = open(options(directory.path()))?;
-    let ids: BTreeSet<EntityId> = (0..30).map(|n| contact(&format!("c{n}"))).collect();
-    for id in ids {
-        let op = Op {
-            partition: id.partition(),
-            entities: vec![EntityCells {
-                id,
-                fence: None,
-                cells: Vec::new(),
-            }],
-            claim: Claim::Recount,
-        };
-        let outcome = store.enqueue(op, Timestamp::ZERO).await?;
-        let _either = outcome.await??;
-    }
     let snapshot = store.snapshot();
     check_state(&*snapshot, snapshot.state());
     drop(snapshot);
     store.close().await;
     assert_eq!(findings(directory.path())?, [""; 0]);
-    Ok(())
-}
-
-/// A contact with a damaged row keeps its old search rows until the cells of a peer replace it.
-#[tokio::test]
-async fn repair_replaces_the_search_rows_of_a_damaged_contact() -> TestResult {
-    let directory = tempdir()?;
-    let store = filled(directory.path()).await?;
-    let id = contact("c3");
-    let sound = store
-        .snapshot()
-        .entity(&id)?
-        .ok_or("the entity is stored")?;
-    store.close().await;
-    change_rows(directory.path(), Table::Entities, |rows| {
-        let key = crate::layout::entity_key(id.partition(), &id);
-        let row = rows.get_mut(&key[..]).expect("the entity has a row");
-        row.truncate(30);
-    })?;
-    change_rows(directory.path(), Table::Search, |rows| {
-        rows.insert(b"\x01old\0old\0c3".to_vec(), vec![1]);
-    })?;
-    let store = open(options(directory.path()))?;
-    let op = Op {
-        partition: id.partition(),
-        entities: vec![EntityCells {
-            id,
-            fence: None,
-            cells: sound.delta(&VersionVector::default()),
-        }],
-        claim: Claim::Repair,
-    };
-    let outcome = store.enqueue(op, Timestamp::ZERO).await?;
-    assert_eq!(outcome.await??, Outcome::Applied);
-    let snapshot = store.snapshot();
-    check_state(&*snapshot, snapshot.state());
-    let searched = rows(&*snapshot);
-    assert!(searched.iter().any(|(table, _, _)| *table == Table::Search));
-    drop(snapshot);
-    store.close().await;
     Ok(())
 }

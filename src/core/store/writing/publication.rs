@@ -22,7 +22,7 @@ use crate::{
     files::{data::Mark, data_view::DataView, memtable::Generation},
     maintenance::disk_health::DiskHealth,
     options::BatchLimits,
-    snapshot::FrozenGeneration,
+    snapshot::{Access, FrozenGeneration},
     stats::{StoreHistograms, StoreStats},
 };
 
@@ -65,6 +65,8 @@ enum Task {
 pub(crate) enum Work {
     /// Write this generation.
     Apply(Arc<FrozenGeneration>),
+    /// Replace the file, because a reader has met damage.
+    Rebuild,
     /// End the thread.
     End,
 }
@@ -127,7 +129,7 @@ impl LiveData {
             active: self.active.clone(),
             frozen: self.frozen.clone(),
             data: self.view.clone(),
-
+            access: Access::Normal,
             state: self.state.clone(),
         })
     }
@@ -287,6 +289,7 @@ impl Publication {
             let due = match live.task {
                 Task::Stop => return Work::End,
                 Task::Drain => live.has_unapplied(),
+                Task::Work if live.view.alarm.is_corrupted() => return Work::Rebuild,
                 Task::Work => {
                     live.active.is_full(&self.limits)
                         || (has_batch && idle >= self.limits.idle_apply_after)
@@ -336,6 +339,21 @@ impl Publication {
         let mut live = self.live();
         live.view = view;
         self.snapshot.store(live.snapshot());
+    }
+
+    /// Makes the flusher look for work.
+    pub(crate) fn wake_flusher(&self) {
+        let _guard = self.live();
+        self.work.notify_one();
+    }
+
+    /// Makes all later reads fail with [`StoreError::Unrepairable`](crate::StoreError).
+    pub(crate) fn refuse_reads(&self, reason: &str) {
+        let snapshot = Snapshot {
+            access: Access::Refused(reason.into()),
+            ..Snapshot::clone(&self.snapshot())
+        };
+        self.snapshot.store(Arc::new(snapshot));
     }
 
     /// Records that the flusher ends without having written the frozen generation.

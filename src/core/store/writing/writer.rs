@@ -13,6 +13,7 @@
 use std::{
     fs::File,
     sync::Arc,
+    thread,
     time::{Duration, Instant},
 };
 
@@ -30,8 +31,8 @@ use crate::{
     error::Fault,
     files::{
         data::{Data, Mark},
-        flusher::Flusher,
-        recovery::{Files, Opener, RecoveredState, WAL},
+        flusher::{Flusher, FlusherExit},
+        recovery::{Files, Opener, RecoveredState, WAL, close_damaged},
         wal::Wal,
     },
     kernel::ONLY_DELETIONS,
@@ -51,6 +52,9 @@ const MIN_RETRY_DELAY: Duration = Duration::from_millis(1);
 
 /// The disk counts as fast while a commit takes less than this on average.
 const FAST_COMMIT: Duration = Duration::from_millis(1);
+
+/// After a rebuild, older snapshots can read the replaced file for this long.
+const REPLACED_FILE_LIFETIME: Duration = Duration::from_secs(10);
 
 /// The state of the writer.
 pub(crate) struct Writer {
@@ -80,6 +84,8 @@ pub(crate) enum Storage {
         data: Option<Data>,
         tried_at: Instant,
     },
+    /// `data.redb` has damage that only an operator can remove. The store serves nothing.
+    Unrepairable(Fault),
 }
 
 /// The write-ahead log, and the flusher, which owns `data.redb`.
@@ -247,11 +253,11 @@ impl Writer {
                 }
             }
             Storage::Failed { tried_at, .. } if self.is_due(*tried_at) => self.reopen(),
-            Storage::Failed { .. } => {}
+            Storage::Failed { .. } | Storage::Unrepairable(_) => {}
         }
         match &self.storage {
             Storage::Open(_) => Ok(()),
-            Storage::Failed { fault, .. } => Err(fault.clone()),
+            Storage::Failed { fault, .. } | Storage::Unrepairable(fault) => Err(fault.clone()),
         }
     }
 
@@ -301,6 +307,8 @@ impl Writer {
 
     pub(super) fn handle_alarm(&mut self) {
         let failed = self.opener.alarm.lower();
+        // A reader may have met damage.
+        self.publication.wake_flusher();
         match &self.storage {
             Storage::Open(_) if failed => {
                 let fault = self.publication.fault();
@@ -313,7 +321,7 @@ impl Writer {
                 }
             }
             // The storage is already open again, or it is too early for the next attempt.
-            Storage::Open(_) | Storage::Failed { .. } => {}
+            Storage::Open(_) | Storage::Failed { .. } | Storage::Unrepairable(_) => {}
         }
     }
 
@@ -335,8 +343,6 @@ impl Writer {
 
     /// Closes the failed files and reopens them: at once, unless that would only fail again.
     fn recover(&mut self, fault: Fault) {
-        tracing::error!(%fault, "the storage failed");
-        self.publication.disk.record(fault.condition());
         // The reserve can give a full disk space again.
         let at_once = self.reopened_at.is_none_or(|before| self.is_due(before))
             && (!fault.is_no_space()
@@ -349,15 +355,26 @@ impl Writer {
         let before = core::mem::replace(&mut self.storage, failed);
         let retained = match before {
             Storage::Open(OpenStorage { wal, flusher }) => {
-                let retained = flusher.end(false).and_then(|ended| {
-                    let good = !ended.failed && ended.data.is_good();
-                    good.then_some(ended.data)
-                });
+                let exit = flusher.end(false);
                 drop(wal);
-                retained
+                match exit {
+                    Some(FlusherExit::Rebuilt(replaced)) => {
+                        self.reopen();
+                        return close_later(replaced);
+                    }
+                    Some(FlusherExit::Stopped(data)) => Some(data).filter(Data::is_good),
+                    Some(FlusherExit::Failed(data)) => {
+                        close_damaged(data.database);
+                        None
+                    }
+                    None => None,
+                }
             }
             Storage::Failed { data, .. } => data,
+            Storage::Unrepairable(_) => None,
         };
+        tracing::error!(%fault, "the storage failed");
+        self.publication.disk.record(fault.condition());
         if at_once {
             if let Storage::Failed { data, .. } = &mut self.storage {
                 *data = retained;
@@ -410,6 +427,11 @@ impl Writer {
             Ok(())
         };
         let opened = match checked {
+            // Only a closed file is rebuilt.
+            Ok(()) if self.opener.rebuild().is_pending() => {
+                drop(retained);
+                self.try_reopen(None)
+            }
             Ok(()) => self.try_reopen(retained.filter(Data::is_good)),
             Err(error) => Err((error, retained)),
         };
@@ -422,7 +444,19 @@ impl Writer {
                 self.publication.stats().recoveries += 1;
                 tracing::info!("the storage is open again");
             }
-            Err((error, retained)) => {
+            Err((ref error @ StoreError::Unrepairable(ref reason), _)) => {
+                tracing::error!("{error}");
+                let fault = Fault::from(error);
+                self.publication.refuse_reads(reason);
+                self.publication.set_write_fault(Some(fault.clone()));
+                self.storage = Storage::Unrepairable(fault);
+            }
+            Err((error, mut retained)) => {
+                if matches!(error, StoreError::Corrupted(_))
+                    && self.opener.rebuild().request().is_ok()
+                {
+                    retained = None;
+                }
                 let fault = Fault::from(&error);
                 if fault == before {
                     tracing::debug!(%fault, "the storage still fails");
@@ -446,13 +480,8 @@ impl Writer {
         let RecoveredState { live, base } = recovered;
         let Files { wal, data } = files;
         self.publication.replace(live);
-        let flusher = Flusher::start(
-            self.publication.clone(),
-            data,
-            base,
-            self.opener.alarm.clone(),
-        )
-        .map_err(|error| (error, None))?;
+        let flusher = Flusher::start(self.publication.clone(), data, base, self.opener.rebuild())
+            .map_err(|error| (error, None))?;
         Ok(OpenStorage::new(wal, flusher))
     }
 
@@ -465,6 +494,15 @@ impl Writer {
         tracing::debug!("the store is closed");
         self.closed.send_replace(true);
     }
+}
+
+/// Closes a replaced file when the reads that use it have ended.
+fn close_later(replaced: Data) {
+    let timer = thread::Builder::new().name("store-close".to_owned());
+    let _closed_now = timer.spawn(move || {
+        thread::sleep(REPLACED_FILE_LIFETIME);
+        close_damaged(replaced.database);
+    });
 }
 
 /// Returns the local writes of a group: one record for each unbroken run of writes by one replica

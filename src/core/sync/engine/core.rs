@@ -1,8 +1,13 @@
 //! The engine: the state of all its parts. `dispatch` has its entry, [`Engine::step`].
 
+use std::collections::BTreeMap;
+
+use grapevine_crdt::raw::ReplicaId;
+use grapevine_model::PartitionId;
+
 use super::{
     EngineConfig,
-    divergence::Divergences,
+    divergence::{Attempts, Divergences},
     peer::Peers,
     state::{
         backoff::Backoff, evictions::Evictions, gc::GcState, pulls::Pulls, rejoin::RejoinSession,
@@ -29,6 +34,8 @@ pub struct Engine {
     /// After a failed rejoin, none begins before this time.
     pub(super) rejoin_not_before_ms: u64,
     pub(super) repair: Option<RepairSession>,
+    /// The attempts to fetch the damaged entities of a partition from a peer.
+    pub(super) restore_attempts: BTreeMap<(ReplicaId, PartitionId), Attempts>,
     pub(super) divergences: Divergences,
     pub(super) evictions: Evictions,
     pub(super) tickets: Tickets,

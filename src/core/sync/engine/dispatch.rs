@@ -354,6 +354,7 @@ impl Engine {
         self.interrupt_stalled(step);
         self.report(step);
         self.reconcile(step);
+        self.restore_damaged(step);
         self.start_transfers(step);
         self.recheck(step);
         self.collect(step);

@@ -18,16 +18,31 @@ pub(crate) const MIN_REPAIR_RETRY_MS: u64 = 1_000;
 /// The longest wait before a retry of a repair, in milliseconds.
 pub(crate) const MAX_REPAIR_RETRY_MS: u64 = 600_000;
 
+/// The schedule of the attempts to repair one partition from one peer.
+#[derive(Debug, Default)]
+pub(super) struct Attempts {
+    /// The time of the next attempt.
+    due_ms: u64,
+    /// The pause after the last attempt; 0 before the first.
+    delay_ms: u64,
+}
+
+impl Attempts {
+    /// Returns true if an attempt is due, and then schedules the next one.
+    pub(super) fn begin_if_due(&mut self, now_ms: u64) -> bool {
+        if now_ms < self.due_ms {
+            return false;
+        }
+        self.delay_ms = (2 * self.delay_ms).clamp(MIN_REPAIR_RETRY_MS, MAX_REPAIR_RETRY_MS);
+        self.due_ms = now_ms.saturating_add(self.delay_ms);
+        true
+    }
+}
+
 #[derive(Debug)]
-#[expect(
-    clippy::struct_field_names,
-    reason = "units come last, and all of these are times"
-)]
 struct Alarm {
     since_ms: u64,
-    /// The time of the next repair.
-    due_ms: u64,
-    delay_ms: u64,
+    attempts: Attempts,
 }
 
 /// The differing partitions; at most one entry for each partition of each peer that is up.
@@ -42,8 +57,10 @@ impl Divergences {
             step.commands.push(EngineCommand::Diverged(peer, partition));
             Alarm {
                 since_ms: now_ms,
-                due_ms: now_ms,
-                delay_ms: MIN_REPAIR_RETRY_MS,
+                attempts: Attempts {
+                    due_ms: now_ms,
+                    delay_ms: 0,
+                },
             }
         });
     }
@@ -56,15 +73,13 @@ impl Divergences {
             .0
             .iter_mut()
             .filter(|((replica, _), _)| *replica == peer);
-        let (at, alarm) = of_peer.min_by_key(|(_, alarm)| alarm.due_ms)?;
-        if now_ms < alarm.due_ms {
+        let (at, alarm) = of_peer.min_by_key(|(_, alarm)| alarm.attempts.due_ms)?;
+        if !alarm.attempts.begin_if_due(now_ms) {
             return None;
         }
-        if alarm.delay_ms > MIN_REPAIR_RETRY_MS {
+        if alarm.attempts.delay_ms > MIN_REPAIR_RETRY_MS {
             step.commands.push(EngineCommand::Diverged(peer, at.1));
         }
-        alarm.due_ms = now_ms.saturating_add(alarm.delay_ms);
-        alarm.delay_ms = alarm.delay_ms.saturating_mul(2).min(MAX_REPAIR_RETRY_MS);
         Some(at.1)
     }
 

@@ -150,7 +150,8 @@ impl Engine {
     /// Continues the current cycle, or begins the next one when it is due.
     pub(super) fn collect(&mut self, step: &mut Step<'_>) {
         let now_ms = step.now.monotonic_ms;
-        if self.gc.in_flight.is_some() {
+        // A damaged member list may lack a member, an eviction or the layout.
+        if self.gc.in_flight.is_some() || step.view.damaged().contains(MEMBER_LIST) {
             return;
         }
         if self.gc.next == 0 && now_ms < self.gc.due_ms {

@@ -6,16 +6,22 @@
 //! covers them ([`Claim::Repair`]). Both sides do this. A repair only adds cells: the peer itself
 //! fetches what it lacks.
 //!
+//! Entities that the disk has damaged need no listing. They are fetched in the same way, from a peer
+//! whose vector covers the writes that were lost ([`Claim::Restore`]).
+//!
 //! Invariants: a node does one repair at a time. A page of a listing is compared before the next
 //! one is requested.
+
+use std::collections::BTreeSet;
 
 use grapevine_crdt::raw::{ReplicaId, Timestamp};
 use grapevine_model::{Claim, EntityCells, EntityId, ListingPage, Op, PartitionId};
 
 use super::{
-    Comparison, EngineCommand,
+    Comparison, EngineCommand, KnownVector,
     core::Engine,
     state::{
+        evictions::Relation,
         repair::{RepairPhase, RepairSession},
         tickets::Purpose,
     },
@@ -36,21 +42,79 @@ impl Engine {
         if self.repair.is_some() || !self.takes(peer, partition) {
             return;
         }
-        let mut repair = RepairSession {
-            id: self.pulls.next_id(),
-            peer,
-            partition,
-            next_page: 0,
-            phase: RepairPhase::Listing,
-            progress_ms: step.now.monotonic_ms,
-            cursor: None,
-            is_listing_complete: false,
-            ids: Vec::new(),
-            ids_requested: 0,
+        self.repair = Some(RepairSession::new(self.pulls.next_id(), peer, partition));
+        self.advance_repair(step);
+    }
+
+    /// Fetches damaged entities from a peer that has their lost writes. Each partition is tried
+    /// with each peer, and again after a pause that grows.
+    pub(super) fn restore_damaged(&mut self, step: &mut Step<'_>) {
+        let partitions = step.view.damaged();
+        if partitions.is_empty() {
+            self.restore_attempts.clear();
+            return;
+        }
+        let now_ms = step.now.monotonic_ms;
+        let peers = self.peers.all_up();
+        self.restore_attempts
+            .retain(|(peer, partition), _| peers.contains(peer) && partitions.contains(*partition));
+        for peer in peers {
+            for partition in partitions.iter() {
+                if self.repair.is_some() || !self.takes(peer, partition) {
+                    continue;
+                }
+                if self
+                    .restore_attempts
+                    .entry((peer, partition))
+                    .or_default()
+                    .begin_if_due(now_ms)
+                {
+                    self.begin_restore(step, peer, partition);
+                }
+            }
+        }
+    }
+
+    fn begin_restore(&mut self, step: &mut Step<'_>, peer: ReplicaId, partition: PartitionId) {
+        let ids = self.restorable(step, peer, partition);
+        if ids.is_empty() {
+            // A probe brings the newest vector of the peer.
+            if let Some(peer) = self.peers.up(peer) {
+                peer.recheck = true;
+            }
+            return;
+        }
+        self.repair = Some(RepairSession {
+            claim: Claim::Restore,
+            is_listing_complete: true,
+            ids,
+            ..RepairSession::new(self.pulls.next_id(), peer, partition)
+        });
+        self.advance_repair(step);
+    }
+
+    /// Returns the damaged entities of which a peer is known to have all lost writes.
+    fn restorable(
+        &mut self,
+        step: &Step<'_>,
+        peer: ReplicaId,
+        partition: PartitionId,
+    ) -> Vec<EntityId> {
+        let is_evicted = self.relation(peer) == Relation::PeerRejoins;
+        let ours = step.view.partition(partition);
+        let Some(theirs) = self.peers.vector(peer, partition).map(KnownVector::vector) else {
+            return Vec::new();
         };
-        let message = repair.next_request(step.now);
-        self.repair = Some(repair);
-        step.send(peer, message);
+        // Such peers could bring back what was deleted and garbage-collected here.
+        if is_evicted || !theirs.includes(&ours.frontier.vector) {
+            return Vec::new();
+        }
+        let lacking: BTreeSet<&EntityId> = ours.lost_after(theirs).collect();
+        ours.damaged
+            .keys()
+            .filter(|id| !lacking.contains(id))
+            .cloned()
+            .collect()
     }
 
     /// Handles a page of a peer's visible entities.
@@ -117,7 +181,7 @@ impl Engine {
         let op = Op {
             partition,
             entities,
-            claim: Claim::Repair,
+            claim: repair.claim.clone(),
         };
         self.apply(step, Purpose::Repair(id), op, announced);
         Ok(())

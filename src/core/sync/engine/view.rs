@@ -32,6 +32,10 @@ pub trait View {
     fn inventory(&self) -> Inventory {
         Inventory::FULL
     }
+    /// Returns the partitions that have damaged entities.
+    fn damaged(&self) -> PartitionSet {
+        PartitionSet::EMPTY
+    }
     /// Returns false if the store takes no new data, for example because its disk is full.
     fn has_space(&self) -> bool {
         true

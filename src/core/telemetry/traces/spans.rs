@@ -192,6 +192,7 @@ impl ApplySpans {
             Claim::Nothing | Claim::Advance { .. } | Claim::Absorb { .. } => true,
             Claim::Repair
             | Claim::Recount
+            | Claim::Restore
             | Claim::Collect { .. }
             | Claim::Rejoin(_)
             | Claim::Transition(_) => false,

@@ -122,6 +122,7 @@ impl SortKeys {
 
     /// Reads the next rows, and keeps those of the language.
     fn read(&mut self, rows: &dyn Rows, from: &[u8]) -> Result<(), StoreError> {
+        super::walk::require_complete_index(rows)?;
         let mut read = 0;
         let end = after_prefix(&OrderRow::after(self.order.by, &[]));
         rows.scan(Table::Search.range_after(from, &end), &mut |key, _| {

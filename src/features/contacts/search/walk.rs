@@ -5,7 +5,7 @@ use std::ops::ControlFlow;
 use grapevine_contacts_model::{ContactTerms, IndexList, IndexRow};
 use grapevine_crdt::raw::Entity;
 use grapevine_model::{Collection, EntityId};
-use grapevine_store::{Rows, StoreError, Table, read_entity};
+use grapevine_store::{Rows, StoreError, Table, read_entity, require_intact};
 
 /// Maximum work of one page, in units: an index row costs 1, a contact that is read costs
 /// `CONTACT_WORK`, and 1 more for each KiB that it holds.
@@ -57,6 +57,11 @@ pub(super) fn load_contact(
 pub(super) type Visit<'a, T> =
     dyn FnMut(&[u8], IndexRow<'_>) -> Result<ControlFlow<T>, StoreError> + 'a;
 
+/// Fails if a contact is damaged, because the index then lacks its rows.
+pub(super) fn require_complete_index(rows: &dyn Rows) -> Result<(), StoreError> {
+    require_intact(rows, |id| id.collection() == Collection::Contacts)
+}
+
 /// Calls `visit` for each index row with `from <= key < to`, until it breaks.
 /// Returns the value of the break, or `None` at the end of the range.
 pub(super) fn walk<T>(
@@ -65,6 +70,7 @@ pub(super) fn walk<T>(
     to: &[u8],
     visit: &mut Visit<'_, T>,
 ) -> Result<Option<T>, StoreError> {
+    require_complete_index(rows)?;
     let mut ended = Ok(None);
     rows.scan(Table::Search.range(from, to), &mut |key, _| {
         let Some(row) = IndexRow::read(key) else {

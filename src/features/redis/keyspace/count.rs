@@ -9,7 +9,7 @@ use grapevine_crdt::raw::Entity;
 use grapevine_model::{
     Collection, EntityId, ExpiryRow, FeatureName, KEY_COLLECTIONS, PartitionSet, Role,
 };
-use grapevine_store::{Rows, Snapshot, Table, break_if, has_key};
+use grapevine_store::{Rows, Snapshot, Table, break_if, has_key, require_intact};
 use serde::{Deserialize, Serialize};
 
 use grapevine_service::{Call, CallKind, Caller, Service, ServiceError, long_read};
@@ -32,6 +32,9 @@ impl Call for CountKeys {
         let Self(partitions) = self;
         let snapshot = service.store().snapshot();
         snapshot.require(partitions)?;
+        require_intact(&*snapshot, |id| {
+            partitions.contains(id.partition()) && KEY_COLLECTIONS.contains(&id.collection())
+        })?;
         let stored = partitions.iter().map(|it| snapshot.state().partition(it));
         let stored: u64 = stored.map(|state| state.keys.distinct).sum();
         let now_ms = service.now_ms();

@@ -76,6 +76,7 @@ struct FetchState {
     unreachable: PartitionSet,
     /// The first error of a read that blocked.
     failure: Option<ServiceError>,
+    skips_damaged: bool,
 }
 
 impl ClusterRows {
@@ -103,6 +104,11 @@ impl ClusterRows {
         rows.coordinator_routes = Some(routes);
         lock(&rows.state).misses = Some(Vec::new());
         rows
+    }
+
+    /// Lets the replicas leave their damaged entities out.
+    pub(crate) fn skip_damaged(&self) {
+        lock(&self.state).skips_damaged = true;
     }
 
     /// Returns the number of rows that writes have missed since [`Self::fetch_missed`].
@@ -314,7 +320,7 @@ impl ClusterRows {
                 }
                 if let Some(first) = unreachable.iter().next() {
                     if self.coordinator_routes.is_none() {
-                        return Err(self.replicas.router().no_replica(first));
+                        return Err(attempts.into_error(first));
                     }
                     let mut state = lock(&self.state);
                     state.unreachable = state.unreachable.union(unreachable);
@@ -349,6 +355,7 @@ impl ClusterRows {
             let call = RowsCall {
                 partitions,
                 needs: self.needs.within(partitions),
+                skips_damaged: lock(&self.state).skips_damaged,
                 queries,
             };
             let started = Instant::now();
@@ -361,6 +368,11 @@ impl ClusterRows {
         for (store, partitions, indexes, response, took) in join_all(calls).await {
             let mut pages = match response {
                 Ok(RowPages(pages)) => pages.into_iter(),
+                Err(CallFailure::Failed(error @ ServiceError::Damaged(_))) => {
+                    attempts.damaged(store, partitions, error);
+                    has_failed = true;
+                    continue;
+                }
                 Err(CallFailure::Failed(error)) if !is_of_one_node(&error) => return Err(error),
                 Err(_) => {
                     attempts.failed(store, partitions, took);

@@ -7,7 +7,8 @@ use futures_util::future::BoxFuture;
 use grapevine_crdt::raw::Entity;
 use grapevine_model::{Collection, EntityId, PartitionId, PartitionSet, Partitioning, Schema};
 use grapevine_store::{
-    Listing, Rows, Snapshot, StoreError, Table, break_on_error, list_groups, run_blocking,
+    Listing, Rows, Snapshot, StoreError, Table, break_on_error, list_groups, require_intact,
+    require_intact_range, require_intact_row, run_blocking,
 };
 use grapevine_util::codec;
 use tokio::sync::Semaphore;
@@ -74,6 +75,8 @@ impl Call for RowsCall {
 impl RowsCall {
     fn read(&self, snapshot: &Snapshot, schema: &'static Schema) -> Result<RowPages, StoreError> {
         snapshot.require(self.partitions)?;
+        let intact = self.skips_damaged.then(|| snapshot.without_damaged());
+        let snapshot = intact.as_ref().unwrap_or(snapshot);
         let (mut pages, mut bytes) = (Vec::new(), 0);
         for query in &self.queries {
             if bytes >= MAX_RESPONSE_BYTES {
@@ -82,6 +85,7 @@ impl RowsCall {
             let mut page = RowPageBuilder::new(schema, self.partitions, query);
             match query {
                 RowQuery::Get(table, key) => {
+                    require_intact_row(snapshot, key)?;
                     if let Some(value) = snapshot.get(*table, key)? {
                         page.bytes = value.len();
                         page.page.rows.push((Bytes::new(), value));
@@ -154,18 +158,26 @@ impl RowPageBuilder {
         let partition = |key: &[u8]| key.first().copied().map(PartitionId::new);
         match source {
             RowSource::Table(Table::Search) => {
+                // Only features search the index of another node.
+                require_intact(snapshot, |id| {
+                    id.collection().feature().is_some() && self.partitions.contains(id.partition())
+                })?;
                 snapshot.scan(Table::Search.range(from, to), &mut |key, value| {
                     let entity = self.schema.indexed_entity(key);
                     self.add(entity.map(|id| id.partition()), key, value)
                 })
             }
-            RowSource::Table(table) => snapshot.scan(table.range(from, to), &mut |key, value| {
-                self.add(partition(key), key, value)
-            }),
+            RowSource::Table(table) => {
+                require_intact_range(snapshot, table.range(from, to))?;
+                snapshot.scan(table.range(from, to), &mut |key, value| {
+                    self.add(partition(key), key, value)
+                })
+            }
             RowSource::Reversed(table, first, end) => {
                 // The key `from` is included, so the end is just after it.
                 let resumed = restored(from).map(|key| [&key[..], &[0]].concat());
                 let end = resumed.as_deref().unwrap_or(end);
+                require_intact_range(snapshot, table.range(first, end))?;
                 snapshot.scan_reversed(table.range(first, end), &mut |key, value| {
                     self.add(partition(key), &inverted(key), value)
                 })

@@ -77,6 +77,8 @@ pub(super) struct RowPage {
 pub(crate) struct RowsCall {
     pub(super) partitions: PartitionSet,
     pub(super) needs: RequiredWrites,
+    /// True if the replica leaves its damaged entities out, instead of failing.
+    pub(super) skips_damaged: bool,
     pub(super) queries: Vec<RowQuery>,
 }
 

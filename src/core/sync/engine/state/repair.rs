@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use grapevine_crdt::raw::{ReplicaId, Timestamp};
-use grapevine_model::{EntityCells, EntityId, ListingPage, PartitionId};
+use grapevine_model::{Claim, EntityCells, EntityId, ListingPage, PartitionId};
 
 use crate::{
     Message, PageId,
@@ -33,6 +33,8 @@ pub(crate) struct RepairSession {
     pub(crate) id: u64,
     pub(crate) peer: ReplicaId,
     pub(crate) partition: PartitionId,
+    /// The claim under which the fetched entities are stored.
+    pub(crate) claim: Claim,
     /// The number of requests sent.
     pub(crate) next_page: u32,
     pub(crate) phase: RepairPhase,
@@ -49,6 +51,23 @@ pub(crate) struct RepairSession {
 }
 
 impl RepairSession {
+    /// Returns a repair that compares a whole partition.
+    pub(crate) const fn new(id: u64, peer: ReplicaId, partition: PartitionId) -> Self {
+        Self {
+            id,
+            peer,
+            partition,
+            claim: Claim::Repair,
+            next_page: 0,
+            phase: RepairPhase::Listing,
+            progress_ms: 0,
+            cursor: None,
+            is_listing_complete: false,
+            ids: Vec::new(),
+            ids_requested: 0,
+        }
+    }
+
     pub(crate) fn awaits(&self, peer: ReplicaId, id: PageId, phase: RepairPhase) -> bool {
         self.phase == phase
             && self.peer == peer
@@ -115,7 +134,9 @@ impl RepairSession {
             if !requested.contains(&entity.id) {
                 return Err(Violation::NotRequested(entity.id.clone()));
             }
-            validate::entity(self.partition, entity, announced, step.view)?;
+            if !entity.cells.is_empty() {
+                validate::entity(self.partition, entity, announced, step.view)?;
+            }
         }
         Ok(())
     }

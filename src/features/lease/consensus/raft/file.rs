@@ -10,8 +10,11 @@
 
 use std::{collections::BTreeMap, ops::RangeBounds, path::Path, sync::Arc};
 
+use grapevine_store::integrity::{begin_write, checked, open_small_file, with_checksum};
 use grapevine_util::codec::{self, CodecError};
-use redb::{Database, ReadableDatabase, TableDefinition};
+use redb::{
+    Database, ReadableDatabase, ReadableTable, TableDefinition, TableHandle, WriteTransaction,
+};
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
 
 use crate::{
@@ -20,12 +23,11 @@ use crate::{
     messages::Handover,
 };
 
-const LOG: TableDefinition<'static, u64, &'static [u8]> = TableDefinition::new("log_v1");
-const META: TableDefinition<'static, &'static str, &'static [u8]> = TableDefinition::new("meta_v1");
+const LOG: TableDefinition<'static, u64, &'static [u8]> = TableDefinition::new("log_v2");
+const META: TableDefinition<'static, &'static str, &'static [u8]> = TableDefinition::new("meta_v2");
 const INODE: &str = "inode";
 const RECORD: &str = "record";
 const FORMAT: u8 = 4;
-const CACHE_BYTES: usize = 4 * 1_024 * 1_024;
 
 /// The lease file cannot be read or written.
 #[derive(Debug, thiserror::Error)]
@@ -71,12 +73,9 @@ pub(crate) struct LeaseFile(Arc<Database>);
 impl LeaseFile {
     /// Opens the file at `path`, or creates it.
     pub(crate) fn open(path: &Path) -> Result<(Self, Record), LeaseFileError> {
-        let mut options = Database::builder();
-        options.set_cache_size(CACHE_BYTES);
-        let file = Self(Arc::new(options.create(path).map_err(failed)?));
-        let writing = file.0.begin_write().map_err(failed)?;
-        writing.open_table(LOG).map_err(failed)?;
-        writing.open_table(META).map_err(failed)?;
+        let file = Self(Arc::new(open_small_file(path).map_err(failed)?));
+        let writing = begin_write(&file.0).map_err(failed)?;
+        create_tables(&writing).map_err(failed)?;
         writing.commit().map_err(failed)?;
         // Earlier formats have this row. Reading it fails with their version.
         file.read::<()>("voter")?;
@@ -96,8 +95,8 @@ impl LeaseFile {
 
     /// Writes `record`. With `clears_log`, deletes the log and the votes in the same step.
     pub(crate) fn save(&self, record: &Record, clears_log: bool) -> Result<(), LeaseFileError> {
-        let row = codec::encode_versioned(FORMAT, record)?;
-        let writing = self.0.begin_write().map_err(failed)?;
+        let row = encode_meta(RECORD, record)?;
+        let writing = begin_write(&self.0).map_err(failed)?;
         {
             let mut meta = writing.open_table(META).map_err(failed)?;
             if clears_log {
@@ -115,14 +114,14 @@ impl LeaseFile {
         let reading = self.0.begin_read().map_err(failed)?;
         let meta = reading.open_table(META).map_err(failed)?;
         let row = meta.get(key).map_err(failed)?;
-        let value = row.map(|row| codec::decode_versioned(FORMAT, row.value()));
-        Ok(value.transpose()?)
+        row.map(|row| decode(META.name(), key.as_bytes(), row.value()))
+            .transpose()
     }
 
     /// Writes the value `key`.
     pub(super) fn write(&self, key: &str, value: &impl Serialize) -> Result<(), LeaseFileError> {
-        let row = codec::encode_versioned(FORMAT, value)?;
-        let writing = self.0.begin_write().map_err(failed)?;
+        let row = encode_meta(key, value)?;
+        let writing = begin_write(&self.0).map_err(failed)?;
         {
             let mut meta = writing.open_table(META).map_err(failed)?;
             meta.insert(key, row.as_slice()).map_err(failed)?;
@@ -139,29 +138,29 @@ impl LeaseFile {
         let log = reading.open_table(LOG).map_err(failed)?;
         let rows = log.range::<u64>(range).map_err(failed)?;
         rows.map(|row| {
-            let (_, entry) = row.map_err(failed)?;
-            Ok(codec::decode_versioned(FORMAT, entry.value())?)
+            let (index, entry) = row.map_err(failed)?;
+            decode(LOG.name(), &index.value().to_be_bytes(), entry.value())
         })
         .collect()
     }
 
     /// Returns the last entry of the log.
     pub(super) fn last_entry<T: DeserializeOwned>(&self) -> Result<Option<T>, LeaseFileError> {
-        use redb::ReadableTable as _;
         let reading = self.0.begin_read().map_err(failed)?;
         let log = reading.open_table(LOG).map_err(failed)?;
         let last = log.last().map_err(failed)?;
-        let last = last.map(|(_, entry)| codec::decode_versioned(FORMAT, entry.value()));
-        Ok(last.transpose()?)
+        last.map(|(index, entry)| decode(LOG.name(), &index.value().to_be_bytes(), entry.value()))
+            .transpose()
     }
 
     /// Adds entries to the log, each with its index.
     pub(super) fn append(&self, entries: &[(u64, Vec<u8>)]) -> Result<(), LeaseFileError> {
-        let writing = self.0.begin_write().map_err(failed)?;
+        let writing = begin_write(&self.0).map_err(failed)?;
         {
             let mut log = writing.open_table(LOG).map_err(failed)?;
             for (index, entry) in entries {
-                log.insert(index, entry.as_slice()).map_err(failed)?;
+                let row = with_checksum(LOG.name(), &index.to_be_bytes(), entry);
+                log.insert(index, row.as_slice()).map_err(failed)?;
             }
         }
         writing.commit().map_err(failed)
@@ -174,13 +173,13 @@ impl LeaseFile {
         range: impl RangeBounds<u64>,
         with: Option<(&str, &T)>,
     ) -> Result<(), LeaseFileError> {
-        let writing = self.0.begin_write().map_err(failed)?;
+        let writing = begin_write(&self.0).map_err(failed)?;
         {
             let mut log = writing.open_table(LOG).map_err(failed)?;
             log.retain_in::<u64, _>(range, |_, _| false)
                 .map_err(failed)?;
             if let Some((key, value)) = with {
-                let row = codec::encode_versioned(FORMAT, value)?;
+                let row = encode_meta(key, value)?;
                 let mut meta = writing.open_table(META).map_err(failed)?;
                 meta.insert(key, row.as_slice()).map_err(failed)?;
             }
@@ -192,6 +191,37 @@ impl LeaseFile {
     pub(super) fn encode(entry: &impl Serialize) -> Result<Vec<u8>, LeaseFileError> {
         Ok(codec::encode_versioned(FORMAT, entry)?)
     }
+}
+
+fn encode_meta(key: &str, value: &impl Serialize) -> Result<Vec<u8>, LeaseFileError> {
+    let encoded = codec::encode_versioned(FORMAT, value)?;
+    Ok(with_checksum(META.name(), key.as_bytes(), &encoded))
+}
+
+fn decode<T: DeserializeOwned>(table: &str, key: &[u8], row: &[u8]) -> Result<T, LeaseFileError> {
+    let encoded = checked(table, key, row).map_err(failed)?;
+    Ok(codec::decode_versioned(FORMAT, encoded)?)
+}
+
+/// Creates the tables, and moves the rows of versions up to 0.3.0 into them. Those have no checksums.
+fn create_tables(writing: &WriteTransaction) -> Result<(), redb::Error> {
+    let mut log = writing.open_table(LOG)?;
+    let old_log = writing.open_table(TableDefinition::<u64, &[u8]>::new("log_v1"))?;
+    for row in old_log.iter()? {
+        let (index, entry) = row?;
+        let row = with_checksum(LOG.name(), &index.value().to_be_bytes(), entry.value());
+        log.insert(index.value(), row.as_slice())?;
+    }
+    let mut meta = writing.open_table(META)?;
+    let old_meta = writing.open_table(TableDefinition::<&str, &[u8]>::new("meta_v1"))?;
+    for row in old_meta.iter()? {
+        let (key, value) = row?;
+        let row = with_checksum(META.name(), key.value().as_bytes(), value.value());
+        meta.insert(key.value(), row.as_slice())?;
+    }
+    writing.delete_table(old_log)?;
+    writing.delete_table(old_meta)?;
+    Ok(())
 }
 
 /// Returns the number by which the file system knows the file.

@@ -403,7 +403,7 @@ export default {
     since: "Since",
     refused: "Refused nodes",
     problems: "Problems",
-    damaged: (/** @type {number} */ n) => `${n} damaged entries were found.`,
+    damaged: (/** @type {number} */ n) => `Repairs of a damaged data file: ${n}.`,
     divergences: (/** @type {number} */ n) => `The data differed from another node ${n} times, and was repaired.`,
     clashes: (/** @type {number} */ n) => `${n} writes have the same name but different content.`,
     namesakes: (/** @type {string} */ name) => `Several nodes have the name ${name}. Rename one.`,

@@ -401,7 +401,7 @@ export default {
     since: "Từ",
     refused: "Nút bị từ chối",
     problems: "Vấn đề",
-    damaged: (n) => `Đã phát hiện ${n} mục bị hỏng.`,
+    damaged: (n) => `Số lần sửa tệp dữ liệu bị hỏng: ${n}.`,
     divergences: (n) => `Dữ liệu khác với nút khác ${n} lần, và đã được sửa.`,
     clashes: (n) => `${n} thay đổi có cùng tên nhưng nội dung khác nhau.`,
     namesakes: (name) => `Nhiều nút có cùng tên ${name}. Hãy đổi tên một nút.`,
