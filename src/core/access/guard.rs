@@ -189,8 +189,8 @@ impl Guard {
                     let cached = known.get(&grant.id());
                     cached.is_some_and(|cached| cached.stamp == stamp && cached.grant == *grant)
                 };
-                is_known
-                    || matches!(find(&snapshot, grant.id()), Ok(Some(stored)) if stored == **grant)
+                let stored = || find(&snapshot, grant.id()).ok().flatten();
+                is_known || stored().is_some_and(|stored| stored.has_same_rights(grant))
             }
         }
     }
@@ -298,6 +298,21 @@ mod tests {
             role,
             limit: None,
             expires_ms,
+        }
+    }
+
+    #[tokio::test]
+    async fn a_running_request_goes_on_if_revoke_all_keeps_its_token() {
+        let directory = tempfile::tempdir().expect("a temporary directory");
+        let store = opened(&directory);
+        let grants = Grants::new(store.clone());
+        let guard = Guard::new(store, Keyring::without_secret(), true);
+        let (grant, _) = grants.create_first(0).await.expect("the first token");
+        let running = Principal::By(Arc::new(grant.clone()));
+        for is_kept in [true, false] {
+            let keep = is_kept.then(|| grant.id()).into_iter().collect();
+            grants.revoke_all(keep, 0).await.expect("it is written");
+            assert_eq!(guard.still_admits(&running, 0), is_kept);
         }
     }
 

@@ -337,6 +337,16 @@ impl Grant {
         (Some(required) != self.confirmation).then(|| CONFIRMATION.put(&required, dot, time))
     }
 
+    /// Returns true if the two differ at most in the epoch for which they are confirmed.
+    #[must_use]
+    pub fn has_same_rights(&self, other: &Self) -> bool {
+        *other
+            == Self {
+                confirmation: other.confirmation,
+                ..self.clone()
+            }
+    }
+
     fn confirmation_in(&self, epoch: TokenEpoch) -> Option<[u8; 32]> {
         let mut hasher = blake3::Hasher::new_keyed(&epoch.0?);
         hasher.update(self.id.to_string().as_bytes());
