@@ -50,7 +50,11 @@ pub(crate) fn corrupted(table: &str, defect: &str) -> StorageError {
 
 /// Runs `operation`, and turns a panic into an error. redb trusts the structure of its pages, so it
 /// can panic on a damaged one.
-pub(crate) fn catch_corruption<T, E: From<StorageError>>(
+///
+/// # Errors
+///
+/// The error of `operation`, or [`StorageError::Corrupted`].
+pub fn catch_corruption<T, E: From<StorageError>>(
     operation: impl FnOnce() -> Result<T, E>,
 ) -> Result<T, E> {
     catch_unwind(AssertUnwindSafe(operation))

@@ -2,12 +2,20 @@
 //!
 //! Every function blocks, and every change is durable when it returns.
 
-use std::{collections::BTreeMap, fs::File, ops::Bound, path::Path};
+use std::{
+    collections::BTreeMap,
+    fs::{self, File},
+    ops::Bound,
+    path::Path,
+};
 
 use grapevine_model::{EntityId, PartitionId, PartitionSet};
-use grapevine_store::integrity::{begin_write, checked, open_small_file, with_checksum};
+use grapevine_store::integrity::{
+    begin_write, catch_corruption, checked, open_small_file, with_checksum,
+};
 use redb::{
-    Database, ReadableDatabase as _, ReadableTable as _, TableDefinition, TableHandle as _,
+    Database, ReadableDatabase as _, ReadableTable as _, ReadableTableMetadata as _,
+    TableDefinition, TableHandle as _,
 };
 use serde::de::DeserializeOwned;
 use uuid::Uuid;
@@ -89,7 +97,10 @@ pub(super) struct HintFile {
 impl HintFile {
     /// Opens the file, or creates it.
     pub(super) fn open(path: &Path) -> Result<Self, HintFileError> {
-        let database = open_small_file(path)?;
+        let database = match open_small_file(path) {
+            Err(redb::Error::Corrupted(_)) => catch_corruption(|| rebuild(path))?,
+            database => database?,
+        };
         if let Some(directory) = path.parent() {
             File::open(directory)?.sync_all()?;
         }
@@ -225,14 +236,56 @@ impl HintFile {
         Ok(deleted)
     }
 
-    fn commit(&mut self, transaction: redb::WriteTransaction) -> Result<(), HintFileError> {
+    fn commit(&mut self, mut transaction: redb::WriteTransaction) -> Result<(), HintFileError> {
         let hints = transaction.open_table(HINTS)?;
         let ids = [hints.first()?, hints.last()?];
         let [first, last] = ids.map(|row| Some(HintId(Uuid::from_u128(row?.0.value()))));
         self.totals.range = first.zip(last);
         drop(hints);
+        // Otherwise redb cannot open a damaged file after a crash.
+        transaction.set_quick_repair(true);
         Ok(transaction.commit()?)
     }
+}
+
+/// Replaces a damaged file by a copy of its hints. No peer has them, so a damaged hint stays in the
+/// list until an operator drops it.
+fn rebuild(path: &Path) -> Result<Database, HintFileError> {
+    tracing::error!(
+        "hints.redb is damaged; `grapevine cluster hints` lists the hints that are lost"
+    );
+    let old = Database::open(path)?;
+    let old_hints = old.begin_read()?.open_table(HINTS)?;
+    let new_path = path.with_extension("rebuild");
+    File::create(&new_path)?;
+    let new = open_small_file(&new_path)?;
+    let transaction = begin_write(&new)?;
+    let mut hints = transaction.open_table(HINTS)?;
+    let mut latest = transaction.open_table(LATEST)?;
+    for row in old_hints.iter()? {
+        let (id, value) = row?;
+        let (partition, entity, write) = value.value();
+        if checked(
+            HINTS.name(),
+            &hint_key(id.value(), partition, entity),
+            write,
+        )
+        .is_ok()
+        {
+            hints.insert(id.value(), value.value())?;
+            set_latest(&mut latest, entity, HintId(Uuid::from_u128(id.value())))?;
+        } else {
+            // Nothing of it can be trusted. Its id has a time, which would move the clock.
+            hints.insert(HintId::new(1).0.as_u128(), (0, "", &[][..]))?;
+        }
+    }
+    if hints.len()? != old_hints.len()? {
+        return Err(redb::Error::Corrupted("some hints cannot be found".to_owned()).into());
+    }
+    drop((hints, latest));
+    transaction.commit()?;
+    fs::rename(new_path, path)?;
+    Ok(new)
 }
 
 type LatestTable<'txn> = redb::Table<'txn, &'static str, &'static [u8]>;
@@ -306,6 +359,24 @@ mod tests {
             .insert(&writes, after_ms, 1_000)
             .expect("it is written");
         ids.into_iter().map(|id| id.map(HintId::unix_ms)).collect()
+    }
+
+    #[test]
+    fn a_damaged_hint_is_listed_and_the_others_stay() -> Result<(), Box<dyn std::error::Error>> {
+        let directory = tempfile::tempdir()?;
+        let path = directory.path().join("hints.redb");
+        times(&mut HintFile::open(&path)?, &["intact", "damaged"], 50);
+        let mut bytes = fs::read(&path)?;
+        for offset in 0..bytes.len() {
+            if bytes[offset..].starts_with(b"damaged") {
+                bytes[offset] ^= 1;
+            }
+        }
+        fs::write(&path, bytes)?;
+        let hints = HintFile::open(&path)?.read::<u8>(None, PartitionSet::USER)?;
+        let writes: Vec<_> = hints.iter().map(|hint| hint.write).collect();
+        assert_eq!(writes, [None, Some(0)]);
+        Ok(())
     }
 
     #[test]

@@ -162,7 +162,7 @@ pub fn salvage(
     for partition in rebuilt?.iter() {
         lose(Finding::new(
             Some(partition),
-            "unknown entities are lost".to_owned(),
+            "unknown entities may be lost".to_owned(),
         ));
     }
     if wal.is_none() {

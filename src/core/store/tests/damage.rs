@@ -212,7 +212,7 @@ async fn a_store_that_cannot_name_its_losses_serves_nothing_until_it_is_salvaged
         Err(StoreError::Unrepairable(_))
     ));
 
-    assert_eq!(losses(directory.path())?, ["unknown entities are lost"]);
+    assert_eq!(losses(directory.path())?, ["unknown entities may be lost"]);
     let store = open(options(directory.path()))?;
     assert_eq!(get(&store.snapshot(), ids[2].key()), None);
     assert_eq!(

@@ -107,7 +107,7 @@ pub(crate) fn find_damage(
             Item::Lost(lost) => lost
                 .keys()
                 .for_each(|id| find(partition, format!("{id} is damaged"))),
-            Item::UnknownLoss => find(partition, "unknown entities are damaged".to_owned()),
+            Item::UnknownLoss => find(partition, "unknown entities may be damaged".to_owned()),
         }
         Ok(())
     })?;
