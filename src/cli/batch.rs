@@ -18,7 +18,7 @@ use super::{
 /// The file holds JSON: one write after another, a list of writes, or {"writes": [...]}.
 /// docs/api.md describes a write. Each write succeeds or fails on its own. Exit code 1 means that
 /// some failed; the output names them. A write with an unknown field or a wrong type stops the
-/// command before its batch.
+/// command before its batch. After a lost response, a batch is sent again only if that is safe.
 #[derive(Debug, Args)]
 #[command(after_help = "Examples:\n  grapevine batch writes.json\n  \
         echo '{\"collection\": \"counters\", \"op\": \"increment\", \"key\": \"visits\"}' | grapevine batch -")]

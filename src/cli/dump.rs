@@ -17,7 +17,7 @@ use anyhow::{Context as _, bail};
 use clap::Args;
 use grapevine_api::MAX_MEMBERS_PER_WRITE;
 use grapevine_client::{Client, List};
-use grapevine_model::rfc3339;
+use grapevine_model::{Collection, rfc3339};
 use grapevine_util::clock::{SystemClock, WallClock as _};
 use indicatif::ProgressBar;
 use serde_json::{Value, json};
@@ -37,9 +37,9 @@ const MEMBERS_BYTES_PER_LINE: usize = 1_024 * 1_024;
 /// Write contacts, counters, key-values, maps, sets and topics as lines of JSON
 ///
 /// The first line has the version of the format, the last line has the number of items. Contacts
-/// have their photos and all properties of their cards. A dump does not contain deleted items,
-/// conflicts, or who counted what. To copy a node completely, use `backup`. To read a dump, use
-/// `load`.
+/// have their photos and all properties of their cards. Lines of metadata keep external counts,
+/// bindings to leases and idempotency keys. A dump does not contain access tokens, deleted items,
+/// history or conflicts. To copy a node completely, use `backup`. To read a dump, use `load`.
 #[derive(Debug, Args)]
 #[command(
     after_help = "Examples:\n  grapevine dump -o everything.jsonl\n  grapevine dump --node http://ship:7801 | jq .contact.name"
@@ -95,7 +95,14 @@ async fn write(client: &Client, out: &mut dyn Write) -> anyhow::Result<Counts> {
         "at": rfc3339(at),
     }))?;
     let raw_data = client.raw_data();
+    // A loaded contact finds its groups by their names, so they come first.
+    dumper.contact_metadata(is_group).await?;
     dumper.contacts().await?;
+    dumper.contact_metadata(|item| !is_group(item)).await?;
+    // A count during the dump must not be in the metadata alone, or its retry would be lost.
+    dumper
+        .metadata(&[Collection::IdempotencyKeys, Collection::Counters])
+        .await?;
     let mut counters = client.counters().list("");
     while let Some(counter) = counters.next().await? {
         dumper.item(Kind::Counter, counter.to_json())?;
@@ -110,11 +117,24 @@ async fn write(client: &Client, out: &mut dyn Write) -> anyhow::Result<Counts> {
         let messages = raw_data.messages(&name);
         dumper.all(Kind::Message, messages).await?;
     }
+    dumper
+        .metadata(&[
+            Collection::Fences,
+            Collection::Kv,
+            Collection::Maps,
+            Collection::Topics,
+        ])
+        .await?;
     let end = json!({ "end": dumper.counts.to_json() });
     dumper.line(&end)?;
     dumper.out.flush().map_err(output_error)?;
     dumper.bar.finish_and_clear();
     Ok(dumper.counts)
+}
+
+/// Returns true for the metadata of a group, or of the address book itself.
+fn is_group(metadata: &Value) -> bool {
+    metadata["data"]["attributes"]["kind"].is_string()
 }
 
 struct Dumper<'a> {
@@ -128,6 +148,27 @@ impl Dumper<'_> {
     async fn all(&mut self, kind: Kind, mut list: List<Value>) -> anyhow::Result<()> {
         while let Some(item) = list.next().await? {
             self.item(kind, item)?;
+        }
+        Ok(())
+    }
+
+    async fn metadata(&mut self, collections: &[Collection]) -> anyhow::Result<()> {
+        for collection in collections {
+            self.all(
+                Kind::Metadata,
+                self.client.raw_data().metadata(collection.name()),
+            )
+            .await?;
+        }
+        Ok(())
+    }
+
+    async fn contact_metadata(&mut self, includes: fn(&Value) -> bool) -> anyhow::Result<()> {
+        let mut items = self.client.raw_data().metadata(Collection::Contacts.name());
+        while let Some(item) = items.next().await? {
+            if includes(&item) {
+                self.item(Kind::Metadata, item)?;
+            }
         }
         Ok(())
     }

@@ -23,6 +23,8 @@ use super::{
 
 /// Old checkpoints are cleaned up once in this many rounds.
 const ROUNDS_PER_PRUNE: u64 = 6;
+/// The least time between two rounds.
+const MIN_PAUSE: Duration = Duration::from_millis(100);
 
 /// The loop that maintains the checkpoints.
 pub(super) struct CheckpointWorker {
@@ -50,8 +52,8 @@ impl Worker for CheckpointWorker {
     }
 
     async fn wait_for_work(&self) {
-        sleep(self.node.checkpoints.min_pause().min(self.period())).await;
-        let _due = timeout(self.period(), self.node.checkpoints.requested()).await;
+        sleep(MIN_PAUSE.min(self.period())).await;
+        let _due = timeout(self.period(), self.node.checkpoints.written_for_token()).await;
     }
 
     fn failure(&self) -> &'static str {

@@ -112,7 +112,7 @@ async fn a_batch_that_is_retried_counts_once() {
 }
 
 #[tokio::test]
-async fn each_count_of_a_repeated_batch_returns_the_current_value() {
+async fn each_count_of_a_repeated_batch_returns_its_first_result() {
     let server = TestServer::start().await;
     let count = json!({"collection": "counters", "op": "increment", "key": "visits"});
     let writes = json!({ "writes": vec![count; 1_000] });
@@ -124,11 +124,8 @@ async fn each_count_of_a_repeated_batch_returns_the_current_value() {
         let response = expect(send(request).await, 200).await;
         let results = response["results"].as_array().expect("results");
         assert_eq!(results.len(), 1_000);
-        for (value, result) in (1_000 * number - 999..).zip(results) {
-            assert_eq!(
-                result["value"],
-                json!({"name": "visits", "value": value.min(3_000)})
-            );
+        for (value, result) in (1_000 * number.min(3) - 999..).zip(results) {
+            assert_eq!(result["value"], json!({"name": "visits", "value": value}));
         }
     }
 }

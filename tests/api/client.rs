@@ -277,3 +277,46 @@ async fn a_refused_retry_does_not_hide_that_the_first_attempt_may_have_happened(
     assert!(error.may_have_happened(), "{error}");
     node.shutdown().await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_batch_is_repeated_only_if_that_changes_no_result() -> Result<(), ClientError> {
+    let directory = tempfile::tempdir().expect("a temporary directory can be made");
+    let node = node(directory.path(), "one", &[]).await;
+    let lose_first_response = async |writes| {
+        let proxy = TearingProxy::start(node.http_addr().to_string(), vec![1]).await;
+        client(&[format!("http://{}", proxy.address()), url(&node)])
+            .batch(writes)
+            .await
+    };
+    let writes = [
+        json!({"collection": "counters", "op": "reset", "key": "stock"}),
+        json!({"collection": "counters", "op": "increment", "key": "stock", "by": 100}),
+        json!({"collection": "kv", "op": "increment", "key": "number", "by": 50}),
+        json!({"collection": "maps", "op": "increment", "key": "map", "field": "a", "by": 5}),
+    ];
+    assert!(
+        lose_first_response(&writes[..])
+            .await
+            .is_err_and(|error| error.may_have_happened())
+    );
+    let direct = client(&[url(&node)]);
+    assert_eq!(direct.counters().get("stock").await?.value.value, 100);
+    assert_eq!(
+        direct
+            .kv()
+            .get("number")
+            .await?
+            .expect("it exists")
+            .value
+            .bytes,
+        "50"
+    );
+    assert_eq!(
+        direct.maps().get("map").await?.expect("it exists").value["a"],
+        5
+    );
+
+    lose_first_response(&writes[1..2]).await?;
+    assert_eq!(direct.counters().get("stock").await?.value.value, 200);
+    Ok(())
+}

@@ -153,7 +153,10 @@ async fn a_count_that_is_retried_with_its_key_counts_once() {
     ] {
         let refused = keyed(&server, path, "first", &body).await;
         let problem = expect_problem(refused, 409, Some("Idempotency-Key")).await;
-        assert_eq!(problem["detail"], "this key was used for another count");
+        assert_eq!(
+            problem["detail"],
+            "this key was used for another count or batch; use a new key"
+        );
     }
     // Each counter has its own keys.
     let other = keyed(
@@ -168,10 +171,14 @@ async fn a_count_that_is_retried_with_its_key_counts_once() {
     // back.
     count(&server, "/v1/counters/k/reset", &json!({})).await;
     let retry = keyed(&server, up, "first", &five).await;
-    assert_eq!(expect(retry, 200).await["value"], 0);
+    assert_eq!(expect(retry, 200).await["value"], 5, "the first result");
+    assert_eq!(
+        expect(server.get("/v1/counters/k").await, 200).await["value"],
+        0
+    );
     assert_eq!(server.delete("/v1/counters/k").await.status(), NO_CONTENT);
     let retry = keyed(&server, up, "first", &five).await;
-    assert_eq!(expect(retry, 200).await["value"], 0);
+    assert_eq!(expect(retry, 200).await["value"], 5);
     expect_problem(server.delete("/v1/counters/k").await, 404, None).await;
 }
 

@@ -189,7 +189,12 @@ async fn a_lease_needs_a_name_and_a_token_and_guards_only_key_values_and_maps() 
     }
     expect_problem(send(under("", 7, put())).await, 400, Some("lease")).await;
     let count = world.request(0, "", "POST", "/v1/counters/a/increment");
-    expect_problem(send(under("a", 7, count)).await, 422, Some("lease")).await;
+    expect_problem(
+        send(under("a", 7, count)).await,
+        422,
+        Some("Grapevine-Lease"),
+    )
+    .await;
     assert_eq!(
         send(under("caf%C3%A9", 7, put())).await.status().as_u16(),
         204

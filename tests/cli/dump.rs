@@ -1,5 +1,7 @@
 //! Tests of `dump` and `load`: the data arrives complete and unchanged, and only once.
 
+mod later_requests;
+
 use std::{fs, path::Path, process::Output};
 
 use grapevine_client::{ClientOptions, Condition};
@@ -36,14 +38,14 @@ fn items(file: &Path) -> Vec<Value> {
     let lines = dump.lines().skip(1);
     let lines = lines.map(|line| serde_json::from_str::<Value>(line).expect("the text is JSON"));
     lines
+        .filter(|line| {
+            line["end"].is_null() && line["metadata"]["collection"] != "idempotency_keys"
+        })
         .map(|mut line| {
             for kind in ["contact", "kv", "map", "message"] {
                 if let Some(item) = line.get_mut(kind).and_then(Value::as_object_mut) {
-                    for field in ["created_at", "updated_at", "at", "expires_at", "version"] {
+                    for field in ["updated_at", "expires_at", "version"] {
                         item.remove(field);
-                    }
-                    if kind == "message" {
-                        item.remove("id");
                     }
                 }
             }
@@ -127,7 +129,10 @@ async fn loading_a_dump_twice_gives_the_same_data_as_loading_it_once() {
     let counts = dump(&home, &file);
     assert_eq!(
         counts,
-        json!({"contact": 30, "counter": 2, "kv": 3, "map": 1, "set": 9, "topic": 1, "message": 30})
+        json!({
+            "contact": 30, "counter": 2, "kv": 3, "map": 1, "set": 9, "topic": 1, "message": 30,
+            "metadata": 30
+        })
     );
     // An incomplete dump is refused before anything is written.
     let cut = directory.path().join("cut");

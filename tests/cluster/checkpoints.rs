@@ -124,12 +124,10 @@ async fn a_session_token_with_a_moment_gets_its_checkpoint_at_once() {
     let cluster = ManualCluster::start(2).await;
     let [ann, bob] = [&cluster.nodes[0], &cluster.nodes[1]];
     let token = token_with_a_moment(ann).await;
-    for (status, writes) in [(503, 1), (200, 0)] {
-        cluster.sync().await;
-        let read = bob.http.request("GET", "/v1/kv");
-        expect(send(read.header("grapevine-token", &token)).await, status).await;
-        assert_eq!(round_after(&cluster, Duration::ZERO).await, writes);
-    }
+    cluster.sync().await;
+    let read = bob.http.request("GET", "/v1/kv");
+    expect(send(read.header("grapevine-token", &token)).await, 200).await;
+    assert_eq!(round_after(&cluster, Duration::ZERO).await, 0);
 }
 
 #[tokio::test]

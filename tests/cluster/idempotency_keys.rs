@@ -60,8 +60,17 @@ impl User<'_> {
     }
 }
 
+/// Waits until keys with a lifetime of one second have expired.
+async fn wait_for_expiry(node: &Node) {
+    let expiry_ms = node.service().now_ms() + 1_000;
+    eventually("the key is old", async || {
+        (node.service().now_ms() > expiry_ms).then_some(())
+    })
+    .await;
+}
+
 #[tokio::test(flavor = "multi_thread")]
-async fn a_key_outlasts_its_time_while_a_member_is_away_and_then_counts_again() {
+async fn a_key_counts_again_after_its_time_and_stays_counted_when_a_member_returns() {
     let site = Site::new();
     let start = async |name, seeds: &[&Node]| {
         let mut config = site.config(name, seeds);
@@ -74,15 +83,11 @@ async fn a_key_outlasts_its_time_while_a_member_is_away_and_then_counts_again() 
     all_equal(&[&ann, &bob]).await;
     bob.shutdown().await;
 
-    // The key is older than its time when the other node accepts the same request.
     let at_ann = User(&ann, None);
     assert_eq!(at_ann.count("order", 1).await, 1);
-    let old_ms = ann.service().now_ms() + 2_500;
-    eventually("the key is old", async || {
-        (ann.service().now_ms() > old_ms).then_some(())
-    })
-    .await;
-    assert_eq!(at_ann.count("order", 1).await, 1);
+    wait_for_expiry(&ann).await;
+    assert_eq!(at_ann.count("order", 1).await, 2);
+    wait_for_expiry(&ann).await;
     ann.shutdown().await;
     let bob = start("bob", &[]).await;
     assert_eq!(User(&bob, None).count("order", 1).await, 1);
@@ -92,17 +97,12 @@ async fn a_key_outlasts_its_time_while_a_member_is_away_and_then_counts_again() 
     users[0]
         .wait_for_metric("key_lifetime_seconds", "requests", |it| it > 0.0)
         .await;
-    // The other node may still have the old records.
-    eventually("a retry counts again", async || {
-        (users[0].count("order", 1).await == 2).then_some(())
-    })
-    .await;
     for user in &users {
         user.wait_for_metric("keys", "requests", |it| it < 1.0)
             .await;
         all_equal(&[&ann, &bob]).await;
         let value = NodeClient::new(url(user.0)).counter("sold").await;
-        assert_eq!(value.expect("the node responds"), 2);
+        assert_eq!(value.expect("the node responds"), 3);
         assert!(user.metric("key_evictions_total", "requests").await < 1.0);
     }
     close(vec![ann, bob]).await;

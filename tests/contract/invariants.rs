@@ -2,7 +2,7 @@
 
 use std::{fs, path::Path};
 
-const INVARIANTS: usize = 34;
+const INVARIANTS: usize = 36;
 
 #[test]
 fn each_invariant_names_tests_that_exist() {

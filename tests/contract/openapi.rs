@@ -161,8 +161,9 @@ async fn check_response(description: &Value, operation: &Operation<'_>, response
     let kind = response.headers().get(CONTENT_TYPE);
     let kind = kind.map(|kind| kind.to_str().expect("the response is text").to_owned());
     for (name, _) in documented["headers"].as_object().into_iter().flatten() {
-        // Only some answers have these two headers.
-        let sometimes = ["Grapevine-Expires", "Retry-After"].contains(&name.as_str());
+        // Only some answers have these headers.
+        let sometimes =
+            ["Grapevine-Expires", "Idempotent-Replayed", "Retry-After"].contains(&name.as_str());
         let there = sometimes || response.headers().contains_key(name);
         assert!(there, "{what} without {name}");
     }

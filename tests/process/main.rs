@@ -32,6 +32,7 @@ mod positions;
 mod rebalance;
 mod recount;
 mod replace;
+mod restart;
 mod secrets;
 mod sick;
 mod torn;

@@ -4,7 +4,7 @@
 use std::{collections::BTreeMap, convert::Infallible};
 
 use grapevine_crdt::raw::{Acceptance, Dot, FieldCell, Rank, Timestamp};
-use grapevine_model::{EntityId, IdempotencyRecord, RecordPool, short_hash};
+use grapevine_model::{EntityId, IdempotencyRecord, RecordPool, RecordedCount, short_hash};
 use grapevine_service::RecordPlan;
 use grapevine_store::{Rows, State, WriteBatch};
 
@@ -25,8 +25,11 @@ fn request(counter: &EntityId, count: Option<&Count>) -> Option<(EntityId, i128)
 pub(crate) fn is_retry(batch: &WriteBatch<'_>, counter: &EntityId, count: Option<&Count>) -> bool {
     let vector = &batch.state().partition(counter.partition()).vector;
     let entity = request(counter, count).and_then(|(id, _)| batch.entity(&id).ok());
-    let records = IdempotencyRecord::read(&entity.unwrap_or_default());
-    records.iter().any(|it| vector.covers(it.acceptance.dot))
+    let records = IdempotencyRecord::requests(&entity.unwrap_or_default()).concat();
+    records
+        .iter()
+        .filter_map(IdempotencyRecord::acceptance)
+        .any(|count| vector.covers(count.dot))
 }
 
 /// Writes the record of the count `dot`, if it has a key. Returns that write.
@@ -39,15 +42,19 @@ pub(crate) fn write(
     let (id, by) = request(counter, count)?;
     let written = batch.write(&id, dot.replica, 0, |edit| {
         let record = IdempotencyRecord {
-            counter: counter.key().to_owned(),
-            acceptance: Acceptance {
-                time: edit.time,
-                dot,
-                by,
-            },
+            count: Some(RecordedCount {
+                counter: counter.key().to_owned(),
+                acceptance: Acceptance {
+                    time: edit.time,
+                    dot,
+                    by,
+                },
+                response: None,
+            }),
             pool: RecordPool::REQUESTS,
             expires_ms: u64::MAX,
-            received_until: Timestamp::ZERO,
+            requested_ms: 0,
+            fingerprint: None,
         };
         Ok::<_, Infallible>(vec![record.put(edit.dot, edit.time)])
     });

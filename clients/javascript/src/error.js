@@ -2,10 +2,8 @@
 
 import { readJson } from "./util.js";
 
-/**
- * The problems after which a write may have happened. Other responses say that nothing was written.
- */
-const IN_DOUBT = ["internal", "unavailable", "timeout", "insufficient-storage", "unconfirmed"];
+/** The server errors which say that nothing was written. */
+const NOT_WRITTEN = ["behind", "clock-off", "damaged", "no-replica", "overloaded"];
 /** The problems after which the node has already waited for the other members. */
 const HAS_WAITED = ["not-converged", "unconfirmed"];
 
@@ -56,6 +54,6 @@ export function problemError(node, problem) {
   const { type = "", status, title, detail, field } = problem;
   const kind = String(type).split(":").at(-1) || "unknown";
   const message = detail || title || `the node responded with status ${status}`;
-  const mayHaveHappened = IN_DOUBT.includes(kind) || (kind === "unknown" && status >= 500);
+  const mayHaveHappened = status >= 500 && !NOT_WRITTEN.includes(kind);
   return new GrapevineError(message, { kind, status, field, node, mayHaveHappened, problem });
 }

@@ -23,6 +23,8 @@ const ROUNDS = 3;
  * first.
  */
 const FRESH_MS = 1_000;
+/** The lease and the write concern of a client do not apply to these paths. */
+const SYSTEM_PATH = /^\/v1\/(admin|bundle|cluster|leases|tickets|token)/;
 /** What follows the address of a node in the URL of this file. */
 const MODULE_PATH = /(\/web\/\w+\/client)?\/[^/]*$/;
 /** Maximum number of nodes that the client knows. */
@@ -261,7 +263,9 @@ export class Grapevine {
    * @returns {Promise<T>}
    */
   async #send(method, path, call, read) {
-    const repeatable = call.repeatable ?? method !== "POST";
+    // After a write has happened, its own condition no longer holds.
+    const hasCondition = Object.keys(call.headers ?? {}).some((name) => /^if-/i.test(name));
+    const repeatable = call.repeatable ?? (method === "GET" || (method !== "POST" && !hasCondition));
     let inDoubt = false;
     for (
       let round = 1, backoffMs = MIN_BACKOFF_MS;
@@ -287,9 +291,10 @@ export class Grapevine {
         } catch (error) {
           if (!(error instanceof GrapevineError)) throw error;
           // An earlier attempt has probably deleted it.
-          if (inDoubt && method === "DELETE" && error.status === 404)
+          if (inDoubt && method === "DELETE" && error.status === 404 && !SYSTEM_PATH.test(path))
             return /** @type {T} */ (undefined);
           const isWrite = method !== "GET" && error.mayHaveHappened;
+          error.mayHaveHappened ||= inDoubt;
           if (!error.isTemporary || (isWrite && !repeatable)) throw error;
           inDoubt ||= isWrite;
           isBehind ||= error.kind === "behind" && error.field === "Grapevine-Token";
@@ -324,14 +329,15 @@ export class Grapevine {
       if (value !== undefined && value !== null && value !== "")
         url.searchParams.set(name, String(value));
     }
-    const headers = new Headers({ ...(method !== "GET" && this.#lease), ...call.headers });
+    const writesUserData = method !== "GET" && !SYSTEM_PATH.test(path);
+    const headers = new Headers({ ...(writesUserData && this.#lease), ...call.headers });
     const { token } = this;
     // The token may have changed since the request began.
     if (!this.nodes.includes(node))
       throw new GrapevineError(`${node} is not in use any more`, { kind: "unreachable", node });
     if (token) headers.set("Authorization", `Bearer ${token}`);
     if (this.#session) headers.set("Grapevine-Token", this.#session);
-    if (this.#writeConcern !== undefined && method !== "GET")
+    if (this.#writeConcern !== undefined && writesUserData)
       headers.set("Grapevine-Write-Concern", String(this.#writeConcern));
     let body = call.body;
     if (call.json !== undefined) {

@@ -84,6 +84,18 @@ pub struct WriteBody {
     pub if_none_match: Option<String>,
 }
 
+impl WriteBody {
+    /// Returns true if a batch with an idempotency key may have this kind of write. These take
+    /// effect once, even if two nodes that are cut off from each other accept them.
+    #[must_use]
+    pub fn accepts_idempotency_key(collection: &str, op: &str) -> bool {
+        matches!(
+            (collection, op),
+            ("counters", "increment" | "decrement") | ("topics", "post") | ("contacts", "create")
+        )
+    }
+}
+
 /// The result of one write.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, ToSchema)]
 pub struct WriteResult {

@@ -1,12 +1,13 @@
 //! Many writes in one request.
 
-use grapevine_api::BatchResults;
+use grapevine_api::{BatchResults, WriteBody};
 use serde_json::{Value, json};
 
 use super::{
     call::{Call, unique_key},
     client::Client,
-    error::Result,
+    error::{ClientError, Result},
+    problem::ProblemKind,
 };
 
 pub use grapevine_api::WriteResult;
@@ -15,17 +16,48 @@ pub use grapevine_api::WriteResult;
 pub const MAX_BATCH: usize = 1_000;
 
 impl Client {
-    /// Sends up to [`MAX_BATCH`] writes in one durable commit, with an idempotency key.
-    /// `docs/api.md` describes the format of a write. Returns the results in the same order.
+    /// Sends up to [`MAX_BATCH`] writes in one durable commit. `docs/api.md` describes the format
+    /// of a write. Returns the results in the same order.
+    ///
+    /// After a lost response, the batch is repeated if an idempotency key can cover all its writes,
+    /// or if all of them replace values without a condition. Otherwise the error says that it may
+    /// have happened.
     ///
     /// If cancelled, the change may still happen.
     pub async fn batch(&self, writes: &[Value]) -> Result<Vec<WriteResult>> {
-        let mut call = Call::post("/v1/batch")
-            .with_idempotency_key(&unique_key())?
-            .json(&json!({ "writes": writes }))?;
-        // The key does not cover the writes that replace a value.
-        call.is_harmless_when_late = false;
-        let response: BatchResults = self.send(call).await?.json()?;
-        Ok(response.results)
+        let mut call = Call::post("/v1/batch").json(&json!({ "writes": writes }))?;
+        call.idempotent = writes.iter().all(is_idempotent);
+        if writes.iter().all(accepts_key) {
+            match self
+                .send(call.clone().with_idempotency_key(&unique_key())?)
+                .await
+            {
+                // Nothing was written. The partition of the key must not stop writes to the others.
+                Err(ClientError::Problem(problem))
+                    if problem.kind == Some(ProblemKind::NoReplica) => {}
+                response => return Ok(response?.json::<BatchResults>()?.results),
+            }
+        }
+        Ok(self.send(call).await?.json::<BatchResults>()?.results)
     }
+}
+
+/// Returns the collection and the operation of a write.
+fn kind(write: &Value) -> [&str; 2] {
+    ["collection", "op"].map(|field| write[field].as_str().unwrap_or_default())
+}
+
+fn accepts_key(write: &Value) -> bool {
+    let [collection, op] = kind(write);
+    WriteBody::accepts_idempotency_key(collection, op)
+}
+
+/// A patch is not: after a later `put` of the same batch, it could fail or succeed differently.
+fn is_idempotent(write: &Value) -> bool {
+    write["if_match"].is_null()
+        && write["if_none_match"].is_null()
+        && matches!(
+            kind(write),
+            ["kv" | "maps" | "contacts", "put" | "delete"] | ["sets", "add"]
+        )
 }

@@ -120,6 +120,19 @@ impl Call {
         self.method != Method::GET && self.method != Method::HEAD
     }
 
+    /// Returns true if the lease and the write concern of a client apply to the request.
+    pub(super) fn writes_user_data(&self) -> bool {
+        let system = [
+            "/v1/admin",
+            "/v1/bundle",
+            "/v1/cluster",
+            "/v1/leases",
+            "/v1/tickets",
+            "/v1/token",
+        ];
+        self.is_write() && !system.iter().any(|prefix| self.path.starts_with(prefix))
+    }
+
     pub(super) fn parameter(mut self, name: &str, value: impl Display) -> Self {
         let separator = if self.path.contains('?') { '&' } else { '?' };
         self.path.push(separator);

@@ -328,11 +328,11 @@ impl Client {
         let headers = request.headers_mut();
         headers.clone_from(&call.headers);
         let token = self.session().and_then(|session| session.put(headers));
-        if let Some(concern) = self.1.concern.filter(|_| call.is_write()) {
+        if let Some(concern) = self.1.concern.filter(|_| call.writes_user_data()) {
             let value = HeaderValue::try_from(concern.to_string()).expect("a concern is ASCII");
             headers.insert("grapevine-write-concern", value);
         }
-        if let Some(lease) = self.1.lease.as_ref().filter(|_| call.is_write()) {
+        if let Some(lease) = self.1.lease.as_ref().filter(|_| call.writes_user_data()) {
             headers.insert("grapevine-lease", lease.name.clone());
             headers.insert("grapevine-fencing-token", lease.token.clone());
         }

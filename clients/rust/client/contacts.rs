@@ -280,7 +280,7 @@ impl Contacts<'_> {
     async fn settle(&self, id: &str, conflict: &str, how: &str) -> Result<Contact> {
         let conflict = escaped(conflict);
         let path = format!("{}/conflicts/{conflict}/{how}", path(id));
-        let call = Call::post(path).repeatable();
+        let call = Call::post(path);
         self.0.send(call).await?.json()
     }
 }

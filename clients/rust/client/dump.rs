@@ -55,6 +55,20 @@ impl RawData<'_> {
         self.list(&format!("/v1/topics/{}/messages", escaped(topic)))
     }
 
+    /// Lists the state of a collection that no other list shows.
+    #[must_use]
+    pub fn metadata(&self, collection: &str) -> List<Value> {
+        self.list(&format!("/v1/metadata/{}", escaped(collection)))
+    }
+
+    /// Writes an item of [`Self::metadata`]. It needs the role `admin`.
+    ///
+    /// If cancelled, the change may still happen.
+    pub async fn load_metadata(&self, item: &Value) -> Result<()> {
+        self.write(Call::post("/v1/metadata").repeatable().json(item)?)
+            .await
+    }
+
     /// Merges one offline edit, as if it was made now. Returns its result.
     ///
     /// If cancelled, the change may still happen.

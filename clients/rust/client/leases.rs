@@ -196,7 +196,9 @@ impl Leases<'_> {
     ///
     /// If cancelled, the change may still happen.
     pub async fn set_voters_with(&self, body: &VotersBody) -> Result<Voters> {
-        let call = Call::put("/v1/cluster/voters").json(body)?;
+        let mut call = Call::put("/v1/cluster/voters").json(body)?;
+        // A second new group would end the leases of the first.
+        call.idempotent = !body.anew;
         self.0.send(call.timeout(VOTERS_TIMEOUT)).await?.json()
     }
 }

@@ -57,8 +57,8 @@ pub(super) struct RetryState<'a> {
     attempt: usize,
     pause: Duration,
     unreached: Vec<(String, String)>,
-    /// True if an earlier attempt may have happened.
-    may_be_done: bool,
+    /// The nodes on which an earlier attempt may have happened.
+    in_doubt: Vec<usize>,
     /// The error to return when no node is left.
     last: Option<ClientError>,
 }
@@ -73,7 +73,7 @@ impl<'a> RetryState<'a> {
             attempt: 0,
             pause: FIRST_ROUND_PAUSE,
             unreached: Vec::new(),
-            may_be_done: false,
+            in_doubt: Vec::new(),
             last: None,
         }
     }
@@ -106,7 +106,9 @@ impl<'a> RetryState<'a> {
 
     /// Returns true if the item is missing because an earlier attempt probably deleted it.
     pub(super) fn deleted_before(&self, problem: &Problem) -> bool {
-        self.may_be_done
+        // Another node may never have had the access token or the hint.
+        let is_same_node = self.in_doubt.contains(&self.node());
+        (is_same_node || (!self.in_doubt.is_empty() && self.call.writes_user_data()))
             && self.call.method == Method::DELETE
             && problem.kind == Some(ProblemKind::NotFound)
     }
@@ -130,7 +132,9 @@ impl<'a> RetryState<'a> {
                 (ClientError::Problem(problem), may_be_done, is_retryable)
             }
         };
-        self.may_be_done |= may_be_done;
+        if may_be_done {
+            self.in_doubt.push(self.node());
+        }
         // Keep the error that says that the write may have happened.
         let uncertain = self
             .last

@@ -7,8 +7,8 @@ use anyhow::{Context as _, bail, ensure};
 use grapevine_model::check_exact_json;
 use serde_json::Value;
 
-/// The version of the format. Dumps of other versions are refused.
-pub(crate) const DUMP_VERSION: u64 = 1;
+/// The version of the format. Version 1 had no metadata.
+pub(crate) const DUMP_VERSION: u64 = 2;
 
 /// Maximum number of bytes of a line. A value of 64 MiB in base64 fits, together with its key.
 const MAX_LINE_BYTES: u64 = 96 * 1024 * 1024;
@@ -24,10 +24,12 @@ pub(crate) enum Kind {
     Set,
     Topic,
     Message,
+    /// State that no list shows.
+    Metadata,
 }
 
 impl Kind {
-    const ALL: [Self; 7] = [
+    const ALL: [Self; 8] = [
         Self::Contact,
         Self::Counter,
         Self::KeyValue,
@@ -35,6 +37,7 @@ impl Kind {
         Self::Set,
         Self::Topic,
         Self::Message,
+        Self::Metadata,
     ];
 
     /// The JSON field that holds the item.
@@ -47,6 +50,7 @@ impl Kind {
             Self::Set => "set",
             Self::Topic => "topic",
             Self::Message => "message",
+            Self::Metadata => "metadata",
         }
     }
 }
@@ -92,8 +96,8 @@ pub(crate) fn read(
         .as_u64()
         .context("this is not a Grapevine dump")?;
     ensure!(
-        version == DUMP_VERSION,
-        "the dump has version {version}, but this program reads only version {DUMP_VERSION}"
+        (1..=DUMP_VERSION).contains(&version),
+        "the dump has version {version}, but this program reads only up to version {DUMP_VERSION}"
     );
     let id = head["id"]
         .as_str()
@@ -179,7 +183,7 @@ mod tests {
             lines.remove(missing);
             assert!(kinds(&lines.concat()).is_err(), "without line {missing}");
         }
-        assert!(kinds(&DUMP.replacen('1', "2", 1)).is_err());
+        assert!(kinds(&DUMP.replacen('1', "3", 1)).is_err());
         assert!(kinds(&format!("{DUMP}{{}}\n")).is_err());
         assert!(kinds(&DUMP.replacen("\"kv\"", "\"other\"", 1)).is_err());
     }

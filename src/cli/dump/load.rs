@@ -1,14 +1,18 @@
 //! `grapevine load`: imports a dump into a cluster.
 
-use std::path::{Path, PathBuf};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    path::{Path, PathBuf},
+    sync::Arc,
+};
 
 use anyhow::{Context as _, bail};
 use base64::{Engine as _, engine::general_purpose::STANDARD};
 use bytes::Bytes;
 use clap::Args;
 use grapevine_api::MessageBody;
-use grapevine_client::{Client, ClientError, Condition};
-use grapevine_model::{read_instant, short_hash};
+use grapevine_client::{Client, ClientError, Condition, ProblemKind};
+use grapevine_model::{GROUP_SEPARATOR, MessageId, read_instant, short_hash};
 use grapevine_util::clock::{SystemClock, WallClock as _};
 use serde_json::{Map, Number, Value, json};
 use tokio::{
@@ -33,9 +37,10 @@ const MAX_NAMED: usize = 20;
 /// Import a dump into a cluster
 ///
 /// The whole file is checked before anything is written. Contacts, key-values, maps and topic
-/// settings replace those with the same id. Messages get new ids and times, in their old order.
+/// settings replace those with the same id. Messages keep their ids and times.
 /// Counters are incremented, not set, so do not load a dump into the cluster that it came from. It
 /// is safe to load the same dump again within 30 days: counts and messages are added only once.
+/// Messages and metadata need the role `admin`.
 #[derive(Debug, Args)]
 #[command(after_help = "Example:\n  grapevine load everything.jsonl --node http://home:7801")]
 pub(crate) struct Load {
@@ -52,7 +57,7 @@ impl Load {
     /// Runs the command. Prints refused items and returns an error if there are any.
     pub(crate) async fn run(self) -> anyhow::Result<()> {
         let client = self.node.client()?;
-        let (id, counts) = checked(&self.file).await?;
+        let (overview, counts) = checked(&self.file).await?;
         let bar = progress::items("loading", counts.all());
         let (lines, mut items) = mpsc::channel(LINES_AHEAD);
         let file = self.file.clone();
@@ -62,7 +67,8 @@ impl Load {
         });
         let mut loader = Loader {
             client,
-            key: format!("load/{id}"),
+            overview: Arc::new(overview),
+            kind: Kind::Contact,
             writes: JoinSet::new(),
             refused: Vec::new(),
         };
@@ -88,11 +94,50 @@ impl Load {
     }
 }
 
-async fn checked(file: &Path) -> anyhow::Result<(String, Counts)> {
+/// What the write of an item must know of the other lines of its dump.
+#[derive(Default)]
+struct Overview {
+    /// The id of the dump.
+    id: String,
+    /// The part of each counter that its external counts add.
+    tally_sums: BTreeMap<String, i128>,
+    /// The keys that are bound to leases.
+    bound_keys: BTreeSet<String>,
+}
+
+impl Overview {
+    fn add_metadata(&mut self, item: &Value) {
+        let key = name(Kind::Metadata, item).to_owned();
+        if let Some(tallies) = item["data"]["counter"]["tallies"].as_array() {
+            let counted = tallies.iter().filter_map(|tally| tally["counted"].as_u64());
+            self.tally_sums.insert(key, counted.map(i128::from).sum());
+        } else if item["data"]["binding"].is_object() {
+            self.bound_keys.insert(key);
+        }
+    }
+
+    /// Returns true if a write has failed because `key` is bound already, as after an earlier load.
+    /// It keeps the value of its holder.
+    fn is_loaded_binding(&self, key: &str, error: &anyhow::Error) -> bool {
+        let problem = error.downcast_ref().and_then(ClientError::problem);
+        problem.is_some_and(|problem| problem.kind == Some(ProblemKind::LeaseNotHeld))
+            && self.bound_keys.contains(key)
+    }
+}
+
+async fn checked(file: &Path) -> anyhow::Result<(Overview, Counts)> {
     let file = file.to_owned();
     let check = move || {
-        read(input::open(&file)?, &mut |_, _| Ok(()))
-            .with_context(|| format!("{} is not a valid dump", file.display()))
+        let mut overview = Overview::default();
+        let mut take = |kind, item| {
+            if kind == Kind::Metadata {
+                overview.add_metadata(&item);
+            }
+            Ok(())
+        };
+        let (id, counts) = read(input::open(&file)?, &mut take)
+            .with_context(|| format!("{} is not a valid dump", file.display()))?;
+        Ok((Overview { id, ..overview }, counts))
     };
     spawn_blocking(check).await?
 }
@@ -100,23 +145,29 @@ async fn checked(file: &Path) -> anyhow::Result<(String, Counts)> {
 /// Writes items with a limited number of concurrent writes.
 struct Loader {
     client: Client,
-    /// The idempotency key for counts.
-    key: String,
+    overview: Arc<Overview>,
+    /// The kind of the running writes.
+    kind: Kind,
     writes: JoinSet<(String, anyhow::Result<()>)>,
     refused: Vec<String>,
 }
 
 impl Loader {
-    /// Starts to write an item when fewer than the limit are running. Messages are posted one after
-    /// another.
+    /// Starts to write an item when fewer than the limit are running. Metadata depends on the items
+    /// before it, and messages are posted one after another.
     async fn take(&mut self, kind: Kind, item: Value) -> anyhow::Result<()> {
-        if kind == Kind::Message {
+        if kind == Kind::Message || kind != self.kind {
+            self.kind = kind;
             self.wait_for_writes(0).await?;
         }
         self.wait_for_writes(MAX_CONCURRENT_WRITES - 1).await?;
-        let (client, key) = (self.client.clone(), self.key.clone());
+        let client = self.client.clone();
+        let overview = Arc::clone(&self.overview);
         self.writes.spawn(async move {
-            let written = write(&client, kind, &item, &key).await;
+            let written = match write(&client, kind, &item, &overview).await {
+                Err(error) if overview.is_loaded_binding(name(kind, &item), &error) => Ok(()),
+                written => written,
+            };
             (format!("{} {}", kind.field(), name(kind, &item)), written)
         });
         while let Some(done) = self.writes.try_join_next() {
@@ -158,13 +209,18 @@ fn name(kind: Kind, item: &Value) -> &str {
     let field = match kind {
         Kind::Contact | Kind::Message => "id",
         Kind::Counter => "name",
-        Kind::KeyValue | Kind::Map | Kind::Set => "key",
+        Kind::KeyValue | Kind::Map | Kind::Set | Kind::Metadata => "key",
         Kind::Topic => "topic",
     };
     item[field].as_str().unwrap_or("?")
 }
 
-async fn write(client: &Client, kind: Kind, item: &Value, key: &str) -> anyhow::Result<()> {
+async fn write(
+    client: &Client,
+    kind: Kind,
+    item: &Value,
+    overview: &Overview,
+) -> anyhow::Result<()> {
     let raw_data = client.raw_data();
     let name = name(kind, item);
     let text = |field: &str| {
@@ -173,7 +229,8 @@ async fn write(client: &Client, kind: Kind, item: &Value, key: &str) -> anyhow::
     };
     match kind {
         Kind::Contact => put_contact(client, name, item.clone()).await?,
-        Kind::Counter => add_to_counter(client, name, item, key).await?,
+        Kind::Counter => add_to_counter(client, name, item, overview).await?,
+        Kind::Metadata => raw_data.load_metadata(item).await?,
         Kind::KeyValue => {
             let bytes = match item["base64"].as_str() {
                 Some(base64) => Bytes::from(STANDARD.decode(base64)?),
@@ -203,9 +260,7 @@ async fn write(client: &Client, kind: Kind, item: &Value, key: &str) -> anyhow::
         }
         Kind::Topic => {
             let (count, seconds) = (&item["retain_count"], &item["retain_seconds"]);
-            if !(count.is_null() && seconds.is_null()) {
-                raw_data.put_topic(name, count, seconds).await?;
-            }
+            raw_data.put_topic(name, count, seconds).await?;
         }
         Kind::Message => {
             let mut message = MessageBody::new(text("author")?, text("body")?);
@@ -213,40 +268,76 @@ async fn write(client: &Client, kind: Kind, item: &Value, key: &str) -> anyhow::
             let if_empty = message.body.is_empty().then_some("base64");
             message.encoding = item["encoding"].as_str().or(if_empty).map(str::to_owned);
             message.channel = item["channel"].as_str().map(str::to_owned);
-            let (topic, key) = (text("topic")?, format!("load/{name}"));
-            client.topics().post_message(topic, &message, &key).await?;
+            put_message(client, text("topic")?, name, &message).await?;
         }
     }
     Ok(())
 }
 
-/// Adds the value of a counter as an offline edit. Nodes recognize that for longer than a request.
+/// Adds the value of a counter, without the part that its metadata adds.
 async fn add_to_counter(
     client: &Client,
     name: &str,
     item: &Value,
-    key: &str,
+    overview: &Overview,
 ) -> anyhow::Result<()> {
     let value = match &item["value"] {
         Value::String(digits) => digits.parse().ok(),
         other => other.as_number().and_then(Number::as_i128),
     };
     let value = value.context("value must be a whole number")?;
-    let by = u64::try_from(value.unsigned_abs()).context("value must be within ±(2^64 - 1)")?;
-    let Some(ttl_s) = lifetime_s(item)?.filter(|_| by > 0) else {
+    let Some(ttl_s) = lifetime_s(item)? else {
         return Ok(());
     };
+    let key = format!("load/{}", overview.id);
+    match value.saturating_sub(overview.tally_sums.get(name).copied().unwrap_or(0)) {
+        // Only a count makes a counter exist.
+        0 => {
+            count_once(client, name, -1, &format!("{key}/down")).await?;
+            count_once(client, name, 1, &format!("{key}/up")).await?;
+        }
+        amount => count_once(client, name, amount, &key).await?,
+    }
+    if ttl_s.is_some() {
+        match client.counters().expire(name, ttl_s).await {
+            // It was deleted after an earlier load.
+            Err(ClientError::Problem(problem)) if problem.kind == Some(ProblemKind::NotFound) => {}
+            result => drop(result?),
+        }
+    }
+    Ok(())
+}
+
+/// Counts with an offline edit. Nodes recognize its `key` for longer than that of a request.
+async fn count_once(client: &Client, name: &str, amount: i128, key: &str) -> anyhow::Result<()> {
+    let by = u64::try_from(amount.unsigned_abs()).context("value must be within ±(2^64 - 1)")?;
     let id = Uuid::from_u128(short_hash(key.as_bytes())).to_string();
-    let op = if value < 0 { "decrement" } else { "increment" };
+    let op = if amount < 0 { "decrement" } else { "increment" };
     let edit = json!({ "id": id, "collection": "counters", "key": name, "op": op, "by": by });
     let result = client.raw_data().merge_edit(edit).await?;
     if result["status"] != "applied" && result["status"] != "already_there" {
         bail!("{}", result["why"].as_str().unwrap_or("it was not counted"));
     }
-    if ttl_s.is_some() {
-        client.counters().expire(name, ttl_s).await?;
-    }
     Ok(())
+}
+
+/// Stores a message under its id. One from another program gets a new id.
+async fn put_message(
+    client: &Client,
+    topic: &str,
+    id: &str,
+    message: &MessageBody,
+) -> Result<(), ClientError> {
+    if MessageId::parse(id).is_none() {
+        return client
+            .topics()
+            .post_message(topic, message, &format!("load/{id}"))
+            .await
+            .map(drop);
+    }
+    let key = format!("{topic}{GROUP_SEPARATOR}{id}");
+    let item = json!({ "collection": "topics", "key": key, "data": { "message": message } });
+    client.raw_data().load_metadata(&item).await
 }
 
 /// Stores the fields of a contact, and then the rest of its card.

@@ -3,13 +3,17 @@
 //! The successful writes become durable together. They run in order, and each sees the writes
 //! before it. A failed write changes nothing and does not stop the others. But a write that
 //! does not match the schema refuses the whole request, as any other invalid body does.
+//!
+//! With an idempotency key, the batch first reserves that key. Then each write runs with a key of
+//! its own, so a retry makes only those that have not happened.
 
 use std::collections::BTreeMap;
 
 use base64::{Engine as _, engine::general_purpose::STANDARD};
 use grapevine_api::{BatchBody, BatchResults, InvalidField, WriteBody, WriteResult};
 use grapevine_model::{
-    Collection, Direction, EntityId, MessageDraft, Topic, kv::DEFAULT_CONTENT_TYPE, set::SetKey,
+    Collection, Direction, EntityId, IdempotencyKey, MessageDraft, Topic, kv::DEFAULT_CONTENT_TYPE,
+    set::SetKey,
 };
 use grapevine_service::{
     Command, CounterCommand, KvCommand, MapCommand, Preconditions, Reply, ServiceError, SetCommand,
@@ -38,6 +42,8 @@ const WHOLE_WRITE: &str = "body";
 ///
 /// The writes run in order, and each sees the writes before it. A failed write changes nothing and
 /// does not stop the others. If the request names a lease, it must hold for all of them.
+///
+/// With `Idempotency-Key`, a batch may only count counters, post messages and create contacts.
 #[utoipa::path(
     post, path = "/v1/batch", tag = "many", operation_id = "batch",
     params(IdempotencyKeyHeader, FencingHeaders, SessionTokenHeader),
@@ -45,28 +51,22 @@ const WHOLE_WRITE: &str = "body";
         content = BatchBody,
         example = json!({
             "writes": [
-                {
-                    "collection": "contacts", "op": "put", "key": "grace",
-                    "contact": {"name": "Grace Hopper"}
-                },
+                {"collection": "contacts", "op": "create", "contact": {"name": "Grace Hopper"}},
                 {"collection": "counters", "op": "increment", "key": "visits", "by": 2},
                 {
-                    "collection": "kv", "op": "put", "key": "greetings/bye", "text": "bye",
-                    "ttl": 3600
-                },
-                {
                     "collection": "topics", "op": "post", "key": "news",
-                    "message": {"author": "ada", "body": "three written"}
+                    "message": {"author": "ada", "body": "two written"}
                 }
             ]
         })
     ),
-    responses((
-        status = 200, description = "The results, in the order of the writes", body = BatchResults
-    ))
+    responses(
+        (status = 200, description = "The results, in the order of the writes", body = BatchResults),
+        (status = 409, description = "The idempotency key was used for another batch")
+    )
 )]
 pub(super) async fn post(mut request: ApiRequest) -> ApiResult {
-    let key = request.idempotency_key()?.map(str::to_owned);
+    let key = request.idempotency_key()?;
     let lease = conditions::lease(request.headers())?;
     let BatchBody { writes } = request.json().await?;
     if !(1..=MAX_WRITES_PER_BATCH).contains(&writes.len()) {
@@ -83,8 +83,19 @@ pub(super) async fn post(mut request: ApiRequest) -> ApiResult {
         })
     });
     let writes: Vec<WriteBody> = writes.collect::<Result<_, _>>()?;
+    let is_replay = match &key {
+        Some(key) => {
+            request
+                .state
+                .reserve_key(&request.caller, batch_key(key, &writes)?)
+                .await?
+        }
+        None => false,
+    };
     let writes = writes.into_iter().enumerate().map(|(index, write)| {
-        let key = key.as_ref().map(|key| format!("{key}#{index}"));
+        let key = key
+            .as_ref()
+            .map(|key| idempotency::key_in_batch(key, index));
         let mut write = read_write(&request.state, write, key.as_deref())?;
         write.preconditions.lease.clone_from(&lease);
         Ok(write)
@@ -95,8 +106,24 @@ pub(super) async fn post(mut request: ApiRequest) -> ApiResult {
     let (replies, token) = writes.await?;
     let results = replies.into_iter().map(|it| result(&request.state, it));
     let results = results.collect::<Result<Vec<_>, _>>()?;
-    let response = ok_json(&BTreeMap::from([("results", results)]))?;
+    let mut response = ok_json(&BTreeMap::from([("results", results)]))?;
+    idempotency::mark_replay(&mut response, is_replay);
     Ok(with_token(response, &token))
+}
+
+/// Returns the idempotency key of a batch. Refuses it if a retry could make a write twice.
+fn batch_key(key: &str, writes: &[WriteBody]) -> Result<IdempotencyKey, ServiceError> {
+    for (index, WriteBody { collection, op, .. }) in writes.iter().enumerate() {
+        if !WriteBody::accepts_idempotency_key(collection, op) {
+            let detail = format!(
+                "writes[{index}] ({collection} {op}) would be made again by a retry; send it \
+                 without an idempotency key. Nothing was written"
+            );
+            return Err(ServiceError::invalid(idempotency::FIELD, detail));
+        }
+    }
+    let writes = serde_json::to_string(writes).map_err(ServiceError::internal)?;
+    Ok(idempotency::batch_key(key, &writes))
 }
 
 /// Checks one write against the schema of [`WriteBody`], which is stricter than serde.
@@ -145,12 +172,13 @@ fn read_write(
         ("counters", "increment" | "decrement" | "reset" | "delete") => {
             let id = counter_id(required("key", body.key.take())?)?;
             let mut count = |direction| {
+                let ttl_s = body.ttl.take();
                 state
-                    .expires_ms(body.ttl.take())
+                    .expires_ms(ttl_s)
                     .map(|expires_ms| CounterCommand::Count {
                         direction,
                         by: body.by.take().map_or(1, std::num::NonZero::get),
-                        key: key.map(idempotency::count_key),
+                        key: key.map(|key| idempotency::count_key(key, ttl_s)),
                         expires_ms,
                     })
             };
@@ -328,7 +356,7 @@ fn result(
     let (status, tag, json, problem) = match reply {
         Ok(reply) => {
             let mut outcome = state.outcome(&reply)?;
-            if let Reply::Counter(counter) = &reply {
+            if let Reply::Counter(counter) = reply.original() {
                 // Clients read a result as any JSON, which would round a value beyond 64 bits.
                 outcome.json = Some(counter.to_json().to_string().into());
             }

@@ -14,6 +14,7 @@ use serde::Deserialize;
 use utoipa::IntoParams;
 
 use crate::{
+    openapi::describe::SkipDamagedHeader,
     request::{ApiRequest, ApiResult, body::parse, content, ok_json, streamed::streamed},
     server::body_file::spool,
 };
@@ -48,7 +49,7 @@ struct FileKeyHeader {
 /// With a cluster secret, the file is encrypted and authenticated.
 #[utoipa::path(
     get, path = "/v1/bundle", tag = "bundles", operation_id = "exportBundle",
-    params(BundleQuery),
+    params(BundleQuery, SkipDamagedHeader),
     responses(
         (status = 200, description = "The bundle", content(("application/vnd.grapevine.bundle")))
     )
@@ -60,6 +61,7 @@ pub(super) async fn get(request: ApiRequest<BundleQuery>) -> ApiResult {
 /// Export a bundle since a token that is too long for a URL
 #[utoipa::path(
     post, path = "/v1/bundle/export", tag = "bundles", operation_id = "exportBundleSince",
+    params(SkipDamagedHeader),
     request_body(content = Option<ExportBody>, example = json!({"since": null})),
     responses(
         (status = 200, description = "The bundle", content(("application/vnd.grapevine.bundle")))
@@ -131,6 +133,7 @@ pub(super) async fn post(mut request: ApiRequest) -> ApiResult {
 /// that secret.
 #[utoipa::path(
     get, path = "/v1/backup", tag = "bundles", operation_id = "backUp",
+    params(SkipDamagedHeader),
     responses((
         status = 200, description = "The backup; `grapevine restore` reads it",
         content(("application/vnd.grapevine.bundle"))

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use grapevine_api::{CountBody, Counter, Nothing, Page};
 use grapevine_model::{Collection, Direction, EntityId};
-use grapevine_service::{CounterCommand, Preconditions, ServiceError};
+use grapevine_service::{CounterCommand, ServiceError};
 use serde::Deserialize;
 use utoipa::IntoParams;
 
@@ -98,7 +98,7 @@ pub(super) async fn get(name: String, request: ApiRequest<CounterQuery>) -> ApiR
 #[utoipa::path(
     post, path = "/v1/counters/{name}/increment", tag = "counters",
     operation_id = "incrementCounter",
-    params(CounterPath, TtlQuery, IdempotencyKeyHeader, SessionTokenHeader),
+    params(CounterPath, TtlQuery, IdempotencyKeyHeader, ConditionalHeaders, SessionTokenHeader),
     request_body(content = Option<CountBody>, example = json!({"by": 3})),
     responses(
         (
@@ -124,7 +124,7 @@ pub(super) fn increment(
 #[utoipa::path(
     post, path = "/v1/counters/{name}/decrement", tag = "counters",
     operation_id = "decrementCounter",
-    params(CounterPath, TtlQuery, IdempotencyKeyHeader, SessionTokenHeader),
+    params(CounterPath, TtlQuery, IdempotencyKeyHeader, ConditionalHeaders, SessionTokenHeader),
     request_body(content = Option<CountBody>, example = json!({"by": 3})),
     responses(
         (
@@ -146,15 +146,19 @@ pub(super) fn decrement(
 
 async fn count(name: String, mut request: ApiRequest<TtlQuery>, direction: Direction) -> ApiResult {
     let id = counter_id(name)?;
-    let key = request.idempotency_key()?.map(idempotency::count_key);
+    let preconditions = request.preconditions()?;
+    let ttl_s = request.query.seconds()?;
+    let key = request
+        .idempotency_key()?
+        .map(|key| idempotency::count_key(&key, ttl_s));
     let CountBody { by } = request.json_or_default().await?;
     let command = CounterCommand::Count {
         direction,
         by: by.get(),
         key,
-        expires_ms: request.state.expires_ms(request.query.seconds()?)?,
+        expires_ms: request.state.expires_ms(ttl_s)?,
     };
-    request.write(id, command, Preconditions::default()).await
+    request.write(id, command, preconditions).await
 }
 
 /// Set the lifetime of a counter
@@ -187,10 +191,6 @@ pub(super) async fn expire(name: String, mut request: ApiRequest<TtlQuery>) -> A
 )]
 pub(super) async fn reset(name: String, mut request: ApiRequest) -> ApiResult {
     let id = counter_id(name)?;
-    idempotency::refuse(
-        request.headers(),
-        "a reset knows no idempotency keys: guard it with `If-Match`, so that a retry resets nothing more",
-    )?;
     let preconditions = request.preconditions()?;
     let Nothing {} = request.json_or_default().await?;
     request
@@ -223,7 +223,7 @@ pub(super) async fn delete(name: String, request: ApiRequest) -> ApiResult {
 /// counts and its idempotency keys, also those that this node has not received yet.
 #[utoipa::path(
     post, path = "/v1/counters/{name}/purge", tag = "counters", operation_id = "purgeCounter",
-    params(CounterPath, SessionTokenHeader),
+    params(CounterPath, ConditionalHeaders, SessionTokenHeader),
     responses((status = 204, description = "The counter is like one that was never used"))
 )]
 pub(super) async fn purge(name: String, request: ApiRequest) -> ApiResult {

@@ -20,8 +20,8 @@ use crate::{
     },
     problem::Problem,
     request::{
-        ApiRequest, ApiResult, Cursor, Limit, ListKind, content, idempotency, outcome::set_expiry,
-        page, query::flag, tagged_response, to_json,
+        ApiRequest, ApiResult, Cursor, Limit, ListKind, content, outcome::set_expiry, page,
+        query::flag, tagged_response, to_json,
     },
 };
 
@@ -187,7 +187,6 @@ pub(super) async fn delete(key: String, request: ApiRequest) -> ApiResult {
 )]
 pub(super) async fn add(key: String, mut request: ApiRequest) -> ApiResult {
     let id = kv_id(key)?;
-    idempotency::refuse(request.headers(), idempotency::NO_KEYS_OF_NUMBERS)?;
     let preconditions = request.preconditions()?;
     let suggest_put = |it: Problem| it.after("POST adds to a number; to store a value, use PUT");
     let AddBody { by } = request.json_or_default().await.map_err(suggest_put)?;

@@ -19,6 +19,7 @@ mod handler;
 mod kv;
 pub mod live;
 mod maps;
+mod metadata;
 mod offline;
 pub mod openapi;
 mod operation;
@@ -39,6 +40,7 @@ mod tokens;
 mod topic_settings;
 mod topics;
 mod unbind;
+mod write_headers;
 
 pub use handler::{Argument, Handler};
 pub use operation::Operation;

@@ -12,8 +12,8 @@ use crate::{
     },
     problem::Problem,
     request::{
-        ApiRequest, ApiResult, ListKind, PrefixQuery, idempotency, ok_json, outcome::set_expiry,
-        page, read_response,
+        ApiRequest, ApiResult, ListKind, PrefixQuery, ok_json, outcome::set_expiry, page,
+        read_response,
     },
 };
 
@@ -230,7 +230,6 @@ pub(super) async fn delete_field(key: String, field: String, request: ApiRequest
 )]
 pub(super) async fn add(key: String, field: String, mut request: ApiRequest) -> ApiResult {
     let id = map_id(key)?;
-    idempotency::refuse(request.headers(), idempotency::NO_KEYS_OF_NUMBERS)?;
     let preconditions = request.preconditions()?;
     let AddBody { by } = request.json_or_default().await?;
     request

@@ -262,6 +262,7 @@ fn complete(
     let reads = method == "get" || is_read_by_post;
     let conditional = has_parameter("If-None-Match");
     let in_session = has_parameter("Grapevine-Token");
+    let has_key = has_parameter("Idempotency-Key");
     let fenced = has_parameter("Grapevine-Lease");
     let body = &operation["requestBody"]["content"];
     let (has_body, has_json) = (body.is_object(), body["application/json"].is_object());
@@ -297,7 +298,7 @@ fn complete(
         (412, conditional),
         (413, has_body),
         (415, has_json),
-        (422, has_json),
+        (422, method != "get"),
         (429, guarded),
         (500, true),
         (503, true),
@@ -315,8 +316,13 @@ fn complete(
         if status.starts_with(['4', '5']) {
             complete_problem(status, response);
         } else if status.starts_with('2') || status == "304" {
-            let tagged = conditional && method != "delete";
+            let removes = method == "delete" || (method == "post" && status == "204");
+            let tagged = conditional && !removes;
             complete_success(response, tagged, in_session && !reads);
+            if has_key {
+                let text = "`true` if the request was made before with its idempotency key";
+                header(response, "Idempotent-Replayed", text, "string");
+            }
         }
     }
 }

@@ -13,6 +13,7 @@ use crate::{
     handler::{Handler, HandlerCall},
     openapi::Describe,
     request::RoutedRequest,
+    write_headers::WriteHeaders,
 };
 
 type BoxedHandler<F> = Box<dyn Fn(&Arc<F>, RoutedRequest) -> HandlerCall + Send + Sync>;
@@ -22,6 +23,7 @@ pub struct Operation<F> {
     pub(crate) path: String,
     pub(crate) method: Option<Method>,
     pub(crate) handler: BoxedHandler<F>,
+    pub(crate) headers: WriteHeaders,
     /// Runs only when a client asks for the description.
     pub(crate) describe: Option<Describe>,
 }
@@ -38,6 +40,7 @@ impl<F> Operation<F> {
                 let path = (P::path(), P::methods());
                 add(description, path, P::operation(), &P::tags(), P::schemas);
             }),
+            headers: WriteHeaders::new(Some(P::operation)),
             ..Self::undescribed(Some(method(&P::methods())), &P::path(), handler)
         }
     }
@@ -50,6 +53,7 @@ impl<F> Operation<F> {
             method,
             handler: Box::new(move |feature, request| handler.call(feature, request)),
             describe: None,
+            headers: WriteHeaders::new(None),
         }
     }
 }

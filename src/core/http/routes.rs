@@ -37,11 +37,12 @@ impl FeatureRoutes {
     /// Routes that are a part of the API and of its description.
     pub fn described<F: Send + Sync + 'static>(
         feature: Arc<F>,
-        operations: Vec<Operation<F>>,
+        mut operations: Vec<Operation<F>>,
         options: DescriptionOptions,
     ) -> Self {
         let mut patterns = Vec::new();
-        for operation in &operations {
+        for operation in &mut operations {
+            operation.headers.has_write_concern = options.has_write_concern;
             if !patterns.contains(&operation.path) {
                 patterns.push(operation.path.clone());
             }
@@ -69,7 +70,10 @@ impl FeatureRoutes {
             Route {
                 path: operation.path,
                 method: operation.method,
-                handler: Box::new(move |request| (operation.handler)(&feature, request)),
+                handler: Box::new(move |request| {
+                    operation.headers.check(&request.parts)?;
+                    (operation.handler)(&feature, request)
+                }),
             }
         });
         Self {

@@ -189,7 +189,7 @@ impl HttpState {
     /// Returns the result of a write, whether the core or a feature made `reply`.
     pub(crate) fn outcome(&self, reply: &Reply) -> Result<WriteOutcome, ServiceError> {
         for hooks in &self.write_hooks {
-            if let Some(outcome) = (hooks.render)(reply)? {
+            if let Some(outcome) = (hooks.render)(reply.original())? {
                 return Ok(outcome);
             }
         }

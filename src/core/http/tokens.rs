@@ -11,8 +11,7 @@ use utoipa::IntoParams;
 use crate::{
     problem::Problem,
     request::{
-        ApiRequest, ApiResult, ListKind, PageQuery, empty, idempotency, json, ok_json, page,
-        with_location,
+        ApiRequest, ApiResult, ListKind, PageQuery, empty, json, ok_json, page, with_location,
     },
 };
 
@@ -36,7 +35,6 @@ use crate::{
     )
 )]
 pub(super) async fn create(mut request: ApiRequest) -> ApiResult {
-    check(&request)?;
     let draft: TokenDraft = request.json().await?;
     created(&request.state.create_token(&request.caller, draft).await?)
 }
@@ -62,7 +60,6 @@ pub(super) async fn create(mut request: ApiRequest) -> ApiResult {
     )
 )]
 pub(super) async fn create_first(mut request: ApiRequest) -> ApiResult {
-    check(&request)?;
     let Nothing {} = request.json_or_default().await?;
     created(&request.state.create_first_token(&request.caller).await?)
 }
@@ -176,7 +173,6 @@ pub(super) async fn revoke(id: String, request: ApiRequest) -> ApiResult {
     )
 )]
 pub(super) async fn revoke_all(mut request: ApiRequest) -> ApiResult {
-    check(&request)?;
     let body: RevokeAllBody = request.json().await?;
     created(
         &request
@@ -213,16 +209,6 @@ pub(super) async fn confirm(id: String, mut request: ApiRequest) -> ApiResult {
 fn token_id(id: &str) -> Result<GrantId, Problem> {
     let detail = "the id of a token must be 32 or 16 digits of 0-9 and a-f";
     GrantId::parse(id).ok_or_else(|| Problem::malformed("id", detail))
-}
-
-/// Refuses parameters, and an idempotency key. A token is shown only once, so a repeated request
-/// could not get the same response.
-fn check(request: &ApiRequest) -> Result<(), Problem> {
-    if request.idempotency_key()?.is_some() {
-        let detail = "a token is shown only once, so this request cannot be repeated under a key; send it without one, and revoke a token whose response was lost";
-        return Err(Problem::invalid(idempotency::FIELD, detail));
-    }
-    Ok(())
 }
 
 /// The only response that shows the secret of a token.

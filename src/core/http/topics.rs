@@ -55,12 +55,12 @@ const ESCAPED: &AsciiSet = &NON_ALPHANUMERIC
 pub(super) async fn post(topic: String, mut request: ApiRequest) -> ApiResult {
     let topic = Topic::new(topic)?;
     let key = request.idempotency_key()?;
-    let key = key.map(|key| idempotency::message_request(topic.name(), key));
+    let key = key.map(|key| idempotency::message_request(topic.name(), &key));
     let message = request.json().await?;
     let write = request.state.post_message(&topic, message, key)?;
     let written = request.state.write(&request.caller, request.session, write);
     let (reply, token) = written.await?;
-    let Reply::Message(message) = &reply else {
+    let Reply::Message(message) = reply.original() else {
         return Err(Problem::internal(&"a new message has another reply"));
     };
     let topic = utf8_percent_encode(topic.name(), ESCAPED);

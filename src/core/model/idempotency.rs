@@ -1,6 +1,6 @@
-//! Idempotency records: they say which requests a counter has counted.
+//! Idempotency records: they say which counts and batches have been accepted.
 //!
-//! The records of one request are an entity of their own, in the partition of the counter. Each
+//! The records of one key are an entity of their own, in the partition of the counter. Each
 //! replica that accepts the request writes the count first, and then its record. So a node whose
 //! vector covers a record has the count too.
 //!
@@ -16,7 +16,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::{Collection, EntityId, GrantId, IndexRules, register_cell, short_hash};
 
-const FORMAT: u8 = 1;
+const FORMAT: u8 = 2;
 /// The length of the key of an entity: its partition and a hash, in hexadecimal digits.
 const KEY_BYTES: usize = 34;
 /// The approximate size of a record on disk with its log and index rows, without the counter's name.
@@ -24,6 +24,15 @@ const RECORD_BYTES: usize = 400;
 
 /// The digest of the idempotency key of a count.
 pub type CountKey = [u8; 14];
+
+/// The idempotency key of a request.
+#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
+pub struct IdempotencyKey {
+    /// The digest of the key.
+    pub digest: CountKey,
+    /// A hash of the request. A retry has the same one.
+    pub fingerprint: u64,
+}
 
 /// Records that share a limit of space.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -57,20 +66,30 @@ impl RecordPool {
     }
 }
 
-/// The record of one replica that it has counted a request.
+/// The record of one replica that it has accepted a request.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct IdempotencyRecord {
-    /// The name of the counter.
-    pub counter: String,
-    /// The count.
-    pub acceptance: Acceptance,
     /// The pool whose space it uses.
     pub pool: RecordPool,
-    /// The time until which the key is remembered at least (milliseconds since 1970).
+    /// The time of the request (milliseconds since 1970).
+    pub requested_ms: u64,
+    /// The time from which a request with the same key is a new one (milliseconds since 1970).
     pub expires_ms: u64,
-    /// The replica had received all records up to this time. If one of these has the same key, it
-    /// had expired there, and this record is of a new request.
-    pub received_until: Timestamp,
+    /// See [`IdempotencyKey::fingerprint`].
+    pub fingerprint: Option<u64>,
+    /// The count; `None` for a batch, whose writes have their own records.
+    pub count: Option<RecordedCount>,
+}
+
+/// The count that a request has made.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct RecordedCount {
+    /// The name of the counter.
+    pub counter: String,
+    /// The write.
+    pub acceptance: Acceptance,
+    /// The `value` and the `expires_at` of the response, if it has shown the counter.
+    pub response: Option<(i128, Option<String>)>,
 }
 
 impl IdempotencyRecord {
@@ -83,25 +102,81 @@ impl IdempotencyRecord {
         EntityId::new(Collection::IdempotencyKeys, key).expect("the key is short")
     }
 
-    /// Returns the records of the latest request that has used the key of `entity`.
+    /// Returns the entity with the records of a batch.
     #[must_use]
-    pub fn read(entity: &Entity) -> Vec<Self> {
+    pub fn batch_id(token: Option<GrantId>, key: CountKey) -> EntityId {
+        // The digest as the name of a counter spreads the batches over all partitions.
+        let name = EntityId::new(Collection::Counters, short_hash(&key).to_string());
+        Self::id(&name.expect("the name is short"), 0, token, key)
+    }
+
+    /// Returns the records of each request that has used the key of `entity`, the oldest first.
+    ///
+    /// Only the times in the records separate two requests. So all nodes agree on them, whenever
+    /// each one deletes its old records.
+    #[must_use]
+    pub fn requests(entity: &Entity) -> Vec<Vec<Self>> {
         let values = entity.cells().filter_map(|(_, cell)| cell.bytes());
-        let records = values.filter_map(|bytes| codec::decode_versioned(FORMAT, bytes).ok());
-        let mut records: Vec<Self> = records.collect();
-        if let Some(last) = records.iter().max_by_key(|it| it.received_until) {
-            let (until, now_ms) = (last.received_until, last.acceptance.time.unix_ms());
-            records.retain(|it| it.acceptance.time > until || it.expires_ms > now_ms);
+        let mut records: Vec<Self> = values.filter_map(Self::decode).collect();
+        records.sort_by_key(|record| record.requested_ms);
+        let mut requests: Vec<Vec<Self>> = Vec::new();
+        for record in records {
+            match requests.last_mut() {
+                Some(request) if request[0].is_valid_at(record.requested_ms) => {
+                    request.push(record);
+                }
+                _ => requests.push(vec![record]),
+            }
         }
-        records
+        requests
+    }
+
+    /// Returns true if a request with the same key at `now_ms` is a retry. The id of an offline edit
+    /// is never used for another one.
+    #[must_use]
+    pub fn is_valid_at(&self, now_ms: u64) -> bool {
+        now_ms < self.expires_ms || self.pool == RecordPool::OFFLINE
+    }
+
+    /// Returns the write of the count, if there is one.
+    #[must_use]
+    pub fn acceptance(&self) -> Option<Acceptance> {
+        self.count.as_ref().map(|count| count.acceptance)
+    }
+
+    /// Returns the bytes in which the record is stored.
+    #[must_use]
+    pub fn encode(&self) -> Vec<u8> {
+        codec::encode_versioned(FORMAT, self).expect("a record is small")
+    }
+
+    /// Reads the result of [`Self::encode`].
+    #[must_use]
+    pub fn decode(bytes: &[u8]) -> Option<Self> {
+        if let Ok(record) = codec::decode_versioned(FORMAT, bytes) {
+            return Some(record);
+        }
+        // The format of version 0.3.0.
+        let (counter, acceptance, pool, expires_ms, _): (_, Acceptance, _, _, Timestamp) =
+            codec::decode_versioned(1, bytes).ok()?;
+        Some(Self {
+            pool,
+            requested_ms: acceptance.time.unix_ms(),
+            expires_ms,
+            fingerprint: None,
+            count: Some(RecordedCount {
+                counter,
+                acceptance,
+                response: None,
+            }),
+        })
     }
 
     /// Returns the cell of the write `dot` at `time` that stores the record.
     #[must_use]
     pub fn put(&self, dot: Dot, time: Timestamp) -> FieldCell {
-        let bytes = codec::encode_versioned(FORMAT, self).expect("a record is small");
-        let field = FieldKey::Register(Origin::from(dot.replica).to_string());
-        register_cell(field, Value::Bytes(bytes), dot, time)
+        let field = FieldKey::Register(format!("{}{}", Origin::from(dot.replica), dot.seq.get()));
+        register_cell(field, Value::Bytes(self.encode()), dot, time)
     }
 }
 
@@ -164,7 +239,7 @@ impl DuplicateRow {
 
 /// The rules of both indexes. Each row ends with the key of its entity.
 pub(crate) const INDEX_RULES: IndexRules = IndexRules {
-    version: || vec![1],
+    version: || vec![2],
     rows: index_rows,
     key: |row| {
         let (head, key) = row.split_last_chunk::<KEY_BYTES>()?;
@@ -174,19 +249,28 @@ pub(crate) const INDEX_RULES: IndexRules = IndexRules {
 };
 
 fn index_rows(key: &str, entity: &Entity) -> BTreeSet<Bytes> {
-    let (records, mut rows) = (IdempotencyRecord::read(entity), BTreeSet::new());
-    let Some(last) = records.iter().max_by_key(|record| record.expires_ms) else {
+    let requests = IdempotencyRecord::requests(entity);
+    let records = || requests.iter().flatten();
+    let mut rows = BTreeSet::new();
+    let Some(last) = records().max_by_key(|record| record.expires_ms) else {
         return rows;
     };
-    let bytes = records.len() * (RECORD_BYTES + last.counter.len());
+    let counter = last.count.as_ref().map_or("", |count| &count.counter);
+    let bytes = records().count() * (RECORD_BYTES + counter.len());
     let mut row = RequestRow::bound(last.pool);
     row.extend(last.expires_ms.to_be_bytes());
     row.extend(u16::try_from(bytes).unwrap_or(u16::MAX).to_be_bytes());
     rows.insert([&row, key.as_bytes()].concat().into());
-    if records.len() > 1 {
+    for request in requests
+        .iter()
+        .filter(|request| request.len() > 1 && last.count.is_some())
+    {
         let duplicate = DuplicateRow {
-            counter: last.counter.clone(),
-            acceptances: records.iter().map(|record| record.acceptance).collect(),
+            counter: counter.to_owned(),
+            acceptances: request
+                .iter()
+                .filter_map(IdempotencyRecord::acceptance)
+                .collect(),
         };
         let row = codec::encode_versioned(DuplicateRow::TAG, &duplicate);
         rows.extend(row.map(|row| [&row, key.as_bytes()].concat().into()));

@@ -72,7 +72,10 @@ pub use grapevine_consistency::session::{
 pub use grapevine_crdt::raw::Origin;
 pub use group_size::{Generations, GroupSize, generations};
 pub use hash::{short_hash, shorten};
-pub use idempotency::{CountKey, DuplicateRow, IdempotencyRecord, RecordPool, RequestRow};
+pub use idempotency::{
+    CountKey, DuplicateRow, IdempotencyKey, IdempotencyRecord, RecordPool, RecordedCount,
+    RequestRow,
+};
 pub use index_rules::IndexRules;
 pub use instant::{read_instant, rfc3339};
 pub use key_counts::{KEY_COLLECTIONS, KeyCounts};

@@ -3,7 +3,7 @@
 //!
 //! Every checkpoint goes to every member, so a node writes one only if it is needed:
 //!
-//! - for a session token that names a moment: at once;
+//! - for a session token that names a moment: before the client gets it (invariant 36);
 //! - for positions: before a client gets the first one after a pause, and then once in each period
 //!   in which clients got new ones;
 //! - otherwise rarely, so that the horizon rises.
@@ -20,10 +20,11 @@
 //! one, so a cluster without client writes comes to rest.
 
 mod pruning;
+mod tokens;
 
 use std::{
     convert::Infallible,
-    sync::{Arc, OnceLock, PoisonError, Weak},
+    sync::{Arc, OnceLock, Weak},
     time::Duration,
 };
 
@@ -32,7 +33,7 @@ use grapevine_cluster::{MemberList, driver::Driver};
 use grapevine_crdt::raw::{FieldCell, ReplicaId, VersionVector};
 use grapevine_model::{
     Checkpoint, CheckpointKey, Collection, EntityId, Moment, Origin, PartitionId, PartitionSet,
-    Position, SessionToken,
+    Position,
 };
 use grapevine_store::{Edit, Snapshot, State, Store, StoreError, WriteError};
 use grapevine_util::clock::WallClock;
@@ -54,9 +55,6 @@ const REGULAR_AFTER_DIVISOR: u64 = 10;
 const MAX_REFRESH_PERIOD_MS: u64 = 60 * 60 * 1_000;
 /// Maximum time for which a checkpoint waits for that. It is valid with older vectors too.
 const MAX_REFRESH_WAIT: Duration = Duration::from_secs(1);
-/// The range of [`Checkpoints::min_pause`].
-const MIN_PAUSE: Duration = Duration::from_millis(100);
-const MAX_PAUSE: Duration = Duration::from_secs(1);
 /// How long a read waits for the checkpoint of its position. The position is valid without it.
 const MAX_CHECKPOINT_WAIT: Duration = Duration::from_millis(100);
 
@@ -82,6 +80,8 @@ struct LastCheckpoint {
     /// The id of the checkpoint. Another node deletes the checkpoint if it believes that this
     /// incarnation has ended.
     id: Option<EntityId>,
+    /// The newest moment that session tokens name, with its state.
+    for_tokens: Option<(Moment, State)>,
     activity: Activity,
     /// The time of the last refresh of the known cut for a checkpoint.
     refreshed_ms: u64,
@@ -108,11 +108,9 @@ pub struct Checkpoints {
     clock: Arc<dyn WallClock>,
     tombstone_retention: TombstoneRetention,
     published: Mutex<LastCheckpoint>,
-    /// The newest moment that a session token names, with its state.
-    in_token: std::sync::Mutex<Option<(Moment, State)>>,
     /// The numbers of the commit and the cut in which nothing is to prune, and until when.
     idle: Mutex<Option<((u64, u64), u64)>>,
-    requested: Notify,
+    written_for_token: Notify,
     refresher: OnceLock<Weak<dyn CutRefresher>>,
 }
 
@@ -130,9 +128,8 @@ impl Checkpoints {
             clock,
             tombstone_retention,
             published: Mutex::default(),
-            in_token: std::sync::Mutex::default(),
             idle: Mutex::default(),
-            requested: Notify::new(),
+            written_for_token: Notify::new(),
             refresher: OnceLock::new(),
         }
     }
@@ -157,14 +154,6 @@ impl Checkpoints {
         }
     }
 
-    /// Returns the least time between two checkpoints. Each goes to every member and lists every
-    /// member, so with a layout the time grows with the square of their number.
-    #[must_use]
-    pub fn min_pause(&self) -> Duration {
-        let pause = Duration::from_millis(self.positions.known().members().pow(2));
-        pause.clamp(MIN_PAUSE, MAX_PAUSE)
-    }
-
     /// Returns true if a client has a moment that no checkpoint covers yet.
     pub async fn is_awaited(&self) -> bool {
         let last = self.published.lock().await;
@@ -187,7 +176,7 @@ impl Checkpoints {
     }
 
     /// Like [`Self::publish`], but only if a client needs the checkpoint or a regular one is due.
-    /// Call it once in each period, and after [`Self::requested`].
+    /// Call it once in each period.
     pub async fn publish_if_due(&self) -> Result<(), StoreError> {
         let (view, known) = (self.positions.view(), self.positions.known());
         let mut regular_ms = self.good_for_ms() / REGULAR_AFTER_DIVISOR;
@@ -214,7 +203,16 @@ impl Checkpoints {
         &self,
         is_due: impl FnOnce(&LastCheckpoint, &CutView) -> bool,
     ) -> Result<(), StoreError> {
-        let mut published = self.published.lock().await;
+        let mut last = self.published.lock().await;
+        self.publish_locked(&mut last, is_due).await.map(drop)
+    }
+
+    /// Returns the current view. It has a checkpoint, unless none was due.
+    async fn publish_locked(
+        &self,
+        published: &mut LastCheckpoint,
+        is_due: impl FnOnce(&LastCheckpoint, &CutView) -> bool,
+    ) -> Result<CutView, StoreError> {
         let mut view = self.positions.view();
         let is_ours = published.incarnation.is_some()
             && published.incarnation == self.store.replica()
@@ -228,14 +226,15 @@ impl Checkpoints {
             .flatten()
             .is_some_and(|stored| Checkpoint::read(&stored).is_some());
         let has_changed = published.changed != view.number;
-        if is_ours && is_stored && !(has_changed && is_due(&published, &view)) {
-            return Ok(());
+        if is_ours && is_stored && !(has_changed && is_due(published, &view)) {
+            return Ok(view);
         }
         if !published.knows_ended_incarnations(&view.snapshot, &view) {
-            self.refresh_known_cut(&mut published).await;
+            self.refresh_known_cut(published).await;
             view = self.positions.view();
         }
-        self.write_checkpoint(&mut published, &view).await
+        self.write_checkpoint(published, &view).await?;
+        Ok(view)
     }
 
     async fn refresh_known_cut(&self, last: &mut LastCheckpoint) {
@@ -315,7 +314,6 @@ impl Checkpoints {
                 unix_ms: now_ms,
             };
             let replica = self.replica().await?;
-            self.cover_earlier_token(published, replica).await?;
             let put = move |edit: Edit<'_>| {
                 // If the incarnation has ended meanwhile, the checkpoint would belong to the wrong
                 // one.
@@ -335,33 +333,6 @@ impl Checkpoints {
         })
     }
 
-    /// Writes the checkpoint that a session token still needs from the incarnation before `ours`.
-    /// Without it, no node could serve that session again.
-    async fn cover_earlier_token(
-        &self,
-        last: &LastCheckpoint,
-        ours: ReplicaId,
-    ) -> Result<(), StoreError> {
-        let Some((moment, state)) = self.in_token().clone() else {
-            return Ok(());
-        };
-        let is_last = last.incarnation.map(Origin::from) == Some(moment.origin);
-        if moment.origin == ours.into() || !is_last || moment.group <= last.changed {
-            return Ok(());
-        }
-        let stamp = CheckpointKey {
-            group: moment.group,
-            unix_ms: self.clock.unix_ms(),
-        };
-        let checkpoint = Checkpoint::new(&self.positions.reader().writes(&state), |_| true);
-        let put = move |edit: Edit<'_>| Ok((vec![checkpoint.put(edit.dot, edit.time)], ()));
-        self.write(Checkpoint::id(moment.origin, stamp), put).await
-    }
-
-    fn in_token(&self) -> std::sync::MutexGuard<'_, Option<(Moment, State)>> {
-        self.in_token.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     /// Returns the current cut and its position. Writes a checkpoint first if this incarnation has
     /// none, or no recent one.
     pub async fn now(&self) -> Result<(CutView, Position), StoreError> {
@@ -373,32 +344,6 @@ impl Checkpoints {
             }
             self.publish().await?;
         }
-    }
-
-    /// Replaces all writes in `token` that the current cut covers by one moment of this
-    /// incarnation. A checkpoint follows soon, which tells other nodes what that moment covers.
-    pub fn shorten(&self, token: &mut SessionToken) {
-        let mut in_token = self.in_token();
-        let view = self.positions.view();
-        let Some(position) = self.positions.at(&view) else {
-            return;
-        };
-        *in_token = Some((position.moment, view.state.clone()));
-        drop(in_token);
-        let moments: Vec<Moment> = token.moments().collect();
-        for moment in moments {
-            if self.positions.holds(&view, moment).unwrap_or(false) {
-                token.forget_moment(moment.origin);
-            }
-        }
-        token.forget(|partition| &view.state.partition(partition).vector);
-        token.insert_moment(position.moment);
-        self.requested.notify_one();
-    }
-
-    /// Waits until a checkpoint is needed before the next regular one.
-    pub async fn requested(&self) {
-        self.requested.notified().await;
     }
 
     /// The positions that refer to these checkpoints.

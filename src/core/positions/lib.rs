@@ -27,7 +27,7 @@ pub use checkpoint_rows::{PrunePlan, horizon, retains_deletions_in};
 pub use checkpoints::{Checkpoints, CutRefresher};
 pub use cut_view::CutView;
 pub use known_cut::{FollowGuard, KnownCut, LOWER_AFTER};
-pub use positions::{LOST_AFTER, Positions, loss_count_of};
+pub use positions::{Positions, loss_count_of};
 pub use reading::{ChangesRead, PositionError, base_hash, begin_page, last_position, read_since};
 pub use required_writes::RequiredWrites;
 pub use tombstone_retention::TombstoneRetention;

@@ -9,10 +9,7 @@
 //! Invariant: a client continues at its position or earlier, never later. If deletions since its
 //! position may have been garbage-collected, the client must start again.
 
-use std::{
-    sync::{Arc, Mutex, MutexGuard, Once},
-    time::Duration,
-};
+use std::sync::{Arc, Mutex, MutexGuard, Once};
 
 use grapevine_cluster::MemberList;
 use grapevine_crdt::raw::ReplicaId;
@@ -29,8 +26,6 @@ use crate::{
     read_since,
 };
 
-/// A member that was silent for this long may be lost, with its last writes.
-pub const LOST_AFTER: Duration = Duration::from_secs(5 * 60);
 /// This bit of `Position::own_writes` says that the other bits are a loss count. So a position
 /// from before the first layout stays valid.
 const LOSS_COUNT_FLAG: u64 = 1 << 47;
@@ -196,6 +191,12 @@ impl Positions {
             return Ok(Some(since.newest().moment.origin));
         }
         let upto = since.upto();
+        let checkpoints = &state.partition(PartitionId::checkpoints()).vector;
+        for Moment { origin, .. } in since.base().into_iter().chain([upto]) {
+            if checkpoints.find_origin(origin).is_none() {
+                return Ok(Some(origin));
+            }
+        }
         let is_behind = matches!(since, Since::Page(_))
             && knows(rows, upto)?
             && reader.covered_moment(rows, state, ours, upto)?.is_none();

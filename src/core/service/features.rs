@@ -8,7 +8,7 @@ use std::{fmt::Debug, sync::Arc};
 
 use grapevine_crdt::raw::Entity;
 use grapevine_model::{
-    Collection, EntityId, OfflineEdit, OfflineOperation, Schema, kv::offline_operation,
+    Attributes, Collection, EntityId, OfflineEdit, OfflineOperation, Schema, kv::offline_operation,
 };
 use grapevine_store::{Rows, StoreError};
 use uuid::Uuid;
@@ -73,6 +73,17 @@ pub trait FeatureCollection: Sync {
         id: &EntityId,
         writer: &mut Writer<'_, '_>,
     ) -> Result<Reply, ServiceError>;
+
+    /// Returns the attributes of a visible entity that a dump needs beside its JSON.
+    fn metadata(&self, entity: &Entity) -> Attributes;
+
+    /// Writes the result of [`Self::metadata`]. The JSON of the entity, if it has any, is loaded.
+    fn load_metadata(
+        &self,
+        id: &EntityId,
+        metadata: Attributes,
+        writer: &mut Writer<'_, '_>,
+    ) -> Result<(), ServiceError>;
 
     /// Returns the writes that update the copies which entities keep of other entities. They are
     /// made after a recovery: see [`Service::update_copies`](crate::Service::update_copies).

@@ -25,6 +25,7 @@ mod limits;
 mod live;
 mod long_read;
 mod maps;
+mod metadata;
 mod offline;
 mod page;
 mod preconditions;
@@ -88,4 +89,5 @@ pub use sets::{SetCleanUp, first_members, read_set, sample_items, sample_members
 pub use sharding::{Capacity, CapacityCall, Coordinator, count_partitions};
 pub use tag::Tag;
 
+pub use metadata::{Metadata, MetadataItem};
 pub use written::{WriteReceipt, Writes};

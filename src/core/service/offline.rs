@@ -130,7 +130,10 @@ impl Service {
             Ok(())
         })
         .await?;
-        let (now, token) = (to_api::time(now_ms), self.token_after(session, all_written));
+        let (now, token) = (
+            to_api::time(now_ms),
+            self.token_after(caller, session, all_written).await?,
+        );
         Ok((MergeResults { now, results }, token))
     }
 }

@@ -7,12 +7,12 @@
 //!
 //! A token has at most 500 characters. If a write would make it longer, the token names one
 //! *moment* instead: a commit of this node, which stands for everything that the node has at that
-//! time. Other nodes learn from this node's next checkpoint what the moment includes.
+//! time. Other nodes learn from a checkpoint of this node what the moment includes.
 //!
 //! With a layout, the replicas wait instead of this node: see `sharding::sessions`.
 
 use grapevine_crdt::raw::{Dot, Timestamp};
-use grapevine_model::{Moment, PartitionSet, SessionToken};
+use grapevine_model::{Moment, PartitionId, PartitionSet, SessionToken};
 use grapevine_store::Snapshot;
 use tokio::time::{Instant, sleep_until};
 
@@ -147,22 +147,14 @@ impl Service {
             })
             .await?;
         }
-        self.make_space(caller, session, partitions.len()).await
+        self.make_space(caller, session).await
     }
 
     /// Makes sure that the token of the response will not be too long. The token names the writes
     /// that this node lacks. It also needs space for a moment, which stands for all other writes,
-    /// including the new ones to `written` partitions. If there is not enough space, this waits for
+    /// including the new ones. If there is not enough space, this waits for
     /// the missing writes.
-    async fn make_space(
-        &self,
-        caller: &Caller,
-        session: &Session,
-        written: usize,
-    ) -> Result<(), ServiceError> {
-        if written > 1 || session.is_long {
-            Box::pin(self.checkpoints.begin()).await?;
-        }
+    async fn make_space(&self, caller: &Caller, session: &Session) -> Result<(), ServiceError> {
         let Some(token) = session.token.as_ref().filter(|_| session.is_long) else {
             return Ok(());
         };
@@ -197,7 +189,12 @@ impl Service {
 
     /// Returns the token of the session after `writes`. If it gets too long, one moment stands for
     /// everything that this node holds now.
-    pub fn token_after(&self, session: Session, writes: Writes) -> String {
+    pub async fn token_after(
+        &self,
+        caller: &Caller,
+        session: Session,
+        writes: Writes,
+    ) -> Result<String, ServiceError> {
         let mut token = session.token.unwrap_or_default();
         for ((partition, replica), seq) in writes.0 {
             token.insert(partition, Dot::new(replica, seq));
@@ -205,9 +202,27 @@ impl Service {
         if self.is_sharded() {
             token.observe(self.store.clock());
         }
-        token.to_short_text().unwrap_or_else(|| {
-            self.checkpoints.shorten(&mut token);
-            token.to_text()
-        })
+        match token.to_short_text() {
+            Some(text) => Ok(text),
+            None => Box::pin(self.shorten(caller, token)).await,
+        }
+    }
+
+    async fn shorten(
+        &self,
+        caller: &Caller,
+        mut token: SessionToken,
+    ) -> Result<String, ServiceError> {
+        self.checkpoints
+            .shorten(&mut token)
+            .await
+            .map_err(|error| {
+                ServiceError::Unavailable(format!(
+                    "the writes have happened, but their session token cannot be stored: {error}"
+                ))
+            })?;
+        // The token must survive the loss of as many disks as its writes do.
+        self.confirm_system_writes(caller, PartitionId::checkpoints());
+        Ok(token.to_text())
     }
 }

@@ -115,23 +115,40 @@ impl Service {
         session: Session,
         key: SetKey,
     ) -> Result<String, ServiceError> {
-        let (mut session, mut after) = (session, None);
-        loop {
-            let reader = self.read_partition(caller, &session, key.id().partition());
-            let mut reader = reader.await?;
-            // Expired members are removed too, because another node may have renewed them.
-            reader.now_ms = 0;
-            let members = reader.members(key.clone(), after, MAX_MEMBERS_PER_WRITE, |member| {
-                Ok(member.bytes.clone().unwrap_or_default())
-            });
-            let Page { items, next } = members.await?;
-            let write = Write::new(key.id(), SetCommand::Remove(key.clone(), items));
-            let (_reply, token) = self.write(caller, session, write).await?;
-            if next.is_none() {
-                return Ok(token);
-            }
-            after = next;
-            session = Session::parse(Some(&token))?;
+        let (mut token, mut next) = self.delete_members(caller, session, &key, None).await?;
+        while next.is_some() {
+            let session = Session::parse(Some(&token))?;
+            // Most errors would tell the client that nothing was written.
+            (token, next) = self
+                .delete_members(caller, session, &key, next)
+                .await
+                .map_err(|error| {
+                    ServiceError::Unavailable(format!(
+                        "only a part of the set was deleted: {error}"
+                    ))
+                })?;
         }
+        Ok(token)
+    }
+
+    /// Removes one page of members. Returns the session token, and the cursor of the next page.
+    async fn delete_members(
+        &self,
+        caller: &Caller,
+        session: Session,
+        key: &SetKey,
+        after: Option<String>,
+    ) -> Result<(String, Option<String>), ServiceError> {
+        let reader = self.read_partition(caller, &session, key.id().partition());
+        let mut reader = reader.await?;
+        // Expired members are removed too, because another node may have renewed them.
+        reader.now_ms = 0;
+        let members = reader.members(key.clone(), after, MAX_MEMBERS_PER_WRITE, |member| {
+            Ok(member.bytes.clone().unwrap_or_default())
+        });
+        let Page { items, next } = members.await?;
+        let write = Write::new(key.id(), SetCommand::Remove(key.clone(), items));
+        let (_reply, token) = self.write(caller, session, write).await?;
+        Ok((token, next))
     }
 }

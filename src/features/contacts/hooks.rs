@@ -7,7 +7,7 @@ use grapevine_contacts_model::{
     read_contact, recovery,
 };
 use grapevine_crdt::raw::Entity;
-use grapevine_model::{Collection, EntityId, OfflineOperation};
+use grapevine_model::{Attributes, Collection, EntityId, OfflineOperation};
 use grapevine_service::{
     Feature, FeatureCollection, FeatureCommand, HintedChange, OfflineCommand, RecoverCommand,
     Reply, ServiceError, Write, Writer, cbor,
@@ -127,6 +127,24 @@ impl FeatureCollection for Hooks {
                 assign_stale_groups(edit, &mut cells)?;
                 Ok((cells, Reply::Recovered(outcome)))
             })
+        })
+    }
+
+    fn metadata(&self, entity: &Entity) -> Attributes {
+        recovery::metadata(entity)
+    }
+
+    fn load_metadata(
+        &self,
+        id: &EntityId,
+        metadata: Attributes,
+        writer: &mut Writer<'_, '_>,
+    ) -> Result<(), ServiceError> {
+        writer.write(id, |edit| {
+            Ok((
+                recovery::load_metadata(edit.entity, metadata, stamp(edit, None)),
+                (),
+            ))
         })
     }
 

@@ -246,15 +246,14 @@ impl Contacts {
     }
 
     /// Ends an import. Returns the number of its cards and the new session token.
-    #[must_use]
-    pub fn end_import(&self, import: Import) -> (ImportCounts, String) {
+    pub async fn end_import(&self, import: Import) -> (ImportCounts, Result<String, ServiceError>) {
         // A card that changed nothing depends on an earlier import.
         if let Some(tracker) = import.permit.caller.tracker() {
             tracker.add_partitions(PartitionSet::USER);
         }
         import.permit.audited.end_with(true);
-        let token = self.token_after(import.session, import.written);
-        (import.counts, token)
+        let token = self.token_after(&import.permit.caller, import.session, import.written);
+        (import.counts, token.await)
     }
 }
 

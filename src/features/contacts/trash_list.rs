@@ -113,7 +113,7 @@ impl Contacts {
             }
         }
         self.update_copies(caller, Collection::Contacts).await?;
-        Ok((result, self.token_after(session, written)))
+        Ok((result, self.token_after(caller, session, written).await?))
     }
 
     /// Returns the ids that one request restores, and the cursor of the rest.

@@ -22,7 +22,7 @@ use grapevine_lease_consensus::{
 };
 use grapevine_model::{Origin, PartitionId, PartitionSet, SessionToken};
 use grapevine_service::{Caller, Checkpoints, LeaseHook, Service, ServiceError, Session, behind};
-use grapevine_store::{Store, StoreError, run_blocking};
+use grapevine_store::{Store, run_blocking};
 use grapevine_telemetry::metrics::Exposition;
 use grapevine_util::codec;
 use serde::{Deserialize, Serialize};
@@ -117,7 +117,7 @@ impl LocalData for StoredData {
             }
             NeighbourQuery::Everything => {
                 let mut token = SessionToken::default();
-                let covered = cover_stored(&self.checkpoints, &mut token).await;
+                let covered = self.checkpoints.cover_current_cut(&mut token).await;
                 covered.map_err(|error| error.to_string())?;
                 codec::encode(&token.to_text())
             }
@@ -133,17 +133,6 @@ fn hash(vector: &VersionVector) -> u64 {
         (replica, seq.get()).hash(&mut hasher);
     }
     hasher.finish()
-}
-
-/// Makes `token` cover all that this node holds. The checkpoint that explains it is written at
-/// once, so the token stays good if this node is lost a moment later.
-async fn cover_stored(
-    checkpoints: &Checkpoints,
-    token: &mut SessionToken,
-) -> Result<(), StoreError> {
-    checkpoints.begin().await?;
-    checkpoints.shorten(token);
-    checkpoints.publish().await
 }
 
 /// The possible writes of earlier holders.
@@ -343,7 +332,12 @@ impl Handover<'_> {
     /// Adds all that this node holds to `token`.
     async fn covering(&self, token: SessionToken) -> SessionToken {
         let mut covering = token.clone();
-        match cover_stored(self.service.checkpoints(), &mut covering).await {
+        match self
+            .service
+            .checkpoints()
+            .cover_current_cut(&mut covering)
+            .await
+        {
             Ok(()) => covering,
             // A full disk must not stop the leases.
             Err(error) => {

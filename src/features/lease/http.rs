@@ -116,12 +116,14 @@ async fn get(leases: Arc<Leases>, name: String, request: ApiRequest) -> ApiResul
 )]
 async fn acquire(leases: Arc<Leases>, name: String, mut request: ApiRequest) -> ApiResult {
     let key = request.idempotency_key()?;
-    let id = key.map(|key| idempotency::digest("grapevine 2026 lease request", &[&name, key]));
+    let id = key.map(|key| idempotency::digest("grapevine 2026 lease request", &[&name, &key]));
     let id = id.map_or_else(|| Uuid::now_v7().as_u128(), u128::from_be_bytes);
     let body: AcquireBody = request.json().await?;
     let acquired = leases.acquire(&request.caller, request.session, name, body, id);
-    let (lease, session) = acquired.await?;
-    Ok(with_token(ok_json(&lease)?, &session))
+    let acquired = acquired.await?;
+    let mut response = ok_json(&acquired.lease)?;
+    idempotency::mark_replay(&mut response, acquired.is_replay);
+    Ok(with_token(response, &acquired.session))
 }
 
 /// Renew a lease

@@ -52,6 +52,15 @@ pub struct Leases {
     leasing: Leasing,
 }
 
+/// The response to a client that has got a lease.
+pub(crate) struct Acquired {
+    pub(crate) lease: Lease,
+    /// The session token of the new holder.
+    pub(crate) session: String,
+    /// True if an earlier attempt of the same request has got the lease.
+    pub(crate) is_replay: bool,
+}
+
 impl Leases {
     /// The options of `service` must have the [`service_hook`](crate::service_hook) of `leasing`.
     #[must_use]
@@ -73,14 +82,14 @@ impl Leases {
     /// Gives a lease to a holder, as soon as nobody else has it. `request` identifies the request:
     /// the same one of the same holder gets the same lease. Returns the lease, and a session token
     /// that covers what the last holder wrote.
-    pub async fn acquire(
+    pub(crate) async fn acquire(
         &self,
         caller: &Caller,
         session: Session,
         name: String,
         body: AcquireBody,
         request: u128,
-    ) -> Result<(Lease, String), ServiceError> {
+    ) -> Result<Acquired, ServiceError> {
         check_lease(caller, Role::Write, &name)?;
         check_lease_text("holder", &body.holder)
             .map_err(|detail| ServiceError::invalid("holder", detail))?;
@@ -117,10 +126,12 @@ impl Leases {
         acquisition: AcquireRequest,
         wait: Duration,
         fence: u64,
-    ) -> Result<(Lease, String), ServiceError> {
+    ) -> Result<Acquired, ServiceError> {
         let leasing = &self.leasing;
         let acquired = leasing.acquire(acquisition, wait).await;
-        let (mut active, released) = acquired.map_err(|error| self.lease_error(error))?;
+        let acquired = acquired.map_err(|error| self.lease_error(error))?;
+        let mut active = acquired.lease;
+        let released = acquired.last_release;
         let (name, token) = (active.name.clone(), active.lease.token);
         // The holder cannot renew the lease yet, and a member that hangs takes 2 s.
         let renewing = async {
@@ -147,7 +158,11 @@ impl Leases {
                 .release(name, token, released.unwrap_or_default())
                 .await;
         }
-        Ok((self.lease_to_api(active), session?))
+        Ok(Acquired {
+            lease: self.lease_to_api(active),
+            session: session?,
+            is_replay: acquired.is_replay,
+        })
     }
 
     /// Gives a lease its full time again.

@@ -15,7 +15,8 @@ const OPEN: [&str; 5] = [
     "getReadiness",
 ];
 /// The operations that need the role `admin`.
-const ADMIN: [&str; 20] = [
+const ADMIN: [&str; 21] = [
+    "loadMetadata",
     "confirmToken",
     "revokeAllTokens",
     "listHints",

@@ -11,13 +11,13 @@ use grapevine_contacts::{
 };
 use grapevine_crdt::raw::{Entity, OrMap, PnCounter, Rank, ReplicaId, VersionVector};
 use grapevine_model::{
-    Claim, Collection, Direction, EntityId, Op, RejoinBuilder, RejoinCause, kv::KeyValue, map::Map,
-    set::SetKey,
+    Claim, Collection, Direction, EntityId, IdempotencyKey, Op, RejoinBuilder, RejoinCause,
+    kv::KeyValue, map::Map, set::SetKey,
 };
 use grapevine_redis::keyspace::{ExpiryCondition, KeyOperation, KeyReply, KeysCommand, KeysReply};
 use grapevine_service::{
-    Command, CommitContext, CounterCommand, Features, KvCommand, MapCommand, RecordPlan, Reply,
-    RequestContext, ServiceError, SetCleanUp, SetCommand, Write, cbor, read_set,
+    Command, CommitContext, CounterCommand, Features, IdempotencyKeys, KvCommand, MapCommand,
+    RecordPlan, Reply, RequestContext, ServiceError, SetCleanUp, SetCommand, Write, cbor, read_set,
 };
 use grapevine_store::{
     BatchWriter, DeltaBudget, Snapshot, Store, StoreOptions, WriteBatch, read_delta, read_state,
@@ -119,6 +119,8 @@ impl Node {
         let context = CommitContext {
             request: RequestContext {
                 now_ms,
+                // Keys expire only in `Self::correct`.
+                idempotency: IdempotencyKeys::new(u32::MAX.into(), 1).into(),
                 ..RequestContext::default()
             },
             features: Features::new(
@@ -404,7 +406,10 @@ fn http_command(data_type: DataType, operation: &Operation) -> Option<Command> {
             CounterCommand::Count {
                 direction,
                 by: by.unsigned_abs(),
-                key: matches!(operation, Operation::AddOnce(_)).then(|| [by.to_le_bytes()[0]; 14]),
+                key: matches!(operation, Operation::AddOnce(_)).then(|| IdempotencyKey {
+                    digest: [by.to_le_bytes()[0]; 14],
+                    fingerprint: 0,
+                }),
                 expires_ms: None,
             }
             .into()

@@ -39,9 +39,7 @@ class Client(AbstractContextManager["Client"]):
         http = httpx.Client(timeout=timeout, verify=verify, limits=limits, trust_env=False)
         if token:
             http.headers["Authorization"] = f"Bearer {token.strip()}"
-        if write_concern is not None:
-            http.headers["Grapevine-Write-Concern"] = str(write_concern)
-        self._transport = Transport(http, urls)
+        self._transport = Transport(http, urls, write_concern)
         self.contacts = Contacts(self._transport)
         self.counters = Counters(self._transport)
         self.kv = KeyValues(self._transport)

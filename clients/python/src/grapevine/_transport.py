@@ -16,6 +16,8 @@ Json = dict[str, Any]
 
 # The pause before each round over all nodes.
 _ROUND_PAUSES_S = (0, 0.2, 1)
+# The lease and the write concern of a client do not apply to these paths.
+_SYSTEM_PATHS = ("/v1/admin", "/v1/bundle", "/v1/cluster", "/v1/leases", "/v1/tickets", "/v1/token")
 _NOT_SENT = (httpx.ConnectError, httpx.ConnectTimeout, httpx.PoolTimeout)
 
 
@@ -42,6 +44,7 @@ class ThreadSessions(threading.local):
 class Transport:
     http: httpx.Client
     nodes: list[str]
+    write_concern: int | str | None = None
     preferred: int = 0
     sessions: ThreadSessions = field(default_factory=ThreadSessions)
     write_headers: Callable[[], dict[str, str]] = dict
@@ -77,8 +80,10 @@ class Transport:
         node, session = self.nodes[index], self.sessions.current
         params = {key: it for key, it in options.pop("params", {}).items() if it is not None}
         request = self.http.build_request(method, node + url, params=params or None, **options)
-        if method != "GET":
+        if method != "GET" and not url.startswith(_SYSTEM_PATHS):
             request.headers.update(self.write_headers())
+            if self.write_concern is not None:
+                request.headers.setdefault("Grapevine-Write-Concern", str(self.write_concern))
         if session.token:
             request.headers["Grapevine-Token"] = session.token
         try:

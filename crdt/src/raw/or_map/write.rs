@@ -199,6 +199,13 @@ impl<'a> OrMapWrite<'a> {
         self
     }
 
+    /// Like [`Self::raise_external`], and cancels the count, so that only later ones add to it.
+    pub(crate) fn raise_cancelled(&mut self, name: &str, count: u64) {
+        let (key, mut slot) = self.slot(name, Origin::EXTERNAL);
+        slot.cancel(Count::absolute(count.into()));
+        self.replace_slot(&key, slot);
+    }
+
     /// Returns the slot to which this write can add. If the key is absent, all of it is cancelled.
     fn slot(&self, name: &str, owner: Origin) -> (FieldKey, Slot) {
         let Some(stored) = self.map.slot(name, owner) else {

@@ -114,6 +114,23 @@ impl PnCounter<'_> {
         write.finish()
     }
 
+    /// Gives unknown writers external counts that a reset has cancelled. The value stays the same.
+    #[must_use]
+    pub fn restore_cancelled_tallies<'t>(
+        &self,
+        tallies: impl Iterator<Item = (&'t str, u64)>,
+        dot: Dot,
+        time: Timestamp,
+    ) -> Vec<FieldCell> {
+        let mut write = self.map.write(dot, time, self.now_ms);
+        for (writer, count) in tallies {
+            if count > 0 && self.tally(writer).is_none() {
+                write.raise_cancelled(writer, count);
+            }
+        }
+        write.finish()
+    }
+
     /// Cancels all counts that are stored here. A counter that exists keeps its deadline.
     #[must_use]
     pub fn reset(&self, dot: Dot, time: Timestamp) -> Vec<FieldCell> {

@@ -29,6 +29,8 @@ pub type SessionTokenHeader = CompiledOnce<headers::SessionToken>;
 pub type ConditionalHeaders = CompiledOnce<headers::Conditions>;
 /// The header `Idempotency-Key`.
 pub type IdempotencyKeyHeader = CompiledOnce<headers::IdempotencyKey>;
+/// The header `Grapevine-Skip-Damaged`.
+pub type SkipDamagedHeader = CompiledOnce<headers::SkipDamaged>;
 /// The headers `Grapevine-Lease` and `Grapevine-Fencing-Token`.
 pub(crate) type FencingHeaders = CompiledOnce<headers::Fencing>;
 

@@ -87,3 +87,13 @@ pub struct IdempotencyKey {
     )]
     key: Option<String>,
 }
+
+/// An export from a node with a damaged disk.
+#[derive(IntoParams)]
+#[into_params(parameter_in = Header)]
+pub struct SkipDamaged {
+    /// Leaves out the entities that are damaged on this node. Otherwise the response is 503
+    /// `damaged`, and names them.
+    #[param(rename = "Grapevine-Skip-Damaged", pattern = "^true$")]
+    skip: Option<String>,
+}

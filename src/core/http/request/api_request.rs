@@ -97,7 +97,7 @@ impl<Q> ApiRequest<Q> {
     }
 
     /// Returns the idempotency key, if there is one.
-    pub fn idempotency_key(&self) -> Result<Option<&str>, Problem> {
+    pub fn idempotency_key(&self) -> Result<Option<String>, Problem> {
         idempotency::key(&self.parts.headers)
     }
 

@@ -22,6 +22,8 @@ pub enum ListKind {
     Sets,
     /// The hints of a node, the oldest first.
     Hints,
+    /// The metadata of a collection.
+    Metadata,
     /// A list of a feature, with a number that no other list has: 0xe0, 0xf1, 0xf2, 0xf4, 0xf5, 0xf7
     /// and 0xf8 are in use.
     Feature(u8),
@@ -37,6 +39,7 @@ impl ListKind {
             Self::NewestMessages => 0xf6,
             Self::Sets => 0xf9,
             Self::Hints => 0xe1,
+            Self::Metadata => 0xe2,
             Self::Feature(tag) => tag,
         }
     }

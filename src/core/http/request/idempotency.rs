@@ -3,8 +3,11 @@
 //! The id of a new entity is a hash of its collection and the key. So a retry through another node
 //! creates the same entity. A request that counts gets a name that is a hash of the key.
 
-use axum::http::{HeaderMap, HeaderName};
-use grapevine_model::{Collection, CountKey};
+use axum::{
+    http::{HeaderMap, HeaderName, HeaderValue},
+    response::Response,
+};
+use grapevine_model::{Collection, IdempotencyKey};
 use uuid::Uuid;
 
 use super::header_lookup;
@@ -13,33 +16,53 @@ use crate::problem::Problem;
 const HEADER: HeaderName = HeaderName::from_static("idempotency-key");
 /// The name of the header in problems.
 pub(crate) const FIELD: &str = "Idempotency-Key";
-/// What a client is told that sends a key with a count of a number.
-pub(crate) const NO_KEYS_OF_NUMBERS: &str = "a number knows no idempotency keys: count with a counter, or guard the request with `If-Match`";
 /// The maximum number of characters in a key.
 const MAX_IDEMPOTENCY_KEY_CHARS: usize = 255;
 
-/// The key of a request, if it has one.
-pub(crate) fn key(headers: &HeaderMap) -> Result<Option<&str>, Problem> {
+/// Separates the key of a batch from the index of a write, in the key of that write.
+const INDEX_SEPARATOR: char = '#';
+
+/// Returns the key of the write `index` in the batch with `key`.
+pub(crate) fn key_in_batch(key: &str, index: usize) -> String {
+    format!("{key}{INDEX_SEPARATOR}{index}")
+}
+
+/// Returns the key of a request, if it has one. It differs from all results of [`key_in_batch`].
+pub(crate) fn key(headers: &HeaderMap) -> Result<Option<String>, Problem> {
     let is_valid = |key: &str| (1..=MAX_IDEMPOTENCY_KEY_CHARS).contains(&key.len());
     let key = header_lookup::single(headers, &HEADER).ok();
-    key.filter(|key| key.is_none_or(is_valid)).ok_or_else(|| {
+    let key = key.filter(|key| key.is_none_or(is_valid)).ok_or_else(|| {
         let detail = format!("send the header `{FIELD}` once, with 1 to {MAX_IDEMPOTENCY_KEY_CHARS} visible ASCII characters");
         Problem::malformed(FIELD, detail)
-    })
+    })?;
+    // No header contains a line break.
+    Ok(key.map(|key| key.replace(INDEX_SEPARATOR, "\n")))
 }
 
-/// Refuses an idempotency key for an operation that does not support one. A client that sends a key
-/// relies on it.
-pub(crate) fn refuse(headers: &HeaderMap, detail: &str) -> Result<(), Problem> {
-    if headers.contains_key(HEADER) {
-        return Err(Problem::invalid(FIELD, detail));
+/// Sets the header `Idempotent-Replayed` if the request was made before.
+pub fn mark_replay(response: &mut Response, is_replay: bool) {
+    if is_replay {
+        response
+            .headers_mut()
+            .insert("idempotent-replayed", HeaderValue::from_static("true"));
     }
-    Ok(())
 }
 
-/// Returns the digest of the idempotency key of a count.
-pub(crate) fn count_key(key: &str) -> CountKey {
-    digest("grapevine 2026 counted request", &[key])
+/// Returns the idempotency key of a count with the lifetime `ttl_s`. The service compares the
+/// amount itself.
+pub(crate) fn count_key(key: &str, ttl_s: Option<u64>) -> IdempotencyKey {
+    IdempotencyKey {
+        digest: digest("grapevine 2026 counted request", &[key]),
+        fingerprint: ttl_s.unwrap_or(0),
+    }
+}
+
+/// Returns the idempotency key of the batch whose writes have the JSON text `writes`.
+pub(crate) fn batch_key(key: &str, writes: &str) -> IdempotencyKey {
+    IdempotencyKey {
+        digest: digest("grapevine 2026 batch key", &[key]),
+        fingerprint: u64::from_be_bytes(digest("grapevine 2026 batch", &[writes])),
+    }
 }
 
 /// Returns the digest of a request that posts to `topic` with the idempotency key `key`.

@@ -12,6 +12,7 @@ use grapevine_service::{Reply, ServiceError, Tag, message_tag};
 use super::{
     body::{empty, json_bytes, to_json, with_token},
     conditions::set_tag,
+    idempotency::mark_replay,
 };
 
 /// The header with the time at which a value expires.
@@ -71,7 +72,9 @@ impl WriteOutcome {
                 let tag = message_tag(message);
                 (Some(to_json(message)?), true, Some(tag))
             }
+            Reply::Replayed(first) => return Self::from_reply(first),
             Reply::Deleted
+            | Reply::Done
             | Reply::Recovered(_)
             | Reply::Transaction(_)
             | Reply::Merged { .. }
@@ -95,6 +98,7 @@ impl WriteOutcome {
         {
             set_expiry(response.headers_mut(), *expires_ms);
         }
+        mark_replay(&mut response, matches!(reply, Reply::Replayed(_)));
         with_token(response, token)
     }
 }

@@ -26,10 +26,12 @@ const ANY: &str = "*";
 const METHODS: HeaderValue = HeaderValue::from_static("GET, HEAD, POST, PUT, PATCH, DELETE");
 const REQUEST_HEADERS: HeaderValue = HeaderValue::from_static(
     "Authorization, Content-Type, If-Match, If-None-Match, Idempotency-Key, Grapevine-Token, \
-     Grapevine-Lease, Grapevine-Fencing-Token, Grapevine-Write-Concern, Last-Event-ID, X-Request-Id",
+     Grapevine-Lease, Grapevine-Fencing-Token, Grapevine-Write-Concern, Grapevine-Skip-Damaged, \
+     Last-Event-ID, X-Request-Id",
 );
 const EXPOSED: HeaderValue = HeaderValue::from_static(
-    "ETag, Location, Retry-After, Allow, Grapevine-Token, Grapevine-Expires, WWW-Authenticate, X-Request-Id",
+    "ETag, Location, Retry-After, Allow, Grapevine-Token, Grapevine-Expires, Idempotent-Replayed, \
+     WWW-Authenticate, X-Request-Id",
 );
 /// How long a browser may cache the response to a preflight request, in seconds.
 const MAX_AGE_S: HeaderValue = HeaderValue::from_static("86400");

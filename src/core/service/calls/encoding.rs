@@ -69,7 +69,9 @@ impl<'de> Visitor<'de> for CommandVisitor {
             "Map" => Command::Map(map.next_value()?),
             "Set" => Command::Set(map.next_value()?),
             "Recover" => Command::Recover(map.next_value()?),
+            "LoadMetadata" => Command::LoadMetadata(map.next_value()?),
             "Unbind" => Command::Unbind(map.next_value()?),
+            "ReserveKey" => Command::ReserveKey(map.next_value()?),
             "Transaction" => Command::Transaction(map.next_value()?),
             "Offline" => {
                 let command: EncodedOfflineCommand = map.next_value()?;

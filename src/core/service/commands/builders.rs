@@ -3,7 +3,10 @@
 use grapevine_api::{MessageBody, RetentionBody};
 use grapevine_model::{Channel, EntityId, MessageDraft, MessageId, Retention, Topic, kv};
 
-use super::{Command, KvCommand, MAX_TTL_S, TopicCommand, Write, topics::message_id};
+use super::{
+    Command, KvCommand, MAX_TTL_S, TopicCommand, Write,
+    topics::{message_draft, message_id},
+};
 use crate::{Preconditions, Service, ServiceError};
 
 impl Service {
@@ -112,21 +115,4 @@ impl Service {
             preconditions,
         })
     }
-}
-
-/// Checks a new message. With an encoding or a channel, it is stored like a published one.
-fn message_draft(topic: &Topic, message: MessageBody) -> Result<MessageDraft, ServiceError> {
-    let payload = match (message.encoding.as_deref(), &message.channel) {
-        (None, None) => return Ok(MessageDraft::new(message.author, message.body)?),
-        (it @ (None | Some("base64")), _) => MessageDraft::payload(message.body, it.is_some()),
-        _ => return Err(ServiceError::invalid("encoding", "encoding must be base64")),
-    };
-    let payload = payload.ok_or_else(|| ServiceError::invalid("body", "body must be base64"))?;
-    let name = Channel::name_in(topic.name(), message.channel.as_deref());
-    let channel = Channel::new(&name)?;
-    if channel.topic() != *topic {
-        let detail = format!("channel belongs to the topic {}", channel.topic().name());
-        return Err(ServiceError::invalid("channel", detail));
-    }
-    Ok(MessageDraft::published(message.author, channel, &payload)?)
 }

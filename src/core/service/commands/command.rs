@@ -2,7 +2,9 @@
 
 use std::{any::Any, sync::Arc};
 
-use grapevine_model::{Collection, EntityId, FeatureName, PartitionId, Role, read_topic_key};
+use grapevine_model::{
+    Collection, EntityId, FeatureName, IdempotencyKey, PartitionId, Role, read_topic_key,
+};
 use grapevine_store::Snapshot;
 use serde::{Deserialize, Serialize, Serializer};
 
@@ -11,7 +13,7 @@ use super::{
     RecoverCommand, SetCommand, TopicCommand,
 };
 use crate::{
-    Caller, Preconditions, ServiceError, WriteReceipt, audit::AuditEntry, fencing::checks,
+    Caller, Metadata, Preconditions, ServiceError, WriteReceipt, audit::AuditEntry, fencing::checks,
 };
 
 /// A change that a client asks for.
@@ -31,8 +33,12 @@ pub enum Command {
     Offline(Box<OfflineCommand>),
     /// Writes an entity of a backup again.
     Recover(Box<RecoverCommand>),
+    /// Writes the metadata of a dump.
+    LoadMetadata(Box<Metadata>),
     /// Unbinds a key-value or a map from its lease, in this epoch or a later one.
     Unbind(u64),
+    /// Records the idempotency key of a batch, so that no other batch can use it.
+    ReserveKey(IdempotencyKey),
     /// Makes all of these writes, or none. With a layout, they must be in one partition.
     Transaction(Vec<Write>),
     /// A command of a feature.
@@ -179,6 +185,8 @@ impl Write {
                 Some((topic, _)) => caller.check_all(Collection::Topics, &topic.prefix()),
                 None => caller.check(&self.id),
             },
+            // The key belongs to the access token.
+            Command::ReserveKey(_) => Ok(()),
             Command::Feature(command) => command.authorize(&self.id, caller),
             Command::Transaction(writes) => writes.iter().try_for_each(|it| it.authorize(caller)),
             Command::Kv(_)
@@ -187,6 +195,7 @@ impl Write {
             | Command::Counter(_)
             | Command::Offline(_)
             | Command::Unbind(_)
+            | Command::LoadMetadata(_)
             | Command::Recover(_) => caller.check(&self.id),
         }
     }
@@ -212,7 +221,9 @@ impl Write {
             Command::Set(command) => command.name(),
             Command::Offline(_) => "merge",
             Command::Recover(_) => "recover",
+            Command::LoadMetadata(_) => "load metadata",
             Command::Unbind(_) => "unbind",
+            Command::ReserveKey(_) => return Vec::new(),
             Command::Transaction(writes) => {
                 return writes.iter().flat_map(|it| it.audited(caller)).collect();
             }
@@ -244,12 +255,15 @@ impl Command {
     fn role(&self, only: Option<Collection>) -> Role {
         match self {
             Self::Feature(command) => command.role(only),
-            Self::Recover(_) | Self::Unbind(_) | Self::Counter(CounterCommand::Purge) => {
-                Role::Admin
-            }
+            Self::Recover(_)
+            | Self::LoadMetadata(_)
+            | Self::Unbind(_)
+            | Self::Counter(CounterCommand::Purge) => Role::Admin,
             Self::Counter(command) if command.only_adds() => Role::Add,
             // Each write of a transaction is checked too.
-            Self::Topic(TopicCommand::Post { .. }) | Self::Transaction(_) => Role::Add,
+            Self::Topic(TopicCommand::Post { .. }) | Self::ReserveKey(_) | Self::Transaction(_) => {
+                Role::Add
+            }
             Self::Kv(_)
             | Self::Map(_)
             | Self::Set(_)

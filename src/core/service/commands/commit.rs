@@ -7,12 +7,12 @@
 use std::collections::VecDeque;
 
 use futures_util::FutureExt as _;
-use grapevine_model::{EditOutcome, PartitionSet, Role};
+use grapevine_model::{EditOutcome, IdempotencyKey, IdempotencyRecord, PartitionSet, Role};
 use grapevine_store::CommitThread;
 
 use super::{
-    CommitContext, CommitResult, Outcome, Replies, Reply, RequestContext, SharedCommits, Write,
-    WriteList, run_all,
+    Command, CommitContext, CommitResult, Outcome, Replies, Reply, RequestContext, SharedCommits,
+    Write, WriteList, run_all,
 };
 use crate::{
     Caller, Coordinator, RequiredWrites, Service, ServiceError, Session, Writes, audit::AuditEntry,
@@ -57,7 +57,7 @@ impl Service {
             let refused = writes.into_iter().filter_map(Result::err).map(Err);
             return Ok((
                 refused.collect(),
-                self.token_after(session, Writes::default()),
+                self.token_after(caller, session, Writes::default()).await?,
             ));
         }
         let needs = self.prepare_writes(caller, &session, partitions).await?;
@@ -82,7 +82,23 @@ impl Service {
         let mut all_written = Writes::default();
         let mut replies = take_replies(result.replies, &mut all_written).collect();
         self.store_hints(caller, hints, &mut replies).await;
-        Ok((replies, self.token_after(session, all_written)))
+        Ok((
+            replies,
+            self.token_after(caller, session, all_written).await?,
+        ))
+    }
+
+    /// Reserves an idempotency key for a batch, before its first write. Returns true if the same
+    /// batch has done so before, and fails if another one has.
+    pub async fn reserve_key(
+        &self,
+        caller: &Caller,
+        key: IdempotencyKey,
+    ) -> Result<bool, ServiceError> {
+        let id = IdempotencyRecord::batch_id(caller.grant().map(|grant| grant.id()), key.digest);
+        let write = Write::new(id, Command::ReserveKey(key));
+        let (reply, _) = self.write(caller, Session::default(), write).await?;
+        Ok(matches!(reply, Reply::Replayed(_)))
     }
 
     /// Makes all writes, in as many commits as they need. Returns the replies in the same order.

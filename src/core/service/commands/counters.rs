@@ -1,13 +1,14 @@
 //! Changes of counters.
 
+use grapevine_api::Counter;
 use grapevine_crdt::raw::{CounterError, Entity, FieldCell, OrMap, PnCounter, Timestamp};
-use grapevine_model::{CountKey, Direction, EntityId, merged, rfc3339};
+use grapevine_model::{Direction, EntityId, IdempotencyKey, merged, rfc3339};
 use grapevine_store::Edit;
 use serde::{Deserialize, Serialize};
 
 use super::{
     Reply, Writer,
-    keyed_count::{KeyScope, KeyedCount},
+    keyed_request::{KeyScope, KeyedCount, Lookup},
 };
 use crate::{Preconditions, ServiceError, Tag, to_api};
 
@@ -22,7 +23,7 @@ pub enum CounterCommand {
         by: u64,
         /// The idempotency key of the request, if it has one. Repeating such a request does not
         /// count again.
-        key: Option<CountKey>,
+        key: Option<IdempotencyKey>,
         /// The new deadline of the counter (milliseconds since 1970). `None` keeps the old one.
         expires_ms: Option<u64>,
     },
@@ -136,11 +137,12 @@ impl CounterCommand {
                 expires_ms,
             } => {
                 let by = direction.signed(by);
-                let begin = |key| KeyedCount::begin(id, (key, KeyScope::Token), by, writer);
-                let keyed = key.map(begin).transpose()?.flatten();
-                if key.is_some() && keyed.is_none() {
-                    return change(writer, &|_, _| Ok(Vec::new()));
-                }
+                let begin = |key| KeyedCount::begin(id, KeyScope::Token(key), by, writer);
+                let keyed = match key.map(begin).transpose()? {
+                    Some(Lookup::Retry(first)) => return replay(id, first, writer),
+                    Some(Lookup::New(keyed)) => Some(keyed),
+                    None => None,
+                };
                 let (after, dot) = writer.write(id, |edit| {
                     check(edit.entity)?;
                     let counter = PnCounter::new(edit.entity, now_ms);
@@ -156,7 +158,9 @@ impl CounterCommand {
                     }
                     Ok((cells, (after, edit.dot)))
                 })?;
-                keyed.map(|it| it.finish(dot, writer)).transpose()?;
+                if let Some(keyed) = keyed {
+                    keyed.finish(dot, Some(&after), writer)?;
+                }
                 Ok(Reply::Counter(after))
             }
             Self::Read => change(writer, &|_, _| Ok(Vec::new())),
@@ -188,6 +192,21 @@ impl CounterCommand {
             } => raise_tally(id, (&name, value), preconditions, writer),
         }
     }
+}
+
+/// Returns the first response to a count. Its preconditions were checked then.
+fn replay(
+    id: &EntityId,
+    first: Option<Counter>,
+    writer: &mut Writer<'_, '_>,
+) -> Result<Reply, ServiceError> {
+    let now_ms = writer.context.now_ms;
+    writer.is_replay = true;
+    // The empty write adds the count to the session token.
+    writer.write(id, |edit| {
+        let current = || to_api::counter(id.key(), &PnCounter::new(edit.entity, now_ms));
+        Ok((Vec::new(), Reply::Counter(first.unwrap_or_else(current))))
+    })
 }
 
 /// Returns the cells that change a counter.

@@ -17,7 +17,7 @@ use serde_json::Value;
 
 use super::{
     HintEdit, Reply, RequestContext, Writer,
-    keyed_count::{KeyScope, KeyedCount},
+    keyed_request::{KeyScope, KeyedCount, Lookup},
     sets,
 };
 use crate::ServiceError;
@@ -110,16 +110,17 @@ impl OfflineCommand {
     ) -> Result<Reply, ServiceError> {
         let mut keyed = None;
         if let Some((key, by)) = self.edit.count() {
-            let key = (key, KeyScope::Offline(self.until.unix_ms()));
+            let key = KeyScope::Offline(key, self.until.unix_ms());
             keyed = match KeyedCount::begin(id, key, by, writer) {
-                Ok(None) => {
+                Ok(Lookup::New(keyed)) => Some(keyed),
+                Ok(Lookup::Retry(_)) => {
                     let reply = without_version(EditOutcome::AlreadyThere);
                     return writer.write(id, |_| Ok((Vec::new(), reply)));
                 }
                 Err(error @ ServiceError::Conflict { .. }) => {
                     return Ok(without_version(EditOutcome::Rejected(error.to_string())));
                 }
-                keyed => keyed?,
+                Err(error) => return Err(error),
             };
         }
         let set = SetKey::from_id(id).map(|set| sets::state(&set, writer));
@@ -134,7 +135,7 @@ impl OfflineCommand {
             })
         })?;
         if let Some((keyed, dot)) = keyed.zip(written) {
-            keyed.finish(dot, writer)?;
+            keyed.finish(dot, None, writer)?;
         }
         self.note_written(written);
         Ok(reply)

@@ -16,7 +16,7 @@ use serde::{Deserialize, Serialize};
 
 use super::{
     Reply, Writer,
-    keyed_count::{KeyScope, KeyedCount},
+    keyed_request::{KeyScope, KeyedCount, Lookup},
     map_edit, sets,
 };
 use crate::{ServiceError, recovery::plan, sets::with_lifetimes};
@@ -100,15 +100,21 @@ impl RecoverCommand {
             let value = PnCounter::new(&merged(edit.entity, &cells), now_ms).value();
             Ok((cells, backup.value() - value))
         })?;
-        let scope = KeyScope::Offline(now_ms + writer.context.idempotency.lifetime_ms);
-        let keyed = KeyedCount::begin(id, (request_key(&before, by), scope), by, writer)?;
+        let scope = KeyScope::Offline(
+            request_key(&before, by),
+            now_ms + writer.context.idempotency.lifetime_ms,
+        );
+        let keyed = KeyedCount::begin(id, scope, by, writer)?;
         // A count of 0 is written too, because it makes a deleted counter exist.
         let dot = writer.write(id, |edit| {
             let counter = PnCounter::new(edit.entity, now_ms);
             let cells = counter.add(by, backup.expires_ms(), edit.dot, edit.time)?;
             Ok((cells, edit.dot))
         })?;
-        keyed.map_or(Ok(()), |keyed| keyed.finish(dot, writer))
+        match keyed {
+            Lookup::New(keyed) => keyed.finish(dot, None, writer),
+            Lookup::Retry(_) => Ok(()),
+        }
     }
 
     /// Adds the member `id` to its set. An absent set gets the deadline that the member had.

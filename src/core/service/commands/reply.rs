@@ -41,6 +41,10 @@ pub trait FeatureReply: Any + Debug + Send + Sync + erased_serde::Serialize {
 pub enum Reply {
     /// The entity, or its binding to a lease, does not exist any more.
     Deleted,
+    /// The write has nothing to show.
+    Done,
+    /// The request was made before with its idempotency key. Nothing was written.
+    Replayed(Box<Reply>),
     /// The value is stored.
     Stored {
         /// Its tag.
@@ -129,9 +133,18 @@ impl Reply {
         reply.downcast().ok().map(Arc::unwrap_or_clone)
     }
 
+    /// Returns the reply without the mark of a replay.
+    #[must_use]
+    pub fn original(&self) -> &Self {
+        match self {
+            Self::Replayed(first) => first,
+            reply => reply,
+        }
+    }
+
     /// Returns the entity of the message that was posted.
     pub(super) fn message_id(&self) -> Option<EntityId> {
-        let Self::Message(Message { topic, id, .. }) = self else {
+        let Self::Message(Message { topic, id, .. }) = self.original() else {
             return None;
         };
         EntityId::new(Collection::Topics, format!("{topic}{GROUP_SEPARATOR}{id}")).ok()
@@ -152,7 +165,9 @@ impl Reply {
                 .iter()
                 .map(|later| later.value.to_string().len())
                 .sum(),
+            Self::Replayed(first) => first.bytes(),
             Self::Deleted
+            | Self::Done
             | Self::Stored { .. }
             | Self::Number { .. }
             | Self::FieldNumber(_)

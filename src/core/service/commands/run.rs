@@ -6,7 +6,8 @@ use serde::{Deserialize, Serialize};
 
 use super::{
     Command, CounterCommand, Reply, RequestContext, Write, Writer, check_reply_size,
-    offline::EditDots, sets::refuse_large_sets, writer::MAX_READ_BYTES,
+    keyed_request::reserve_key, metadata, offline::EditDots, sets::refuse_large_sets,
+    writer::MAX_READ_BYTES,
 };
 use crate::{
     Features, Preconditions, Reader, ServiceError, WriteReceipt, fencing::checks::check_holder,
@@ -114,6 +115,10 @@ impl Write {
                 undo.into_iter().for_each(EditDots::restore);
                 return Err(StoreError::Overloaded.into());
             }
+            let reply = match reply {
+                Ok(first) if writer.is_replay => Ok(Reply::Replayed(Box::new(first))),
+                reply => reply,
+            };
             // With `not_found`, the write stays although the client gets an error.
             reply.map(|reply| writer.not_found.map_or(Ok((reply, writer.written)), Err))
         })?
@@ -145,7 +150,9 @@ fn run(
             Some(rules) => rules.recover(&command, id, writer),
             None => command.run(id, writer),
         },
+        Command::LoadMetadata(data) => metadata::load(id, *data, features, writer),
         Command::Unbind(epoch) => writer.unbind(id, epoch).map(|()| Reply::Deleted),
+        Command::ReserveKey(key) => reserve_key(id, key, writer),
         Command::Transaction(parts) => run_transaction(parts, features, writer),
     }
 }

@@ -40,6 +40,19 @@ pub(super) fn check(
     Ok(())
 }
 
+/// Returns true if `id` is the latest of several keys with its name.
+pub(crate) fn hides_others(
+    rows: &dyn Rows,
+    id: &EntityId,
+    now_ms: u64,
+) -> Result<bool, ServiceError> {
+    let mut others = None;
+    for other in HIDING.into_iter().filter(|other| *other != id.collection()) {
+        others = others.max(last_write(rows, other, id.key(), now_ms)?);
+    }
+    Ok(others.is_some() && last_write(rows, id.collection(), id.key(), now_ms)? > others)
+}
+
 /// Returns the time by which a key hides others; `None` if it does not exist.
 fn last_write(
     rows: &dyn Rows,

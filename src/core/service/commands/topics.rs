@@ -5,10 +5,11 @@
 //! key, where a retry finds it. Two nodes that do not know of each other's record may each post a
 //! message; then the record decides which one is listed.
 
-use grapevine_api::Message;
+use grapevine_api::{Message, MessageBody};
 use grapevine_crdt::raw::LwwMap;
 use grapevine_model::{
-    EntityId, MessageDraft, MessageId, PostRecord, Retention, Topic, TopicEntity, read_topic_key,
+    Channel, EntityId, MessageDraft, MessageId, PostRecord, Retention, Topic, TopicEntity,
+    read_topic_key,
 };
 use serde::{Deserialize, Serialize};
 
@@ -95,6 +96,7 @@ fn post(
                 None => Err(deleted()),
             }
         })?;
+        writer.is_replay = id != ours.id;
         draft.request = Some(request);
     }
     let is_transient = is_transient
@@ -162,4 +164,24 @@ fn refused(detail: &str) -> ServiceError {
 
 fn deleted() -> ServiceError {
     refused("the message that was posted with this idempotency key was deleted")
+}
+
+/// Checks a new message. With an encoding or a channel, it is stored like a published one.
+pub(super) fn message_draft(
+    topic: &Topic,
+    message: MessageBody,
+) -> Result<MessageDraft, ServiceError> {
+    let payload = match (message.encoding.as_deref(), &message.channel) {
+        (None, None) => return Ok(MessageDraft::new(message.author, message.body)?),
+        (it @ (None | Some("base64")), _) => MessageDraft::payload(message.body, it.is_some()),
+        _ => return Err(ServiceError::invalid("encoding", "encoding must be base64")),
+    };
+    let payload = payload.ok_or_else(|| ServiceError::invalid("body", "body must be base64"))?;
+    let name = Channel::name_in(topic.name(), message.channel.as_deref());
+    let channel = Channel::new(&name)?;
+    if channel.topic() != *topic {
+        let detail = format!("channel belongs to the topic {}", channel.topic().name());
+        return Err(ServiceError::invalid("channel", detail));
+    }
+    Ok(MessageDraft::published(message.author, channel, &payload)?)
 }

@@ -68,6 +68,8 @@ pub struct Writer<'a, 'w> {
     pub fence: Option<Fence>,
     /// The approximate size of the entities that were read, in bytes.
     pub read_bytes: usize,
+    /// True if the command has found that its request, with its idempotency key, was made before.
+    pub is_replay: bool,
     pub(super) written: Vec<WriteReceipt>,
     /// True if the command is a part of a transaction, so it cannot continue in another commit.
     pub(super) is_in_transaction: bool,
@@ -91,6 +93,7 @@ impl<'a, 'w> Writer<'a, 'w> {
             context,
             fence,
             read_bytes: 0,
+            is_replay: false,
             written: Vec::new(),
             is_in_transaction: false,
             cleared_members: 0,
@@ -163,13 +166,7 @@ impl<'a, 'w> Writer<'a, 'w> {
     /// Writes a key-value or a map again without a lease, in `min_epoch` or later.
     pub(super) fn unbind(&mut self, id: &EntityId, min_epoch: u64) -> Result<(), ServiceError> {
         let now_ms = self.context.now_ms;
-        self.replace(id, min_epoch, &mut |edit| {
-            Ok(if id.collection() == Collection::Maps {
-                map_edit(edit, now_ms).whole(&[])
-            } else {
-                kv::whole(edit.entity, now_ms, edit.dot, edit.time)?
-            })
-        })
+        self.replace(id, min_epoch, &mut |edit| whole_key(id, edit, now_ms))
     }
 
     /// Replaces an entity on all nodes by the cells that `edit` returns. They are written in a new
@@ -245,6 +242,19 @@ impl<'a, 'w> Writer<'a, 'w> {
         }
         Ok(())
     }
+}
+
+/// Returns the cells that write the key-value or the map `id` again, as it is.
+pub(super) fn whole_key(
+    id: &EntityId,
+    edit: &Edit<'_>,
+    now_ms: u64,
+) -> Result<Vec<FieldCell>, ServiceError> {
+    Ok(if id.collection() == Collection::Maps {
+        map_edit(edit, now_ms).whole(&[])
+    } else {
+        kv::whole(edit.entity, now_ms, edit.dot, edit.time)?
+    })
 }
 
 /// Returns the approximate size of an entity in bytes.

@@ -42,7 +42,10 @@ impl Replicas {
             Self::Shards(map) => {
                 let nodes = map.nodes.iter();
                 let nodes = nodes.filter(|(_, node)| node.is_up && !node.is_evicted);
-                let shares = nodes.map(|(store, it)| (*store, it.present.intersection(partitions)));
+                let shares = nodes.map(|(store, node)| {
+                    let stored = node.present.union(PartitionSet::SYSTEM);
+                    (*store, stored.intersection(partitions))
+                });
                 shares.collect()
             }
         }

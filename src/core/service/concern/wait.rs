@@ -139,6 +139,13 @@ impl Service {
         Ok(())
     }
 
+    /// Makes the write concern of `caller` cover what this node has in a partition of the system.
+    pub(crate) fn confirm_system_writes(&self, caller: &Caller, partition: PartitionId) {
+        if let Some(tracker) = caller.tracker() {
+            tracker.add_writes(&self.writes_to_confirm(&self.store.snapshot(), partition.into()));
+        }
+    }
+
     /// Waits until the writes of `caller` since the last call meet its write concern.
     pub async fn confirm(&self, caller: &Caller) -> Result<(), ServiceError> {
         match caller.tracker().filter(|it| it.needs_confirmation()) {

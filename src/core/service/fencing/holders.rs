@@ -66,7 +66,10 @@ impl Service {
 }
 
 /// Stores a verified holder. Returns false if a later one has written meanwhile.
-fn record_holder(holder: &Fence, batch: &mut BatchWriter<'_, '_>) -> Result<bool, ServiceError> {
+pub(crate) fn record_holder(
+    holder: &Fence,
+    batch: &mut BatchWriter<'_, '_>,
+) -> Result<bool, ServiceError> {
     let record = read_holder(batch.rows(), &holder.lease)?;
     if record.accepts(holder) || holder.token < record.token() {
         return Ok(record.accepts(holder));

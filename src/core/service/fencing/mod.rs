@@ -11,5 +11,5 @@
 //! Invariant 33: only a token that the voters have given out becomes a fence.
 
 pub(crate) mod checks;
-mod holders;
+pub(crate) mod holders;
 mod unbind;

@@ -72,7 +72,8 @@ impl Service {
                 audited.end(&result);
             }
             let (report, written) = (job.report, job.written);
-            result.map(|()| (report, self.token_after(session, written)))
+            result?;
+            Ok((report, self.token_after(caller, session, written).await?))
         })
     }
 }

@@ -9,7 +9,7 @@ use std::{
 };
 
 use futures_util::{StreamExt as _, TryStreamExt as _, stream};
-use grapevine_crdt::raw::{Rank, Timestamp, VersionVector};
+use grapevine_crdt::raw::{Rank, VersionVector};
 use grapevine_model::{PartitionId, RecordPool};
 use grapevine_store::{Snapshot, State, Store, StoreError, WriteError};
 use grapevine_telemetry::metrics::{Exposition, to_f64};
@@ -40,7 +40,6 @@ pub struct IdempotencyKeys {
 
 #[derive(Debug, Default)]
 struct KeysState {
-    received_until: BTreeMap<PartitionId, Timestamp>,
     usage: BTreeMap<RecordPool, PoolUsage>,
     /// The state of the store in which `usage` was counted.
     counted: State,
@@ -65,12 +64,6 @@ impl IdempotencyKeys {
             max_bytes: max_mib.saturating_mul(1_024 * 1_024),
             ..Self::default()
         }
-    }
-
-    /// Returns a time up to which this node has received the records of all members.
-    pub(crate) fn received_until(&self, partition: PartitionId) -> Timestamp {
-        let time = lock(&self.state).received_until.get(&partition).copied();
-        time.unwrap_or_default()
     }
 
     /// Returns true if the last round has left no key.
@@ -145,10 +138,6 @@ impl IdempotencyKeys {
     /// Notes the deletions of `plan`, before they happen.
     fn record(&self, plan: &RecordPlan) {
         let mut state = lock(&self.state);
-        for (partition, time) in &plan.received_until {
-            let until = state.received_until.entry(*partition).or_default();
-            *until = (*time).max(*until);
-        }
         for (pool, plan) in &plan.pools {
             let usage = state.usage.entry(*pool).or_default();
             usage.requests = usage.requests.saturating_sub(plan.deleted);

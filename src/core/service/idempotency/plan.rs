@@ -19,8 +19,6 @@ const DELETIONS_PER_OP: usize = 500;
 pub struct RecordPlan {
     duplicates: BTreeMap<EntityId, Duplicates>,
     deletions: BTreeMap<PartitionId, Vec<EntityId>>,
-    /// For each partition, the time of the latest record that is deleted because it has expired.
-    pub(super) received_until: BTreeMap<PartitionId, Timestamp>,
     /// What happens to each pool that has records.
     pub(super) pools: BTreeMap<RecordPool, PoolPlan>,
 }
@@ -132,15 +130,12 @@ impl RecordPlan {
                 && let Some(request) = self.read_request(source, &id)
             {
                 let (partition, time) = (id.partition(), request.time);
-                if has_expired && request.is_stable {
-                    let until = self.received_until.entry(partition).or_default();
-                    *until = time.max(*until);
-                } else if needs_space {
-                    plan.evicted += 1;
-                } else {
+                let is_obsolete = has_expired && request.is_stable;
+                if !is_obsolete && !needs_space {
                     waiting = waiting.union(partition.into());
                     return ControlFlow::Continue(());
                 }
+                plan.evicted += u64::from(!is_obsolete);
                 plan.deleted += 1;
                 plan.deleted_bytes += row.bytes;
                 plan.lifetime_ms = Some(source.now_ms.saturating_sub(time.unix_ms()));
@@ -160,11 +155,15 @@ impl RecordPlan {
     /// Returns `None` for a damaged row, and in a partition that is being copied or deleted.
     fn read_request(&self, source: &Source<'_>, id: &EntityId) -> Option<StoredRequest> {
         let (entity, partition) = (read_entity(source.rows, id).ok()??, id.partition());
-        let records = IdempotencyRecord::read(&entity);
-        let time = records.iter().map(|it| it.acceptance.time).max()?;
-        let counter = records
-            .get(1)
-            .and_then(|it| EntityId::new(Collection::Counters, &it.counter).ok());
+        let records = IdempotencyRecord::requests(&entity).concat();
+        let times = records.iter().map(|record| match record.acceptance() {
+            Some(acceptance) => acceptance.time,
+            None => Timestamp::from_unix_ms(record.requested_ms),
+        });
+        let time = times.max()?;
+        let count = records.get(1).and_then(|record| record.count.as_ref());
+        let counter =
+            count.and_then(|count| EntityId::new(Collection::Counters, &count.counter).ok());
         let duplicates = counter.as_ref().and_then(|id| self.duplicates.get(id));
         let can_settle =
             duplicates.is_none_or(|it| it.unstable_from.is_none_or(|from| time < from));

@@ -2,7 +2,7 @@
 //!
 //! This file chooses between the store of this node and the replicas for every reading of changes.
 
-use std::sync::Arc;
+use std::{collections::BTreeSet, sync::Arc};
 
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
@@ -12,7 +12,7 @@ use grapevine_model::{
     Collection, EntityId, EntityVersion, MessageDraft, Origin, PartitionSet, Position, Retention,
     Role, Since, TopicEntity, kv::MAX_VALUE_BYTES, kv_json, read_topic_key, set::Member,
 };
-use grapevine_positions::{LOST_AFTER, loss_count_of};
+use grapevine_positions::loss_count_of;
 use grapevine_store::{DeltaBudget, Snapshot};
 use serde_json::json;
 use tokio::runtime::Handle;
@@ -178,10 +178,10 @@ impl Service {
             Positions::lacking(since.newest(), snapshot.state())
                 + u64::from(!known.unwrap_or(false))
         };
-        let behind = match self.wait_until(caller, lacking).await {
-            Err(behind) if !is_from_layout => behind,
+        match self.wait_until(caller, lacking).await {
+            Err(ServiceError::Behind { .. }) if !is_from_layout => {}
             result => return result,
-        };
+        }
         let snapshot = self.store.snapshot();
         let Some(origin) =
             Positions::awaited_origin(reader, since, &*snapshot, snapshot.state(), ours)?
@@ -189,19 +189,36 @@ impl Service {
             // No write is missing. If the position is still unknown, it is too old.
             return Ok(());
         };
+        self.require_all_heard(&[origin].into()).await?;
+        match lacking(&self.store.snapshot()) {
+            0 => Ok(()),
+            _ => Err(PositionError::Gone.into()),
+        }
+    }
+
+    /// Fails with `behind` while missing writes of `writers` may still arrive. A member that cannot
+    /// be reached may have them, however long it has been silent.
+    pub(crate) async fn require_all_heard(
+        &self,
+        writers: &BTreeSet<Origin>,
+    ) -> Result<(), ServiceError> {
         let members = self.cluster.members().await;
-        let is_origin = |replica| Origin::from(replica) == origin;
-        let may_come = members.iter().any(|member| {
-            let was_here = member.last_heard.is_some_and(|ago| ago < LOST_AFTER);
-            is_origin(member.replica) && (member.alive || was_here)
+        let awaited = members.iter().find(|member| {
+            let has_sent_all = member.agrees || member.transfer.missing == Some(0);
+            !member.alive || !has_sent_all || writers.contains(&member.replica.into())
         });
-        Err(match behind {
-            _ if !may_come && self.cluster.unmet().is_none() => PositionError::Gone.into(),
-            ServiceError::Behind { detail, .. } => ServiceError::Behind {
+        let reason = awaited
+            .map(|member| format!("{} may have them", member.name))
+            .or_else(|| self.cluster.unmet())
+            .or_else(|| self.cluster.catching_up());
+        reason.map_or(Ok(()), |reason| {
+            Err(ServiceError::Behind {
                 field: "since".to_owned(),
-                detail,
-            },
-            other => other,
+                detail: format!(
+                    "writes of this position have not reached this node yet: {reason}; try again, \
+                     or ask another node"
+                ),
+            })
         })
     }
 }

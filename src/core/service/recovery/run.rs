@@ -122,7 +122,7 @@ impl Recovery<'_> {
                 service.update_copies(caller, collection).await?;
             }
         }
-        Ok((report, service.token_after(session, written)))
+        Ok((report, service.token_after(caller, session, written).await?))
     }
 
     /// Makes the planned writes, and adds all outcomes to `report`.

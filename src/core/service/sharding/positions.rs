@@ -6,11 +6,10 @@
 use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
 use futures_util::future::BoxFuture;
-use grapevine_crdt::raw::ReplicaId;
 use grapevine_model::{
     Collection, Cut, EntityId, Moment, Origin, PageCursor, PartitionSet, Position, Since,
 };
-use grapevine_positions::{LOST_AFTER, begin_page, last_position, loss_count_of};
+use grapevine_positions::{begin_page, last_position, loss_count_of};
 use grapevine_store::{DeltaBudget, run_blocking};
 use tokio::time::{Instant, sleep_until};
 
@@ -128,7 +127,8 @@ impl Coordinator<'_> {
         let Err(missing) = waited else {
             return Ok(());
         };
-        if self.may_arrive(&view, since, base, partitions).await? {
+        self.require_lost(&view, since, base, partitions).await?;
+        if lacking(&positions.view()) < missing {
             return Err(behind(missing));
         }
         Err(PositionError::Gone.into())
@@ -153,14 +153,14 @@ impl Coordinator<'_> {
         lag.saturating_add(own).saturating_add(u64::from(!is_known))
     }
 
-    /// Returns true if a member that was heard of lately may have what `view` lacks for `since`.
-    async fn may_arrive(
+    /// Fails with `behind` if a member may have what `view` lacks for `since`.
+    async fn require_lost(
         &self,
         view: &CutView,
         since: &Since,
         base: Option<Moment>,
         partitions: PartitionSet,
-    ) -> Result<bool, ServiceError> {
+    ) -> Result<(), ServiceError> {
         let positions = self.checkpoints.positions();
         let ours = positions.incarnation().map(Origin::from);
         let reader = positions.reader();
@@ -176,25 +176,16 @@ impl Coordinator<'_> {
                 }
             }
         }
+        if writers.is_empty() {
+            return Ok(());
+        }
         // The writer may have a new incarnation, or another replica may have its writes.
         let stored = self.writes_of_all_replicas(lacking).await.0;
         let is_ahead = |(id, vector)| !view.state.partition(id).vector.includes(&vector);
-        let map = self.router.map();
-        let is_owner = |name: &str| {
-            let layout = map.iter().map(|map| &map.layout);
-            let mut owners = layout.flat_map(|it| lacking.iter().flat_map(|id| it.owners(id)));
-            owners.any(|owner| owner.name == name)
-        };
-        let is_writer = |replica: ReplicaId| writers.contains(&replica.into());
-        let is_awaited = self.service.cluster.members().await.iter().any(|member| {
-            let was_here = member.last_heard.is_some_and(|ago| ago < LOST_AFTER);
-            if member.alive {
-                is_writer(member.replica)
-            } else {
-                was_here && (is_writer(member.replica) || is_owner(&member.name))
-            }
-        });
-        Ok(is_awaited || stored.into_iter().any(is_ahead))
+        if stored.into_iter().any(is_ahead) {
+            return Err(behind(1));
+        }
+        self.service.require_all_heard(&writers).await
     }
 
     /// Reads the next page of changes after `since` from the replicas. `position` is that of

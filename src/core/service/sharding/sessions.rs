@@ -73,10 +73,6 @@ impl Coordinator<'_> {
         session: &Session,
         partitions: PartitionSet,
     ) -> Result<RequiredWrites, ServiceError> {
-        if partitions.len() > 1 || session.is_long {
-            // A full disk must not stop the requests that other nodes run.
-            let _stays_long = self.checkpoints.begin().await;
-        }
         let Some(token) = &session.token else {
             return Ok(RequiredWrites::default());
         };

@@ -107,10 +107,13 @@ impl ContactCommand {
         let region = region(writer.context);
         match self {
             Self::Create { draft, request } => {
+                let mut is_replay = false;
                 let reply = writer.write(id, |edit| {
                     let cells = create(edit, &draft, request.as_ref(), stamp(edit, region))?;
+                    is_replay = cells.is_empty();
                     changed(id, edit, cells, true)
                 });
+                writer.is_replay = is_replay;
                 // Without an idempotency key the id is random, so no other entity can refer to it.
                 if request.is_none() {
                     writer.arrivals.clear();

@@ -8,7 +8,7 @@ use axum::{
 };
 use grapevine_api::ExportFormat;
 use grapevine_http::{
-    openapi::describe::SessionTokenHeader,
+    openapi::describe::{SessionTokenHeader, SkipDamagedHeader},
     problem::Problem,
     request::{ApiRequest, ApiResult, streamed::streamed},
 };
@@ -95,7 +95,7 @@ pub(crate) struct ExportQuery {
 /// completely.
 #[utoipa::path(
     get, path = "/v1/contacts/export", tag = "contacts", operation_id = "exportContacts",
-    params(ExportQuery, SessionTokenHeader),
+    params(ExportQuery, SkipDamagedHeader, SessionTokenHeader),
     responses((
         status = 200, description = "The file, as a stream",
         content(

@@ -101,9 +101,9 @@ pub(crate) async fn import(
             list(&mut report, &mut listed, card);
         }
     }
-    let (counts, token) = contacts.end_import(import);
+    let (counts, token) = contacts.end_import(import).await;
     report.counts = counts;
-    Ok(with_token(ok_json(&report)?, &token))
+    Ok(with_token(ok_json(&report)?, &token?))
 }
 
 /// Adds a card to the report, if there is space. `listed` has the numbers of rejected and of other
@@ -149,12 +149,12 @@ async fn stream(
                 }
             }
             Ok(None) => {
-                let (summary, token) = contacts.end_import(import);
-                let unconfirmed = contacts.confirm(caller).await.err();
+                let (summary, token) = contacts.end_import(import).await;
+                let error = contacts.confirm(caller).await.and(token.clone()).err();
                 break ImportLine::End {
                     summary,
-                    token: Some(token),
-                    problem: unconfirmed.map(|error| Problem::from(error).into_parts().1),
+                    token: token.ok(),
+                    problem: error.map(|error| Problem::from(error).into_parts().1),
                 };
             }
             Err(problem) => {

@@ -1,11 +1,14 @@
-//! Writes a contact or a group of a backup again.
+//! Writes a contact or a group of a backup or a dump again.
 
 use std::collections::BTreeSet;
 
 use grapevine_crdt::raw::{Entity, FieldCell, LwwMap};
 
 use super::{
-    attributes::{GROUP_PREFIX, is_bookkeeping, visible},
+    attributes::{
+        ADDED_PREFIX, AUTHORS, Attributes, GROUP_PREFIX, KIND, TOUCHED, is_bookkeeping, is_contact,
+        visible,
+    },
     edits::{WriteStamp, diff},
     membership::Membership,
     merge::{has_merged, merged_into, release_merged},
@@ -42,4 +45,32 @@ pub fn recover(entity: &Entity, backup: &Entity, stamp: WriteStamp<'_>) -> Vec<F
         cells.extend(released);
     }
     cells
+}
+
+/// Returns the bookkeeping of a contact, or all attributes of a group or of the address book.
+#[must_use]
+pub fn metadata(entity: &Entity) -> Attributes {
+    let mut attributes = visible(entity);
+    attributes.retain(|name, _| {
+        // A dump has no history.
+        let is_history = [AUTHORS, TOUCHED].contains(&&**name) || name.starts_with(ADDED_PREFIX);
+        !is_history && (is_bookkeeping(name) || !is_contact(entity))
+    });
+    attributes
+}
+
+/// Returns the cells of the write `stamp` that add the result of [`metadata`] to `entity`.
+#[must_use]
+pub fn load_metadata(
+    entity: &Entity,
+    metadata: Attributes,
+    stamp: WriteStamp<'_>,
+) -> Vec<FieldCell> {
+    // The contact was created while the dump ran, or somebody has removed its line.
+    if !entity.is_visible() && !metadata.contains_key(KIND) {
+        return Vec::new();
+    }
+    let mut target = visible(entity);
+    target.extend(metadata);
+    diff(entity, target, stamp).0
 }

@@ -18,7 +18,7 @@ use super::{
     board::HeldLease,
     group::VoterGroup,
     leases::{AcquireRequest, Change, Outcome},
-    messages::{CommandError, Handover, LeaderCommand, Reply},
+    messages::{Acquisition, CommandError, Handover, LeaderCommand, Reply},
     running_voter::{AGREE_TIMEOUT, RunningVoter},
 };
 use crate::token::Token;
@@ -114,7 +114,7 @@ impl RunningVoter {
         loop {
             let requested_ms = self.board.now_ms();
             self.confirm().await?;
-            let token = match self.board.get(name) {
+            let (token, is_replay) = match self.board.get(name) {
                 None => {
                     let change = Change::Acquire {
                         acquisition: acquisition.clone(),
@@ -124,7 +124,7 @@ impl RunningVoter {
                     match self.write(change).await? {
                         Outcome::Granted(lease) => {
                             count(&self.context.totals.acquired, 1);
-                            lease.token
+                            (lease.token, false)
                         }
                         Outcome::Full => return Ok(Reply::Full),
                         Outcome::NoRoom => return Ok(Reply::NoRoom),
@@ -133,7 +133,9 @@ impl RunningVoter {
                     }
                 }
                 // The holder sends its request again, because it got no response.
-                Some(current) if acquisition.is_retry_of(&current.lease) => current.lease.token,
+                Some(current) if acquisition.is_retry_of(&current.lease) => {
+                    (current.lease.token, true)
+                }
                 Some(current) if Instant::now() >= deadline => {
                     return Ok(Reply::Refused(Some(current)));
                 }
@@ -143,7 +145,13 @@ impl RunningVoter {
                     continue;
                 }
             };
-            let acquired = |lease| Reply::Acquired(lease, self.last_release(name));
+            let acquired = |lease| {
+                Reply::Acquired(Acquisition {
+                    lease,
+                    last_release: self.last_release(name),
+                    is_replay,
+                })
+            };
             return Ok(self.renew(name, token, requested_ms, acquired));
         }
     }

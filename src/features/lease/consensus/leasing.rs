@@ -27,7 +27,7 @@ use super::{
     data::LocalData,
     group::{Voter, VoterGroup},
     leases::{AcquireRequest, Leases},
-    messages::{Call, LeaderCommand, Reply, Response},
+    messages::{Acquisition, Call, LeaderCommand, Reply, Response},
     participant::Participant,
     peers::Peers,
     running_voter::{Totals, VoterContext},
@@ -143,14 +143,14 @@ impl Leasing {
         &self,
         acquisition: AcquireRequest,
         wait: Duration,
-    ) -> Result<(HeldLease, Option<String>), LeaseError> {
+    ) -> Result<Acquisition, LeaseError> {
         let name = acquisition.name.clone();
         let command = LeaderCommand::Acquire {
             acquisition,
             wait_ms: milliseconds(wait),
         };
         match self.command(command).await? {
-            Reply::Acquired(current, session) => Ok((current, session)),
+            Reply::Acquired(acquisition) => Ok(acquisition),
             Reply::Full => Err(LeaseError::Full),
             Reply::NoRoom => Err(LeaseError::NoRoom(name)),
             Reply::Refused(current) => Err(LeaseError::NotHeld(current.map(Box::new))),

@@ -185,7 +185,7 @@ pub(super) enum LeaderCommand {
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(super) enum Reply {
     /// The holder has got the lease. The last release has recorded this session token.
-    Acquired(HeldLease, Option<String>),
+    Acquired(Acquisition),
     /// The holder still has the lease.
     Renewed(HeldLease),
     /// The holder does not have the lease. If another one has it, this is what that one has.
@@ -221,4 +221,15 @@ pub(super) enum CommandError {
 
 pub(crate) fn milliseconds(duration: Duration) -> u64 {
     u64::try_from(duration.as_millis()).unwrap_or(u64::MAX)
+}
+
+/// A lease that a client has got.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct Acquisition {
+    /// The lease.
+    pub lease: HeldLease,
+    /// The session token that the last release has recorded.
+    pub last_release: Option<String>,
+    /// True if an earlier attempt of the same request has got it.
+    pub is_replay: bool,
 }

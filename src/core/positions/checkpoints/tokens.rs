@@ -1,0 +1,71 @@
+//! Replaces the writes of a session token by a moment.
+//!
+//! Invariant 36: the checkpoint of that moment is durable before the token names it. After a crash,
+//! nobody could write that checkpoint any more.
+
+use grapevine_model::{Moment, Origin, SessionToken};
+use grapevine_store::{State, StoreError};
+
+use super::{Checkpoints, LastCheckpoint};
+use crate::CutView;
+
+impl Checkpoints {
+    /// Makes a token short enough for a client. Sessions share a checkpoint if it covers enough of
+    /// their writes.
+    pub async fn shorten(&self, token: &mut SessionToken) -> Result<(), StoreError> {
+        let mut last = self.published.lock().await;
+        let ours = self.store.replica().map(Origin::from);
+        if let Some((moment, state)) = &last.for_tokens
+            && Some(moment.origin) == ours
+        {
+            self.replace_writes(token, *moment, state);
+            if token.to_short_text().is_some() {
+                return Ok(());
+            }
+        }
+        self.add_current_moment(&mut last, token).await
+    }
+
+    /// Makes a token name all writes of the current cut.
+    pub async fn cover_current_cut(&self, token: &mut SessionToken) -> Result<(), StoreError> {
+        let mut last = self.published.lock().await;
+        self.add_current_moment(&mut last, token).await
+    }
+
+    /// Waits until a session token gets a new moment. Busy sessions leave many checkpoints to prune.
+    pub async fn written_for_token(&self) {
+        self.written_for_token.notified().await;
+    }
+
+    async fn add_current_moment(
+        &self,
+        last: &mut LastCheckpoint,
+        token: &mut SessionToken,
+    ) -> Result<(), StoreError> {
+        // The incarnation may end during the write.
+        loop {
+            let view = self.publish_locked(last, |_, _| true).await?;
+            if let Some(position) = self.positions.at(&view) {
+                self.replace_writes(token, position.moment, &view.state);
+                last.for_tokens = Some((position.moment, view.state));
+                self.written_for_token.notify_one();
+                return Ok(());
+            }
+        }
+    }
+
+    /// Replaces the writes and the moments of `token` that `state` includes by `moment`.
+    fn replace_writes(&self, token: &mut SessionToken, moment: Moment, state: &State) {
+        let view = CutView {
+            state: state.clone(),
+            ..self.positions.view()
+        };
+        for earlier in token.moments().collect::<Vec<_>>() {
+            if self.positions.holds(&view, earlier).unwrap_or(false) {
+                token.forget_moment(earlier.origin);
+            }
+        }
+        token.forget(|partition| &state.partition(partition).vector);
+        token.insert_moment(moment);
+    }
+}
