@@ -18,6 +18,7 @@ use std::{
 
 use grapevine_client::Client;
 use grapevine_config::NodeConfig;
+use grapevine_http::InProcessApi;
 use grapevine_node::{NodeCore, NodeError, runtime_builder};
 use grapevine_service::Service;
 use tempfile::TempDir;
@@ -53,6 +54,7 @@ pub struct Node {
 /// The handles and addresses of a running node.
 struct Parts {
     client: Client,
+    api: Arc<InProcessApi>,
     service: Arc<Service>,
     seeds: watch::Sender<Vec<String>>,
     peer_addr: SocketAddr,
@@ -114,6 +116,24 @@ impl Node {
     #[must_use]
     pub fn client(&self) -> Client {
         self.parts.client.clone()
+    }
+
+    /// Returns the HTTP API for your own axum application. Its requests need access tokens.
+    ///
+    /// ```
+    /// # #[tokio::main] async fn main() -> Result<(), grapevine::SetupError> {
+    /// let node = grapevine::Node::temporary().await?;
+    /// let app = axum::Router::new().nest("/grapevine", node.router());
+    /// # Ok(()) }
+    /// ```
+    pub fn router(&self) -> axum::Router {
+        self.parts.api.router()
+    }
+
+    /// Like [`Self::router`], but anyone may read and write until the cluster has an access token.
+    /// A node whose own [`http`](crate::NodeBuilder::http) port is not on loopback stays closed.
+    pub fn open_router(&self) -> axum::Router {
+        self.parts.api.open_router()
     }
 
     /// Returns the address that other nodes can take as their seed.
@@ -229,6 +249,7 @@ async fn run(
 ) {
     let parts = |core: &NodeCore, http_addr| Parts {
         client: core.handle(),
+        api: Arc::clone(core.api()),
         service: Arc::clone(core.service()),
         seeds: core.seeds(),
         peer_addr: core.peer_addr(),

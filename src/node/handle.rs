@@ -15,10 +15,7 @@ impl NodeCore {
     /// the node.
     #[must_use]
     pub fn handle(&self) -> Client {
-        let api = Arc::downgrade(self.api.get_or_init(|| {
-            let (state, routes) = self.http_parts();
-            Arc::new(InProcessApi::new(state, routes))
-        }));
+        let api = Arc::downgrade(self.api());
         let closing = self.service.closing();
         Client::in_process(
             Handle::current(),
@@ -30,6 +27,15 @@ impl NodeCore {
                 }))
             }),
         )
+    }
+
+    /// Returns the API for the program that embeds the node.
+    #[must_use]
+    pub fn api(&self) -> &Arc<InProcessApi> {
+        self.api.get_or_init(|| {
+            let (state, routes) = self.http_parts();
+            Arc::new(InProcessApi::new(state, routes))
+        })
     }
 
     /// Returns the state and the routes of the API.

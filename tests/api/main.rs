@@ -22,6 +22,7 @@ mod listeners;
 mod lists;
 mod live;
 mod maps;
+mod mounted;
 mod old_edits;
 mod problems;
 mod recovery;

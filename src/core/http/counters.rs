@@ -15,7 +15,8 @@ use crate::{
     },
     problem::Problem,
     request::{
-        ApiRequest, ApiResult, ListKind, PrefixQuery, idempotency, page, query::Wait, read_response,
+        ApiRequest, ApiResult, ListKind, Path, PrefixQuery, idempotency, page, query::Wait,
+        read_response,
     },
 };
 
@@ -71,7 +72,7 @@ pub(super) struct CounterQuery {
         )
     )
 )]
-pub(super) async fn get(name: String, request: ApiRequest<CounterQuery>) -> ApiResult {
+pub(super) async fn get(Path(name): Path<String>, request: ApiRequest<CounterQuery>) -> ApiResult {
     let id = counter_id(name)?;
     let query = &request.query;
     let least = query.at_least.as_deref().map(str::parse).transpose();
@@ -111,11 +112,11 @@ pub(super) async fn get(name: String, request: ApiRequest<CounterQuery>) -> ApiR
         )
     )
 )]
-pub(super) fn increment(
-    name: String,
+pub(super) async fn increment(
+    Path(name): Path<String>,
     request: ApiRequest<TtlQuery>,
-) -> impl Future<Output = ApiResult> {
-    count(name, request, Direction::Increment)
+) -> ApiResult {
+    count(name, request, Direction::Increment).await
 }
 
 /// Decrement a counter
@@ -137,11 +138,11 @@ pub(super) fn increment(
         )
     )
 )]
-pub(super) fn decrement(
-    name: String,
+pub(super) async fn decrement(
+    Path(name): Path<String>,
     request: ApiRequest<TtlQuery>,
-) -> impl Future<Output = ApiResult> {
-    count(name, request, Direction::Decrement)
+) -> ApiResult {
+    count(name, request, Direction::Decrement).await
 }
 
 async fn count(name: String, mut request: ApiRequest<TtlQuery>, direction: Direction) -> ApiResult {
@@ -173,7 +174,10 @@ async fn count(name: String, mut request: ApiRequest<TtlQuery>, direction: Direc
         (status = 404, description = "")
     )
 )]
-pub(super) async fn expire(name: String, mut request: ApiRequest<TtlQuery>) -> ApiResult {
+pub(super) async fn expire(
+    Path(name): Path<String>,
+    mut request: ApiRequest<TtlQuery>,
+) -> ApiResult {
     let (id, preconditions) = (counter_id(name)?, request.preconditions()?);
     let command = CounterCommand::Expire(request.state.expires_ms(request.query.seconds()?)?);
     let Nothing {} = request.json_or_default().await?;
@@ -189,7 +193,7 @@ pub(super) async fn expire(name: String, mut request: ApiRequest<TtlQuery>) -> A
     request_body(content = Option<Nothing>),
     responses((status = 200, description = "The counter after the reset", body = Counter))
 )]
-pub(super) async fn reset(name: String, mut request: ApiRequest) -> ApiResult {
+pub(super) async fn reset(Path(name): Path<String>, mut request: ApiRequest) -> ApiResult {
     let id = counter_id(name)?;
     let preconditions = request.preconditions()?;
     let Nothing {} = request.json_or_default().await?;
@@ -209,7 +213,7 @@ pub(super) async fn reset(name: String, mut request: ApiRequest) -> ApiResult {
         (status = 404, description = "")
     )
 )]
-pub(super) async fn delete(name: String, request: ApiRequest) -> ApiResult {
+pub(super) async fn delete(Path(name): Path<String>, request: ApiRequest) -> ApiResult {
     let id = counter_id(name)?;
     let preconditions = request.preconditions()?;
     request
@@ -226,7 +230,7 @@ pub(super) async fn delete(name: String, request: ApiRequest) -> ApiResult {
     params(CounterPath, ConditionalHeaders, SessionTokenHeader),
     responses((status = 204, description = "The counter is like one that was never used"))
 )]
-pub(super) async fn purge(name: String, request: ApiRequest) -> ApiResult {
+pub(super) async fn purge(Path(name): Path<String>, request: ApiRequest) -> ApiResult {
     let (id, preconditions) = (counter_id(name)?, request.preconditions()?);
     request
         .write(id, CounterCommand::Purge, preconditions)

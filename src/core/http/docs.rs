@@ -4,8 +4,12 @@
 use std::sync::Arc;
 
 use axum::{
+    Extension,
     body::Body,
-    http::header::{CONTENT_SECURITY_POLICY, CONTENT_TYPE},
+    http::{
+        HeaderMap,
+        header::{CONTENT_SECURITY_POLICY, CONTENT_TYPE},
+    },
     response::IntoResponse as _,
 };
 use utoipa_swagger_ui::Config;
@@ -14,13 +18,12 @@ use crate::{
     openapi::description,
     path_prefix,
     problem::Problem,
-    request::{ApiResult, RoutedRequest},
+    request::{ApiResult, Path},
+    state::HttpState,
 };
 
 /// The path prefix of the scripts and styles.
-pub(crate) const FOLDER: &str = "/docs/";
-/// The pattern of their paths.
-pub(crate) const FILES: &str = "/docs/{name}";
+const FOLDER: &str = "/docs/";
 const INDEX: &str = "index.html";
 /// The page loads nothing from other servers, and runs no inline script.
 const POLICY: &str = "default-src 'none'; script-src 'self'; style-src 'self' 'unsafe-inline'; \
@@ -33,13 +36,15 @@ const POLICY: &str = "default-src 'none'; script-src 'self'; style-src 'self' 'u
     get, path = "/openapi.json", tag = "description", operation_id = "getDescription",
     responses((status = 200, description = "The API description", body = Object))
 )]
-#[allow(clippy::unnecessary_wraps, reason = "all handlers return this type")]
-pub(crate) fn get_description(RoutedRequest { state, parts, .. }: RoutedRequest) -> ApiResult {
+pub(crate) async fn get_description(
+    Extension(state): Extension<Arc<HttpState>>,
+    headers: HeaderMap,
+) -> ApiResult {
     let json = state.description_json.get_or_init(|| {
-        let description = description(&state.descriptions, &state.path_rules);
+        let description = description(&state.descriptions);
         description.to_string().into()
     });
-    let json = match path_prefix(&parts.headers) {
+    let json = match path_prefix(&headers) {
         "" => json.clone(),
         // This is the URL in `servers`.
         prefix => String::from_utf8_lossy(json)
@@ -56,12 +61,11 @@ pub(crate) fn get_description(RoutedRequest { state, parts, .. }: RoutedRequest)
     get, path = "/docs", tag = "description", operation_id = "getDocs",
     responses((status = 200, description = "The page", body = String, content_type = "text/html"))
 )]
-pub(crate) fn get(_: RoutedRequest) -> ApiResult {
+pub(crate) async fn get() -> ApiResult {
     file(INDEX)
 }
 
-pub(crate) fn get_file(mut request: RoutedRequest) -> ApiResult {
-    let name = request.next_parameter()?;
+pub(crate) async fn get_file(Path(name): Path<String>) -> ApiResult {
     if name == INDEX {
         // The links of the page are relative to `/docs`.
         return Ok(axum::response::Redirect::temporary("../docs").into_response());

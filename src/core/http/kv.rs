@@ -20,7 +20,7 @@ use crate::{
     },
     problem::Problem,
     request::{
-        ApiRequest, ApiResult, Cursor, Limit, ListKind, content, outcome::set_expiry, page,
+        ApiRequest, ApiResult, Cursor, Limit, ListKind, Path, content, outcome::set_expiry, page,
         query::flag, tagged_response, to_json,
     },
 };
@@ -93,7 +93,7 @@ pub(super) async fn list(request: ApiRequest<ListQuery>) -> ApiResult {
         (status = 404, description = "")
     )
 )]
-pub(super) async fn get(key: String, request: ApiRequest) -> ApiResult {
+pub(super) async fn get(Path(key): Path<String>, request: ApiRequest) -> ApiResult {
     let id = kv_id(key)?;
     let preconditions = request.preconditions()?;
     let reader = request.read_entity(&id).await?;
@@ -142,7 +142,7 @@ impl TtlQuery {
         (status = 422, description = "`ttl` or `Content-Type` is not valid")
     )
 )]
-pub(super) async fn put(key: String, mut request: ApiRequest<TtlQuery>) -> ApiResult {
+pub(super) async fn put(Path(key): Path<String>, mut request: ApiRequest<TtlQuery>) -> ApiResult {
     let id = kv_id(key)?;
     let ttl_s = request.query.seconds()?;
     let preconditions = request.preconditions()?;
@@ -162,7 +162,7 @@ pub(super) async fn put(key: String, mut request: ApiRequest<TtlQuery>) -> ApiRe
     params(KeyPath, ConditionalHeaders, FencingHeaders, SessionTokenHeader),
     responses((status = 204, description = "The key does not exist any more"))
 )]
-pub(super) async fn delete(key: String, request: ApiRequest) -> ApiResult {
+pub(super) async fn delete(Path(key): Path<String>, request: ApiRequest) -> ApiResult {
     let id = kv_id(key)?;
     let preconditions = request.preconditions()?;
     request.write(id, KvCommand::Delete, preconditions).await
@@ -185,7 +185,7 @@ pub(super) async fn delete(key: String, request: ApiRequest) -> ApiResult {
         (status = 409, description = "The value is not a whole number, or would not fit 64 bits")
     )
 )]
-pub(super) async fn add(key: String, mut request: ApiRequest) -> ApiResult {
+pub(super) async fn add(Path(key): Path<String>, mut request: ApiRequest) -> ApiResult {
     let id = kv_id(key)?;
     let preconditions = request.preconditions()?;
     let suggest_put = |it: Problem| it.after("POST adds to a number; to store a value, use PUT");

@@ -12,7 +12,7 @@ use crate::{
     },
     problem::Problem,
     request::{
-        ApiRequest, ApiResult, ListKind, PrefixQuery, ok_json, outcome::set_expiry, page,
+        ApiRequest, ApiResult, ListKind, Path, PrefixQuery, ok_json, outcome::set_expiry, page,
         read_response,
     },
 };
@@ -44,7 +44,7 @@ pub(super) async fn list(request: ApiRequest<PrefixQuery>) -> ApiResult {
         (status = 404, description = "")
     )
 )]
-pub(super) async fn get(key: String, request: ApiRequest) -> ApiResult {
+pub(super) async fn get(Path(key): Path<String>, request: ApiRequest) -> ApiResult {
     let id = map_id(key)?;
     let preconditions = request.preconditions()?;
     let reader = request.read_entity(&id).await?;
@@ -70,7 +70,7 @@ pub(super) async fn get(key: String, request: ApiRequest) -> ApiResult {
         (status = 201, description = "The fields of the new map", body = Object)
     )
 )]
-pub(super) async fn put(key: String, mut request: ApiRequest<TtlQuery>) -> ApiResult {
+pub(super) async fn put(Path(key): Path<String>, mut request: ApiRequest<TtlQuery>) -> ApiResult {
     let id = map_id(key)?;
     let ttl_s = request.query.seconds()?;
     let expires_ms = request.state.expires_ms(ttl_s)?;
@@ -95,7 +95,7 @@ pub(super) async fn put(key: String, mut request: ApiRequest<TtlQuery>) -> ApiRe
         (status = 201, description = "The fields of the new map", body = Object)
     )
 )]
-pub(super) async fn patch(key: String, mut request: ApiRequest<TtlQuery>) -> ApiResult {
+pub(super) async fn patch(Path(key): Path<String>, mut request: ApiRequest<TtlQuery>) -> ApiResult {
     let id = map_id(key)?;
     let ttl_s = request.query.seconds()?;
     let expires_ms = request.state.expires_ms(ttl_s)?;
@@ -122,7 +122,7 @@ pub(super) async fn patch(key: String, mut request: ApiRequest<TtlQuery>) -> Api
         (status = 201, description = "The fields of the new map", body = Object)
     )
 )]
-pub(super) async fn put_fields(key: String, mut request: ApiRequest) -> ApiResult {
+pub(super) async fn put_fields(Path(key): Path<String>, mut request: ApiRequest) -> ApiResult {
     let (id, preconditions) = (map_id(key)?, request.preconditions()?);
     let fields = object(request.any_json().await?)?;
     request
@@ -136,7 +136,7 @@ pub(super) async fn put_fields(key: String, mut request: ApiRequest) -> ApiResul
     params(MapPath, ConditionalHeaders, FencingHeaders, SessionTokenHeader),
     responses((status = 204, description = "The map is removed"), (status = 404, description = ""))
 )]
-pub(super) async fn delete(key: String, request: ApiRequest) -> ApiResult {
+pub(super) async fn delete(Path(key): Path<String>, request: ApiRequest) -> ApiResult {
     let id = map_id(key)?;
     let preconditions = request.preconditions()?;
     request.write(id, MapCommand::Delete, preconditions).await
@@ -154,7 +154,7 @@ pub(super) async fn delete(key: String, request: ApiRequest) -> ApiResult {
         (status = 404, description = "")
     )
 )]
-pub(super) async fn conflicts(key: String, request: ApiRequest) -> ApiResult {
+pub(super) async fn conflicts(Path(key): Path<String>, request: ApiRequest) -> ApiResult {
     let id = map_id(key)?;
     let reader = request.read_entity(&id).await?;
     let items = reader.lost_fields(&id)?;
@@ -170,7 +170,10 @@ pub(super) async fn conflicts(key: String, request: ApiRequest) -> ApiResult {
         (status = 404, description = "")
     )
 )]
-pub(super) async fn get_field(key: String, field: String, request: ApiRequest) -> ApiResult {
+pub(super) async fn get_field(
+    Path((key, field)): Path<(String, String)>,
+    request: ApiRequest,
+) -> ApiResult {
     let id = map_id(key)?;
     let preconditions = request.preconditions()?;
     let reader = request.read_entity(&id).await?;
@@ -188,7 +191,10 @@ pub(super) async fn get_field(key: String, field: String, request: ApiRequest) -
         (status = 201, description = "The value of the new field", body = Value)
     )
 )]
-pub(super) async fn put_field(key: String, field: String, mut request: ApiRequest) -> ApiResult {
+pub(super) async fn put_field(
+    Path((key, field)): Path<(String, String)>,
+    mut request: ApiRequest,
+) -> ApiResult {
     let id = map_id(key)?;
     let preconditions = request.preconditions()?;
     let value = request.any_json().await?;
@@ -206,7 +212,10 @@ pub(super) async fn put_field(key: String, field: String, mut request: ApiReques
         (status = 404, description = "")
     )
 )]
-pub(super) async fn delete_field(key: String, field: String, request: ApiRequest) -> ApiResult {
+pub(super) async fn delete_field(
+    Path((key, field)): Path<(String, String)>,
+    request: ApiRequest,
+) -> ApiResult {
     let id = map_id(key)?;
     let preconditions = request.preconditions()?;
     request
@@ -228,7 +237,10 @@ pub(super) async fn delete_field(key: String, field: String, request: ApiRequest
         (status = 409, description = "The value is not a whole number, or would not fit 64 bits")
     )
 )]
-pub(super) async fn add(key: String, field: String, mut request: ApiRequest) -> ApiResult {
+pub(super) async fn add(
+    Path((key, field)): Path<(String, String)>,
+    mut request: ApiRequest,
+) -> ApiResult {
     let id = map_id(key)?;
     let preconditions = request.preconditions()?;
     let AddBody { by } = request.json_or_default().await?;

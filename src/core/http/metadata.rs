@@ -6,7 +6,7 @@ use utoipa::ToSchema;
 
 use crate::{
     openapi::describe::{SessionTokenHeader, SkipDamagedHeader},
-    request::{ApiRequest, ApiResult, ListKind, PageQuery, empty, page, with_token},
+    request::{ApiRequest, ApiResult, ListKind, PageQuery, Path, empty, page, with_token},
 };
 
 /// The state of an entity beside its value.
@@ -39,7 +39,10 @@ struct MetadataItem {
         (status = 404, description = "")
     )
 )]
-pub(super) async fn list(collection: String, request: ApiRequest<PageQuery>) -> ApiResult {
+pub(super) async fn list(
+    Path(collection): Path<String>,
+    request: ApiRequest<PageQuery>,
+) -> ApiResult {
     let range = request.query.page(ListKind::Metadata)?;
     let items = request
         .state

@@ -7,18 +7,16 @@ pub mod describe;
 mod headers;
 mod write_concern;
 
-use axum::http::Method;
+use grapevine_model::Role;
 use serde_json::{Map, Value, json};
-use utoipa::{OpenApi, PartialSchema as _};
+use utoipa::{
+    OpenApi, PartialSchema as _,
+    openapi::{Components, Paths, RefOr, Schema, path::Operation},
+};
 pub use write_concern::describe_hinted;
 
-use crate::{
-    path_rules::{FindPathRules, PathRules},
-    problem::ProblemKind,
-};
+use crate::{policy::Policy, problem::ProblemKind};
 
-/// Operations that change no data, but use POST.
-const READS_BY_POST: [&str; 2] = ["exportBundleSince", "createTicket"];
 const PROBLEM: &str = "#/components/schemas/Problem";
 
 #[derive(OpenApi)]
@@ -76,8 +74,6 @@ pub struct DescriptionOptions {
     pub tags: &'static [OperationTag],
     /// Changes the JSON of each operation of the feature. It can also add to the schemas.
     pub amend: fn(&mut Value, &mut Value),
-    /// Whether the writes of a session take `Grapevine-Write-Concern`.
-    pub has_write_concern: bool,
 }
 
 impl Default for DescriptionOptions {
@@ -85,30 +81,75 @@ impl Default for DescriptionOptions {
         Self {
             tags: &[],
             amend: |_, _| {},
-            has_write_concern: true,
         }
     }
 }
 
-/// Adds one operation and its schemas to a description.
-pub(crate) type Describe = fn(&mut utoipa::openapi::OpenApi);
-
 /// The part of the description that the core or one feature gives.
+#[derive(Default)]
 pub(crate) struct Description {
-    pub(crate) describers: Vec<Describe>,
+    operations: Vec<DescribedOperation>,
+    components: Components,
     pub(crate) options: DescriptionOptions,
 }
 
-/// Returns the whole description as JSON.
-pub(crate) fn description(parts: &[Description], path_rules: &[FindPathRules]) -> Value {
-    let mut described = Introduction::openapi();
-    let mut paths_by_part = Vec::new();
-    for part in parts {
-        for describe in &part.describers {
-            describe(&mut described);
+/// One method of one path.
+pub(crate) struct DescribedOperation {
+    pub(crate) path: String,
+    /// In lower case.
+    method: &'static str,
+    policy: Policy,
+    pub(crate) description: Operation,
+}
+
+impl Description {
+    /// Adds the only operation in `paths`, and returns it.
+    pub(crate) fn add(
+        &mut self,
+        policy: Policy,
+        paths: Paths,
+        schemas: Vec<(String, RefOr<Schema>)>,
+    ) -> &DescribedOperation {
+        self.components.schemas.extend(schemas);
+        let index = self.operations.len();
+        for (path, item) in paths.paths {
+            let methods = [
+                ("get", item.get),
+                ("post", item.post),
+                ("put", item.put),
+                ("patch", item.patch),
+                ("delete", item.delete),
+            ];
+            for (method, description) in methods {
+                self.operations
+                    .extend(description.map(|description| DescribedOperation {
+                        path: path.clone(),
+                        method,
+                        policy,
+                        description,
+                    }));
+            }
         }
-        paths_by_part.push(json!(std::mem::take(&mut described.paths)));
+        assert_eq!(
+            self.operations.len(),
+            index + 1,
+            "each handler needs a policy of its own"
+        );
+        &self.operations[index]
     }
+}
+
+/// Returns the whole description as JSON.
+pub(crate) fn description(parts: &[Description]) -> Value {
+    let mut described = Introduction::openapi();
+    let schemas = parts
+        .iter()
+        .flat_map(|part| part.components.schemas.clone());
+    described
+        .components
+        .get_or_insert_default()
+        .schemas
+        .extend(schemas);
     let mut description = json!(described);
     let schemas = &mut description["components"]["schemas"];
     schemas["Problem"] = json!(describe::ProblemSchema::schema());
@@ -121,15 +162,20 @@ pub(crate) fn description(parts: &[Description], path_rules: &[FindPathRules]) -
         "scheme": "bearer",
         "description": "An access token, created with `/v1/tokens`. Requests need one as soon as the cluster has one.",
     });
-    for (Description { options, .. }, mut paths) in parts.iter().zip(paths_by_part) {
-        add_tags(&mut description["tags"], options.tags);
-        for (path, method, operation) in operations(&mut paths) {
-            forget_null(operation);
-            (options.amend)(operation, &mut description["components"]["schemas"]);
-            let guarded = !PathRules::find(path_rules, &Method::GET, path).is_open;
-            complete(path, method, operation, guarded, options);
+    for part in parts {
+        add_tags(&mut description["tags"], part.options.tags);
+        for operation in &part.operations {
+            let mut json = json!(operation.description);
+            forget_null(&mut json);
+            (part.options.amend)(&mut json, &mut description["components"]["schemas"]);
+            complete(
+                &operation.path,
+                operation.method,
+                &mut json,
+                operation.policy,
+            );
             // A route has a parameter for the rest of a path as `{*name}`, OpenAPI as `{name}`.
-            description["paths"][path.replace("{*", "{")][method] = operation.take();
+            description["paths"][operation.path.replace("{*", "{")][operation.method] = json;
         }
     }
     allow_any_fields(&mut description);
@@ -145,8 +191,8 @@ pub(crate) struct Usage {
     pub(crate) example: Option<Value>,
 }
 
-pub(crate) fn usages(parts: &[Description], path_rules: &[FindPathRules]) -> Vec<Usage> {
-    let mut description = description(parts, path_rules);
+pub(crate) fn usages(parts: &[Description]) -> Vec<Usage> {
+    let mut description = description(parts);
     let usages = operations(&mut description["paths"]).map(|(path, method, operation)| {
         let body = operation.pointer("/requestBody/content/application~1json");
         Usage {
@@ -246,20 +292,13 @@ fn forget_null(operation: &mut Value) {
 }
 
 /// Adds what follows from the path, the method and the parameters of an operation.
-fn complete(
-    path: &str,
-    method: &str,
-    operation: &mut Value,
-    guarded: bool,
-    options: &DescriptionOptions,
-) {
+fn complete(path: &str, method: &str, operation: &mut Value, policy: Policy) {
     let has_parameter = |name: &str| {
         let parameters = operation["parameters"].as_array();
         parameters.is_some_and(|all| all.iter().any(|parameter| parameter["name"] == name))
     };
-    let is_read_by_post =
-        READS_BY_POST.contains(&operation["operationId"].as_str().unwrap_or_default());
-    let reads = method == "get" || is_read_by_post;
+    let guarded = policy.role.is_some();
+    let reads = method == "get" || policy.role == Some(Role::Read);
     let conditional = has_parameter("If-None-Match");
     let in_session = has_parameter("Grapevine-Token");
     let has_key = has_parameter("Idempotency-Key");
@@ -273,7 +312,7 @@ fn complete(
             body["required"] = true.into();
         }
     }
-    if in_session && !reads && options.has_write_concern {
+    if in_session && !reads && policy.has_write_concern {
         write_concern::describe(operation);
     }
     operation["security"] = if guarded {

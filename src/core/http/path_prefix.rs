@@ -27,6 +27,13 @@ pub fn path_prefix(headers: &HeaderMap) -> &str {
         .unwrap_or_default()
 }
 
+/// Adds the path at which a program has mounted the API to the prefix of a request.
+pub(crate) fn extend_prefix(headers: &mut HeaderMap, mount_path: &str) {
+    if let Ok(prefix) = HeaderValue::try_from([path_prefix(headers), mount_path].concat()) {
+        headers.insert(FORWARDED_PREFIX, prefix);
+    }
+}
+
 /// Puts `prefix` in front of the `Location` of a response, if that is an absolute path.
 pub(crate) fn prefix_location(prefix: &str, headers: &mut HeaderMap) {
     if !prefix.is_empty()

@@ -1,13 +1,18 @@
-//! The routes of the core, joined with those of the features. There is no middleware, because each
-//! layer would cost every request an allocation.
+//! The routes of the core, joined with those of the features.
 //!
-//! A handler's `#[utoipa::path]` gives the method, the path and their description; this file only
-//! lists the handlers.
+//! The `#[utoipa::path]` of a handler gives its method, its path and their description. This file
+//! gives its role and its limits.
 
 use std::sync::Arc;
 
-use axum::http::Method;
-use grapevine_model::Role;
+use axum::{
+    Extension, Router,
+    handler::Handler as _,
+    http::{Method, Uri},
+    middleware::from_fn_with_state,
+    routing::get,
+};
+use utoipa_axum::routes;
 
 use crate::{
     batch,
@@ -20,95 +25,167 @@ use crate::{
     counters::{self, MAX_COUNTER_WAIT},
     docs, kv,
     live::{changes, watch},
-    maps, metadata, offline,
-    openapi::DescriptionOptions,
-    operation::Operation,
-    operations,
-    path_rules::PathRules,
-    problem::Problem,
+    maps, metadata,
+    middleware::{RouteGuard, allow_origins, enforce_policy, observe},
+    offline,
+    policy::{Credentials, Policy},
+    problem::{Problem, ProblemKind},
     recovery,
-    route_table::RouteTable,
-    routes::FeatureRoutes,
+    routes::{FeatureRoutes, Routes},
     server::meter::HttpMetrics,
     sets,
     state::HttpState,
     suggestions::likely_route,
     tallies, tokens, topic_settings, topics, unbind,
+    write_headers::WriteHeaders,
 };
 
-/// Returns the state, which now knows the features, and all routes.
+/// Returns the state, which now knows the features, and the router with all routes and layers.
 pub(crate) fn assemble(
     mut state: HttpState,
     features: Vec<FeatureRoutes>,
-) -> (Arc<HttpState>, RouteTable) {
-    let files = Operation::undescribed(Some(Method::GET), docs::FILES, docs::get_file);
-    let files = FeatureRoutes::undescribed(Arc::new(()), vec![files], &[]);
-    let (mut routes, mut patterns) = (Vec::new(), Vec::new());
-    for feature in [core_routes(), files].into_iter().chain(features) {
-        routes.extend(feature.routes);
-        patterns.extend(feature.patterns);
-        state.descriptions.extend(feature.description);
-        state.path_rules.extend(feature.path_rules);
-        state.write_hooks.extend(feature.write_hooks);
+) -> (Arc<HttpState>, Router) {
+    let mut router = Router::new();
+    let mut patterns = Vec::new();
+    for routes in [collection_routes(), transfer_routes(), system_routes()]
+        .into_iter()
+        .chain(features)
+    {
+        router = router.merge(routes.router);
+        patterns.extend(routes.patterns);
+        state.descriptions.push(routes.description);
+        state.write_hooks.extend(routes.write_hooks);
     }
-    let table = RouteTable::new(routes, &patterns);
     state.meter = HttpMetrics::new(patterns);
-    (Arc::new(state), table)
+    let state = Arc::new(state);
+    let guard = RouteGuard {
+        policy: Policy::READ,
+        headers: WriteHeaders::Any,
+    };
+    let guard = from_fn_with_state(Arc::new(guard), enforce_policy);
+    let router = router
+        .fallback(unknown_path.layer(guard.clone()))
+        .method_not_allowed_fallback(unknown_method.layer(guard))
+        .layer((
+            from_fn_with_state(Arc::clone(&state), observe),
+            from_fn_with_state(Arc::clone(&state), allow_origins),
+        ));
+    // Otherwise axum would build the layers of a handler again for each request.
+    (state, router.with_state(()))
 }
 
-fn core_routes() -> FeatureRoutes {
-    let operations = operations![
-        kv::{get, put, add, delete, list},
-        maps::{list, get, put, patch, delete, conflicts},
-        maps::{get_field, put_field, put_fields, delete_field, add},
-        sets::{list, get, delete, members, member, add, remove},
-        counters::{list, get, delete, increment, decrement, expire, reset, purge},
-        tallies::{list, get, put},
-        topics::{list, post, get, delete},
-        topic_settings::{list, get, put},
-        watch::{stream, watch},
-        changes::{get},
-        batch::{post},
-        offline::{post},
-        bundle::{get, post, post_export, token, backup},
-        recovery::{post},
-        metadata::{list, post},
-        unbind::{post},
-        members::{get, forget, convergence, leave},
-        layout::{get, locate, rebalance},
-        hints::{list, delete},
-        tokens::{list, create, create_first, revoke_all, confirm},
-        tokens::{get_own, create_ticket, get, revoke},
-        log_level::{get, put},
-        metrics::{get},
-        health::{ping, live, ready},
-        docs::{get_description, get},
-    ];
-    FeatureRoutes::described(Arc::new(()), operations, DescriptionOptions::default())
-        .with_path_rules(path_rules)
+fn collection_routes() -> Routes {
+    let wait_for_counter = Policy::READ.with_extra_time(MAX_COUNTER_WAIT);
+    Routes::default()
+        .route(Policy::READ, routes!(kv::get))
+        .route(Policy::WRITE, routes!(kv::put))
+        .route(Policy::WRITE, routes!(kv::add))
+        .route(Policy::WRITE, routes!(kv::delete))
+        .route(Policy::READ, routes!(kv::list))
+        .route(Policy::READ, routes!(maps::list))
+        .route(Policy::READ, routes!(maps::get))
+        .route(Policy::WRITE, routes!(maps::put))
+        .route(Policy::WRITE, routes!(maps::patch))
+        .route(Policy::WRITE, routes!(maps::delete))
+        .route(Policy::READ, routes!(maps::conflicts))
+        .route(Policy::READ, routes!(maps::get_field))
+        .route(Policy::WRITE, routes!(maps::put_field))
+        .route(Policy::WRITE, routes!(maps::put_fields))
+        .route(Policy::WRITE, routes!(maps::delete_field))
+        .route(Policy::WRITE, routes!(maps::add))
+        .route(Policy::READ, routes!(sets::list))
+        .route(Policy::READ, routes!(sets::get))
+        .route(Policy::WRITE, routes!(sets::delete))
+        .route(Policy::READ, routes!(sets::members))
+        .route(Policy::READ, routes!(sets::member))
+        .route(Policy::WRITE, routes!(sets::add))
+        .route(Policy::WRITE, routes!(sets::remove))
+        .route(Policy::READ, routes!(counters::list))
+        .route(wait_for_counter, routes!(counters::get))
+        .route(Policy::WRITE, routes!(counters::delete))
+        .route(Policy::ADD, routes!(counters::increment))
+        .route(Policy::WRITE, routes!(counters::decrement))
+        .route(Policy::WRITE, routes!(counters::expire))
+        .route(Policy::WRITE, routes!(counters::reset))
+        .route(Policy::ADMIN, routes!(counters::purge))
+        .route(Policy::READ, routes!(tallies::list))
+        .route(Policy::READ, routes!(tallies::get))
+        .route(Policy::WRITE, routes!(tallies::put))
+        .route(Policy::READ, routes!(topics::list))
+        .route(Policy::ADD, routes!(topics::post))
+        .route(Policy::READ, routes!(topics::get))
+        .route(Policy::WRITE, routes!(topics::delete))
+        .route(Policy::READ, routes!(topic_settings::list))
+        .route(Policy::READ, routes!(topic_settings::get))
+        .route(Policy::WRITE, routes!(topic_settings::put))
 }
 
-fn path_rules(method: &Method, path: &str) -> Option<PathRules> {
-    let mut rules = PathRules::new(method);
-    match path {
-        "/openapi.json" | "/docs" | "/ping" | "/healthz" | "/readyz" => rules.is_open = true,
-        // These change no data, but use POST: one has an input that is too long for a URL, and the
-        // response of the other must not be cached.
-        "/v1/bundle/export" | "/v1/tickets" => rules.role = Role::Read,
-        "/v1/bundle" | "/v1/recover" => {
-            rules.extra_time = MAX_IMPORT_TIME;
-            rules.is_spooled = true;
-        }
-        "/v1/unbind" => rules.extra_time = MAX_IMPORT_TIME,
-        "/v1/cluster/convergence" => rules.extra_time = MAX_CONVERGENCE_WAIT,
-        "/v1/cluster/leave" => rules.extra_time = MAX_LEAVE_WAIT,
-        _ if path.starts_with("/v1/counters/") && method == Method::GET => {
-            rules.extra_time = MAX_COUNTER_WAIT;
-        }
-        _ if path.starts_with(docs::FOLDER) => rules.is_open = true,
-        _ => return None,
-    }
-    Some(rules)
+/// The routes that read or write many entities at once.
+fn transfer_routes() -> Routes {
+    let stream = Policy {
+        credentials: Credentials::BearerOrTicket,
+        ..Policy::READ
+    };
+    let long_job = Policy::ADMIN.with_extra_time(MAX_IMPORT_TIME);
+    Routes::default()
+        .route(stream, routes!(watch::stream))
+        .route(stream, routes!(watch::watch))
+        .route(Policy::READ, routes!(changes::get))
+        .route(Policy::ADD, routes!(batch::post))
+        .route(Policy::WRITE, routes!(offline::post))
+        .route(Policy::READ, routes!(bundle::get))
+        .route(long_job.spooled(), routes!(bundle::post))
+        .route(Policy::READ, routes!(bundle::post_export))
+        .route(Policy::READ, routes!(bundle::token))
+        .route(Policy::ADMIN, routes!(bundle::backup))
+        .route(long_job.spooled(), routes!(recovery::post))
+        .route(Policy::READ, routes!(metadata::list))
+        .route(Policy::ADMIN, routes!(metadata::post))
+        .route(long_job, routes!(unbind::post))
+}
+
+/// The routes for operators.
+fn system_routes() -> Routes {
+    let convergence = Policy::READ.with_extra_time(MAX_CONVERGENCE_WAIT);
+    let leave = Policy::ADMIN.with_extra_time(MAX_LEAVE_WAIT);
+    Routes::default()
+        .route(Policy::READ, routes!(members::get))
+        .route(Policy::ADMIN, routes!(members::forget))
+        .route(convergence, routes!(members::convergence))
+        .route(leave, routes!(members::leave))
+        .route(Policy::READ, routes!(layout::get))
+        .route(Policy::READ, routes!(layout::locate))
+        .route(Policy::ADMIN, routes!(layout::rebalance))
+        .route(Policy::ADMIN, routes!(hints::list))
+        .route(Policy::ADMIN, routes!(hints::delete))
+        .route(Policy::ADMIN, routes!(tokens::list))
+        .route(Policy::ADMIN, routes!(tokens::create))
+        .route(Policy::ADMIN, routes!(tokens::create_first))
+        .route(Policy::ADMIN, routes!(tokens::revoke_all))
+        .route(Policy::ADMIN, routes!(tokens::confirm))
+        .route(Policy::READ, routes!(tokens::get_own))
+        .route(Policy::READ, routes!(tokens::create_ticket))
+        .route(Policy::ADMIN, routes!(tokens::get))
+        .route(Policy::ADMIN, routes!(tokens::revoke))
+        .route(Policy::ADMIN, routes!(log_level::get))
+        .route(Policy::ADMIN, routes!(log_level::put))
+        .route(Policy::READ, routes!(metrics::get))
+        .route(Policy::OPEN, routes!(health::ping))
+        .route(Policy::OPEN, routes!(health::live))
+        .route(Policy::OPEN, routes!(health::ready))
+        .route(Policy::OPEN, routes!(docs::get_description))
+        .route(Policy::OPEN, routes!(docs::get))
+        .undescribed(Policy::OPEN, "/docs/{name}", get(docs::get_file))
+}
+
+async fn unknown_path(Extension(state): Extension<Arc<HttpState>>, uri: Uri) -> Problem {
+    state.unknown_path(uri.path())
+}
+
+async fn unknown_method(method: Method, uri: Uri) -> Problem {
+    let path = uri.path();
+    let detail = format!("{path} does not support {method}; the header `Allow` lists its methods");
+    Problem::new(ProblemKind::MethodNotAllowed, detail)
 }
 
 impl HttpState {
@@ -123,17 +200,5 @@ impl HttpState {
             None => "see /docs".to_owned(),
         };
         Problem::not_found(format!("{path} is not a path of this API; {advice}"))
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    #[test]
-    fn every_route_is_registered_with_its_description() {
-        let source = include_str!("router.rs");
-        let source = source.split("#[cfg(test)]").next().unwrap_or_default();
-        // Only the files of Swagger UI are not a part of this API.
-        let undescribed = source.matches("Operation::undescribed(").count();
-        assert_eq!(undescribed, 1, "use operations!");
     }
 }

@@ -1,98 +1,104 @@
-//! [`FeatureRoutes`]: the hook by which a feature adds its paths to the server.
+//! [`Routes`]: an [`axum::Router`] that takes no route without a [`Policy`].
 
 use std::sync::Arc;
 
-use axum::http::Method;
+use axum::{Router, middleware::from_fn_with_state, routing::MethodRouter};
+use utoipa_axum::router::UtoipaMethodRouter;
 
 use crate::{
-    handler::HandlerCall,
+    middleware::{RouteGuard, enforce_policy},
     openapi::{Description, DescriptionOptions},
-    operation::Operation,
-    path_rules::FindPathRules,
-    request::RoutedRequest,
+    policy::Policy,
     state::WriteHooks,
+    write_headers::WriteHeaders,
 };
 
-/// An operation that is bound to the struct of its feature.
-pub(crate) struct Route {
-    pub(crate) path: String,
-    pub(crate) method: Option<Method>,
-    pub(crate) handler: Box<dyn Fn(RoutedRequest) -> HandlerCall + Send + Sync>,
-}
-
-/// The routes of one feature, and what the server must know about them. Pass them to
-/// [`serve`](crate::serve).
-#[derive(Default)]
+/// The routes of the core or of one feature, with their description. Their handlers can extract
+/// `State<S>`.
 #[must_use]
-pub struct FeatureRoutes {
-    pub(crate) routes: Vec<Route>,
+pub struct Routes<S = ()> {
+    pub(crate) router: Router<S>,
     /// The path patterns, which label metrics and traces.
     pub(crate) patterns: Vec<String>,
-    pub(crate) description: Option<Description>,
-    pub(crate) path_rules: Option<FindPathRules>,
+    pub(crate) description: Description,
     pub(crate) write_hooks: Option<WriteHooks>,
 }
 
-impl FeatureRoutes {
-    /// Routes that are a part of the API and of its description.
-    pub fn described<F: Send + Sync + 'static>(
-        feature: Arc<F>,
-        mut operations: Vec<Operation<F>>,
-        options: DescriptionOptions,
-    ) -> Self {
-        let mut patterns = Vec::new();
-        for operation in &mut operations {
-            operation.headers.has_write_concern = options.has_write_concern;
-            if !patterns.contains(&operation.path) {
-                patterns.push(operation.path.clone());
-            }
-        }
-        let describers = operations.iter().filter_map(|it| it.describe).collect();
+/// Routes that have their state. Pass them to [`serve`](crate::serve).
+pub type FeatureRoutes = Routes<()>;
+
+impl<S: Clone + Send + Sync + 'static> Default for Routes<S> {
+    fn default() -> Self {
         Self {
-            patterns,
-            description: Some(Description {
-                describers,
-                options,
-            }),
-            ..Self::undescribed(feature, operations, &[])
+            router: Router::new(),
+            patterns: Vec::new(),
+            description: Description::default(),
+            write_hooks: None,
         }
     }
+}
 
-    /// Routes of another protocol, or of files. Metrics count requests by `patterns`, and all
-    /// others together.
-    pub fn undescribed<F: Send + Sync + 'static>(
-        feature: Arc<F>,
-        operations: Vec<Operation<F>>,
-        patterns: &[&str],
+impl<S: Clone + Send + Sync + 'static> Routes<S> {
+    /// Adds an operation of the API, as in `.route(Policy::READ, routes!(kv::get))`. The
+    /// `#[utoipa::path]` of the handler gives its method and its path.
+    ///
+    /// # Panics
+    ///
+    /// If `routes!` names several handlers, or if the path has a handler for that method.
+    pub fn route(
+        mut self,
+        policy: Policy,
+        (schemas, paths, handler): UtoipaMethodRouter<S>,
     ) -> Self {
-        let routes = operations.into_iter().map(move |operation| {
-            let feature = Arc::clone(&feature);
-            Route {
-                path: operation.path,
-                method: operation.method,
-                handler: Box::new(move |request| {
-                    operation.headers.check(&request.parts)?;
-                    (operation.handler)(&feature, request)
-                }),
-            }
-        });
-        Self {
-            routes: routes.collect(),
-            patterns: patterns.iter().map(ToString::to_string).collect(),
-            ..Self::default()
-        }
+        let operation = self.description.add(policy, paths, schemas);
+        let headers = WriteHeaders::described(&operation.description, policy);
+        let path = operation.path.clone();
+        self.with_labels(&[&path])
+            .add(&path, RouteGuard { policy, headers }, handler)
     }
 
-    /// Sets the rules of the paths that are not ordinary. `find` runs for every request of the
-    /// server, so it should only compare the path.
-    pub fn with_path_rules(mut self, find: FindPathRules) -> Self {
-        self.path_rules = Some(find);
+    /// Adds a route of another protocol, or a file. The API description does not have it.
+    pub fn undescribed(self, policy: Policy, path: &str, handler: MethodRouter<S>) -> Self {
+        let headers = WriteHeaders::OtherProtocol;
+        self.add(path, RouteGuard { policy, headers }, handler)
+    }
+
+    fn add(mut self, path: &str, guard: RouteGuard, handler: MethodRouter<S>) -> Self {
+        let layer = from_fn_with_state(Arc::new(guard), enforce_policy);
+        self.router = self.router.route(path, handler.layer(layer));
         self
     }
 
-    /// Lets the server parse and answer the writes of the feature.
-    pub fn with_write_hooks(mut self, hooks: WriteHooks) -> Self {
+    /// Lets metrics count the requests of each of these paths. Otherwise undescribed routes are
+    /// counted together.
+    pub fn with_labels(mut self, paths: &[&str]) -> Self {
+        for path in paths {
+            if !self.patterns.iter().any(|pattern| pattern == path) {
+                self.patterns.push((*path).to_owned());
+            }
+        }
+        self
+    }
+
+    /// Completes the description of the operations.
+    pub const fn with_description(mut self, options: DescriptionOptions) -> Self {
+        self.description.options = options;
+        self
+    }
+
+    /// Lets the server parse the writes of the feature, and render their replies.
+    pub const fn with_write_hooks(mut self, hooks: WriteHooks) -> Self {
         self.write_hooks = Some(hooks);
         self
+    }
+
+    /// Provides the state of the handlers.
+    pub fn with_state(self, state: S) -> FeatureRoutes {
+        Routes {
+            router: self.router.with_state(state),
+            patterns: self.patterns,
+            description: self.description,
+            write_hooks: self.write_hooks,
+        }
     }
 }

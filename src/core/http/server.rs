@@ -1,9 +1,8 @@
-//! Answers the requests of each connection, within the limits that hyper does not set.
+//! Passes the requests of each connection to the router, within the limits that hyper does not set.
 //!
 //! If hyper cannot parse a request line or headers, or the headers are too large, hyper itself
 //! answers, without a problem body.
 
-pub(super) mod authorization;
 pub(super) mod authorized_body;
 pub(super) mod body_file;
 pub(super) mod client_address;
@@ -17,57 +16,40 @@ pub(super) mod metered_body;
 pub(super) mod metered_response;
 mod progress;
 pub(super) mod request_id;
-mod write_concern;
 
 use std::{
     convert::Infallible,
     future::{Future, poll_fn},
     net::SocketAddr,
-    pin::pin,
     sync::Arc,
     time::Duration,
 };
 
 use axum::{
+    Router,
     body::{Body, HttpBody},
-    http::{HeaderValue, Request, Response, StatusCode, Version, header, request::Parts},
+    extract::ConnectInfo,
+    http::{HeaderValue, Request, Response, StatusCode, header},
     response::IntoResponse,
 };
-use grapevine_server::{
-    ArrivalDeadline, ConnectionPermit, IncomingConnection, NegotiatedStream, RequestMemory,
-    ResponseMemory, Server,
-};
-use grapevine_service::{Caller, RequestId};
-use grapevine_telemetry::traces::RequestSpan;
+use grapevine_server::{ConnectionPermit, IncomingConnection, NegotiatedStream, Server};
 use grapevine_util::future::BoxFuture;
 use hyper::{body::Incoming, server::conn::http1, service::service_fn};
 use hyper_util::rt::{TokioIo, TokioTimer};
 use tokio::{
     io::{AsyncRead, AsyncWrite},
     net::TcpListener,
-    time::{Instant, timeout_at},
 };
 use tokio_util::{sync::CancellationToken, task::AbortOnDropHandle};
+use tower::ServiceExt as _;
 
 use crate::{
-    live::events::{self, is_live},
-    path_prefix::{path_prefix, prefix_location},
-    path_rules::PathRules,
+    middleware::Admission,
     problem::{Problem, ProblemKind},
-    request::{RoutedRequest, header_lookup},
-    route_table::RouteTable,
     router::assemble,
     routes::FeatureRoutes,
-    server::{
-        authorized_body::AuthorizedBody,
-        departure::WatchedStream,
-        headers::{MAX_HEADER_BYTES, add_security_headers},
-        metered_body::{BodyLimits, MeteredBody},
-        metered_response::{is_small, reserve_memory},
-        request_id::CURRENT,
-    },
+    server::{departure::WatchedStream, headers::MAX_HEADER_BYTES, metered_response::is_small},
     state::HttpState,
-    suggestions::add_usage,
 };
 
 /// The maximum number of bytes that a connection buffers in each direction.
@@ -87,7 +69,7 @@ pub fn serve(
     features: Vec<FeatureRoutes>,
     shutdown: CancellationToken,
 ) -> BoxFuture<'static, ()> {
-    let (state, routes) = assemble(state, features);
+    let (state, router) = assemble(state, features);
     let server = Server {
         listener,
         tls: state.tls.clone(),
@@ -95,50 +77,34 @@ pub fn serve(
         draining: state.draining.clone(),
         closing: state.closing(),
     };
-    let context = Arc::new(ServerContext {
-        state,
-        routes,
-        request_memory: RequestMemory::default(),
-        response_memory: ResponseMemory::default(),
-        anonymous_response_memory: ResponseMemory::for_anonymous(),
-    });
     Box::pin(async move {
-        let close = || context.state.close();
-        let serve = |accepted| connection(accepted, Arc::clone(&context));
+        let close = || state.close();
+        let serve = |accepted| connection(accepted, Arc::clone(&state), router.clone());
         server.run(shutdown.cancelled(), close, serve).await;
     })
 }
 
-/// The state that all connections share.
-struct ServerContext {
-    state: Arc<HttpState>,
-    routes: RouteTable,
-    request_memory: RequestMemory,
-    response_memory: ResponseMemory,
-    anonymous_response_memory: ResponseMemory,
-}
-
 /// What a connection needs to answer requests.
 struct ConnectionContext {
-    server: Arc<ServerContext>,
+    state: Arc<HttpState>,
+    router: Router,
     /// The address of the client.
     client: SocketAddr,
     /// This connection's permit among the open connections.
     permit: Arc<ConnectionPermit>,
 }
 
-async fn connection(accepted: IncomingConnection, server: Arc<ServerContext>) {
-    let _connected = server.state.meter.connected();
-    let (closing, headers_within) = (accepted.closing.clone(), server.state.limits.headers_within);
+async fn connection(accepted: IncomingConnection, state: Arc<HttpState>, router: Router) {
+    let _connected = state.meter.connected();
+    let closing = accepted.closing.clone();
+    let headers_within = state.limits.headers_within;
     let context = Arc::new(ConnectionContext {
-        server,
+        state,
+        router,
         client: accepted.client,
         permit: Arc::clone(&accepted.permit),
     });
-    let handler = move |request: Request<Incoming>| {
-        let (parts, body) = request.into_parts();
-        handle_request(Arc::clone(&context), Box::new(parts), body)
-    };
+    let handler = move |request| handle_request(Arc::clone(&context), request);
     match accepted.open().await {
         Some(NegotiatedStream::Http2(stream)) => {
             http2::serve(stream, handler, closing, headers_within).await;
@@ -213,78 +179,29 @@ async fn serve_connection<S, A, F>(
     }
 }
 
-/// Answers one request if its token allows it, and measures it. While this node shuts down, the
-/// response closes the connection, so the client's next request goes to another node.
+/// Passes one request to the router. While this node shuts down, the response closes the connection,
+/// so the client's next request goes to another node.
 async fn handle_request(
     context: Arc<ConnectionContext>,
-    mut parts: Box<Parts>,
-    body: Incoming,
+    mut request: Request<Incoming>,
 ) -> Result<Response<Body>, Infallible> {
-    let (state, permit) = (&context.server.state, &context.permit);
-    let accepts_only_events = events::accepts_only_events(&parts.headers);
-    let is_safe = parts.method.is_safe();
-    let shares_connection = parts.version == Version::HTTP_2;
-    if body.is_end_stream() {
+    let ConnectionContext {
+        state,
+        router,
+        client,
+        permit,
+    } = &*context;
+    if request.body().is_end_stream() {
         permit.mark_busy();
     } else {
         // The rest of the body may take any time to arrive.
         permit.mark_idle();
     }
-    if header_lookup::contains(&parts.headers, &header::UPGRADE) {
-        parts.extensions.insert(Arc::clone(permit));
-    }
-    let (routes, parameters) = context.server.routes.find(parts.uri.path());
-    let timing = state.meter.begin(&parts.method, routes.label);
-    let span = RequestSpan::begin(timing.method(), timing.route(), &parts.headers);
-    let mut response;
-    if let Some(preflight) = state.cors.preflight(&parts.method, &parts.headers) {
-        response = preflight;
-    } else {
-        let allowed = state.cors.allowed(&parts.headers);
-        let prefix = path_prefix(&parts.headers).to_owned();
-        let id = state.request_ids.for_request(&parts.headers);
-        let rules = PathRules::find(&state.path_rules, &parts.method, parts.uri.path());
-        let passed = state.authorize(&parts, rules, &id, context.client);
-        let response_future = pin!(async {
-            let (mut response, caller) = match passed {
-                Ok(caller) => {
-                    let (body, limits) = context.server.limit_body(body, rules, caller.as_ref());
-                    let call = routes.call(RoutedRequest {
-                        state: Arc::clone(state),
-                        parts,
-                        caller: caller.clone(),
-                        parameters,
-                        body,
-                    });
-                    let reader = caller.as_ref().filter(|_| is_safe);
-                    let response = context.server.run(call, rules, limits, reader).await;
-                    (response, caller)
-                }
-                Err(problem) => ((rules.render_problem)(problem, &parts), None),
-            };
-            add_usage(state, timing.method(), timing.route(), &mut response);
-            if let Some(caller) = caller.as_ref().filter(|it| it.tracker().is_some()) {
-                response = Box::pin(write_concern::confirmed(state, caller, response)).await;
-            }
-            if (is_small(&response) && !shares_connection) || is_live(&response) {
-                return response;
-            }
-            Box::pin(context.reserve_memory(response, caller, is_safe)).await
-        });
-        response = span.scope(CURRENT.scope(id.clone(), response_future)).await;
-        let headers = response.headers_mut();
-        if let RequestId::Given(id) = &id {
-            request_id::put(id, headers);
-        }
-        prefix_location(&prefix, headers);
-        add_security_headers(headers, state.tls.is_some());
-        state.cors.put(allowed, headers);
-    }
-    timing.end(response.status());
-    span.end(response.status().as_u16());
-    if accepts_only_events && response.status() == StatusCode::SERVICE_UNAVAILABLE {
-        events::turn_into_reconnect(&mut response);
-    }
+    let extensions = request.extensions_mut();
+    extensions.insert(ConnectInfo(*client));
+    extensions.insert(Admission::OpenUntilFirstToken);
+    extensions.insert(Arc::clone(permit));
+    let mut response = router.clone().oneshot(request).await?;
     if state.draining.is_cancelled() {
         let headers = response.headers_mut();
         headers.insert(header::CONNECTION, HeaderValue::from_static("close"));
@@ -295,97 +212,6 @@ async fn handle_request(
         permit.mark_idle();
     }
     Ok(response)
-}
-
-impl ServerContext {
-    /// Returns the body for the handler, and its limits unless it is empty.
-    fn limit_body(
-        &self,
-        body: Incoming,
-        rules: PathRules,
-        caller: Option<&Caller>,
-    ) -> (Body, Option<Arc<BodyLimits>>) {
-        if body.is_end_stream() {
-            return (Body::empty(), None);
-        }
-        let silence = self.state.limits.request_timeout;
-        let is_public = caller.is_none_or(Caller::is_public);
-        let memory = (!rules.is_spooled).then(|| self.request_memory.reservation(is_public));
-        let arrival = ArrivalDeadline::new(silence, is_public);
-        let body = AuthorizedBody::new(body, caller.cloned());
-        let body = MeteredBody::new(body, memory, arrival, silence + rules.extra_time);
-        let limits = Arc::clone(&body.limits);
-        (Body::new(body), Some(limits))
-    }
-
-    /// Lets a handler answer within its time limit. A write that times out may still happen.
-    /// `reader` is the client, if the request only reads.
-    async fn run(
-        &self,
-        mut call: impl Future<Output = Response<Body>> + Send + Unpin + 'static,
-        rules: PathRules,
-        body: Option<Arc<BodyLimits>>,
-        reader: Option<&Caller>,
-    ) -> Response<Body> {
-        let silence = self.state.limits.request_timeout;
-        let limit = silence + rules.extra_time;
-        let body_deadline = || body.as_ref().map(|body| *body.deadline());
-        let mut next_deadline = body_deadline().or_else(|| Some(Instant::now() + limit));
-        while let Some(deadline) = next_deadline {
-            if let Ok(response) = timeout_at(deadline, &mut call).await {
-                // A write that has happened is reported. But a read that waited is refused if its
-                // token has ended meanwhile.
-                let Some(Err(ended)) = reader.map(Caller::check_valid) else {
-                    return response;
-                };
-                return Problem::new(ProblemKind::Unauthorized, ended.to_string()).into_response();
-            }
-            next_deadline = body_deadline().filter(|moved| *moved > deadline);
-        }
-        if let Some(body) = body.filter(|body| body.memory.is_some()) {
-            // A write that the store has not decided yet keeps its memory. The rest of the body is
-            // not read.
-            body.abandon();
-            tokio::spawn(async move {
-                let _unsent = call.await;
-                drop(body);
-            });
-        }
-        let detail = format!(
-            "the body stopped for {silence:?}, or there was no answer within {limit:?}; a write may still have happened"
-        );
-        Problem::new(ProblemKind::Timeout, detail).into_response()
-    }
-}
-
-impl ConnectionContext {
-    /// Reserves memory for a response while its client reads it.
-    async fn reserve_memory(
-        &self,
-        response: Response<Body>,
-        caller: Option<Caller>,
-        is_safe: bool,
-    ) -> Response<Body> {
-        let response_memory = if caller.is_some() {
-            &self.server.response_memory
-        } else {
-            // A stranger cannot keep its permit by reading slowly.
-            self.permit.mark_idle();
-            &self.server.anonymous_response_memory
-        };
-        // A write may have revoked its own token, and its response has the next one.
-        let caller = caller.filter(|_| is_safe || !is_small(&response));
-        let metered = reserve_memory(response_memory, response, caller, &self.permit).await;
-        metered.unwrap_or_else(|error| {
-            let kind = if is_safe {
-                ProblemKind::Overloaded
-            } else {
-                // The write has happened; only its response is lost.
-                ProblemKind::Timeout
-            };
-            Problem::new(kind, error.to_string()).into_response()
-        })
-    }
 }
 
 #[cfg(test)]

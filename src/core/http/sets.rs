@@ -14,7 +14,7 @@ use crate::{
     openapi::describe::{ConditionalHeaders, MemberPath, SessionTokenHeader, SetPath},
     problem::Problem,
     request::{
-        ApiRequest, ApiResult, ListKind, PageQuery, PrefixQuery, empty, page, read_response,
+        ApiRequest, ApiResult, ListKind, PageQuery, Path, PrefixQuery, empty, page, read_response,
         to_json, with_token,
     },
 };
@@ -42,7 +42,7 @@ pub(super) async fn list(request: ApiRequest<PrefixQuery>) -> ApiResult {
     params(SetPath, ConditionalHeaders, SessionTokenHeader),
     responses((status = 200, description = "The set, without its members", body = SetEntry))
 )]
-pub(super) async fn get(key: String, request: ApiRequest) -> ApiResult {
+pub(super) async fn get(Path(key): Path<String>, request: ApiRequest) -> ApiResult {
     let key = SetKey::new(key).map_err(ServiceError::from)?;
     let preconditions = request.preconditions()?;
     let reader = request.read_entity(&key.id()).await?;
@@ -57,7 +57,7 @@ pub(super) async fn get(key: String, request: ApiRequest) -> ApiResult {
     params(SetPath, SessionTokenHeader),
     responses((status = 204, description = "The members are removed"))
 )]
-pub(super) async fn delete(key: String, request: ApiRequest) -> ApiResult {
+pub(super) async fn delete(Path(key): Path<String>, request: ApiRequest) -> ApiResult {
     let key = SetKey::new(key).map_err(ServiceError::from)?;
     let deleted = request
         .state
@@ -76,7 +76,7 @@ pub(super) async fn delete(key: String, request: ApiRequest) -> ApiResult {
         body = Page<Value>
     ))
 )]
-pub(super) async fn members(key: String, request: ApiRequest<PageQuery>) -> ApiResult {
+pub(super) async fn members(Path(key): Path<String>, request: ApiRequest<PageQuery>) -> ApiResult {
     let kind = ListKind::Entities(Collection::Sets);
     let key = SetKey::new(key).map_err(ServiceError::from)?;
     let page_request = request.query.page(kind)?;
@@ -98,7 +98,10 @@ pub(super) async fn members(key: String, request: ApiRequest<PageQuery>) -> ApiR
         (status = 404, description = "It is not in the set")
     )
 )]
-pub(super) async fn member(key: String, member: String, request: ApiRequest) -> ApiResult {
+pub(super) async fn member(
+    Path((key, member)): Path<(String, String)>,
+    request: ApiRequest,
+) -> ApiResult {
     let key = SetKey::new(key).map_err(ServiceError::from)?;
     let preconditions = request.preconditions()?;
     let reader = request
@@ -122,7 +125,7 @@ pub(super) async fn member(key: String, member: String, request: ApiRequest) -> 
         example = json!({"key": "online", "changed": 1})
     ))
 )]
-pub(super) async fn add(key: String, mut request: ApiRequest<TtlQuery>) -> ApiResult {
+pub(super) async fn add(Path(key): Path<String>, mut request: ApiRequest<TtlQuery>) -> ApiResult {
     let key = SetKey::new(key).map_err(ServiceError::from)?;
     let MembersBody { members } = request.json().await?;
     let members = read_members(members)?;
@@ -145,7 +148,7 @@ pub(super) async fn add(key: String, mut request: ApiRequest<TtlQuery>) -> ApiRe
         example = json!({"key": "online", "changed": 1})
     ))
 )]
-pub(super) async fn remove(key: String, mut request: ApiRequest) -> ApiResult {
+pub(super) async fn remove(Path(key): Path<String>, mut request: ApiRequest) -> ApiResult {
     let key = SetKey::new(key).map_err(ServiceError::from)?;
     let MembersBody { members } = request.json().await?;
     let remove = SetCommand::Remove(key.clone(), read_members(members)?);

@@ -13,14 +13,13 @@ use axum::{body::Bytes, response::Response};
 use grapevine_api::WriteBody;
 use grapevine_config::NodeConfig;
 use grapevine_model::EntityId;
-use grapevine_server::{DrainTimes, Tls};
+use grapevine_server::{DrainTimes, RequestMemory, ResponseMemory, Tls};
 use grapevine_service::{Command, Reply, Service, ServiceError};
 use ipnet::IpNet;
 use tokio_util::sync::CancellationToken;
 
 use crate::{
     openapi::{Description, Usage},
-    path_rules::FindPathRules,
     problem::Problem,
     request::outcome::{RenderReply, WriteOutcome},
     server::{
@@ -128,7 +127,10 @@ pub struct HttpState {
     pub(super) proxies: TrustedProxies,
     /// TLS, if HTTP uses it.
     pub tls: Option<Arc<Tls>>,
-    pub(super) path_rules: Vec<FindPathRules>,
+    pub(super) request_memory: RequestMemory,
+    pub(super) response_memory: ResponseMemory,
+    /// For the responses that needed no access token.
+    pub(super) anonymous_response_memory: ResponseMemory,
     pub(super) write_hooks: Vec<WriteHooks>,
     /// Requests of these features are refused with a problem that names the feature.
     pub missing_features: Vec<MissingFeature>,
@@ -162,7 +164,9 @@ impl HttpState {
             meter: HttpMetrics::new(Vec::new()),
             request_ids: RequestIds::default(),
             draining: CancellationToken::new(),
-            path_rules: Vec::new(),
+            request_memory: RequestMemory::default(),
+            response_memory: ResponseMemory::default(),
+            anonymous_response_memory: ResponseMemory::for_anonymous(),
             write_hooks: Vec::new(),
             missing_features: Vec::new(),
             descriptions: Vec::new(),

@@ -20,9 +20,7 @@ pub(crate) fn add_usage(state: &HttpState, method: &str, route: &str, response: 
         return;
     };
     let route = route.replace('*', "");
-    let usages = state
-        .usages
-        .get_or_init(|| usages(&state.descriptions, &state.path_rules));
+    let usages = state.usages.get_or_init(|| usages(&state.descriptions));
     if let Some(usage) = usages
         .iter()
         .find(|it| it.path == route && it.method == method)

@@ -13,7 +13,7 @@ use crate::{
     counters::counter_id,
     openapi::describe::{ConditionalHeaders, CounterPath, SessionTokenHeader, WriterPath},
     problem::Problem,
-    request::{ApiRequest, ApiResult, ListKind, PageQuery, cursor, ok_json, read_response},
+    request::{ApiRequest, ApiResult, ListKind, PageQuery, Path, cursor, ok_json, read_response},
 };
 
 /// List the external counts of a counter
@@ -25,7 +25,7 @@ use crate::{
         body = Page<Tally>
     ))
 )]
-pub(super) async fn list(name: String, request: ApiRequest<PageQuery>) -> ApiResult {
+pub(super) async fn list(Path(name): Path<String>, request: ApiRequest<PageQuery>) -> ApiResult {
     let id = counter_id(name)?;
     let page_request = request.query.page(ListKind::Tallies)?;
     let reader = request.read_entity(&id).await?;
@@ -52,7 +52,7 @@ pub(super) async fn list(name: String, request: ApiRequest<PageQuery>) -> ApiRes
         (status = 404, description = "The writer has sent no count")
     )
 )]
-pub(super) async fn get(path: (String, String), request: ApiRequest) -> ApiResult {
+pub(super) async fn get(Path(path): Path<(String, String)>, request: ApiRequest) -> ApiResult {
     let (id, writer) = read_path(path)?;
     let preconditions = request.preconditions()?;
     let reader = request.read_entity(&id).await?;
@@ -78,7 +78,7 @@ pub(super) async fn get(path: (String, String), request: ApiRequest) -> ApiResul
         (status = 409, description = "The counter has too many external counts, or would overflow")
     )
 )]
-pub(super) async fn put(path: (String, String), mut request: ApiRequest) -> ApiResult {
+pub(super) async fn put(Path(path): Path<(String, String)>, mut request: ApiRequest) -> ApiResult {
     let (id, writer) = read_path(path)?;
     let preconditions = request.preconditions()?;
     let TallyBody { value } = request.json().await?;

@@ -11,7 +11,7 @@ use utoipa::IntoParams;
 use crate::{
     problem::Problem,
     request::{
-        ApiRequest, ApiResult, ListKind, PageQuery, empty, json, ok_json, page, with_location,
+        ApiRequest, ApiResult, ListKind, PageQuery, Path, empty, json, ok_json, page, with_location,
     },
 };
 
@@ -96,7 +96,7 @@ pub(super) async fn list(request: ApiRequest<PageQuery>) -> ApiResult {
         (status = 404, description = "")
     )
 )]
-pub(super) async fn get(id: String, request: ApiRequest) -> ApiResult {
+pub(super) async fn get(Path(id): Path<String>, request: ApiRequest) -> ApiResult {
     let token = request.state.token(&request.caller, token_id(&id)?)?;
     ok_json(&token)
 }
@@ -144,7 +144,7 @@ pub(super) async fn create_ticket(request: ApiRequest) -> ApiResult {
         (status = 404, description = "")
     )
 )]
-pub(super) async fn revoke(id: String, request: ApiRequest) -> ApiResult {
+pub(super) async fn revoke(Path(id): Path<String>, request: ApiRequest) -> ApiResult {
     let id = token_id(&id)?;
     request.state.revoke_token(&request.caller, id).await?;
     Ok(empty(StatusCode::NO_CONTENT))
@@ -197,7 +197,7 @@ pub(super) async fn revoke_all(mut request: ApiRequest) -> ApiResult {
         (status = 409, description = "The secret or the rights are not the expected ones")
     )
 )]
-pub(super) async fn confirm(id: String, mut request: ApiRequest) -> ApiResult {
+pub(super) async fn confirm(Path(id): Path<String>, mut request: ApiRequest) -> ApiResult {
     let (id, rights) = (token_id(&id)?, request.json_or_default().await?);
     let token = request
         .state

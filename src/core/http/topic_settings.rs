@@ -5,7 +5,7 @@ use grapevine_model::Topic;
 
 use crate::{
     openapi::describe::{ConditionalHeaders, SessionTokenHeader, TopicPath},
-    request::{ApiRequest, ApiResult, ListKind, PageQuery, page, read_response},
+    request::{ApiRequest, ApiResult, ListKind, PageQuery, Path, page, read_response},
 };
 
 /// List the topics
@@ -32,7 +32,7 @@ pub(super) async fn list(request: ApiRequest<PageQuery>) -> ApiResult {
         body = TopicSettings
     ))
 )]
-pub(super) async fn get(topic: String, request: ApiRequest) -> ApiResult {
+pub(super) async fn get(Path(topic): Path<String>, request: ApiRequest) -> ApiResult {
     let topic = Topic::new(topic)?;
     let preconditions = request.preconditions()?;
     let reader = request.read_entity(&topic.settings_id()).await?;
@@ -49,7 +49,7 @@ pub(super) async fn get(topic: String, request: ApiRequest) -> ApiResult {
     ),
     responses((status = 200, description = "The new retention", body = TopicSettings))
 )]
-pub(super) async fn put(topic: String, mut request: ApiRequest) -> ApiResult {
+pub(super) async fn put(Path(topic): Path<String>, mut request: ApiRequest) -> ApiResult {
     let topic = Topic::new(topic)?;
     let preconditions = request.preconditions()?;
     let retention = request.json().await?;

@@ -14,7 +14,7 @@ use crate::{
     openapi::describe::{ConditionalHeaders, IdempotencyKeyHeader, SessionTokenHeader, TopicPath},
     problem::Problem,
     request::{
-        ApiRequest, ApiResult, Cursor, Limit, ListKind, idempotency, json_bytes, page,
+        ApiRequest, ApiResult, Cursor, Limit, ListKind, Path, idempotency, json_bytes, page,
         tagged_response, to_json, with_location,
     },
 };
@@ -52,7 +52,7 @@ const ESCAPED: &AsciiSet = &NON_ALPHANUMERIC
         )
     )
 )]
-pub(super) async fn post(topic: String, mut request: ApiRequest) -> ApiResult {
+pub(super) async fn post(Path(topic): Path<String>, mut request: ApiRequest) -> ApiResult {
     let topic = Topic::new(topic)?;
     let key = request.idempotency_key()?;
     let key = key.map(|key| idempotency::message_request(topic.name(), &key));
@@ -102,7 +102,10 @@ pub(super) struct MessagesQuery {
         status = 200, description = "A page of messages, in the given order", body = Page<Message>
     ))
 )]
-pub(super) async fn list(topic: String, request: ApiRequest<MessagesQuery>) -> ApiResult {
+pub(super) async fn list(
+    Path(topic): Path<String>,
+    request: ApiRequest<MessagesQuery>,
+) -> ApiResult {
     let topic = Topic::new(topic)?;
     let query = &request.query;
     let since = query.since.as_deref().map(read_time).transpose()?;
@@ -147,7 +150,7 @@ pub(super) fn read_time(text: &str) -> Result<Timestamp, Problem> {
         (status = 404, description = "")
     )
 )]
-pub(super) async fn get(path: (String, String), request: ApiRequest) -> ApiResult {
+pub(super) async fn get(Path(path): Path<(String, String)>, request: ApiRequest) -> ApiResult {
     let (topic, id) = read_path(path)?;
     let preconditions = request.preconditions()?;
     let reader = request.read_entity(&topic.message_id(&id)).await?;
@@ -168,7 +171,7 @@ pub(super) async fn get(path: (String, String), request: ApiRequest) -> ApiResul
         (status = 404, description = "")
     )
 )]
-pub(super) async fn delete(path: (String, String), request: ApiRequest) -> ApiResult {
+pub(super) async fn delete(Path(path): Path<(String, String)>, request: ApiRequest) -> ApiResult {
     let (topic, id) = read_path(path)?;
     let preconditions = request.preconditions()?;
     let command = Command::Topic(TopicCommand::Delete);

@@ -4,33 +4,38 @@
 //! The description of an operation lists the headers that it obeys. So a new operation refuses all
 //! of them until it declares them.
 
-use std::sync::OnceLock;
-
 use axum::http::{HeaderName, Method, header, request::Parts};
 use grapevine_api::WriteConcern;
 use utoipa::openapi::{RefOr, path::Operation};
 
-use crate::problem::Problem;
+use crate::{policy::Policy, problem::Problem};
 
 const SESSION_TOKEN: &str = "Grapevine-Token";
 
 /// The headers that one operation obeys.
-pub(crate) struct WriteHeaders {
-    /// `None` for an operation of another protocol.
-    description: Option<fn() -> Operation>,
-    /// See [`DescriptionOptions::has_write_concern`](crate::openapi::DescriptionOptions).
-    pub(crate) has_write_concern: bool,
-    /// The names of the parameters in the description. Few operations ever need them.
-    parameters: OnceLock<Vec<String>>,
+pub(crate) enum WriteHeaders {
+    /// These, for an operation of the API.
+    Listed(Vec<String>),
+    /// The write concern, and the conditions of `PUT` and `DELETE`.
+    OtherProtocol,
+    /// All, because the handler refuses each request.
+    Any,
 }
 
 impl WriteHeaders {
-    pub(crate) const fn new(description: Option<fn() -> Operation>) -> Self {
-        Self {
-            description,
-            has_write_concern: true,
-            parameters: OnceLock::new(),
+    /// Reads the headers from the description of an operation.
+    pub(crate) fn described(operation: &Operation, policy: Policy) -> Self {
+        let parameters = operation.parameters.iter().flatten();
+        let mut names: Vec<String> = parameters
+            .filter_map(|parameter| match parameter {
+                RefOr::T(parameter) => Some(parameter.name.clone()),
+                RefOr::Ref(_) => None,
+            })
+            .collect();
+        if policy.has_write_concern && names.iter().any(|name| name == SESSION_TOKEN) {
+            names.push(WriteConcern::HEADER.to_owned());
         }
+        Self::Listed(names)
     }
 
     /// Refuses a write with a header that would be ignored.
@@ -64,25 +69,14 @@ impl WriteHeaders {
         if name == header::IF_UNMODIFIED_SINCE {
             return request.headers.contains_key(header::IF_MATCH);
         }
-        let Some(description) = self.description else {
-            let has_tag = matches!(request.method, Method::PUT | Method::DELETE);
-            return name == WriteConcern::HEADER || (has_tag && is_tag_condition(name));
-        };
-        let parameters = self.parameters.get_or_init(|| {
-            let parameters = description().parameters.into_iter().flatten();
-            parameters
-                .filter_map(|parameter| match parameter {
-                    RefOr::T(parameter) => Some(parameter.name),
-                    RefOr::Ref(_) => None,
-                })
-                .collect()
-        });
-        if name == WriteConcern::HEADER {
-            return self.has_write_concern && parameters.iter().any(|name| name == SESSION_TOKEN);
+        match self {
+            Self::Listed(names) => names.iter().any(|listed| name == listed.as_str()),
+            Self::OtherProtocol => {
+                let has_tag = matches!(request.method, Method::PUT | Method::DELETE);
+                name == WriteConcern::HEADER || (has_tag && is_tag_condition(name))
+            }
+            Self::Any => true,
         }
-        parameters
-            .iter()
-            .any(|parameter| name == parameter.as_str())
     }
 }
 

@@ -3,57 +3,58 @@
 
 use std::sync::Arc;
 
-use axum::{
-    body::Bytes,
-    http::{Method, StatusCode},
-};
+use axum::{body::Bytes, extract::State, http::StatusCode};
 use futures_util::stream::unfold;
 use grapevine_api::{AcquireBody, Lease, Page, TokenBody, Voters, VotersBody};
 use grapevine_http::{
-    FeatureRoutes, PathRules,
+    FeatureRoutes, Policy, Routes,
     live::events,
     openapi::{
         DescriptionOptions, OperationTag,
         describe::{IdempotencyKeyHeader, SessionTokenHeader},
     },
-    operations,
     problem::Problem,
     request::{
-        ApiRequest, ApiResult, ListKind, PrefixQuery, empty, idempotency, ok_json, page, to_json,
-        with_token,
+        ApiRequest, ApiResult, ListKind, Path, PrefixQuery, empty, idempotency, ok_json, page,
+        to_json, with_token,
     },
 };
 use grapevine_lease_consensus::Token;
 use serde_json::json;
 use utoipa::IntoParams;
+use utoipa_axum::routes;
 use uuid::Uuid;
 
 use crate::requests::{LeaseEvent, LeaseListener, Leases, MAX_LEASE_WAIT};
 
 /// Returns the routes of `/v1/leases` and `/v1/cluster/voters`.
 pub fn routes(leases: Arc<Leases>) -> FeatureRoutes {
-    let operations = operations![
-        self::{voters, set_voters, list, get, acquire, renew, release, stream},
-    ];
+    let read = Policy::READ.with_extra_time(MAX_LEASE_WAIT);
+    let admin = Policy::ADMIN.with_extra_time(MAX_LEASE_WAIT);
+    let write = Policy {
+        // Leases have a session too, but their own majority.
+        has_write_concern: false,
+        ..Policy::WRITE.with_extra_time(MAX_LEASE_WAIT)
+    };
     let options = DescriptionOptions {
         tags: &[OperationTag {
             name: "leases",
             description: "Leases: one holder at a time in the whole cluster, with fencing tokens",
             before: "cluster",
         }],
-        // Leases have a session too, but their own majority.
-        has_write_concern: false,
         ..DescriptionOptions::default()
     };
-    FeatureRoutes::described(leases, operations, options).with_path_rules(path_rules)
-}
-
-fn path_rules(method: &Method, path: &str) -> Option<PathRules> {
-    let may_wait = path == "/v1/cluster/voters" || path.starts_with("/v1/leases/");
-    may_wait.then(|| PathRules {
-        extra_time: MAX_LEASE_WAIT,
-        ..PathRules::new(method)
-    })
+    Routes::default()
+        .route(read, routes!(voters))
+        .route(admin, routes!(set_voters))
+        .route(read, routes!(list))
+        .route(read, routes!(get))
+        .route(write, routes!(acquire))
+        .route(write, routes!(renew))
+        .route(write, routes!(release))
+        .route(read, routes!(stream))
+        .with_description(options)
+        .with_state(leases)
 }
 
 /// List the leases that are held
@@ -65,7 +66,7 @@ fn path_rules(method: &Method, path: &str) -> Option<PathRules> {
         (status = 409, description = "Nobody has named voters yet")
     )
 )]
-async fn list(leases: Arc<Leases>, request: ApiRequest<PrefixQuery>) -> ApiResult {
+async fn list(State(leases): State<Arc<Leases>>, request: ApiRequest<PrefixQuery>) -> ApiResult {
     let kind = ListKind::Feature(0xf8);
     let page_request = request.query.page(kind)?;
     let held = leases.list(&request.caller, page_request, to_json);
@@ -85,7 +86,11 @@ async fn list(leases: Arc<Leases>, request: ApiRequest<PrefixQuery>) -> ApiResul
         (status = 409, description = "Nobody has named voters yet")
     )
 )]
-async fn get(leases: Arc<Leases>, name: String, request: ApiRequest) -> ApiResult {
+async fn get(
+    State(leases): State<Arc<Leases>>,
+    Path(name): Path<String>,
+    request: ApiRequest,
+) -> ApiResult {
     let lease = leases.find(&request.caller, name).await?;
     let lease = lease.ok_or_else(|| Problem::not_found("nobody holds this lease"))?;
     ok_json(&lease)
@@ -114,7 +119,11 @@ async fn get(leases: Arc<Leases>, name: String, request: ApiRequest) -> ApiResul
         (status = 409, description = "`lease` says who holds it. Or nobody has named voters yet")
     )
 )]
-async fn acquire(leases: Arc<Leases>, name: String, mut request: ApiRequest) -> ApiResult {
+async fn acquire(
+    State(leases): State<Arc<Leases>>,
+    Path(name): Path<String>,
+    mut request: ApiRequest,
+) -> ApiResult {
     let key = request.idempotency_key()?;
     let id = key.map(|key| idempotency::digest("grapevine 2026 lease request", &[&name, &key]));
     let id = id.map_or_else(|| Uuid::now_v7().as_u128(), u128::from_be_bytes);
@@ -141,7 +150,11 @@ async fn acquire(leases: Arc<Leases>, name: String, mut request: ApiRequest) -> 
         )
     )
 )]
-async fn renew(leases: Arc<Leases>, name: String, mut request: ApiRequest) -> ApiResult {
+async fn renew(
+    State(leases): State<Arc<Leases>>,
+    Path(name): Path<String>,
+    mut request: ApiRequest,
+) -> ApiResult {
     let TokenBody { token } = request.json().await?;
     let renewed = leases.renew(&request.caller, name, Token::new(token));
     ok_json(&renewed.await?)
@@ -160,7 +173,11 @@ async fn renew(leases: Arc<Leases>, name: String, mut request: ApiRequest) -> Ap
         (status = 409, description = "Nobody has named voters yet")
     )
 )]
-async fn release(leases: Arc<Leases>, name: String, mut request: ApiRequest) -> ApiResult {
+async fn release(
+    State(leases): State<Arc<Leases>>,
+    Path(name): Path<String>,
+    mut request: ApiRequest,
+) -> ApiResult {
     let TokenBody { token } = request.json().await?;
     let released = leases.release(&request.caller, request.session, name, Token::new(token));
     Ok(with_token(empty(StatusCode::NO_CONTENT), &released.await?))
@@ -179,7 +196,11 @@ async fn release(leases: Arc<Leases>, name: String, mut request: ApiRequest) -> 
         body = String, content_type = "text/event-stream"
     ))
 )]
-async fn stream(leases: Arc<Leases>, name: String, request: ApiRequest) -> ApiResult {
+async fn stream(
+    State(leases): State<Arc<Leases>>,
+    Path(name): Path<String>,
+    request: ApiRequest,
+) -> ApiResult {
     let listener = leases.watch(request.caller, name)?;
     Ok(events::stream(unfold(listener, next)))
 }
@@ -204,7 +225,7 @@ async fn next(mut listener: LeaseListener) -> Option<(Bytes, LeaseListener)> {
         status = 200, description = "The voters. Empty until somebody names them", body = Voters
     ))
 )]
-async fn voters(leases: Arc<Leases>, request: ApiRequest) -> ApiResult {
+async fn voters(State(leases): State<Arc<Leases>>, request: ApiRequest) -> ApiResult {
     ok_json(&leases.voters(&request.caller).await?)
 }
 
@@ -220,7 +241,7 @@ async fn voters(leases: Arc<Leases>, request: ApiRequest) -> ApiResult {
         (status = 409, description = "`detail` says what is missing, and whether something was changed")
     )
 )]
-async fn set_voters(leases: Arc<Leases>, mut request: ApiRequest) -> ApiResult {
+async fn set_voters(State(leases): State<Arc<Leases>>, mut request: ApiRequest) -> ApiResult {
     let body: VotersBody = request.json().await?;
     let voters = leases.set_voters(&request.caller, &body).await?;
     ok_json(&voters)

@@ -6,22 +6,21 @@ use std::{
     borrow::Cow,
     collections::BTreeMap,
     io::{self, Write as _},
-    sync::{Arc, Mutex},
+    sync::Mutex,
 };
 
 use axum::{
     Router,
     body::{Body, Bytes},
-    extract::Path,
-    http::{HeaderMap, HeaderValue, Method, header},
+    http::{HeaderMap, HeaderValue, header},
     response::Response,
-    routing::get,
+    routing::{MethodRouter, get},
 };
 use flate2::{Compression, write::GzEncoder};
 use grapevine_http::{
-    FeatureRoutes, Operation, PathRules,
+    FeatureRoutes, Policy, Routes,
     problem::Problem,
-    request::{ApiResult, RoutedRequest, conditions},
+    request::{ApiResult, Path, conditions},
 };
 use grapevine_javascript::ClientFiles;
 use grapevine_service::Tag;
@@ -76,38 +75,34 @@ const ACCEPT_ENCODING: HeaderValue = HeaderValue::from_static("Accept-Encoding")
 
 /// The routes of the page. They are not part of the API, so its description does not have them.
 pub fn routes() -> FeatureRoutes {
-    let versioned = |mut request: RoutedRequest| {
-        let (version, name) = (request.next_parameter()?, request.next_parameter()?);
-        respond(&name, &request.parts.headers, Some(&version))
-    };
-    let operations = vec![
-        file("/", PAGE),
-        file("/client.js", CLIENT),
-        file("/service-worker.js", SERVICE_WORKER),
-        Operation::undescribed(Some(Method::GET), VERSIONED_FILES, versioned),
-    ];
-    FeatureRoutes::undescribed(Arc::new(()), operations, &[]).with_path_rules(path_rules)
+    Routes::default()
+        .undescribed(Policy::OPEN, "/", file(PAGE))
+        .undescribed(Policy::OPEN, "/client.js", file(CLIENT))
+        .undescribed(Policy::OPEN, "/service-worker.js", file(SERVICE_WORKER))
+        .undescribed(Policy::OPEN, VERSIONED_FILES, get(versioned_file))
+        .undescribed(
+            Policy::OPEN,
+            "/web/{version}",
+            get(async || Problem::not_found("the page has no such file")),
+        )
 }
 
 /// The routes of the playground, for the server of `grapevine dev`.
 pub fn playground<S: Clone + Send + Sync + 'static>() -> Router<S> {
-    let index = async |headers: HeaderMap| respond("playground/index.html", &headers, None);
-    let versioned = async |Path((version, name)): Path<(String, String)>, headers: HeaderMap| {
-        respond(&name, &headers, Some(&version))
-    };
     Router::new()
-        .route("/", get(index))
-        .route(VERSIONED_FILES, get(versioned))
+        .route("/", file("playground/index.html"))
+        .route(VERSIONED_FILES, get(versioned_file))
 }
 
-fn file(path: &str, name: &'static str) -> Operation<()> {
-    let handler = move |request: RoutedRequest| respond(name, &request.parts.headers, None);
-    Operation::undescribed(Some(Method::GET), path, handler)
+fn file<S: Clone + Send + Sync + 'static>(name: &'static str) -> MethodRouter<S> {
+    get(move |headers: HeaderMap| async move { respond(name, &headers, None) })
 }
 
-fn path_rules(method: &Method, path: &str) -> Option<PathRules> {
-    let is_own = matches!(path, "/" | "/client.js" | "/service-worker.js");
-    (is_own && method != "PROPFIND" || path.starts_with(FOLDER)).then_some(PathRules::OPEN)
+async fn versioned_file(
+    Path((version, name)): Path<(String, String)>,
+    headers: HeaderMap,
+) -> ApiResult {
+    respond(&name, &headers, Some(&version))
 }
 
 /// Answers with a file, of the version `requested` if there is one.

@@ -3,14 +3,17 @@
 //! A process that is not live should be restarted. A process that is not ready should get no
 //! requests until it is.
 
-use axum::http::{HeaderValue, StatusCode};
+use std::sync::Arc;
+
+use axum::Extension;
 use grapevine_api::{Check, Health};
 use grapevine_service::HealthCheck;
 use serde_json::json;
 
 use crate::{
     problem::{Problem, ProblemKind},
-    request::{ApiResult, RoutedRequest, content, ok_json},
+    request::{ApiResult, ok_json},
+    state::HttpState,
 };
 
 /// Check whether the process answers
@@ -21,10 +24,8 @@ use crate::{
         content_type = "text/plain; charset=utf-8"
     ))
 )]
-#[allow(clippy::unnecessary_wraps, reason = "all handlers return this type")]
-pub(crate) fn ping(_: RoutedRequest) -> ApiResult {
-    let text = const { HeaderValue::from_static("text/plain; charset=utf-8") };
-    Ok(content(StatusCode::OK, text, "pong".into()))
+pub(crate) async fn ping() -> &'static str {
+    "pong"
 }
 
 /// Check whether the process is live
@@ -37,7 +38,7 @@ pub(crate) fn ping(_: RoutedRequest) -> ApiResult {
         example = json!({"status": "ok", "checks": {"store": {"ok": true, "reason": null}}})
     ))
 )]
-pub(crate) fn live(RoutedRequest { state, .. }: RoutedRequest) -> ApiResult {
+pub(crate) async fn live(Extension(state): Extension<Arc<HttpState>>) -> ApiResult {
     respond(["ok", "failed"], state.liveness())
 }
 
@@ -52,7 +53,7 @@ pub(crate) fn live(RoutedRequest { state, .. }: RoutedRequest) -> ApiResult {
         example = json!({"status": "ready", "checks": {"clock": {"ok": true, "reason": null}}})
     ))
 )]
-pub(crate) fn ready(RoutedRequest { state, .. }: RoutedRequest) -> ApiResult {
+pub(crate) async fn ready(Extension(state): Extension<Arc<HttpState>>) -> ApiResult {
     let is_stopping = state.draining.is_cancelled();
     let draining = is_stopping.then(|| "this node is stopping".to_owned());
     let checks = [("draining", draining)];

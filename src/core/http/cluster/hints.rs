@@ -6,7 +6,7 @@ use uuid::Uuid;
 
 use crate::{
     problem::Problem,
-    request::{ApiRequest, ApiResult, ListKind, PageQuery, empty, page},
+    request::{ApiRequest, ApiResult, ListKind, PageQuery, Path, empty, page},
 };
 
 /// List the hints of this node
@@ -39,7 +39,7 @@ pub(crate) async fn list(request: ApiRequest<PageQuery>) -> ApiResult {
         (status = 404, description = "This node has no such hint")
     )
 )]
-pub(crate) async fn delete(id: String, request: ApiRequest) -> ApiResult {
+pub(crate) async fn delete(Path(id): Path<String>, request: ApiRequest) -> ApiResult {
     let id = Uuid::parse_str(&id).map_err(|_| {
         let detail = format!("{id:?} is not the id of a hint; `GET /v1/cluster/hints` lists them");
         Problem::malformed("id", detail)

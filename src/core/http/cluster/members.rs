@@ -14,7 +14,7 @@ use uuid::Uuid;
 use crate::{
     problem::{Problem, ProblemKind},
     request::{
-        ApiRequest, ApiResult, empty, ok_json,
+        ApiRequest, ApiResult, Path, empty, ok_json,
         query::{Wait, flag},
     },
 };
@@ -120,7 +120,7 @@ pub(crate) async fn convergence(request: ApiRequest<ConvergenceQuery>) -> ApiRes
         (status = 409, description = "The member is alive")
     )
 )]
-pub(crate) async fn forget(id: String, request: ApiRequest) -> ApiResult {
+pub(crate) async fn forget(Path(id): Path<String>, request: ApiRequest) -> ApiResult {
     let replica = Uuid::parse_str(&id).map_err(|_| {
         let detail = format!("{id:?} is not a replica id; `GET /v1/cluster` lists the members");
         Problem::malformed("id", detail)

@@ -24,7 +24,7 @@ use super::events;
 use crate::{
     openapi::describe::TopicPath,
     problem::Problem,
-    request::{ApiRequest, ApiResult},
+    request::{ApiRequest, ApiResult, Path},
     topics::read_time,
 };
 
@@ -60,7 +60,10 @@ pub(crate) struct StreamQuery {
         body = String, content_type = "text/event-stream"
     ))
 )]
-pub(crate) async fn stream(topic: String, request: ApiRequest<StreamQuery>) -> ApiResult {
+pub(crate) async fn stream(
+    Path(topic): Path<String>,
+    request: ApiRequest<StreamQuery>,
+) -> ApiResult {
     let topic = Topic::new(topic)?;
     let query = &request.query;
     let (from, since) = match (last_event(request.headers())?, query.since.as_deref()) {

@@ -1,16 +1,16 @@
 //! Shared parts of the API description: path parameters, headers and answers that many
 //! routes have.
 //!
-//! A route is described at its handler, by `#[utoipa::path]`, and registered with `operations!`.
+//! A route is described at its handler, by `#[utoipa::path]`, and registered with `routes!`.
 //! There is no other way to register a route of the API, so each one is described. `openapi` adds
 //! what follows from a description: the problems that every route may answer, and the headers of
 //! its responses.
 //!
 //! To add a route: write `#[utoipa::path(...)]` over its handler, with an `operation_id`, a `tag`
 //! of `openapi`, an example for each path parameter and each body, and the statuses that only this
-//! route has. Then name the handler in `router`. Answer types derive `ToSchema`, under a name that
-//! no other schema has. `tests/contract/openapi.rs` sends the examples to a node; its function
-//! `seed` creates the data that they need.
+//! route has. Then declare it with its `Policy` in `router.rs`. Response types derive `ToSchema`,
+//! under a name that no other schema has. `tests/contract/openapi.rs` sends the examples to a
+//! node; its function `seed` creates the data that they need.
 //!
 //! The types are never constructed: other code reads and writes the JSON.
 

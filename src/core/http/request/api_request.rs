@@ -1,9 +1,10 @@
 //! The request that the handlers of the API get.
 
-use std::{sync::Arc, vec};
+use std::sync::Arc;
 
 use axum::{
     body::{Body, Bytes},
+    extract::{FromRequest, Request},
     http::{HeaderMap, request::Parts},
     response::Response,
 };
@@ -22,32 +23,8 @@ use crate::{problem::Problem, state::HttpState};
 /// What a handler returns.
 pub type ApiResult = Result<Response, Problem>;
 
-/// The decoded parameters of a path. An error has the name of one that is not UTF-8.
-pub(crate) type PathParameters = vec::IntoIter<Result<String, String>>;
-
-/// A request on its way to its handler.
-pub struct RoutedRequest {
-    /// The service, and the settings of the server.
-    pub state: Arc<HttpState>,
-    /// The method, the URI and the headers. The box keeps the futures of handlers small.
-    pub parts: Box<Parts>,
-    /// `None` if the path needs no access token.
-    pub(crate) caller: Option<Caller>,
-    pub(crate) parameters: PathParameters,
-    pub(crate) body: Body,
-}
-
-impl RoutedRequest {
-    /// Takes the next parameter of the path, from left to right.
-    pub fn next_parameter(&mut self) -> Result<String, Problem> {
-        let missing = || Problem::internal(&"a handler takes more parameters than its path has");
-        self.parameters.next().ok_or_else(missing)?.map_err(|name| {
-            Problem::malformed(&name, format!("Invalid URL: Invalid UTF-8 in `{name}`"))
-        })
-    }
-}
-
-/// A request whose client was admitted. `Q` has all query parameters that it may have.
+/// Extracts a request whose client was admitted. `Q` has all query parameters that it may have. It
+/// takes the body, so it is the last argument of a handler.
 pub struct ApiRequest<Q = NoQuery> {
     /// The service, and the settings of the server.
     pub state: Arc<HttpState>,
@@ -57,23 +34,24 @@ pub struct ApiRequest<Q = NoQuery> {
     pub session: Session,
     /// The query parameters.
     pub query: Q,
-    pub(crate) parts: Box<Parts>,
+    pub(crate) parts: Parts,
     body: Body,
 }
 
-impl<Q: DeserializeOwned> ApiRequest<Q> {
-    pub(crate) fn new(request: RoutedRequest) -> Result<Self, Problem> {
-        let no_caller = || Problem::internal(&"the handler of an open path needs a client");
+impl<S: Sync, Q: DeserializeOwned> FromRequest<S> for ApiRequest<Q> {
+    type Rejection = Problem;
+
+    async fn from_request(request: Request, _: &S) -> Result<Self, Problem> {
+        let (mut parts, body) = request.into_parts();
+        let not_admitted = || Problem::internal(&"the handler of an open route needs a client");
+        let caller: Caller = parts.extensions.remove().ok_or_else(not_admitted)?;
         Ok(Self {
-            state: request.state,
-            caller: request
-                .caller
-                .ok_or_else(no_caller)?
-                .skip_damaged(skips_damaged(&request.parts.headers)?),
-            session: session(&request.parts.headers)?,
-            query: query::parse(&request.parts.uri)?,
-            parts: request.parts,
-            body: request.body,
+            state: parts.extensions.remove().ok_or_else(not_admitted)?,
+            caller: caller.skip_damaged(skips_damaged(&parts.headers)?),
+            session: session(&parts.headers)?,
+            query: query::parse(&parts.uri)?,
+            parts,
+            body,
         })
     }
 }

@@ -8,12 +8,14 @@ pub(super) mod header_lookup;
 pub mod idempotency;
 pub(super) mod json;
 pub mod outcome;
+mod path;
 pub mod query;
 pub mod streamed;
 
-pub use api_request::{ApiRequest, ApiResult, RoutedRequest};
+pub use api_request::{ApiRequest, ApiResult};
 pub(crate) use body::content;
 pub use body::{empty, json, json_bytes, ok_json, page, to_json, with_location, with_token};
 pub use conditions::{read_response, tagged_response};
 pub use cursor::ListKind;
+pub use path::Path;
 pub use query::{Cursor, Limit, PageQuery, PrefixQuery};

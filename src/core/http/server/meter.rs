@@ -73,9 +73,10 @@ impl HttpMetrics {
         }
     }
 
-    /// Starts to time a request. `route` is the index of its path pattern, if it has one.
-    pub(crate) fn begin(&self, method: &Method, route: Option<usize>) -> RequestTimer<'_> {
+    /// Starts to time a request. `pattern` is the path of its route.
+    pub(crate) fn begin(&self, method: &Method, pattern: &str) -> RequestTimer<'_> {
         self.under_way.inc();
+        let route = self.patterns.iter().position(|known| known == pattern);
         RequestTimer {
             meter: self,
             route: route.unwrap_or(self.patterns.len()),
@@ -202,12 +203,12 @@ mod tests {
         for number in 0..1_000 {
             let method =
                 Method::from_bytes(format!("M{number}").as_bytes()).expect("a valid method name");
-            let timing = meter.begin(&method, None);
+            let timing = meter.begin(&method, &format!("/{number}"));
             timing.end(StatusCode::NOT_FOUND);
-            let timing = meter.begin(&Method::GET, Some(0));
+            let timing = meter.begin(&Method::GET, "/v1/kv/{*key}");
             timing.end(StatusCode::OK);
         }
-        drop(meter.begin(&Method::GET, Some(1)));
+        drop(meter.begin(&Method::GET, "/ping"));
         let mut out = Exposition::default();
         meter.measure(&mut out);
         let text = out.text().expect("the metrics can be encoded");

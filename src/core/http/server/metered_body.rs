@@ -25,29 +25,29 @@ use hyper::body::{Frame, SizeHint};
 use tokio::time::Instant;
 
 /// The limits that a body shares with the server. The memory is freed when both drop them.
-pub(super) struct BodyLimits {
+pub(crate) struct BodyLimits {
     /// `None` if the handler writes the body to a file.
-    pub(super) memory: Option<Reservation>,
+    pub(crate) memory: Option<Reservation>,
     deadline: Mutex<Instant>,
     abandoned: AtomicBool,
 }
 
 impl BodyLimits {
     /// The deadline of the request, which the body moves.
-    pub(super) fn deadline(&self) -> MutexGuard<'_, Instant> {
+    pub(crate) fn deadline(&self) -> MutexGuard<'_, Instant> {
         self.deadline.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Makes the body fail the next time it is polled.
-    pub(super) fn abandon(&self) {
+    pub(crate) fn abandon(&self) {
         self.abandoned.store(true, Ordering::Release);
     }
 }
 
 /// A body that reserves memory, and moves the deadline of its request, as it arrives.
-pub(super) struct MeteredBody<B> {
+pub(crate) struct MeteredBody<B> {
     inner: B,
-    pub(super) limits: Arc<BodyLimits>,
+    pub(crate) limits: Arc<BodyLimits>,
     bytes: u64,
     arrival: ArrivalDeadline,
     respond_within: Duration,
@@ -56,7 +56,7 @@ pub(super) struct MeteredBody<B> {
 }
 
 impl<B> MeteredBody<B> {
-    pub(super) fn new(
+    pub(crate) fn new(
         inner: B,
         memory: Option<Reservation>,
         arrival: ArrivalDeadline,

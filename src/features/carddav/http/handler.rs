@@ -21,10 +21,13 @@ const METHODS: HeaderValue =
 /// The supported parts of `WebDAV` (RFC 4918, section 10.1; RFC 6352, section 6.1).
 const SUPPORTED: HeaderValue = HeaderValue::from_static("1, 3, access-control, addressbook");
 
+/// The methods that change nothing.
+pub(crate) const READ_METHODS: &[&str] = &["GET", "HEAD", "OPTIONS", "PROPFIND", "REPORT"];
+
 /// Returns true if a request with this method only reads.
 #[must_use]
 pub(crate) fn is_read(method: &str) -> bool {
-    ["GET", "HEAD", "OPTIONS", "PROPFIND", "REPORT"].contains(&method)
+    READ_METHODS.contains(&method)
 }
 
 /// Answers a request.

@@ -3,18 +3,20 @@
 use std::sync::Arc;
 
 use axum::{
+    extract::State,
     http::{HeaderValue, Method, StatusCode, header, request::Parts},
     response::{IntoResponse, Response},
+    routing::any,
 };
 use grapevine_http::{
-    FeatureRoutes, Operation, PathRules,
+    Credentials, FeatureRoutes, Policy, Routes,
     problem::{Problem, ProblemKind},
-    request::{ApiRequest, ApiResult, RoutedRequest, empty, with_location},
+    request::{ApiRequest, ApiResult, empty, with_location},
 };
-use grapevine_model::{FeatureName, Role};
+use grapevine_model::FeatureName;
 
 use super::{
-    handler::{handle, is_read},
+    handler::{READ_METHODS, handle, is_read},
     path::{BOOK, ROOT, WELL_KNOWN},
     request::{Request, program},
     response::{XML, error_xml},
@@ -22,46 +24,29 @@ use super::{
 };
 use crate::{CardDav, service::Client};
 
-/// The patterns of the paths. The first is for everything below, which the others do not include.
-const PATTERNS: [&str; 4] = ["/dav/{*path}", "/dav/", "/dav", WELL_KNOWN];
-
-/// Returns the routes of `/dav/`, and of the path that leads there.
+/// Returns the routes of `/dav/`, and of the paths that lead there.
 pub fn routes(service: Arc<CardDav>) -> FeatureRoutes {
-    let [all, root, short, well_known] = PATTERNS;
-    let propfind = Method::from_bytes(b"PROPFIND").expect("the name is valid");
-    let operations = vec![
-        Operation::undescribed(None, all, serve),
-        Operation::undescribed(None, root, serve),
-        Operation::undescribed(None, short, serve),
-        Operation::undescribed(Some(propfind), "/", serve),
-        Operation::undescribed(None, "/", refuse_top),
-        Operation::undescribed(None, &format!("{well_known}/"), find),
-        Operation::undescribed(None, well_known, find),
-    ];
-    FeatureRoutes::undescribed(service, operations, &PATTERNS).with_path_rules(path_rules)
-}
-
-fn path_rules(method: &Method, path: &str) -> Option<PathRules> {
-    if matches!(path.strip_prefix(WELL_KNOWN), Some("" | "/")) {
-        return Some(PathRules::OPEN);
-    }
-    let is_own = path.starts_with(ROOT) || path == "/dav";
-    (is_own || path == "/" && method == "PROPFIND").then(|| PathRules {
-        render_problem,
-        // Address book programs know no other scheme.
-        accepts_password: true,
+    let dav = Policy {
+        read_methods: READ_METHODS,
+        // Address book programs know only passwords.
+        credentials: Credentials::BearerOrPassword,
         owner_feature: Some(FeatureName::CardDav),
-        role: if is_read(method.as_str()) {
-            Role::Read
-        } else {
-            Role::Write
-        },
-        ..PathRules::new(method)
-    })
+        render_problem,
+        ..Policy::WRITE
+    };
+    Routes::default()
+        .undescribed(dav, "/dav/{*path}", any(serve))
+        .undescribed(dav, "/dav/", any(serve))
+        .undescribed(dav, "/dav", any(serve))
+        .undescribed(dav, "/", any(serve_top))
+        .undescribed(Policy::OPEN, WELL_KNOWN, any(find))
+        .undescribed(Policy::OPEN, &format!("{WELL_KNOWN}/"), any(find))
+        .with_labels(&["/dav/{*path}", "/dav/", "/dav", WELL_KNOWN])
+        .with_state(service)
 }
 
 /// Tells a program where the address book is (RFC 6764, section 5).
-fn find(_: RoutedRequest) -> ApiResult {
+async fn find() -> ApiResult {
     with_location(empty(StatusCode::MOVED_PERMANENTLY), ROOT)
 }
 
@@ -94,16 +79,19 @@ fn render_problem(problem: Problem, request: &Parts) -> Response {
 }
 
 /// Gets the requests for `/` that the web page does not take.
-fn refuse_top(RoutedRequest { state, parts, .. }: RoutedRequest) -> ApiResult {
-    if matches!(parts.method, Method::GET | Method::HEAD) {
-        return Err(state.unknown_path("/"));
+async fn serve_top(service: State<Arc<CardDav>>, method: Method, request: ApiRequest) -> ApiResult {
+    if method == "PROPFIND" {
+        return serve(service, request).await;
+    }
+    if matches!(method, Method::GET | Method::HEAD) {
+        return Err(request.state.unknown_path("/"));
     }
     let detail = "the paths of the API begin with /v1/";
     let allowed = HeaderValue::from_static("GET, HEAD, PROPFIND");
     Err(Problem::new(ProblemKind::MethodNotAllowed, detail).with_header(header::ALLOW, allowed))
 }
 
-async fn serve(service: Arc<CardDav>, mut request: ApiRequest) -> ApiResult {
+async fn serve(State(service): State<Arc<CardDav>>, mut request: ApiRequest) -> ApiResult {
     let response = respond(&service, &mut request).await;
     Ok(response.unwrap_or_else(|problem| render_problem(problem, request.parts())))
 }

@@ -2,10 +2,11 @@
 
 use std::sync::Arc;
 
+use axum::extract::State;
 use grapevine_api::{CardData, Contact};
 use grapevine_http::{
     openapi::describe::{ConditionalHeaders, SessionTokenHeader},
-    request::{ApiRequest, ApiResult, ok_json},
+    request::{ApiRequest, ApiResult, Path, ok_json},
 };
 
 use super::contact::{ContactPath, contact_id};
@@ -22,7 +23,11 @@ use crate::{ContactCommand, Contacts};
         (status = 404, description = "")
     )
 )]
-pub(crate) async fn get(contacts: Arc<Contacts>, id: String, request: ApiRequest) -> ApiResult {
+pub(crate) async fn get(
+    State(contacts): State<Arc<Contacts>>,
+    Path(id): Path<String>,
+    request: ApiRequest,
+) -> ApiResult {
     let id = contact_id(&id)?;
     let data = contacts.card_data(&request.caller, &request.session, &id);
     ok_json(&data.await?)
@@ -46,7 +51,7 @@ pub(crate) async fn get(contacts: Arc<Contacts>, id: String, request: ApiRequest
         (status = 404, description = "")
     )
 )]
-pub(crate) async fn put(id: String, mut request: ApiRequest) -> ApiResult {
+pub(crate) async fn put(Path(id): Path<String>, mut request: ApiRequest) -> ApiResult {
     let id = contact_id(&id)?;
     let preconditions = request.preconditions()?;
     let command = ContactCommand::PutCardData(request.json().await?);

@@ -4,11 +4,12 @@
 
 use std::sync::Arc;
 
+use axum::extract::State;
 use grapevine_api::{Conflict, Contact, Nothing, Page};
 use grapevine_contacts_model::Settlement;
 use grapevine_http::{
     openapi::describe::{ConditionalHeaders, SessionTokenHeader},
-    request::{ApiRequest, ApiResult, ListKind, PageQuery, page},
+    request::{ApiRequest, ApiResult, ListKind, PageQuery, Path, page},
 };
 use grapevine_model::EntityId;
 use utoipa::IntoParams;
@@ -29,7 +30,10 @@ const CONFLICTS: ListKind = ListKind::Feature(0xf2);
     params(PageQuery, SessionTokenHeader),
     responses((status = 200, description = "A page", body = Page<Conflict>))
 )]
-pub(crate) async fn list_all(contacts: Arc<Contacts>, request: ApiRequest<PageQuery>) -> ApiResult {
+pub(crate) async fn list_all(
+    State(contacts): State<Arc<Contacts>>,
+    request: ApiRequest<PageQuery>,
+) -> ApiResult {
     respond(&contacts, request, CONFLICTS, None).await
 }
 
@@ -45,8 +49,8 @@ pub(crate) async fn list_all(contacts: Arc<Contacts>, request: ApiRequest<PageQu
     )
 )]
 pub(crate) async fn list(
-    contacts: Arc<Contacts>,
-    id: String,
+    State(contacts): State<Arc<Contacts>>,
+    Path(id): Path<String>,
     request: ApiRequest<PageQuery>,
 ) -> ApiResult {
     let id = contact_id(&id)?;
@@ -79,7 +83,10 @@ async fn respond(
         )
     )
 )]
-pub(crate) async fn choose((id, conflict): (String, String), request: ApiRequest) -> ApiResult {
+pub(crate) async fn choose(
+    Path((id, conflict)): Path<(String, String)>,
+    request: ApiRequest,
+) -> ApiResult {
     let command = ContactCommand::Settle(conflict, Settlement::Choose);
     change_without_body(request, &id, command).await
 }
@@ -100,7 +107,10 @@ pub(crate) async fn choose((id, conflict): (String, String), request: ApiRequest
         )
     )
 )]
-pub(crate) async fn dismiss((id, conflict): (String, String), request: ApiRequest) -> ApiResult {
+pub(crate) async fn dismiss(
+    Path((id, conflict)): Path<(String, String)>,
+    request: ApiRequest,
+) -> ApiResult {
     let command = ContactCommand::Settle(conflict, Settlement::Dismiss);
     change_without_body(request, &id, command).await
 }

@@ -2,11 +2,12 @@
 
 use std::sync::Arc;
 
+use axum::extract::State;
 use grapevine_api::{Contact, ContactBody, Nothing};
 use grapevine_contacts_model::{ContactDraft, contact_key};
 use grapevine_http::{
     openapi::describe::{ConditionalHeaders, IdempotencyKeyHeader, SessionTokenHeader},
-    request::{ApiRequest, ApiResult, idempotency, read_response, to_json, with_location},
+    request::{ApiRequest, ApiResult, Path, idempotency, read_response, to_json, with_location},
 };
 use grapevine_model::{Collection, EntityId};
 use grapevine_service::{Preconditions, ServiceError};
@@ -80,7 +81,11 @@ pub(crate) async fn create(mut request: ApiRequest) -> ApiResult {
         (status = 404, description = "")
     )
 )]
-pub(crate) async fn get(contacts: Arc<Contacts>, id: String, request: ApiRequest) -> ApiResult {
+pub(crate) async fn get(
+    State(contacts): State<Arc<Contacts>>,
+    Path(id): Path<String>,
+    request: ApiRequest,
+) -> ApiResult {
     let id = contact_id(&id)?;
     let preconditions = request.preconditions()?;
     let contact = contacts.contact(&request.caller, &request.session, &id);
@@ -100,7 +105,7 @@ pub(crate) async fn get(contacts: Arc<Contacts>, id: String, request: ApiRequest
         (status = 201, description = "The contact is created", body = Contact)
     )
 )]
-pub(crate) async fn put(id: String, mut request: ApiRequest) -> ApiResult {
+pub(crate) async fn put(Path(id): Path<String>, mut request: ApiRequest) -> ApiResult {
     let id = contact_id(&id)?;
     let preconditions = request.preconditions()?;
     let draft = ContactDraft::new(Some(id.key()), request.json().await?)?;
@@ -125,7 +130,7 @@ pub(crate) async fn put(id: String, mut request: ApiRequest) -> ApiResult {
         (status = 404, description = "")
     )
 )]
-pub(crate) async fn patch(id: String, mut request: ApiRequest) -> ApiResult {
+pub(crate) async fn patch(Path(id): Path<String>, mut request: ApiRequest) -> ApiResult {
     let id = contact_id(&id)?;
     let preconditions = request.preconditions()?;
     let patch = request.any_json().await?;
@@ -146,7 +151,7 @@ pub(crate) async fn patch(id: String, mut request: ApiRequest) -> ApiResult {
         (status = 404, description = "")
     )
 )]
-pub(crate) async fn delete(id: String, request: ApiRequest) -> ApiResult {
+pub(crate) async fn delete(Path(id): Path<String>, request: ApiRequest) -> ApiResult {
     change(request, &id, ContactCommand::Delete).await
 }
 

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use axum::extract::State;
 use grapevine_api::{Duplicates, Page};
 use grapevine_http::{
     openapi::describe::SessionTokenHeader,
@@ -22,7 +23,10 @@ const DUPLICATES: ListKind = ListKind::Feature(0xf5);
     params(PageQuery, SessionTokenHeader),
     responses((status = 200, description = "A page of groups", body = Page<Duplicates>))
 )]
-pub(crate) async fn list(contacts: Arc<Contacts>, request: ApiRequest<PageQuery>) -> ApiResult {
+pub(crate) async fn list(
+    State(contacts): State<Arc<Contacts>>,
+    request: ApiRequest<PageQuery>,
+) -> ApiResult {
     let query = &request.query;
     let after = query.cursor.decode(DUPLICATES)?;
     let limit = query.limit.0;

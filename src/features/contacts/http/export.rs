@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use axum::{
+    extract::State,
     http::{HeaderMap, header},
     response::IntoResponse as _,
 };
@@ -105,7 +106,10 @@ pub(crate) struct ExportQuery {
         )
     ))
 )]
-pub(crate) async fn get(contacts: Arc<Contacts>, request: ApiRequest<ExportQuery>) -> ApiResult {
+pub(crate) async fn get(
+    State(contacts): State<Arc<Contacts>>,
+    request: ApiRequest<ExportQuery>,
+) -> ApiResult {
     let query = &request.query;
     let format = format_of(query, request.headers())?;
     let (search, group) = (query.q.as_deref(), query.group.clone());

@@ -7,10 +7,11 @@
 
 use std::sync::Arc;
 
+use axum::extract::State;
 use grapevine_api::{Contact, ContactChange, Nothing, Page};
 use grapevine_http::{
     openapi::describe::{ConditionalHeaders, SessionTokenHeader},
-    request::{ApiRequest, ApiResult, Cursor, ListKind, page},
+    request::{ApiRequest, ApiResult, Cursor, ListKind, Path, page},
 };
 use serde::Deserialize;
 use utoipa::IntoParams;
@@ -48,8 +49,8 @@ pub(crate) struct HistoryQuery {
     )
 )]
 pub(crate) async fn history(
-    contacts: Arc<Contacts>,
-    id: String,
+    State(contacts): State<Arc<Contacts>>,
+    Path(id): Path<String>,
     request: ApiRequest<HistoryQuery>,
 ) -> ApiResult {
     let id = contact_id(&id)?;
@@ -74,7 +75,7 @@ pub(crate) async fn history(
         (status = 404, description = "This node has no change to undo")
     )
 )]
-pub(crate) async fn undo(id: String, request: ApiRequest) -> ApiResult {
+pub(crate) async fn undo(Path(id): Path<String>, request: ApiRequest) -> ApiResult {
     change_without_body(request, &id, ContactCommand::Undo).await
 }
 
@@ -94,6 +95,6 @@ pub(crate) async fn undo(id: String, request: ApiRequest) -> ApiResult {
         (status = 404, description = "This node neither holds the contact nor has a history of it")
     )
 )]
-pub(crate) async fn restore(id: String, request: ApiRequest) -> ApiResult {
+pub(crate) async fn restore(Path(id): Path<String>, request: ApiRequest) -> ApiResult {
     change_without_body(request, &id, ContactCommand::Restore).await
 }

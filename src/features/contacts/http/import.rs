@@ -6,6 +6,7 @@ use std::{sync::Arc, time::Duration};
 
 use axum::{
     body::Bytes,
+    extract::State,
     http::{HeaderMap, header},
     response::IntoResponse as _,
 };
@@ -77,7 +78,7 @@ pub(crate) struct ImportQuery {
     )
 )]
 pub(crate) async fn import(
-    contacts: Arc<Contacts>,
+    State(contacts): State<Arc<Contacts>>,
     mut request: ApiRequest<ImportQuery>,
 ) -> ApiResult {
     let query = &request.query;

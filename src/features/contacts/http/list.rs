@@ -3,6 +3,7 @@
 
 use std::{collections::BTreeSet, sync::Arc};
 
+use axum::extract::State;
 use grapevine_api::Page;
 use grapevine_contacts_model::{Contact, SortBy, SortLocale};
 use grapevine_http::{
@@ -91,7 +92,10 @@ pub(crate) struct ContactsQuery {
         body = Page<Value>
     ))
 )]
-pub(crate) async fn list(contacts: Arc<Contacts>, request: ApiRequest<ContactsQuery>) -> ApiResult {
+pub(crate) async fn list(
+    State(contacts): State<Arc<Contacts>>,
+    request: ApiRequest<ContactsQuery>,
+) -> ApiResult {
     let query = &request.query;
     let fields = query.fields.as_deref().map(read_fields).transpose()?;
     let sort = query.sort.as_deref().map(|name| {

@@ -2,10 +2,11 @@
 
 use std::sync::Arc;
 
+use axum::extract::State;
 use grapevine_api::{Contact, Nothing};
 use grapevine_http::{
     openapi::describe::{ConditionalHeaders, SessionTokenHeader},
-    request::{ApiRequest, ApiResult, ok_json},
+    request::{ApiRequest, ApiResult, Path, ok_json},
 };
 use serde::Deserialize;
 use utoipa::IntoParams;
@@ -34,8 +35,8 @@ use crate::{ContactCommand, Contacts};
     )
 )]
 pub(crate) async fn post(
-    contacts: Arc<Contacts>,
-    (id, other): (String, String),
+    State(contacts): State<Arc<Contacts>>,
+    Path((id, other)): Path<(String, String)>,
     mut request: ApiRequest,
 ) -> ApiResult {
     let ids = [contact_id(&id)?, contact_id(&other)?];
@@ -69,8 +70,8 @@ pub(crate) async fn post(
     )
 )]
 pub(crate) async fn delete(
-    contacts: Arc<Contacts>,
-    (id, other): (String, String),
+    State(contacts): State<Arc<Contacts>>,
+    Path((id, other)): Path<(String, String)>,
     request: ApiRequest,
 ) -> ApiResult {
     let ids = [contact_id(&id)?, contact_id(&other)?];
@@ -104,8 +105,8 @@ pub(crate) struct PreviewQuery {
     )
 )]
 pub(crate) async fn preview(
-    contacts: Arc<Contacts>,
-    id: String,
+    State(contacts): State<Arc<Contacts>>,
+    Path(id): Path<String>,
     request: ApiRequest<PreviewQuery>,
 ) -> ApiResult {
     let others = request.query.with.split(',').map(contact_id);

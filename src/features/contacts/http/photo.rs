@@ -9,6 +9,7 @@ use std::sync::Arc;
 
 use axum::{
     body::Body,
+    extract::State,
     http::{HeaderValue, header},
     response::IntoResponse as _,
 };
@@ -19,7 +20,7 @@ use grapevine_contacts_model::{
 use grapevine_http::{
     openapi::describe::{ConditionalHeaders, SessionTokenHeader},
     problem::{Problem, ProblemKind},
-    request::{ApiRequest, ApiResult, body::media_type, tagged_response},
+    request::{ApiRequest, ApiResult, Path, body::media_type, tagged_response},
 };
 
 use super::contact::{ContactPath, change, contact_id};
@@ -46,7 +47,11 @@ use crate::{ContactCommand, Contacts, photo_tag};
         )
     )
 )]
-pub(crate) async fn get(contacts: Arc<Contacts>, id: String, request: ApiRequest) -> ApiResult {
+pub(crate) async fn get(
+    State(contacts): State<Arc<Contacts>>,
+    Path(id): Path<String>,
+    request: ApiRequest,
+) -> ApiResult {
     let id = contact_id(&id)?;
     let preconditions = request.preconditions()?;
     let photo = contacts
@@ -101,7 +106,7 @@ pub(crate) async fn get(contacts: Arc<Contacts>, id: String, request: ApiRequest
         )
     )
 )]
-pub(crate) async fn put(id: String, mut request: ApiRequest) -> ApiResult {
+pub(crate) async fn put(Path(id): Path<String>, mut request: ApiRequest) -> ApiResult {
     let id = contact_id(&id)?;
     let preconditions = request.preconditions()?;
     let media_type = media_type(request.headers())?.unwrap_or_default();
@@ -126,7 +131,7 @@ pub(crate) async fn put(id: String, mut request: ApiRequest) -> ApiResult {
         (status = 404, description = "")
     )
 )]
-pub(crate) async fn delete(id: String, request: ApiRequest) -> ApiResult {
+pub(crate) async fn delete(Path(id): Path<String>, request: ApiRequest) -> ApiResult {
     change(request, &id, ContactCommand::DeletePhoto).await
 }
 

@@ -2,8 +2,8 @@
 
 use std::sync::Arc;
 
-use axum::http::Method;
 use serde_json::{Map, Value, json};
+use utoipa_axum::routes;
 
 use super::{
     card_data, conflicts, contact, duplicates, export, history,
@@ -12,9 +12,8 @@ use super::{
 };
 use crate::Contacts;
 use grapevine_http::{
-    FeatureRoutes, PathRules, WriteHooks,
+    FeatureRoutes, Policy, Routes, WriteHooks,
     openapi::{DescriptionOptions, OperationTag, describe_hinted},
-    operations,
 };
 use grapevine_model::FeatureName;
 
@@ -33,46 +32,50 @@ const TAGS: &[OperationTag] = &[
 
 /// Returns the routes of `/v1/contacts`, `/v1/conflicts` and `/v1/trash`.
 pub fn routes(contacts: Arc<Contacts>) -> FeatureRoutes {
-    let operations = operations![
-        list::{list},
-        contact::{create, get, put, patch, delete},
-        import::{import},
-        export::{get},
-        duplicates::{list},
-        summary::{get},
-        photo::{get, put, delete},
-        card_data::{get, put},
-        history::{history, undo, restore},
-        trash::{list, restore},
-        merge::{post, delete, preview},
-        conflicts::{list_all, list, choose, dismiss},
-    ];
-    let options = DescriptionOptions {
-        tags: TAGS,
-        amend,
-        has_write_concern: true,
+    let owner_feature = Some(FeatureName::Contacts);
+    let read = Policy {
+        owner_feature,
+        ..Policy::READ
     };
-    let hooks = WriteHooks {
-        parse: writes::parse,
-        render: writes::render,
+    let write = Policy {
+        owner_feature,
+        ..Policy::WRITE
     };
-    FeatureRoutes::described(contacts, operations, options)
-        .with_path_rules(path_rules)
-        .with_write_hooks(hooks)
-}
-
-fn path_rules(method: &Method, path: &str) -> Option<PathRules> {
-    let mut rules = PathRules::new(method);
-    rules.owner_feature = Some(FeatureName::Contacts);
-    if path == "/v1/contacts/import" {
-        rules.extra_time = MAX_CONTACTS_IMPORT_TIME;
-        rules.is_spooled = true;
-    }
-    let roots = ["/v1/contacts", "/v1/conflicts", "/v1/trash"];
-    roots
-        .iter()
-        .any(|root| path.starts_with(root))
-        .then_some(rules)
+    let upload = write.with_extra_time(MAX_CONTACTS_IMPORT_TIME).spooled();
+    Routes::default()
+        .route(read, routes!(list::list))
+        .route(write, routes!(contact::create))
+        .route(read, routes!(contact::get))
+        .route(write, routes!(contact::put))
+        .route(write, routes!(contact::patch))
+        .route(write, routes!(contact::delete))
+        .route(upload, routes!(import::import))
+        .route(read, routes!(export::get))
+        .route(read, routes!(duplicates::list))
+        .route(read, routes!(summary::get))
+        .route(read, routes!(photo::get))
+        .route(write, routes!(photo::put))
+        .route(write, routes!(photo::delete))
+        .route(read, routes!(card_data::get))
+        .route(write, routes!(card_data::put))
+        .route(read, routes!(history::history))
+        .route(write, routes!(history::undo))
+        .route(write, routes!(history::restore))
+        .route(read, routes!(trash::list))
+        .route(write, routes!(trash::restore))
+        .route(write, routes!(merge::post))
+        .route(write, routes!(merge::delete))
+        .route(read, routes!(merge::preview))
+        .route(read, routes!(conflicts::list_all))
+        .route(read, routes!(conflicts::list))
+        .route(write, routes!(conflicts::choose))
+        .route(write, routes!(conflicts::dismiss))
+        .with_description(DescriptionOptions { tags: TAGS, amend })
+        .with_write_hooks(WriteHooks {
+            parse: writes::parse,
+            render: writes::render,
+        })
+        .with_state(contacts)
 }
 
 fn amend(operation: &mut Value, schemas: &mut Value) {

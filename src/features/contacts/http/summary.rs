@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use axum::extract::State;
 use grapevine_api::ContactsSummary;
 use grapevine_http::{
     openapi::describe::SessionTokenHeader,
@@ -16,7 +17,7 @@ use crate::Contacts;
     params(SessionTokenHeader),
     responses((status = 200, description = "The counts", body = ContactsSummary))
 )]
-pub(crate) async fn get(contacts: Arc<Contacts>, request: ApiRequest) -> ApiResult {
+pub(crate) async fn get(State(contacts): State<Arc<Contacts>>, request: ApiRequest) -> ApiResult {
     let summary = contacts.contacts_summary(&request.caller, &request.session);
     ok_json(&summary.await?)
 }

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use axum::http::StatusCode;
+use axum::{extract::State, http::StatusCode};
 use grapevine_api::{RestoreBody, RestoreResult, TrashPage};
 use grapevine_crdt::raw::Timestamp;
 use grapevine_http::{
@@ -51,7 +51,10 @@ pub(crate) struct TrashQuery {
     params(TrashQuery, SessionTokenHeader),
     responses((status = 200, description = "A page of the trash", body = TrashPage))
 )]
-pub(crate) async fn list(contacts: Arc<Contacts>, request: ApiRequest<TrashQuery>) -> ApiResult {
+pub(crate) async fn list(
+    State(contacts): State<Arc<Contacts>>,
+    request: ApiRequest<TrashQuery>,
+) -> ApiResult {
     let query = &request.query;
     let since = query.since.as_deref().map(read_since).transpose()?;
     let search = query.q.as_deref().unwrap_or_default();
@@ -76,7 +79,10 @@ pub(crate) async fn list(contacts: Arc<Contacts>, request: ApiRequest<TrashQuery
         (status = 404, description = "One of the `ids` is not in the trash; nothing is restored")
     )
 )]
-pub(crate) async fn restore(contacts: Arc<Contacts>, mut request: ApiRequest) -> ApiResult {
+pub(crate) async fn restore(
+    State(contacts): State<Arc<Contacts>>,
+    mut request: ApiRequest,
+) -> ApiResult {
     let selection = selection(request.json().await?)?;
     let restored = contacts.restore_from_trash(&request.caller, request.session, selection);
     let (mut result, token) = restored.await?;

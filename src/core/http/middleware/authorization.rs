@@ -3,34 +3,33 @@
 //! It reads the access token, lets the service admit the client, and protects a node without tokens
 //! from web pages. What a client may do is decided by the service, in each of its operations.
 
-use std::net::SocketAddr;
+use std::net::{Ipv4Addr, SocketAddr};
 
-use axum::http::{
-    HeaderMap, HeaderValue, Method, Uri,
-    header::{
-        ACCEPT_ENCODING, AUTHORIZATION, CONTENT_ENCODING, HOST, ORIGIN, RETRY_AFTER, UPGRADE,
-        WWW_AUTHENTICATE,
+use axum::{
+    extract::ConnectInfo,
+    http::{
+        HeaderMap, HeaderValue, Method, Uri,
+        header::{
+            ACCEPT_ENCODING, AUTHORIZATION, CONTENT_ENCODING, HOST, ORIGIN, RETRY_AFTER, UPGRADE,
+            WWW_AUTHENTICATE,
+        },
+        request::Parts,
     },
-    request::Parts,
 };
 use base64::{Engine as _, prelude::BASE64_STANDARD};
 use grapevine_model::Role;
 use grapevine_service::{
-    Caller, RequestId, RequestSource, ServiceError,
+    Caller, RequestSource, ServiceError,
     access::{Principal, Refusal},
 };
 
 use crate::{
-    path_rules::PathRules,
+    policy::{Credentials, Policy},
     problem::{Problem, ProblemKind},
     request::header_lookup,
+    server::request_id,
     state::HttpState,
 };
-
-/// The paths of live streams, which a ticket opens.
-const WATCH: &str = "/v1/watch";
-const TOPICS: &str = "/v1/topics/";
-const STREAM: &str = "/stream";
 
 /// RFC 6750, section 3.
 const CHALLENGE: HeaderValue = HeaderValue::from_static("Bearer realm=\"grapevine\"");
@@ -43,57 +42,88 @@ const IDENTITY: HeaderValue = HeaderValue::from_static("identity");
 const BEARER: &str = "bearer ";
 const BASIC: &str = "basic ";
 
+/// An extension of a request that may pass without an access token. Any other request needs one.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Admission {
+    /// It passes while the cluster has no access token, if the settings allow that.
+    OpenUntilFirstToken,
+    /// It comes from the program that embeds the node. It has all rights, and no deadline.
+    Owner,
+}
+
 impl HttpState {
-    /// Checks a request from `peer`. Returns the client, if the path needs one.
+    /// Checks a request. Returns the client, unless the route is open.
     pub(super) fn authorize(
         &self,
         request: &Parts,
-        rules: PathRules,
-        id: &RequestId,
-        peer: SocketAddr,
+        policy: &Policy,
     ) -> Result<Option<Caller>, Problem> {
-        let (method, headers) = (&request.method, &request.headers);
-        check_encoding(headers)?;
-        if rules.is_open {
+        check_encoding(&request.headers)?;
+        let Some(role) = policy.role_for(&request.method) else {
             return Ok(None);
+        };
+        let caller = self.authenticate(request, policy.credentials)?;
+        // For a client without a token, the service decides what a new node allows.
+        if let Principal::By(_) = caller.principal() {
+            caller.require(role)?;
         }
+        if let Some(feature) = policy.owner_feature {
+            self.require_on_owners(feature)?;
+        }
+        if role == Role::Read || request.method.is_safe() {
+            return Ok(Some(caller));
+        }
+        let concern = super::write_concern::read(&request.headers)?;
+        Ok(Some(caller.with_tracker(self.write_tracker(concern))))
+    }
+
+    /// Finds out who has sent a request.
+    fn authenticate(&self, request: &Parts, credentials: Credentials) -> Result<Caller, Problem> {
+        let Parts {
+            method,
+            headers,
+            extensions,
+            ..
+        } = request;
+        let admission = extensions.get::<Admission>();
+        if admission == Some(&Admission::Owner) {
+            return Ok(self.admit_owner());
+        }
+        let peer = match extensions.get() {
+            Some(ConnectInfo(peer)) => *peer,
+            None => SocketAddr::from((Ipv4Addr::UNSPECIFIED, 0)),
+        };
         let source = RequestSource {
             client: self.proxies.client(peer, headers),
-            id: id.clone(),
+            id: request_id::CURRENT.get(),
         };
-        let password = if rules.accepts_password {
+        let accepts_password = credentials == Credentials::BearerOrPassword;
+        let password = if accepts_password {
             self.password(headers, peer)?
         } else {
             None
         };
-        let principal = match (bearer_token(headers)?, ticket(&request.uri)) {
+        let ticket = ticket(&request.uri).filter(|_| credentials == Credentials::BearerOrTicket);
+        let admitted = match (bearer_token(headers)?, ticket) {
             (None, Some(ticket)) => self.admit_ticket(ticket, source),
             (token, _) => self.admit(token.or(password.as_deref()), source),
         };
-        let caller = principal.map_err(|refusal| {
-            let needs_login = rules.accepts_password && !matches!(refusal, Refusal::TooMany { .. });
-            let problem = refused(refusal);
-            if needs_login {
-                problem.with_header(WWW_AUTHENTICATE, PASSWORD)
+        let caller = admitted.map_err(|refusal| {
+            if accepts_password && !matches!(refusal, Refusal::TooMany { .. }) {
+                refused(refusal).with_header(WWW_AUTHENTICATE, PASSWORD)
             } else {
-                problem
+                refused(refusal)
             }
         })?;
         if matches!(caller.principal(), Principal::Open) {
+            if admission.is_none() {
+                return Err(refused(Refusal::NoToken { has_tokens: true }));
+            }
             self.check_page(method, headers)?;
         } else if password.is_some() && self.is_of_foreign_page(method, headers) {
             return Err(foreign_page());
         }
-        // The service checks this too, but only after the body was read.
-        caller.require(rules.role)?;
-        if let Some(feature) = rules.owner_feature {
-            self.require_on_owners(feature)?;
-        }
-        if rules.role == Role::Read {
-            return Ok(Some(caller));
-        }
-        let concern = super::write_concern::read(headers)?;
-        Ok(Some(caller.with_tracker(self.write_tracker(concern))))
+        Ok(caller)
     }
 
     /// Protects a node without tokens from web pages. With access tokens this is not needed: a
@@ -160,10 +190,9 @@ impl HttpState {
 
 /// Returns the ticket in the URL of a live stream. It has no characters that a URL escapes.
 fn ticket(uri: &Uri) -> Option<&str> {
-    let (mut parameters, path) = (uri.query()?.split('&'), uri.path());
-    let is_live = path == WATCH || path.starts_with(TOPICS) && path.ends_with(STREAM);
-    let ticket = parameters.find_map(|parameter| parameter.strip_prefix("ticket="));
-    ticket.filter(|_| is_live)
+    uri.query()?
+        .split('&')
+        .find_map(|parameter| parameter.strip_prefix("ticket="))
 }
 
 /// Returns the access token of a request, if it has one (RFC 6750, section 2.1).

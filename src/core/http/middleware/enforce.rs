@@ -1,0 +1,67 @@
+//! Enforces the [`Policy`] of a route.
+
+use std::sync::Arc;
+
+use axum::{
+    Extension,
+    extract::{Request, State},
+    middleware::Next,
+    response::{IntoResponse as _, Response},
+};
+use grapevine_service::Caller;
+
+use super::{
+    limits::{ResponseLimit, run_within_limits},
+    observe::route_pattern,
+    write_concern,
+};
+use crate::{
+    policy::Policy, state::HttpState, suggestions::add_usage, write_headers::WriteHeaders,
+};
+
+/// What [`enforce_policy`] knows of its route.
+pub(crate) struct RouteGuard {
+    pub(crate) policy: Policy,
+    pub(crate) headers: WriteHeaders,
+}
+
+/// Runs the handler if the policy admits the client. The handler gets it as an extension.
+pub(crate) async fn enforce_policy(
+    State(guard): State<Arc<RouteGuard>>,
+    Extension(state): Extension<Arc<HttpState>>,
+    request: Request,
+    next: Next,
+) -> Response {
+    let method = request.method().clone();
+    let pattern = route_pattern(&request).to_owned();
+    let response_limit = ResponseLimit::new(&request);
+    let (mut response, caller) = admit_and_run(&state, &guard, request, next).await;
+    add_usage(&state, method.as_str(), &pattern, &mut response);
+    if let Some(caller) = caller.as_ref().filter(|caller| caller.tracker().is_some()) {
+        response = write_concern::confirmed(&state, caller, response).await;
+    }
+    response_limit.apply(&state, response, caller).await
+}
+
+/// Returns the response, and the client if it was admitted to a route that is not open.
+async fn admit_and_run(
+    state: &HttpState,
+    guard: &RouteGuard,
+    request: Request,
+    next: Next,
+) -> (Response, Option<Caller>) {
+    let (mut parts, body) = request.into_parts();
+    let caller = match state.authorize(&parts, &guard.policy) {
+        Ok(caller) => caller,
+        Err(problem) => return ((guard.policy.render_problem)(problem, &parts), None),
+    };
+    if let Err(problem) = guard.headers.check(&parts) {
+        return (problem.into_response(), caller);
+    }
+    if let Some(caller) = &caller {
+        parts.extensions.insert(caller.clone());
+    }
+    let request = Request::from_parts(parts, body);
+    let response = run_within_limits(state, &guard.policy, caller.as_ref(), request, next).await;
+    (response, caller)
+}

@@ -1,0 +1,16 @@
+//! The layers around the handlers, from the outermost to the innermost:
+//!
+//! 1. [`observe`] gives the request its id, measures it, and adds the common headers of a response.
+//! 2. [`allow_origins`] implements CORS.
+//! 3. [`enforce_policy`] admits the client, limits time and memory, and waits for the write concern.
+//!    Each route has its own instance of this layer.
+
+mod authorization;
+mod enforce;
+mod limits;
+mod observe;
+mod write_concern;
+
+pub(crate) use authorization::Admission;
+pub(crate) use enforce::{RouteGuard, enforce_policy};
+pub(crate) use observe::{allow_origins, observe};

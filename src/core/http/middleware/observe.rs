@@ -1,0 +1,76 @@
+//! The layers that all routes share.
+
+use std::sync::Arc;
+
+use axum::{
+    extract::{MatchedPath, NestedPath, Request, State},
+    http::StatusCode,
+    middleware::Next,
+    response::Response,
+};
+use grapevine_service::RequestId;
+use grapevine_telemetry::traces::RequestSpan;
+
+use crate::{
+    live::events,
+    path_prefix::{extend_prefix, path_prefix, prefix_location},
+    server::{headers::add_security_headers, request_id},
+    state::HttpState,
+};
+
+/// Measures and traces a request. The inner layers and the handler get the state as an extension.
+pub(crate) async fn observe(
+    State(state): State<Arc<HttpState>>,
+    mut request: Request,
+    next: Next,
+) -> Response {
+    if let Some(nested) = request.extensions().get::<NestedPath>().cloned() {
+        extend_prefix(request.headers_mut(), nested.as_str());
+    }
+    let prefix = path_prefix(request.headers()).to_owned();
+    let accepts_only_events = events::accepts_only_events(request.headers());
+    let timer = state.meter.begin(request.method(), route_pattern(&request));
+    let span = RequestSpan::begin(timer.method(), timer.route(), request.headers());
+    let id = state.request_ids.for_request(request.headers());
+    request.extensions_mut().insert(Arc::clone(&state));
+
+    let mut response = span
+        .scope(request_id::CURRENT.scope(id.clone(), next.run(request)))
+        .await;
+
+    if let RequestId::Given(id) = &id {
+        request_id::put(id, response.headers_mut());
+    }
+    prefix_location(&prefix, response.headers_mut());
+    add_security_headers(response.headers_mut(), state.tls.is_some());
+    timer.end(response.status());
+    span.end(response.status().as_u16());
+    if accepts_only_events && response.status() == StatusCode::SERVICE_UNAVAILABLE {
+        events::turn_into_reconnect(&mut response);
+    }
+    response
+}
+
+/// Responds to a preflight request, and lets allowed web pages read other responses.
+///
+/// The `CorsLayer` of `tower-http` takes every `OPTIONS` for a preflight, but `WebDAV` uses it too.
+pub(crate) async fn allow_origins(
+    State(state): State<Arc<HttpState>>,
+    request: Request,
+    next: Next,
+) -> Response {
+    if let Some(preflight) = state.cors.preflight(request.method(), request.headers()) {
+        return preflight;
+    }
+    let allowed = state.cors.allowed(request.headers());
+    let mut response = next.run(request).await;
+    state.cors.put(allowed, response.headers_mut());
+    response
+}
+
+/// Returns the path of the route, as it was declared. It is empty if no route has matched.
+pub(super) fn route_pattern(request: &Request) -> &str {
+    let matched = request.extensions().get().map_or("", MatchedPath::as_str);
+    let nested = request.extensions().get().map_or("", NestedPath::as_str);
+    matched.strip_prefix(nested).unwrap_or(matched)
+}
