@@ -102,7 +102,7 @@ pub(super) async fn post(mut request: ApiRequest) -> ApiResult {
     });
     let writes = request
         .state
-        .write_all(&request.caller, request.session, writes.collect());
+        .write_batch(&request.caller, request.session, writes.collect());
     let (replies, token) = writes.await?;
     let results = replies.into_iter().map(|it| result(&request.state, it));
     let results = results.collect::<Result<Vec<_>, _>>()?;

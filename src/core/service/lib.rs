@@ -56,9 +56,9 @@ pub use cluster::{Convergence, HealthCheck};
 pub use commands::{
     Command, CommandPart, CommitContext, CommitResult, CounterCommand, EditSource, FeatureCommand,
     FeatureReply, HintedChange, KvCommand, MAX_TTL_S, MapCommand, OfflineCommand, OtherPartitions,
-    Outcome, RecoverCommand, Replies, Reply, RequestContext, SetCommand, SharedCommits,
-    TopicCommand, Write, WriteList, Writer, bytes_of, check_reply_size, delete_value, map_edit,
-    message_tag, run_all, value_tag,
+    Outcome, PendingWrites, RecoverCommand, Replies, Reply, RequestContext, SetCommand,
+    SharedCommits, TopicCommand, Write, WriteList, Writer, bytes_of, check_reply_size,
+    delete_value, map_edit, message_tag, run_all, value_tag,
 };
 pub use concern::WriteTracker;
 pub use data_view::DataView;

@@ -15,8 +15,8 @@ use grapevine_store::Snapshot;
 use serde_json::Value;
 
 use super::{
-    Caller, Command, EditSource, Features, OfflineCommand, Reply, Service, ServiceError, Session,
-    Write, Writes, to_api,
+    Caller, Command, EditSource, Features, OfflineCommand, PendingWrites, Reply, Service,
+    ServiceError, Session, Write, Writes, commands::Destination, to_api,
 };
 
 /// How much two nodes, or two requests of a client, may differ in the time of an edit, in
@@ -88,11 +88,11 @@ impl Service {
         let (mut results, edits) = read_edits(&self.features, caller, given);
         let partitions = edits.iter().map(|(_, edit)| edit.target.partition());
         let partitions: PartitionSet = partitions.collect();
-        let needs = self.prepare_writes(caller, &session, partitions).await?;
+        let destination = self.wait_for_session(caller, &session, partitions).await?;
 
         // The versions that the client had read may still be on their way to this node. If they do
         // not arrive, the client's own edit may be shown as a conflict.
-        if needs.is_none() {
+        if let Destination::Local = destination {
             let lacking = |snapshot: &Snapshot| lacking(&edits, snapshot);
             let _not_here = self.wait_until(caller, lacking).await;
         }
@@ -114,26 +114,26 @@ impl Service {
             }
         }
 
-        let (mut indices, mut all_written, mut later_bytes) =
-            (indices.into_iter(), Writes::default(), 0);
-        self.commit_all(caller, needs.as_ref(), writes, &mut all_written, |reply| {
-            let result = &mut results[indices.next().expect("each write has an index")];
-            match reply {
-                Ok(reply) => set_reply(result, reply, &mut later_bytes),
-                Err(
-                    error @ (ServiceError::TooLarge { .. } | ServiceError::LeaseNotHeld { .. }),
-                ) => {
-                    set_status(result, EditOutcome::Rejected(error.to_string()));
+        let mut indices = indices.into_iter();
+        let mut written = Writes::default();
+        let mut later_bytes = 0;
+        let mut pending = PendingWrites::authorized(self, caller, destination, writes);
+        while !pending.is_empty() {
+            for reply in pending.commit().await?.take_replies(&mut written) {
+                let result = &mut results[indices.next().expect("each write has an index")];
+                match reply {
+                    Ok(reply) => set_reply(result, reply, &mut later_bytes),
+                    Err(
+                        error @ (ServiceError::TooLarge { .. } | ServiceError::LeaseNotHeld { .. }),
+                    ) => {
+                        set_status(result, EditOutcome::Rejected(error.to_string()));
+                    }
+                    Err(error) => return Err(error),
                 }
-                Err(error) => return Err(error),
             }
-            Ok(())
-        })
-        .await?;
-        let (now, token) = (
-            to_api::time(now_ms),
-            self.token_after(caller, session, all_written).await?,
-        );
+        }
+        let now = to_api::time(now_ms);
+        let token = self.token_after(caller, session, written).await?;
         Ok((MergeResults { now, results }, token))
     }
 }

@@ -221,10 +221,8 @@ impl Contacts {
     ) -> Result<Import, ImportError> {
         // The contacts in the file are not known yet, so every partition must be up to date.
         let needs = self
-            .prepare_writes(&permit.caller, &session, PartitionSet::USER)
+            .begin_reading(&permit.caller, &session, PartitionSet::USER)
             .await?;
-        // An import also reads with this session, so the replicas must verify its writes first.
-        self.read(&permit.caller, &session).await?;
         let opened = run_blocking(move || format.open(&file)).await;
         let reader = opened.map_err(ServiceError::internal)??;
         let mut counts = ImportCounts::default();
@@ -376,7 +374,7 @@ impl Import {
         let (writes, drafts): (Vec<_>, Vec<_>) = cards.into_iter().unzip();
         let ids = writes.iter().map(|write| write.id.clone()).collect();
         let (service, caller) = (&self.service, &self.permit.caller);
-        let replies = service.write_in_commits(caller, &self.session, writes, &mut self.written);
+        let replies = service.write_all(caller, &self.session, writes, &mut self.written);
         for (report, reply) in drafts.into_iter().zip(replies.await?) {
             reports.push(complete(report, reply)?);
         }

@@ -100,7 +100,7 @@ impl Contacts {
         let writes = ids.into_iter().map(|id| Write::new(id, command.clone()));
         let mut written = Writes::default();
         let replies = self
-            .write_in_commits(caller, &session, writes.collect(), &mut written)
+            .write_all(caller, &session, writes.collect(), &mut written)
             .await?;
         let mut result = RestoreResult {
             next,

@@ -7,7 +7,7 @@ use grapevine_config::NodeConfig;
 use grapevine_server::{RequestMemory, ResponseMemory};
 use grapevine_service::{
     Call as _, CallKind, Caller, Command, FeatureCalls, Replies, Reply, Service, ServiceError,
-    SharedCommits, Write, WriteList,
+    Session, SharedCommits, Write, WriteList,
 };
 use tokio::sync::Semaphore;
 
@@ -88,10 +88,15 @@ impl RedisService {
         caller: &Caller,
         writes: WriteList,
     ) -> Result<(Replies, WriteList), ServiceError> {
-        let result = self.write_some(caller, writes, &self.commits).await?;
+        let mut pending = self
+            .begin_writes(caller, &Session::default(), writes)
+            .await?
+            .sharing(&self.commits);
+        let result = pending.commit().await?;
         let replies = result.replies.into_iter();
         let replies = replies.map(|outcome| outcome.map(|(reply, _written)| reply));
-        let (mut replies, mut rest): (Replies, _) = (replies.collect(), result.rest);
+        let mut replies: Replies = replies.collect();
+        let mut rest = pending.take_rest();
         if let Some(Ok(last)) = replies.last()
             && let Some(KeysReply::Unfinished(command)) = last.as_feature()
         {

@@ -11,6 +11,7 @@
 //!
 //! A feature adds commands of its own with the trait in `feature_command`.
 
+mod audit;
 mod builders;
 mod command;
 mod commit;
@@ -23,8 +24,10 @@ mod kv;
 mod maps;
 pub(crate) mod metadata;
 mod offline;
+mod reads;
 mod recovery;
 mod reply;
+mod requests;
 mod run;
 pub mod sets;
 mod shared_commits;
@@ -34,6 +37,7 @@ mod writer;
 
 pub use self::{
     command::{Command, Write},
+    commit::PendingWrites,
     counters::CounterCommand,
     feature_command::{CommandPart, FeatureCommand},
     hint::HintedChange,
@@ -49,5 +53,6 @@ pub use self::{
     writer::{OtherPartitions, RequestContext, Writer, bytes_of, map_edit},
 };
 pub(crate) use self::{
-    hint::HintEdit, offline::EncodedOfflineCommand, run::Full, topics::no_message,
+    commit::Destination, hint::HintEdit, offline::EncodedOfflineCommand, run::Full,
+    topics::no_message,
 };

@@ -5,12 +5,13 @@ use grapevine_store::{BatchWriter, StoreError};
 use serde::{Deserialize, Serialize};
 
 use super::{
-    Command, CounterCommand, Reply, RequestContext, Write, Writer, check_reply_size,
+    Command, CounterCommand, Replies, Reply, RequestContext, Write, Writer, check_reply_size,
     keyed_request::reserve_key, metadata, offline::EditDots, sets::refuse_large_sets,
     writer::MAX_READ_BYTES,
 };
 use crate::{
-    Features, Preconditions, Reader, ServiceError, WriteReceipt, fencing::checks::check_holder,
+    Features, Preconditions, Reader, ServiceError, WriteReceipt, Writes,
+    fencing::checks::check_holder,
 };
 
 /// The approximate size limit for all replies of a batch. Once it is reached, the remaining writes
@@ -192,11 +193,38 @@ pub struct CommitResult {
     /// The outcomes of the writes that were tried.
     pub replies: Vec<Outcome>,
     /// The writes that were not tried.
-    pub rest: Vec<Result<Write, ServiceError>>,
+    pub(crate) rest: Vec<Result<Write, ServiceError>>,
     /// The reason why they were not tried.
     pub(crate) full: Option<Full>,
     /// The approximate size of the replies and of the entities that were read, in bytes.
     pub bytes: usize,
+}
+
+impl CommitResult {
+    /// Takes the replies, and adds to `written` what the next session token must name.
+    pub(crate) fn take_replies(&mut self, written: &mut Writes) -> Replies {
+        for receipt in self
+            .replies
+            .iter()
+            .flatten()
+            .flat_map(|(_, receipts)| receipts)
+        {
+            written.add(receipt);
+        }
+        self.replies
+            .drain(..)
+            .map(|outcome| outcome.map(|(reply, _)| reply))
+            .collect()
+    }
+}
+
+impl FromIterator<Outcome> for CommitResult {
+    fn from_iter<I: IntoIterator<Item = Outcome>>(outcomes: I) -> Self {
+        Self {
+            replies: outcomes.into_iter().collect(),
+            ..Self::default()
+        }
+    }
 }
 
 /// The reason why a commit takes no more writes.

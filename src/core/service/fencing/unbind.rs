@@ -179,9 +179,9 @@ impl UnbindJob<'_> {
             );
         }
         self.report.keys.truncate(MAX_REPORTED_KEYS);
-        let replies =
-            self.service
-                .write_in_commits(self.caller, self.session, writes, &mut self.written);
+        let replies = self
+            .service
+            .write_all(self.caller, self.session, writes, &mut self.written);
         replies.await?.into_iter().try_for_each(|it| it.map(drop))
     }
 }

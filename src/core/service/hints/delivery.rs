@@ -9,8 +9,8 @@ use tokio_util::sync::CancellationToken;
 
 use super::{HintedWrite, file::StoredHint, id::HintId};
 use crate::{
-    Caller, EditSource, Reply, RequiredWrites, Service, ServiceError, Write,
-    offline::OfflineWindow, sharding::Commits,
+    Caller, EditSource, PendingWrites, Reply, RequiredWrites, Service, ServiceError, Write,
+    commands::Destination, offline::OfflineWindow,
 };
 
 /// The pause after a round that leaves hints behind. It doubles with each further one.
@@ -130,9 +130,9 @@ async fn deliver(
         }
     }
     for (caller, ids, writes) in by_client.into_values() {
-        let needs = RequiredWrites::default();
-        let committed = service.commit(&caller, Some(&needs), writes, Commits::Many);
-        let replies = committed.await?.replies.into_iter();
+        let destination = Destination::Forward(RequiredWrites::default());
+        let mut pending = PendingWrites::authorized(service, &caller, destination, writes);
+        let replies = pending.commit().await?.replies.into_iter();
         let replies = replies.map(|outcome| outcome.map(|(reply, _)| reply).into());
         results.extend(ids.into_iter().zip(replies));
     }

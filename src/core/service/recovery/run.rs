@@ -152,9 +152,7 @@ impl Recovery<'_> {
             return Ok(());
         }
         let (service, caller) = (self.service, self.caller);
-        let replies = service
-            .write_in_commits(caller, session, writes, written)
-            .await?;
+        let replies = service.write_all(caller, session, writes, written).await?;
         for (id, reply) in ids.iter().zip(replies) {
             if let Reply::Recovered(outcome) = reply? {
                 record(report, id, outcome);

@@ -93,7 +93,7 @@ async fn delete_items(
     let writes = items.iter().map(|item| deletion(collection, item));
     let writes = writes.collect::<Result<_, _>>()?;
     let (session, mut written) = (Session::default(), Writes::default());
-    let replies = service.write_in_commits(caller, &session, writes, &mut written);
+    let replies = service.write_all(caller, &session, writes, &mut written);
     replies
         .await?
         .into_iter()
