@@ -7,7 +7,7 @@ use std::{
     time::Duration,
 };
 
-use openraft::raft::{AppendEntriesRequest, AppendEntriesResponse, VoteRequest, VoteResponse};
+use openraft::raft::{AppendEntriesRequest, StreamAppendResult, VoteRequest, VoteResponse};
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
@@ -81,7 +81,7 @@ pub(super) enum RaftCall {
 /// The responses to them.
 #[derive(Debug, Serialize, Deserialize)]
 pub(super) enum RaftResponse {
-    Append(AppendEntriesResponse<Types>),
+    Append(StreamAppendResult<Types>),
     Vote(VoteResponse<Types>),
     Snapshot(Vote),
 }

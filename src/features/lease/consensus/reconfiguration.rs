@@ -48,7 +48,7 @@ impl RunningVoter {
     async fn seat_all(&self, node: &Leasing, voters: Vec<Voter>) -> Result<Voters, String> {
         let stored = self.metrics(|metrics| metrics.membership_config.clone());
         // They are left from a change that was interrupted.
-        let learners: BTreeSet<VoterId> = stored.membership().learner_ids().collect();
+        let learners: BTreeSet<VoterId> = stored.membership().non_write_voter_ids().collect();
         let mut since = self.metrics(|metrics| metrics.last_log_index.map_or(0, |it| it + 1));
         if !learners.is_empty() {
             let removed = self

@@ -16,7 +16,7 @@ use std::{
 use grapevine_util::{clock::WallClock, codec};
 use openraft::{
     Config, Instant as _, RaftMetrics, ReadPolicy, ServerState, SnapshotPolicy,
-    async_runtime::WatchReceiver as _, raft::AppendEntriesResponse,
+    async_runtime::WatchReceiver as _, raft::AppendError,
 };
 use tokio::{
     sync::{mpsc, oneshot, watch},
@@ -240,7 +240,9 @@ impl RunningVoter {
     pub(super) fn committed_group(&self) -> Option<VoterGroup> {
         let stored = self.metrics(|metrics| metrics.committed_membership_config.clone());
         let membership = stored.membership();
-        if membership.get_joint_config().len() > 1 || membership.learner_ids().next().is_some() {
+        if membership.get_joint_config().len() > 1
+            || membership.non_write_voter_ids().next().is_some()
+        {
             return None;
         }
         let voters = membership.nodes().map(|(id, voter)| (*id, voter.clone()));
@@ -286,10 +288,10 @@ impl RunningVoter {
         Ok(match call {
             RaftCall::Append(call) => {
                 let response = self.raft.append_entries(call).await?;
-                if !matches!(response, AppendEntriesResponse::HigherVote(_)) {
+                if !matches!(response, Err(AppendError::HigherVote(_))) {
                     self.note_contact(has_quorum);
                 }
-                RaftResponse::Append(response)
+                RaftResponse::Append(response.map_err(Into::into))
             }
             RaftCall::PreVote(call) => RaftResponse::Vote(self.raft.pre_vote(call).await?),
             RaftCall::Vote(call) => RaftResponse::Vote(self.raft.vote(call).await?),

@@ -13,9 +13,7 @@ use openraft::{
     OptionalSend, RaftNetworkFactory, RaftNetworkV2,
     errors::{RPCError, ReplicationClosed, StreamingError, Unreachable},
     network::{Backoff, RPCOption},
-    raft::{
-        AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, VoteRequest, VoteResponse,
-    },
+    raft::{AppendEntriesRequest, AppendResult, SnapshotResponse, VoteRequest, VoteResponse},
 };
 
 use super::{Snapshot, Types, Vote, Witness};
@@ -100,22 +98,20 @@ impl RaftNetworkV2<Types> for ToVoter {
         &mut self,
         rpc: AppendEntriesRequest<Types>,
         _option: RPCOption,
-    ) -> Result<AppendEntriesResponse<Types>, RPCError<Types>> {
+    ) -> Result<AppendResult<Types>, RPCError<Types>> {
         let (witness, vote) = (&self.network.witness, rpc.vote);
         if let Some(committed) = rpc.leader_commit {
             witness.committed(vote, committed.index);
         }
-        let last = rpc.entries.last().map(|entry| entry.log_id);
-        let last = last.or(rpc.prev_log_id);
         let response = self.call(RaftCall::Append(rpc), |response| match response {
             RaftResponse::Append(response) => Some(response),
             _ => None,
         });
         let response = response.await?;
-        if let (AppendEntriesResponse::Success, Some(last)) = (&response, last) {
+        if let Ok(Some(last)) = &response {
             witness.acknowledged(self.id, vote, last.index);
         }
-        Ok(response)
+        Ok(response.map_err(Into::into))
     }
 
     async fn pre_vote(
