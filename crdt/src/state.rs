@@ -73,7 +73,7 @@ impl<K: Ord, V> State<K, V> {
         };
         let map = OrMap::new(entity);
         map.values(FIELD, NOW_MS)
-            .filter_map(|it| values.get(&it.cell.dot))
+            .filter_map(|value| values.get(&value.cell.dot))
             .collect()
     }
 

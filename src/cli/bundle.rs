@@ -160,7 +160,7 @@ pub(super) fn contents(file: &bundle::ImportStats) -> Value {
         let user_data = file
             .listed
             .iter()
-            .filter(|it| PartitionSet::USER.contains(**it));
+            .filter(|partition| PartitionSet::USER.contains(**partition));
         result["shard"] = user_data.map(|partition| partition.get()).collect();
         eprintln!(
             "grapevine: the cluster is sharded, so the file has only the partitions of this node; \

@@ -394,7 +394,11 @@ fn status_text(status: &ClusterStatus) -> String {
         }
     };
     for member in &status.members {
-        if let Some(condition) = member.condition.as_deref().filter(|it| *it != "healthy") {
+        if let Some(condition) = member
+            .condition
+            .as_deref()
+            .filter(|condition| *condition != "healthy")
+        {
             warn("not ready", &member.name, Some(condition), None);
         }
         if !member.missing_features.is_empty() {
@@ -441,10 +445,10 @@ fn voters_text(voters: &Voters) -> String {
         return "there are no voters; name them with `grapevine cluster voters set`".to_owned();
     }
     let columns: &[Column<Voter>] = &[
-        ("NAME", |it| it.name.clone()),
-        ("REACHABLE", |it| yes_no(it.reachable)),
-        ("VOTES", |it| yes_no(it.voting)),
-        ("LEADS", |it| yes_no(it.leading)),
+        ("NAME", |voter| voter.name.clone()),
+        ("REACHABLE", |voter| yes_no(voter.reachable)),
+        ("VOTES", |voter| yes_no(voter.voting)),
+        ("LEADS", |voter| yes_no(voter.leading)),
     ];
     let mut lines = vec![table(&voters.voters, columns)];
     if !voters.working {
@@ -474,18 +478,24 @@ fn voters_text(voters: &Voters) -> String {
 
 fn members(members: &[Member]) -> String {
     let columns: &[Column<Member>] = &[
-        ("NAME", |it| it.name.clone()),
-        ("ALIVE", |it| yes_no(it.alive)),
-        ("AGREES", |it| yes_no(it.agrees)),
-        ("LAG", |it| or_dash(it.lag)),
-        ("HEARD", |it| or_dash(it.last_heard_ms.map(duration))),
-        ("CLOCK", |it| {
-            or_dash(it.clock_offset_ms.map(|offset| format!("{offset:+} ms")))
+        ("NAME", |member| member.name.clone()),
+        ("ALIVE", |member| yes_no(member.alive)),
+        ("AGREES", |member| yes_no(member.agrees)),
+        ("LAG", |member| or_dash(member.lag)),
+        ("HEARD", |member| {
+            or_dash(member.last_heard_ms.map(duration))
         }),
-        ("HTTP", |it| it.http.clone()),
-        ("PEER", |it| it.peer.clone()),
-        ("VERSION", |it| it.version.clone()),
-        ("SECRETS", |it| it.secret_fingerprints.join(",")),
+        ("CLOCK", |member| {
+            or_dash(
+                member
+                    .clock_offset_ms
+                    .map(|offset| format!("{offset:+} ms")),
+            )
+        }),
+        ("HTTP", |member| member.http.clone()),
+        ("PEER", |member| member.peer.clone()),
+        ("VERSION", |member| member.version.clone()),
+        ("SECRETS", |member| member.secret_fingerprints.join(",")),
     ];
     table(members, columns)
 }
@@ -493,23 +503,25 @@ fn members(members: &[Member]) -> String {
 /// Returns the table of the routes to the other members, and of the progress of sync.
 fn transfers(members: &[Member]) -> String {
     let columns: &[Column<Member>] = &[
-        ("NAME", |it| it.name.clone()),
-        ("ROUTE", |it| match it.route {
+        ("NAME", |member| member.name.clone()),
+        ("ROUTE", |member| match member.route {
             Route::Local | Route::Direct => "direct".to_owned(),
-            Route::Relayed => format!("via {}", it.via.join(", ")),
+            Route::Relayed => format!("via {}", member.via.join(", ")),
             Route::Bundle => "bundle".to_owned(),
             Route::Unreachable => "unreachable".to_owned(),
         }),
-        ("LAG", |it| or_dash(it.lag)),
-        ("MISSING", |it| or_dash(it.missing)),
-        ("LEFT", |it| {
-            let left = it.remaining_ms.filter(|ms| *ms > 0).map(duration);
-            or_dash(it.stalled.then(|| "stalled".to_owned()).or(left))
+        ("LAG", |member| or_dash(member.lag)),
+        ("MISSING", |member| or_dash(member.missing)),
+        ("LEFT", |member| {
+            let left = member.remaining_ms.filter(|ms| *ms > 0).map(duration);
+            or_dash(member.stalled.then(|| "stalled".to_owned()).or(left))
         }),
-        ("RECEIVED", |it| DecimalBytes(it.received_bytes).to_string()),
-        ("SENT", |it| DecimalBytes(it.sent_bytes).to_string()),
+        ("RECEIVED", |member| {
+            DecimalBytes(member.received_bytes).to_string()
+        }),
+        ("SENT", |member| DecimalBytes(member.sent_bytes).to_string()),
     ];
-    let others = members.iter().filter(|it| it.route != Route::Local);
+    let others = members.iter().filter(|member| member.route != Route::Local);
     table(others, columns)
 }
 

@@ -255,36 +255,43 @@ async fn remove(client: &Client, output: &mut Output, ids: &[String]) -> anyhow:
 
 /// The fields that tell contacts apart.
 const CONTACT_COLUMNS: &[Column<Contact>] = &[
-    ("ID", |it| it.id.clone()),
-    ("NAME", |it| it.name.clone()),
-    ("ORGANIZATION", |it| or_dash(it.organization.as_ref())),
-    ("PHONE", |it| {
-        or_dash(it.phones.first().map(|it| &it.number))
+    ("ID", |contact| contact.id.clone()),
+    ("NAME", |contact| contact.name.clone()),
+    ("ORGANIZATION", |contact| {
+        or_dash(contact.organization.as_ref())
     }),
-    ("E-MAIL", |it| {
-        or_dash(it.emails.first().map(|it| &it.address))
+    ("PHONE", |contact| {
+        or_dash(contact.phones.first().map(|phone| &phone.number))
     }),
-    ("CONFLICTS", |it| it.conflicts.to_string()),
+    ("E-MAIL", |contact| {
+        or_dash(contact.emails.first().map(|email| &email.address))
+    }),
+    ("CONFLICTS", |contact| contact.conflicts.to_string()),
 ];
 
 const DUPLICATE_COLUMNS: &[Column<Duplicates>] = &[
-    ("REASON", |it| it.reason.name().to_owned()),
-    ("VALUE", |it| it.value.clone()),
-    ("CONTACTS", |it| {
-        let contacts = it.contacts.iter();
-        let names = contacts.map(|it| format!("{} ({})", it.name, it.id));
+    ("REASON", |duplicates| duplicates.reason.name().to_owned()),
+    ("VALUE", |duplicates| duplicates.value.clone()),
+    ("CONTACTS", |duplicates| {
+        let contacts = duplicates.contacts.iter();
+        let names = contacts.map(|contact| format!("{} ({})", contact.name, contact.id));
         names.collect::<Vec<_>>().join(", ")
     }),
 ];
 
 const CONFLICT_COLUMNS: &[Column<Conflict>] = &[
-    ("CONTACT", |it| it.contact.clone()),
-    ("CONFLICT", |it| it.id.clone()),
-    ("FIELD", |it| field_name(&it.field, it.element.as_deref())),
-    ("LOST", |it| history::text(&it.lost.value)),
-    ("SHOWN", |it| history::text(&it.shown.value)),
-    ("BY", |it| {
-        writer(it.lost.node.as_deref(), it.lost.author.as_deref())
+    ("CONTACT", |conflict| conflict.contact.clone()),
+    ("CONFLICT", |conflict| conflict.id.clone()),
+    ("FIELD", |conflict| {
+        field_name(&conflict.field, conflict.element.as_deref())
     }),
-    ("AT", |it| it.lost.at.clone()),
+    ("LOST", |conflict| history::text(&conflict.lost.value)),
+    ("SHOWN", |conflict| history::text(&conflict.shown.value)),
+    ("BY", |conflict| {
+        writer(
+            conflict.lost.node.as_deref(),
+            conflict.lost.author.as_deref(),
+        )
+    }),
+    ("AT", |conflict| conflict.lost.at.clone()),
 ];

@@ -105,8 +105,8 @@ impl Action {
             Self::List { prefix, limit } => {
                 let counters = client.counters().list(&prefix);
                 let columns: &[Column<Counter>] = &[
-                    ("NAME", |it| it.name.clone()),
-                    ("VALUE", |it| it.value.to_string()),
+                    ("NAME", |counter| counter.name.clone()),
+                    ("VALUE", |counter| counter.value.to_string()),
                 ];
                 return limit.print(output, counters, columns).await;
             }

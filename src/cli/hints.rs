@@ -29,12 +29,12 @@ impl Hints {
             return output.emit(&result, |_| format!("dropped {}", printable(&id)));
         }
         let columns: &[Column<Hint>] = &[
-            ("ID", |it| it.id.clone()),
-            ("AT", |it| it.at.clone()),
-            ("WRITE", |it| format!("{} {}", it.collection, it.op)),
-            ("KEY", |it| it.key.clone()),
-            ("TOKEN", |it| or_dash(it.token.as_ref())),
-            ("REFUSAL", |it| or_dash(it.refusal.as_ref())),
+            ("ID", |hint| hint.id.clone()),
+            ("AT", |hint| hint.at.clone()),
+            ("WRITE", |hint| format!("{} {}", hint.collection, hint.op)),
+            ("KEY", |hint| hint.key.clone()),
+            ("TOKEN", |hint| or_dash(hint.token.as_ref())),
+            ("REFUSAL", |hint| or_dash(hint.refusal.as_ref())),
         ];
         let hints = node.cluster().hints();
         self.limit.print(output, hints, columns).await

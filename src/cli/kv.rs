@@ -108,17 +108,17 @@ pub(crate) struct Put {
 }
 
 const KEY_COLUMNS: &[Column<KeyEntry>] = &[
-    ("KEY", |it| it.key.clone()),
-    ("BYTES", |it| it.size.to_string()),
-    ("TYPE", |it| it.content_type.clone()),
-    ("UPDATED", |it| it.updated_at.clone()),
+    ("KEY", |entry| entry.key.clone()),
+    ("BYTES", |entry| entry.size.to_string()),
+    ("TYPE", |entry| entry.content_type.clone()),
+    ("UPDATED", |entry| entry.updated_at.clone()),
 ];
 
 const VALUE_COLUMNS: &[Column<KeyEntry>] = &[
-    ("KEY", |it| it.key.clone()),
-    ("BYTES", |it| it.size.to_string()),
-    ("VALUE", |it| {
-        let text = it.text.as_deref().unwrap_or("(binary)");
+    ("KEY", |entry| entry.key.clone()),
+    ("BYTES", |entry| entry.size.to_string()),
+    ("VALUE", |entry| {
+        let text = entry.text.as_deref().unwrap_or("(binary)");
         format!("{text:.MAX_CELL_CHARS$}")
     }),
 ];

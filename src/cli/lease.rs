@@ -60,11 +60,11 @@ pub(super) enum Action {
 }
 
 const COLUMNS: &[Column<Lease>] = &[
-    ("NAME", |it| it.name.clone()),
-    ("HOLDER", |it| it.holder.clone()),
-    ("TOKEN", |it| it.token.to_string()),
-    ("SINCE", |it| it.since.clone()),
-    ("UNTIL", |it| it.until.clone()),
+    ("NAME", |lease| lease.name.clone()),
+    ("HOLDER", |lease| lease.holder.clone()),
+    ("TOKEN", |lease| lease.token.to_string()),
+    ("SINCE", |lease| lease.since.clone()),
+    ("UNTIL", |lease| lease.until.clone()),
 ];
 
 impl Action {
@@ -111,10 +111,10 @@ impl Action {
 
 fn describe_unbound(report: &UnbindReport, is_dry_run: bool) -> String {
     let columns: &[Column<BoundKey>] = &[
-        ("COLLECTION", |it| it.collection.clone()),
-        ("KEY", |it| it.key.clone()),
-        ("LEASE", |it| it.lease.clone()),
-        ("TOKEN", |it| it.token.to_string()),
+        ("COLLECTION", |bound| bound.collection.clone()),
+        ("KEY", |bound| bound.key.clone()),
+        ("LEASE", |bound| bound.lease.clone()),
+        ("TOKEN", |bound| bound.token.to_string()),
     ];
     let keys = table(&report.keys, columns);
     let result = if is_dry_run {

@@ -132,19 +132,19 @@ impl Action {
             }
             Self::List { prefix, limit } => {
                 let columns: &[Column<MapEntry>] = &[
-                    ("KEY", |it| it.key.clone()),
-                    ("FIELDS", |it| it.fields.len().to_string()),
-                    ("CONFLICTS", |it| it.conflicts.to_string()),
-                    ("UPDATED", |it| it.updated_at.clone()),
+                    ("KEY", |map| map.key.clone()),
+                    ("FIELDS", |map| map.fields.len().to_string()),
+                    ("CONFLICTS", |map| map.conflicts.to_string()),
+                    ("UPDATED", |map| map.updated_at.clone()),
                 ];
                 let list = maps.list(&prefix);
                 limit.print(output, list, columns).await?;
             }
             Self::Conflicts { key } => {
                 let columns: &[Column<LostField>] = &[
-                    ("FIELD", |it| it.field.clone()),
-                    ("LOST VALUE", |it| it.value.to_string()),
-                    ("AT", |it| it.at.clone()),
+                    ("FIELD", |lost| lost.field.clone()),
+                    ("LOST VALUE", |lost| lost.value.to_string()),
+                    ("AT", |lost| lost.at.clone()),
                 ];
                 let (list, limit) = (maps.conflicts(&key), ListLimit::default());
                 limit.print(output, list, columns).await?;

@@ -126,7 +126,9 @@ fn read(path: &Path) -> anyhow::Result<Vec<u8>> {
 
 impl NodeArgs {
     pub(super) fn client(&self) -> anyhow::Result<Client> {
-        let session = env::var(SESSION_VARIABLE).ok().filter(|it| !it.is_empty());
+        let session = env::var(SESSION_VARIABLE)
+            .ok()
+            .filter(|token| !token.is_empty());
         Ok(self.options()?.connect()?.new_session(session.as_deref()))
     }
 

@@ -113,8 +113,8 @@ impl Action {
             }
             Self::List { prefix, limit } => {
                 let columns: &[Column<SetEntry>] = &[
-                    ("KEY", |it| it.key.clone()),
-                    ("MEMBERS", |it| it.size.to_string()),
+                    ("KEY", |set| set.key.clone()),
+                    ("MEMBERS", |set| set.size.to_string()),
                 ];
                 limit.print(output, sets.list(&prefix), columns).await?;
             }

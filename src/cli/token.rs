@@ -275,14 +275,14 @@ fn scope(token: &TokenInfo) -> Option<String> {
 }
 
 const COLUMNS: &[Column<TokenInfo>] = &[
-    ("ID", |it| it.id.clone()),
-    ("NAME", |it| it.name.clone()),
-    ("ROLE", |it| it.role.clone()),
-    ("ONLY", |it| or_dash(scope(it))),
-    ("MADE", |it| it.created_at.clone()),
-    ("UNTIL", |it| {
-        let suspended = it.suspended.then_some("suspended");
-        or_dash(suspended.or(it.expires_at.as_deref()))
+    ("ID", |token| token.id.clone()),
+    ("NAME", |token| token.name.clone()),
+    ("ROLE", |token| token.role.clone()),
+    ("ONLY", |token| or_dash(scope(token))),
+    ("MADE", |token| token.created_at.clone()),
+    ("UNTIL", |token| {
+        let suspended = token.suspended.then_some("suspended");
+        or_dash(suspended.or(token.expires_at.as_deref()))
     }),
 ];
 

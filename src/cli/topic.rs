@@ -62,7 +62,7 @@ impl Action {
         match self {
             Self::List { limit } => {
                 let topics = client.raw_data().topics();
-                let name = |it: &Value| it["topic"].as_str().unwrap_or("?").to_owned();
+                let name = |topic: &Value| topic["topic"].as_str().unwrap_or("?").to_owned();
                 limit.print(output, topics, &[("TOPIC", name)]).await?;
             }
             Self::Post {
@@ -86,9 +86,9 @@ impl Action {
                     topics.messages(&topic, since.as_deref())
                 };
                 let columns: &[Column<Message>] = &[
-                    ("AT", |it| it.at.clone()),
-                    ("AUTHOR", |it| it.author.clone()),
-                    ("BODY", |it| it.body.clone()),
+                    ("AT", |message| message.at.clone()),
+                    ("AUTHOR", |message| message.author.clone()),
+                    ("BODY", |message| message.body.clone()),
                 ];
                 limit.print(output, messages, columns).await?;
             }

@@ -65,11 +65,11 @@ impl CatchUp {
         let (mut links, mut alone_since) = (self.node.driver.up_changes(), None);
         loop {
             let peers = self.node.driver.peers().await;
-            let linked: Vec<_> = peers.iter().filter(|it| it.status.up).collect();
+            let linked: Vec<_> = peers.iter().filter(|peer| peer.status.up).collect();
             if linked.is_empty() {
                 alone_since.get_or_insert_with(|| received_writes(&self.node.store));
             } else if let Some(writes_before) = alone_since {
-                if linked.into_iter().any(|it| behind(it).is_some()) {
+                if linked.into_iter().any(|peer| behind(peer).is_some()) {
                     sleep(5 * CHECK_PERIOD).await;
                     continue;
                 }
@@ -99,8 +99,8 @@ impl CatchUp {
         let up = || reports.iter().filter(|report| report.status.up);
         // A peer whose disk hangs may never respond.
         let conditions = self.node.driver.conditions();
-        let condition = |it: &PeerReport| conditions.get(&it.info.as_ref()?.store).copied();
-        let mut sources = up().filter(|it| condition(it).is_none_or(Condition::can_commit));
+        let condition = |peer: &PeerReport| conditions.get(&peer.info.as_ref()?.store).copied();
+        let mut sources = up().filter(|peer| condition(peer).is_none_or(Condition::can_commit));
         if let Some(behind) = sources.find_map(behind) {
             return Some(behind);
         }
@@ -122,14 +122,14 @@ impl CatchUp {
             .incarnations
             .iter()
             .filter(|incarnation| Some(**incarnation) != ours);
-        let reachable = || reports.iter().filter(|it| it.status.is_reachable());
+        let reachable = || reports.iter().filter(|peer| peer.status.is_reachable());
         let linked = |replica| reachable().any(|report| report.status.replica == replica);
         let silent = known.gossip.iter().filter(|peer| peer.alive);
         let silent = silent.filter(|peer| !linked(peer.replica)).count();
         let expected = self.expects_seeds || others.count() > 0 || !known.read;
         // With a layout, no node relays the data of another.
         let lacks_link =
-            self.node.driver.shards().borrow().is_some() && reachable().any(|it| !it.status.up);
+            self.node.driver.shards().borrow().is_some() && reachable().any(|peer| !peer.status.up);
         if silent > 0 || lacks_link || (expected && up().next().is_none()) {
             return Some("not connected yet to a peer that should be there".to_owned());
         }

@@ -162,7 +162,7 @@ impl Expiry {
         }
         let ranges = std::iter::zip(self.scan(last.before_ms).0, self.scan(now.before_ms).0);
         let ranges = ranges.map(|(last, now)| last.end..now.end);
-        let mut newly_due = DueRowScan(ranges.filter(|it| !it.is_empty()).collect());
+        let mut newly_due = DueRowScan(ranges.filter(|range| !range.is_empty()).collect());
         while let Some(rows) = newly_due.next(&self.store).await? {
             if !rows.is_empty() {
                 return Ok(false);
@@ -228,7 +228,11 @@ impl Expiry {
             rows.retain(|row| passed.contains_key(&row.id.partition()) && is_ours(row));
             let mut rows = self.without_delayed(state, rows).await?;
             let mut sets = BTreeSet::new();
-            rows.retain(|row| SetKey::from_id(&row.id).map(|it| sets.insert(it)).is_none());
+            rows.retain(|row| {
+                SetKey::from_id(&row.id)
+                    .map(|set| sets.insert(set))
+                    .is_none()
+            });
             let sets = sets.into_iter().map(|set| {
                 let (stable, before_ms) = &passed[&set.id().partition()];
                 SetCleanUp::new(set, stable.clone(), *before_ms)
@@ -352,7 +356,7 @@ impl Expiry {
                         bytes += edit
                             .entity
                             .cells()
-                            .map(|(_, it)| it.value.size())
+                            .map(|(_, cell)| cell.value.size())
                             .sum::<usize>();
                         let cells = decide(&row, &edit);
                         let dot = (!cells.is_empty()).then_some(edit.dot);

@@ -70,7 +70,7 @@ impl Membership {
             if self.is_alone()
                 && last_read
                     .as_ref()
-                    .is_some_and(|it| it.version == self.watched_version())
+                    .is_some_and(|read| read.version == self.watched_version())
             {
                 tokio::select! {
                     () = stopping.cancelled() => return,
@@ -260,7 +260,10 @@ impl Membership {
             }
         }
         self.warn_of_namesakes(known, alive);
-        let has_zones = known.member_list.values().any(|it| !it.zone.is_empty());
+        let has_zones = known
+            .member_list
+            .values()
+            .any(|member| !member.zone.is_empty());
         let warning = "other members have zones, but this node has none; set `zone`";
         if has_zones
             && self.ourselves.zone.is_empty()
@@ -317,7 +320,11 @@ impl Membership {
         let absent = members.filter(|(replica, _)| !alive.contains(replica));
         let absent = absent.map(|(replica, member)| {
             let status = statuses.iter().find(|status| status.replica == *replica);
-            (*replica, member.store_id, status.and_then(|it| it.bundle))
+            (
+                *replica,
+                member.store_id,
+                status.and_then(|status| status.bundle),
+            )
         });
         let snapshot = self.node.store.snapshot();
         let partitions = snapshot.state().partitions();
@@ -330,7 +337,7 @@ impl Membership {
         self.absence.note_bundles(absent, now);
         let reported = statuses
             .iter()
-            .filter_map(|it| Some((it.replica, it.reported_unix_ms?)));
+            .filter_map(|status| Some((status.replica, status.reported_unix_ms?)));
         self.absence.note_reports(reported, now);
     }
 

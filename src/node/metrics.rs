@@ -33,7 +33,11 @@ pub(super) async fn export(
     export_census(&workers.census, out);
     workers.expiry.export(out);
     let state = node.store.snapshot().state().clone();
-    let lengths = || state.partitions().map(|(_, it)| it.vector.len());
+    let lengths = || {
+        state
+            .partitions()
+            .map(|(_, partition)| partition.vector.len())
+    };
     let (longest, entries) = (lengths().max().unwrap_or(0), lengths().sum::<usize>());
     let help = "Replica ids in the longest version vector; each start of a member adds one";
     out.gauge("grapevine_replica_ids", help, to_f64(longest));
@@ -80,7 +84,8 @@ fn export_census(count: &LastCensus, out: &mut Exposition) {
     let help = "Entities by collection, visible or hidden; counted in the background";
     out.gauges("grapevine_entities", help, entities);
     let bytes = count.stats.iter();
-    let bytes = bytes.map(|(it, stats)| (labels("collection", it.name()), to_f64(stats.bytes)));
+    let bytes = bytes
+        .map(|(collection, stats)| (labels("collection", collection.name()), to_f64(stats.bytes)));
     let help = "Bytes of the stored entities by collection; counted in the background";
     out.gauges("grapevine_entity_bytes", help, bytes);
     out.gauge(

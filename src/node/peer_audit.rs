@@ -90,7 +90,10 @@ impl PeerAudit {
     fn compare(&self) -> Result<(), StoreError> {
         let mut inventories = self.last.lock().unwrap_or_else(PoisonError::into_inner);
         let snapshot = self.store.snapshot();
-        for last in inventories.iter_mut().filter(|it| it.is_stale(&snapshot)) {
+        for last in inventories
+            .iter_mut()
+            .filter(|inventory| inventory.is_stale(&snapshot))
+        {
             let current = AuditedCollection::read(&snapshot, last.collection, last.partition)?;
             current.log_changes(last, self.store.replica());
             *last = current;
@@ -107,12 +110,12 @@ impl Worker for PeerAudit {
     async fn wait_for_work(&self) {
         let has_changed = |snapshot: &Snapshot| {
             let last = self.last.lock().unwrap_or_else(PoisonError::into_inner);
-            last.iter().any(|it| it.is_stale(snapshot))
+            last.iter().any(|inventory| inventory.is_stale(snapshot))
         };
         // A busy node wakes this worker once in a period, and not for each commit.
         let group = self.store.snapshot().group();
         self.store
-            .wait_for(|it| it.group() != group || has_changed(it))
+            .wait_for(|snapshot| snapshot.group() != group || has_changed(snapshot))
             .await;
         tokio::time::sleep(self.period()).await;
     }
@@ -124,7 +127,7 @@ impl Worker for PeerAudit {
     async fn round(&self) -> Result<(), StoreError> {
         let is_unchanged = self.last.try_lock().is_ok_and(|last| {
             let snapshot = self.store.snapshot();
-            !last.iter().any(|it| it.is_stale(&snapshot))
+            !last.iter().any(|inventory| inventory.is_stale(&snapshot))
         });
         if is_unchanged {
             return Ok(());
@@ -175,10 +178,10 @@ impl AuditedCollection {
             if previous == Some(entry) || (Some(entry.writer) == own && !has_remote_writes) {
                 continue;
             }
-            let change = match (previous.map(|it| &it.detail), &entry.detail) {
+            let change = match (previous.map(|previous| &previous.detail), &entry.detail) {
                 (Some(None), None) => continue,
                 (_, None) => "removed",
-                _ if previous.is_some_and(|it| entry.confirms(it)) => "confirmed",
+                _ if previous.is_some_and(|previous| entry.confirms(previous)) => "confirmed",
                 (Some(Some(_)), Some(_)) => "changed",
                 (Some(None) | None, Some(_)) => "added",
             };

@@ -89,7 +89,7 @@ impl Worker for TopicRetention {
         let last_round = schedule
             .last_round
             .take()
-            .filter(|(_, it)| it.is_same(&share));
+            .filter(|(_, last_share)| last_share.is_same(&share));
         let snapshot = self.store.snapshot();
         let state = snapshot.state().clone();
         let since = last_round.map(|(state, _)| state);
@@ -152,7 +152,7 @@ fn changed_topics(
     for id in snapshot.state().present().iter() {
         let (state, old) = (
             snapshot.state().partition(id),
-            since.map(|it| it.partition(id)),
+            since.map(|state| state.partition(id)),
         );
         let is_unchanged = old.is_some_and(|old| old.steps == state.steps);
         // One look-up saves reading a partition that has no topics.

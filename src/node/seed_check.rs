@@ -107,9 +107,17 @@ impl SeedCheck {
         let (ipv4, ipv6): (Vec<_>, Vec<_>) =
             (resolved.into_iter().flatten().flatten()).partition(SocketAddr::is_ipv4);
         let mut first_error = None;
-        for addresses in [ipv4, ipv6].into_iter().filter(|it| !it.is_empty()) {
+        for addresses in [ipv4, ipv6]
+            .into_iter()
+            .filter(|addresses| !addresses.is_empty())
+        {
             let addresses: Vec<_> = addresses.iter().map(ToString::to_string).collect();
-            let nodes = join_all(addresses.iter().map(|it| self.node.driver.identify(it))).await;
+            let nodes = join_all(
+                addresses
+                    .iter()
+                    .map(|address| self.node.driver.identify(address)),
+            )
+            .await;
             match nodes.into_iter().filter_map(Result::transpose).collect() {
                 Ok(others) => return Ok(others),
                 Err(error) => first_error = first_error.or(Some(error)),

@@ -106,10 +106,11 @@ impl Takeover {
                 None => reason.to_owned(),
             });
         }
-        let missing = Some(missing(map)).filter(|it| !it.is_empty() && !progress.was_complete)?;
+        let missing = Some(missing(map))
+            .filter(|partitions| !partitions.is_empty() && !progress.was_complete)?;
         let sourceless = missing
             .iter()
-            .filter(|it| map.live_replicas(*it).next().is_none());
+            .filter(|partition| map.live_replicas(*partition).next().is_none());
         let sourceless: Vec<u8> = sourceless.map(PartitionId::get).collect();
         if sourceless.is_empty() {
             return Some(format!(

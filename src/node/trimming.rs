@@ -65,7 +65,7 @@ impl Worker for TrimWorker {
     async fn round(&self) -> Result<(), StoreError> {
         let mut last_scans = self.last_scans.lock().await;
         let collections = Collection::ALL.into_iter();
-        for collection in collections.filter(|it| it.rules().keeps_conflicts) {
+        for collection in collections.filter(|collection| collection.rules().keeps_conflicts) {
             let share = match collection.feature() {
                 Some(feature) => {
                     WorkShare::with_feature(&self.store, &*self.cluster, feature).await
@@ -76,8 +76,9 @@ impl Worker for TrimWorker {
                 continue;
             };
             let (commit, now_ms) = (self.store.snapshot().changed(), self.clock.unix_ms());
-            let is_current =
-                |it: &Scan| it.commit == commit && it.share.is_same(&share) && now_ms < it.due_ms;
+            let is_current = |scan: &Scan| {
+                scan.commit == commit && scan.share.is_same(&share) && now_ms < scan.due_ms
+            };
             if !last_scans.get(&collection).is_some_and(is_current) {
                 let due_ms = self.scan(collection, &share).await?;
                 last_scans.insert(

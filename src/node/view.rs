@@ -189,11 +189,11 @@ impl NodeView {
         let reports = self.node.driver.peers().await;
         let agreed = |replica| {
             let mut statuses = reports.iter().map(|report| &report.status);
-            statuses.any(|it| {
-                it.replica == replica
-                    && it.agrees
-                    && it.replicas_agree
-                    && it.poll_seen >= Some(poll)
+            statuses.any(|status| {
+                status.replica == replica
+                    && status.agrees
+                    && status.replicas_agree
+                    && status.poll_seen >= Some(poll)
             })
         };
         let ourselves = self.node.store.replica();
@@ -228,7 +228,7 @@ impl NodeView {
             let name = |relay| {
                 members
                     .get(relay)
-                    .map_or_else(|| relay.to_string(), |it| it.name.clone())
+                    .map_or_else(|| relay.to_string(), |member| member.name.clone())
             };
             let route = match status.relays.as_deref() {
                 None if status.bundle.is_some() => Route::Bundle,
@@ -243,7 +243,7 @@ impl NodeView {
             member.condition = report
                 .info
                 .as_ref()
-                .and_then(|it| conditions.get(&it.store).copied());
+                .and_then(|info| conditions.get(&info.store).copied());
             member.agrees = status.agrees;
             member.lag = status.backlog.map(|backlog| backlog.outgoing);
             member.clock_offset_ms = report.clock_offset_ms;
@@ -266,7 +266,9 @@ impl NodeView {
             let ourselves = MemberStatus {
                 version: env!("CARGO_PKG_VERSION").to_owned(),
                 features: self.node.config.features,
-                secret_fingerprints: listed.map(|it| it.secret_fingerprints).unwrap_or_default(),
+                secret_fingerprints: listed
+                    .map(|member| member.secret_fingerprints)
+                    .unwrap_or_default(),
                 alive: true,
                 condition: conditions
                     .get(&self.node.store.identity().store_id)

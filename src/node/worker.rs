@@ -43,7 +43,9 @@ pub(super) struct WorkShare {
 impl WorkShare {
     /// Returns the share of this node now; `None` before its first write.
     pub(super) async fn new(store: &Store, cluster: &dyn ClusterView) -> Option<Self> {
-        let shards = cluster.driver().and_then(|it| it.shards().borrow().clone());
+        let shards = cluster
+            .driver()
+            .and_then(|driver| driver.shards().borrow().clone());
         Some(Self {
             ours: store.replica()?,
             alive: alive(cluster).await,
@@ -69,7 +71,7 @@ impl WorkShare {
 
     /// Returns true if both give this node the same work.
     pub(super) fn is_same(&self, other: &Self) -> bool {
-        let shards = |it: &Self| it.shards.as_ref().map(Arc::as_ptr);
+        let shards = |share: &Self| share.shards.as_ref().map(Arc::as_ptr);
         (self.ours, &self.alive, shards(self)) == (other.ours, &other.alive, shards(other))
     }
 
@@ -168,7 +170,7 @@ pub(super) mod tests {
                 local: Uuid::from_u128(*local),
                 replica_features: FeatureSet::ALL,
                 nodes: [1, 2, 3, 4]
-                    .map(|it| (Uuid::from_u128(it), node(it)))
+                    .map(|number| (Uuid::from_u128(number), node(number)))
                     .into(),
             }));
             let alive = Vec::new();
@@ -200,7 +202,12 @@ pub(super) mod tests {
 
     impl Alive {
         pub(crate) fn set(&self, alive: Vec<ReplicaId>) {
-            self.set_with_features(alive.into_iter().map(|it| (it, FeatureSet::ALL)).collect());
+            self.set_with_features(
+                alive
+                    .into_iter()
+                    .map(|replica| (replica, FeatureSet::ALL))
+                    .collect(),
+            );
         }
 
         pub(crate) fn set_with_features(&self, alive: Vec<(ReplicaId, FeatureSet)>) {

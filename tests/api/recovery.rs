@@ -86,7 +86,7 @@ fn counts(report: &Value) -> [u64; 5] {
 }
 
 fn keys(list: &Value) -> Vec<String> {
-    let text = |it: &Value| format!("{} {}", it["outcome"], it["key"]).replace('"', "");
+    let text = |entry: &Value| format!("{} {}", entry["outcome"], entry["key"]).replace('"', "");
     let mut keys: Vec<String> = list.as_array().expect("a list").iter().map(text).collect();
     keys.sort();
     keys

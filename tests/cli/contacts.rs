@@ -414,7 +414,7 @@ async fn a_unique_name_can_replace_the_id_of_a_contact() {
     assert!(
         [id.trim(), other.trim(), "Harbour"]
             .iter()
-            .all(|it| why.contains(it)),
+            .all(|part| why.contains(part)),
         "{why}"
     );
     text_of(&node, &["contacts", "merge", id.trim(), other.trim()]);

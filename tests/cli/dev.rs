@@ -232,7 +232,7 @@ async fn dev_with_a_replication_factor_is_sharded() {
         let layout = nodes[0]
             .get("/v1/cluster/layout")
             .await
-            .map_err(|it| it.0)?;
+            .map_err(|error| error.0)?;
         (layout["settled"] == true)
             .then(|| layout.clone())
             .ok_or(layout.to_string())

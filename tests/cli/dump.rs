@@ -155,7 +155,7 @@ async fn loading_a_dump_twice_gives_the_same_data_as_loading_it_once() {
     assert!(
         items(&again)
             .iter()
-            .any(|it| it["set"]["expires_at"].is_string())
+            .any(|item| item["set"]["expires_at"].is_string())
     );
     // A refused item is named, and the others are still loaded.
     let mut lines: Vec<String> = fs::read_to_string(&file)
@@ -178,9 +178,9 @@ async fn loading_a_dump_twice_gives_the_same_data_as_loading_it_once() {
 /// Returns all cards in both versions, and the card data of each contact.
 async fn cards(node: &NodeClient) -> Vec<String> {
     let contacts = node.whole_list("/v1/contacts").await.expect("a list");
-    let ids = contacts.iter().filter_map(|it| it["id"].as_str());
+    let ids = contacts.iter().filter_map(|contact| contact["id"].as_str());
     let data = ids.map(|id| format!("/v1/contacts/{id}/card"));
-    let exports = ["3", "4"].map(|it| format!("/v1/contacts/export?format=vcard{it}"));
+    let exports = ["3", "4"].map(|version| format!("/v1/contacts/export?format=vcard{version}"));
     let mut texts = Vec::new();
     for path in data.chain(exports) {
         let bytes = node.bytes(Method::GET, &path, None).await;

@@ -31,15 +31,19 @@ fn the_list_of_commands_is_current() {
     let mut lines = vec![introduction.to_owned()];
     let mut stack = vec![("grapevine".to_owned(), grapevine_cli::command())];
     while let Some((path, command)) = stack.pop() {
-        let children = command.get_subcommands().filter(|it| !it.is_hide_set());
-        let children = children.map(|it| (format!("{path} {}", it.get_name()), it.clone()));
+        let children = command
+            .get_subcommands()
+            .filter(|child| !child.is_hide_set());
+        let children =
+            children.map(|child| (format!("{path} {}", child.get_name()), child.clone()));
         stack.extend(children.collect::<Vec<_>>().into_iter().rev());
         let level = "#".repeat(path.split(' ').count().max(2));
         let about = command.get_long_about().or(command.get_about()).cloned();
         let has_settings = ["grapevine serve", "grapevine dev"].contains(&path.as_str());
         let command = command.bin_name(&path).about(about.unwrap_or_default());
         let mut command = command.disable_help_flag(true).mut_args(|arg| {
-            let is_setting = has_settings && SETTINGS.iter().any(|it| arg.get_id() == it.key());
+            let is_setting =
+                has_settings && SETTINGS.iter().any(|setting| arg.get_id() == setting.key());
             let is_hidden = is_setting || arg.is_hide_set();
             let has_value = arg.get_action().takes_values();
             arg.hide(is_hidden).hide_env_values(has_value)

@@ -197,7 +197,7 @@ impl Sample {
             let stored = get(node, &format!("/v1/maps/{map}")).await?;
             assert_eq!(String::from_utf8(stored)?, json, "{map}");
             assert_eq!(
-                json!(handle.maps().get(&map).await?.map(|it| it.value)).to_string(),
+                json!(handle.maps().get(&map).await?.map(|map| map.value)).to_string(),
                 json,
                 "{map}"
             );

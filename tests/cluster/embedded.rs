@@ -72,7 +72,7 @@ fn a_node_does_what_http_does_on_any_executor_and_without_an_access_token() -> R
         assert!(
             create()
                 .await
-                .is_err_and(|it| it.is(ProblemKind::PreconditionFailed))
+                .is_err_and(|error| error.is(ProblemKind::PreconditionFailed))
         );
         assert!(changes.next().await.context("no change")??.local);
         node.batch(&[

@@ -258,7 +258,7 @@ async fn a_peer_that_does_not_agree_in_time_is_named() {
                 for report in &mut reports {
                     report
                         .polls_seen
-                        .extend(report.poll.take().map(|it| (report.origin, it)));
+                        .extend(report.poll.take().map(|poll| (report.origin, poll)));
                     (report.origin, report.links) = (replica(7), vec![report.origin]);
                 }
                 eve.say(&Message::Reports(reports));

@@ -34,7 +34,10 @@ impl User<'_> {
         )
         .await;
         let results = body["results"].as_array().expect("a list");
-        assert!(results.iter().all(|it| it["status"] == 200), "{body}");
+        assert!(
+            results.iter().all(|result| result["status"] == 200),
+            "{body}"
+        );
         let request = self.request(reqwest::Method::GET, "/v1/counters/sold");
         expect(send(request).await, 200).await["value"].clone()
     }
@@ -95,10 +98,10 @@ async fn a_key_counts_again_after_its_time_and_stays_counted_when_a_member_retur
 
     let users = [&ann, &bob].map(|node| User(node, None));
     users[0]
-        .wait_for_metric("key_lifetime_seconds", "requests", |it| it > 0.0)
+        .wait_for_metric("key_lifetime_seconds", "requests", |seconds| seconds > 0.0)
         .await;
     for user in &users {
-        user.wait_for_metric("keys", "requests", |it| it < 1.0)
+        user.wait_for_metric("keys", "requests", |count| count < 1.0)
             .await;
         all_equal(&[&ann, &bob]).await;
         let value = NodeClient::new(url(user.0)).counter("sold").await;
@@ -135,7 +138,7 @@ async fn a_public_token_neither_takes_the_key_of_another_nor_pushes_it_out() {
     for flood in ["a", "b", "c"] {
         page.count(flood, 1_000).await;
     }
-    shop.wait_for_metric("key_evictions_total", "public", |it| it > 1_500.0)
+    shop.wait_for_metric("key_evictions_total", "public", |count| count > 1_500.0)
         .await;
     assert!(shop.metric("keys_bytes", "public").await < 1_048_576.0);
     assert_eq!(shop.count("order-1018", 1).await, 3_003);

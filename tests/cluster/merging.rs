@@ -94,7 +94,7 @@ impl Pair {
             let owner = self.nodes.get(2 + 3 * node + partition.index() % 3);
             owner.unwrap_or(&self.nodes[node]).store()
         });
-        pull(a, b, |it| it == partition).await + pull(b, a, |it| it == partition).await
+        pull(a, b, |id| id == partition).await + pull(b, a, |id| id == partition).await
     }
 
     /// Returns the key `k`, as the tables write it.

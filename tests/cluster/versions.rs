@@ -64,7 +64,7 @@ async fn without_a_common_version_both_peers_name_both_ranges() {
     ] {
         eventually(ranges, async || {
             let mut refused = peer.driver.refused().into_iter();
-            refused.find(|it| it.reason.contains(ranges))
+            refused.find(|peer| peer.reason.contains(ranges))
         })
         .await;
         assert_eq!(peer.up().await, 0);

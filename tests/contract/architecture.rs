@@ -20,11 +20,18 @@ fn cargo_graph() -> Graph {
         .output()
         .expect("cargo runs");
     let metadata: Value = serde_json::from_slice(&output.stdout).expect("cargo prints JSON");
-    let name = |it: &Value| Some(it["name"].as_str()?.strip_prefix("grapevine-")?.to_owned());
+    let name = |package: &Value| {
+        Some(
+            package["name"]
+                .as_str()?
+                .strip_prefix("grapevine-")?
+                .to_owned(),
+        )
+    };
     let packages = metadata["packages"].as_array().expect("there are packages");
     let crates = packages.iter().filter_map(|package| {
         let dependencies = package["dependencies"].as_array()?.iter();
-        let normal = dependencies.filter(|it| it["kind"].is_null());
+        let normal = dependencies.filter(|dependency| dependency["kind"].is_null());
         Some((name(package)?, normal.filter_map(name).collect()))
     });
     crates.collect()
@@ -32,7 +39,10 @@ fn cargo_graph() -> Graph {
 
 fn drawn_graph() -> Graph {
     let mut graph = Graph::new();
-    for (from, targets) in PAGE.lines().filter_map(|it| it.trim().split_once(" --> ")) {
+    for (from, targets) in PAGE
+        .lines()
+        .filter_map(|line| line.trim().split_once(" --> "))
+    {
         for to in targets.split(" & ") {
             graph.entry(to.to_owned()).or_default();
             graph
@@ -69,7 +79,7 @@ fn the_picture_has_the_dependencies_that_cargo_has() {
     for (name, arrows) in &drawn {
         assert!(real.contains_key(name), "there is no crate {name}");
         let mut used = reachable(&real, name);
-        used.retain(|it| drawn.contains_key(it));
+        used.retain(|name| drawn.contains_key(name));
         assert_eq!(
             reachable(&drawn, name),
             used,
@@ -96,10 +106,10 @@ fn the_table_names_every_crate() {
 
 #[test]
 fn every_path_on_the_page_exists() {
-    let is_path = |it: &&str| {
+    let is_path = |text: &&str| {
         ["src/", "crdt/", "tests/", "clients/"]
             .iter()
-            .any(|top| it.starts_with(top))
+            .any(|top| text.starts_with(top))
     };
     for path in PAGE.lines().flat_map(quoted).filter(is_path) {
         assert!(Path::new(path).exists(), "{path}");
@@ -110,7 +120,7 @@ fn every_path_on_the_page_exists() {
 fn the_tour_names_a_function_in_each_of_ten_files() {
     let rows = (1..).map_while(|step| {
         PAGE.lines()
-            .find(|it| it.starts_with(&format!("| {step} |")))
+            .find(|line| line.starts_with(&format!("| {step} |")))
     });
     let mut files = BTreeSet::new();
     for row in rows {

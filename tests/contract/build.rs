@@ -43,8 +43,8 @@ fn the_tests_use_the_same_features_of_dependencies_as_the_program() {
 fn the_library_and_the_client_read_numbers_exactly() {
     for package in ["--package=grapevine", "--package=grapevine-client"] {
         let packages = packages(&[package, "--no-default-features", "--edges=normal"]);
-        let json = packages.iter().find(|it| it.starts_with("serde_json "));
-        let is_exact = json.is_some_and(|it| it.contains("float_roundtrip"));
+        let json = packages.iter().find(|line| line.starts_with("serde_json "));
+        let is_exact = json.is_some_and(|line| line.contains("float_roundtrip"));
         assert!(is_exact, "{package}: {json:?}");
     }
 }

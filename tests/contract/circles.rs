@@ -40,7 +40,7 @@ fn no_files_import_each_other_in_a_circle() {
         found.extend(
             circles
                 .iter()
-                .map(|it| format!("{}: {it}", folder.display())),
+                .map(|circle| format!("{}: {circle}", folder.display())),
         );
     }
     assert!(
@@ -107,11 +107,18 @@ fn circles(read: ReadFile<'_>) -> Vec<String> {
         }
         reached
     };
-    let reachable: BTreeMap<_, _> = imports.keys().map(|it| (*it, reachable_from(it))).collect();
+    let reachable: BTreeMap<_, _> = imports
+        .keys()
+        .map(|module| (*module, reachable_from(module)))
+        .collect();
     let mut circles = BTreeSet::new();
     for (start, reached) in &reachable {
-        let circle = reached.iter().filter(|it| reachable[*it].contains(start));
-        let files: Vec<&str> = circle.map(|it| modules.0[*it].file.as_str()).collect();
+        let circle = reached
+            .iter()
+            .filter(|module| reachable[*module].contains(start));
+        let files: Vec<&str> = circle
+            .map(|module| modules.0[*module].file.as_str())
+            .collect();
         if !files.is_empty() {
             circles.insert(files.join(", "));
         }
@@ -291,7 +298,8 @@ fn tokens(mut code: &str) -> Vec<&str> {
             continue;
         }
         let length = if is_letter(first) {
-            code.find(|it| !is_letter(it)).unwrap_or(code.len())
+            code.find(|character| !is_letter(character))
+                .unwrap_or(code.len())
         } else if code.starts_with("::") {
             2
         } else {
@@ -319,7 +327,7 @@ fn comment_or_literal(code: &str) -> Option<usize> {
     let mut characters = code.char_indices();
     let (_, quote) = characters
         .next()
-        .filter(|(_, it)| ['"', '\''].contains(it))?;
+        .filter(|(_, character)| ['"', '\''].contains(character))?;
     let is_lifetime =
         quote == '\'' && !code.starts_with("'\\") && code.chars().nth(2) != Some('\'');
     while !is_lifetime && let Some((index, character)) = characters.next() {

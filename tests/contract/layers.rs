@@ -99,8 +99,10 @@ fn the_store_names_no_collection() {
 #[test]
 fn only_the_key_space_of_redis_knows_the_store() {
     let all = sources(Path::new("src/features/redis"));
-    let users = all.iter().filter(|it| it.code.contains("grapevine_store"));
-    let folders: BTreeSet<&str> = users.map(|it| it.module[0].as_str()).collect();
+    let users = all
+        .iter()
+        .filter(|source| source.code.contains("grapevine_store"));
+    let folders: BTreeSet<&str> = users.map(|source| source.module[0].as_str()).collect();
     assert_eq!(folders, ["keyspace"].into());
 }
 
@@ -162,7 +164,7 @@ fn no_crate_depends_on_what_it_must_not_know() {
     ] {
         let found = dependencies(package, depth);
         assert!(
-            forbidden.iter().all(|it| !found.contains(*it)),
+            forbidden.iter().all(|name| !found.contains(*name)),
             "{package}: {found:?}"
         );
     }
@@ -199,7 +201,11 @@ fn no_crate_of_the_core_depends_on_a_feature_even_in_its_tests() {
         let path = Path::new(env!("CARGO_MANIFEST_DIR")).join(folder);
         let manifest = fs::read_to_string(path.join("Cargo.toml")).expect("it has a manifest");
         found.extend(manifest.lines().map(str::to_owned));
-        assert_eq!(found.iter().find(|it| is_feature(it)), None, "{package}");
+        assert_eq!(
+            found.iter().find(|name| is_feature(name)),
+            None,
+            "{package}"
+        );
     }
 }
 
@@ -216,8 +222,9 @@ fn the_data_layers_do_not_depend_on_the_http_api() {
 #[test]
 fn without_features_the_library_and_the_program_lack_their_dependencies() {
     let libraries = ["icu_", "phonenumber", "calcard", "openraft"];
-    let is_optional =
-        |it: &&String| is_feature(it) || libraries.iter().any(|name| it.starts_with(name));
+    let is_optional = |package: &&String| {
+        is_feature(package) || libraries.iter().any(|name| package.starts_with(name))
+    };
     for features in ["--features=", "--features=cli"] {
         let found = tree(
             "grapevine",
@@ -229,7 +236,7 @@ fn without_features_the_library_and_the_program_lack_their_dependencies() {
     assert!(
         packages_in("src/features")
             .iter()
-            .all(|it| full.contains(it))
+            .all(|name| full.contains(name))
     );
 }
 
@@ -251,7 +258,7 @@ fn the_client_and_its_crates_use_nothing_of_unix() {
                 "libc::",
                 "UnixStream",
             ];
-            let found = uses.iter().find(|it| source.code.contains(*it));
+            let found = uses.iter().find(|name| source.code.contains(*name));
             assert_eq!(found, None, "{root}: {:?}", source.module);
         }
     }
@@ -364,7 +371,9 @@ fn is_within(path: &[String], module: &str) -> bool {
 fn named_collections(source: &Source) -> Vec<String> {
     let name = source.module.join("::");
     let variants = Collection::ALL.map(|collection| format!("Collection::{collection:?}"));
-    let named = variants.into_iter().filter(|it| source.code.contains(it));
+    let named = variants
+        .into_iter()
+        .filter(|name| source.code.contains(name));
     named.map(|found| format!("{name} names {found}")).collect()
 }
 

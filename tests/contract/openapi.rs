@@ -620,8 +620,9 @@ async fn every_wrong_json_body_gets_a_valid_example() {
     let here = node(directory.path(), "here", &[]).await;
     let (client, http) = (http_client(), url(&here));
     let description = described(&client, &http).await;
-    let known =
-        BTreeMap::from(["id", "conflict"].map(|it| (it.to_owned(), "0123456789abcdef".to_owned())));
+    let known = BTreeMap::from(
+        ["id", "conflict"].map(|name| (name.to_owned(), "0123456789abcdef".to_owned())),
+    );
     for operation in operations(&description) {
         let (name, request_body) = (operation.name(), &operation.documented["requestBody"]);
         let Some(content) = request_body["content"].get(JSON) else {

@@ -193,7 +193,7 @@ fn includes(actual: &Value, expected: &Value) -> bool {
     match (actual, expected) {
         (Value::Object(actual), Value::Object(expected)) => expected
             .iter()
-            .all(|(name, field)| actual.get(name).is_some_and(|it| includes(it, field))),
+            .all(|(name, field)| actual.get(name).is_some_and(|value| includes(value, field))),
         (Value::Array(actual), Value::Array(expected)) => {
             let mut pairs = actual.iter().zip(expected);
             actual.len() == expected.len() && pairs.all(|(left, right)| includes(left, right))

@@ -58,7 +58,9 @@ async fn backups_and_dumps_are_readable_only_by_their_owner() {
     assert_eq!(mode(node.data()), 0o700);
     for folder in [node.data(), &out] {
         let entries = fs::read_dir(folder).expect("it can be read");
-        let files: Vec<_> = entries.map(|it| it.expect("an entry").path()).collect();
+        let files: Vec<_> = entries
+            .map(|entry| entry.expect("an entry").path())
+            .collect();
         assert!(files.len() >= 2, "{files:?}");
         for file in files {
             assert_eq!(mode(&file), 0o600, "{}", file.display());

@@ -21,7 +21,7 @@ const TICK: Duration = Duration::from_millis(50);
 fn client(nodes: &[String]) -> Result<Client> {
     let options = nodes
         .iter()
-        .try_fold(ClientOptions::default(), |it, node| it.node(node))?;
+        .try_fold(ClientOptions::default(), |options, node| options.node(node))?;
     Ok(options.connect()?)
 }
 
@@ -110,7 +110,7 @@ fn calls(client: &Client) -> Vec<LocalBoxFuture<'_, Result<(), ClientError>>> {
         client.counters().increment_once("once", 1, "the same key"),
         client
             .table("")
-            .update("map", |it: &mut Fields| it["a"] = json!(2)),
+            .update("map", |fields: &mut Fields| fields["a"] = json!(2)),
         client.table::<Fields>("").conflicts("map"),
         client.table::<Fields>("").watch(None),
         client.topics().follow("news", None),
@@ -153,24 +153,24 @@ async fn lists_and_feeds_lose_nothing_when_their_calls_are_dropped() -> Result<(
     let (_node, address) = node_with_http("a").await?;
     let client = client(&[address])?;
     let mut changes = client.watch(None, None, None).await?;
-    let keys: Vec<_> = (0..1_200).map(|it| format!("{it:04}")).collect();
+    let keys: Vec<_> = (0..1_200).map(|number| format!("{number:04}")).collect();
     for keys in keys.chunks(100) {
         let writes = keys
             .iter()
-            .map(|it| json!({"collection": "counters", "op": "increment", "key": it, "by": 1}));
+            .map(|key| json!({"collection": "counters", "op": "increment", "key": key, "by": 1}));
         client.batch(&writes.collect::<Vec<_>>()).await?;
     }
     let (mut list, mut unseen) = (client.counters().list(""), keys.clone());
     for point in 0.. {
         if let Some(counters) = cancel_at(point, list.take(usize::MAX)).await {
-            assert!(counters?.iter().map(|it| &it.name).eq(&keys));
+            assert!(counters?.iter().map(|counter| &counter.name).eq(&keys));
             break;
         }
     }
     while !unseen.is_empty() {
         if let Some(change) = timeout(DEADLINE, cancel_at(1, changes.next())).await? {
             let change = change.context("no change")??;
-            unseen.retain(|it| *it != change.key);
+            unseen.retain(|key| *key != change.key);
         }
     }
     Ok(())

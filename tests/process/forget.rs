@@ -43,7 +43,7 @@ async fn send_all(node: &NodeProcess, requests: &[&str]) {
         let method: Method = words[0].parse().expect("a method");
         let body = words
             .get(2)
-            .map(|it| ("application/json", it.as_bytes().to_vec()));
+            .map(|text| ("application/json", text.as_bytes().to_vec()));
         client.bytes(method, words[1], body).await.expect(request);
     }
 }
@@ -52,7 +52,7 @@ async fn assert_merged(node: &NodeProcess) {
     let client = NodeClient::new(node.url());
     let get = async |path| client.get(path).await.expect(path);
     let keys = client.whole_list("/v1/kv").await.expect("a list");
-    let keys: Vec<_> = keys.iter().map(|it| &it["key"]).collect();
+    let keys: Vec<_> = keys.iter().map(|entry| &entry["key"]).collect();
     assert_eq!(keys, ["stays"]);
     assert_eq!(get("/v1/maps/m").await, json!({"b": 2}));
     let ada = get("/v1/contacts/ada").await;

@@ -132,7 +132,7 @@ async fn the_backups_that_the_layout_names_restore_a_cluster() {
     let file = |name: &str| directory.path().join(format!("{name}.backup"));
     for node in old
         .iter()
-        .filter(|node| needed.iter().any(|it| it == node.name()))
+        .filter(|node| needed.iter().any(|name| name == node.name()))
     {
         text_of(&node.url(), &["backup", "-o", text(&file(node.name()))]);
     }

@@ -126,9 +126,9 @@ async fn lose_a_disk_under_load(replication_factor: Option<&str>) {
                     .counters()
                     .get(&key)
                     .await
-                    .map(|it| it.value.value == 1)
+                    .map(|counter| counter.value.value == 1)
             } else {
-                survivor.kv().get(&key).await.map(|it| it.is_some())
+                survivor.kv().get(&key).await.map(|value| value.is_some())
             };
             matches!(is_there, Ok(true)).then_some(()).ok_or(is_there)
         })

@@ -87,7 +87,7 @@ impl World {
             // A rejoin writes removed values again, together with their removal.
             let is_rewritten = |dot| self.history.rewritten.contains(&(partition, dot));
             let names_it =
-                |it: &FieldCell| matches!(&it.cell.value, Value::Dots(dots) if dots.covers(dot));
+                |change: &FieldCell| matches!(&change.cell.value, Value::Dots(dots) if dots.covers(dot));
             let knew = seen.is_some_and(|seen| seen.knew(dot))
                 || (is_rewritten(dot) && is_rewritten(*by) && cells.iter().any(names_it));
             *by != dot && concerns && knew

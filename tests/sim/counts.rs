@@ -96,7 +96,9 @@ fn expected_state(counted: &[CounterWrite]) -> CounterState {
                     state.visible |= left.is_some();
                 }
             }
-            Count::Reset => state.visible |= !forgets(counted).any(|it| it.seen.knew(write.dot)),
+            Count::Reset => {
+                state.visible |= !forgets(counted).any(|forget| forget.seen.knew(write.dot));
+            }
             Count::Delete => {}
         }
     }

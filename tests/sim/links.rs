@@ -71,7 +71,9 @@ fn a_page_that_takes_minutes_arrives_once() {
 #[test]
 fn a_catch_up_of_all_partitions_keeps_a_slow_link_busy() {
     let key = |number| EntityId::new(Collection::Kv, format!("{number:0>400}"));
-    let ids: Vec<_> = (0..1_000).map(|it| key(it).expect("a valid key")).collect();
+    let ids: Vec<_> = (0..1_000)
+        .map(|number| key(number).expect("a valid key"))
+        .collect();
     for bandwidth in [2_000, 16_000] {
         let mut world = apart(bandwidth, &ids, None);
         let ideal_ms = 1_000 * 450 * 1_000 / bandwidth;

@@ -208,7 +208,10 @@ impl World {
             self.write(number, entry_id(incarnation), Change::Put(store));
         }
         for (other, of) in members {
-            let alive = self.nodes[number].engine.reachable().any(|it| it == other);
+            let alive = self.nodes[number]
+                .engine
+                .reachable()
+                .any(|replica| replica == other);
             // The node now runs on another directory: its operator reports that the old one is
             // gone.
             let was_this = self.owners.get(&other) == Some(&number);
@@ -260,12 +263,12 @@ fn a_member_stays_listed_if_its_removal_arrives_before_its_next_entry() {
         world.restart(1);
         let entry = entry_id(world.nodes[1].incarnation);
         world.write_durably(1, &entry, Change::Put(store));
-        let is_page = |what: &SimEvent| matches!(what, SimEvent::Arrives(it) if matches!(it.message, Message::Delta { .. }));
+        let is_page = |what: &SimEvent| matches!(what, SimEvent::Arrives(packet) if matches!(packet.message, Message::Delta { .. }));
         world.connect(0, 1);
         world.settle_but(is_page);
         world.write_durably(1, &entry_id(earlier), Change::RemoveMember);
         world.settle_but(is_page);
-        let is_listed = world.members(0).iter().any(|(_, it)| *it == store);
+        let is_listed = world.members(0).iter().any(|(_, listed)| *listed == store);
         assert_eq!(is_listed, fault.is_none());
     }
 }

@@ -293,12 +293,16 @@ impl Node {
             match job {
                 Job::Write(id, change)
                     if records::is_retry(&write_batch, &id, change.count().as_ref()) => {}
-                Job::Bring(it)
-                    if records::is_retry(&write_batch, &it.edit.target, it.count.as_ref()) =>
+                Job::Bring(upload)
+                    if records::is_retry(
+                        &write_batch,
+                        &upload.edit.target,
+                        upload.count.as_ref(),
+                    ) =>
                 {
                     completions.push(Completion::DecidedEdit(
-                        it.client,
-                        it.edit.id,
+                        upload.client,
+                        upload.edit.id,
                         EditOutcome::AlreadyThere,
                     ));
                 }

@@ -76,9 +76,9 @@ pub(crate) fn correction(
     let cells = all
         .into_iter()
         .filter(|(id, _)| id == counter)
-        .map(|(_, mut it)| {
-            (it.cell.dot, it.cell.rank) = (dot, Rank::at(time));
-            it
+        .map(|(_, mut correction)| {
+            (correction.cell.dot, correction.cell.rank) = (dot, Rank::at(time));
+            correction
         });
     cells.collect()
 }

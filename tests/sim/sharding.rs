@@ -126,10 +126,10 @@ impl World {
         let Some(stored) = self.nodes[number].state.layout().cloned() else {
             return false;
         };
-        let is_lost = |it: &&LayoutMember| {
+        let is_lost = |member: &&LayoutMember| {
             self.nodes
                 .iter()
-                .all(|node| store_id(node.store) != it.store)
+                .all(|node| store_id(node.store) != member.store)
         };
         let lost = stored.layout.members.iter().find(is_lost);
         let Some(lost) = lost.filter(|_| stored.layout.partitions_of(store).is_empty()) else {
@@ -178,10 +178,10 @@ impl World {
             .filter(|id| self.replicas(*id).next().is_none())
             .collect();
         let is_sound = first.state.layout().is_some_and(|stored| {
-            let exists = |it: &LayoutMember| {
+            let exists = |member: &LayoutMember| {
                 self.nodes
                     .iter()
-                    .any(|node| store_id(node.store) == it.store)
+                    .any(|node| store_id(node.store) == member.store)
             };
             stored.layout.members.iter().all(exists) && stored.layout.accepted_loss.includes(lost)
         });
@@ -191,7 +191,7 @@ impl World {
         }
         if !is_sound
             && (0..self.nodes.len())
-                .filter(|it| self.take_over(*it))
+                .filter(|number| self.take_over(*number))
                 .count()
                 == 0
         {
@@ -230,20 +230,24 @@ impl World {
             let owned = node
                 .state
                 .layout()
-                .map(|it| it.layout.partitions_of(store_id(node.store)));
+                .map(|stored| stored.layout.partitions_of(store_id(node.store)));
             let states = self.settings.partitions.union(PartitionSet::SYSTEM).iter();
             let states = states.map(|id| (id, node.state.partition(id)));
             let states = states.filter(|(_, state)| state.presence != Presence::Absent);
-            let states = states.map(|(id, it)| {
+            let states = states.map(|(id, state)| {
                 format!(
                     "{id} {:?} {:02x}/{:02x}/{}",
-                    it.presence,
-                    it.vector_hash % 256,
-                    it.digest % 256,
-                    it.unclaimed
+                    state.presence,
+                    state.vector_hash % 256,
+                    state.digest % 256,
+                    state.unclaimed
                 )
             });
-            let evicted: Vec<u32> = self.evictions(number).iter().map(|it| it.1).collect();
+            let evicted: Vec<u32> = self
+                .evictions(number)
+                .iter()
+                .map(|eviction| eviction.1)
+                .collect();
             let (store, layout) = (node.store, node.layout_id().map(|id| id.time));
             format!(
                 "\nnode {number}, store {store}, layout {layout:?}, owns {owned:?}, evicted {evicted:?}: {:?}",

@@ -417,7 +417,7 @@ impl World {
         self.nodes.iter().enumerate().all(|(number, node)| {
             let view = node.view();
             let peers = node.engine.peers(&view, self.now(number));
-            let up: Vec<_> = peers.iter().filter(|it| it.is_reachable()).collect();
+            let up: Vec<_> = peers.iter().filter(|peer| peer.is_reachable()).collect();
             up.len() + 1 == self.nodes.len()
                 && up.iter().all(|peer| {
                     peer.agrees && peer.replicas_agree && peer.backlog == Some(Backlog::default())

@@ -80,7 +80,7 @@ impl Events {
     )]
     async fn block(&mut self) -> Option<Option<Event>> {
         let block = loop {
-            if let Some(end) = self.bytes.windows(2).position(|it| it == b"\n\n") {
+            if let Some(end) = self.bytes.windows(2).position(|pair| pair == b"\n\n") {
                 let block = self.bytes.drain(..end + 2).take(end).collect();
                 break String::from_utf8(block).expect("events are text");
             }

@@ -40,7 +40,8 @@ pub(crate) fn shell(script: &str) -> Command {
     });
     let programs = Path::new(PROGRAM).with_file_name("");
     let path = env::var("PATH").unwrap_or_default();
-    let inherited = env::vars_os().filter(|(name, _)| INHERITED.iter().any(|it| name == it));
+    let inherited =
+        env::vars_os().filter(|(name, _)| INHERITED.iter().any(|inherited| name == inherited));
     let mut command = Command::new("env");
     command
         .args(CAN_RESET_SIGNALS.then_some(RESET_SIGNALS))

@@ -91,13 +91,19 @@ pub(crate) async fn apply(owners: &[&Node], others: &[&Node], copies: u8) {
     let layout = Layout {
         replication_factor: copies,
         members: members
-            .chain(others.iter().map(|it| member(it, 0)))
+            .chain(others.iter().map(|node| member(node, 0)))
             .collect(),
         owners: PartitionId::user_partitions().map(owners_of).collect(),
         accepted_loss: PartitionSet::EMPTY,
     };
     // A new node keeps its empty partitions if its first layout names it.
-    let current = |node: &Node| node.store().snapshot().state().layout().map(|it| it.id);
+    let current = |node: &Node| {
+        node.store()
+            .snapshot()
+            .state()
+            .layout()
+            .map(|layout| layout.id)
+    };
     eventually("the current layout on all nodes", async || {
         let mut nodes = owners.iter().chain(others);
         nodes

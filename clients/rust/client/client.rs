@@ -230,7 +230,9 @@ impl Client {
         silence: Duration,
         more: F,
     ) -> Option<F::Output> {
-        let index = self.nodes().position(|it| it.to_string() == node)?;
+        let index = self
+            .nodes()
+            .position(|address| address.to_string() == node)?;
         self.0
             .failover
             .unless_frozen(index, silence, true, more)

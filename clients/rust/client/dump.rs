@@ -95,7 +95,7 @@ impl RawData<'_> {
     /// Cancel safe.
     pub async fn card_data(&self, id: &str) -> Result<Option<Value>> {
         let call = Call::get(format!("/v1/contacts/{}/card", escaped(id)));
-        found(self.0.send(call).await.and_then(|it| it.json()))
+        found(self.0.send(call).await.and_then(|response| response.json()))
     }
 
     /// Replaces the data that [`Self::card_data`] returns.

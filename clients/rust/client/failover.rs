@@ -95,9 +95,9 @@ impl Failover {
             sleep(HEAD_START).await;
             let (began, others) = (
                 Instant::now(),
-                (0..self.nodes.len()).filter(|it| *it != node),
+                (0..self.nodes.len()).filter(|other| *other != node),
             );
-            let (fastest, ..) = select_all(others.map(|it| Box::pin(self.ping(it)))).await;
+            let (fastest, ..) = select_all(others.map(|other| Box::pin(self.ping(other)))).await;
             sleep(began.elapsed() * PATIENCE).await;
             fastest
         });

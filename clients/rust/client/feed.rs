@@ -212,8 +212,12 @@ impl EventReader {
                 return Err(ClientError::no_response(&node, why, false));
             }
             self.receive().await?;
-            let first = self.parser.events.front().filter(|it| it.data.is_empty());
-            self.last_id = first.and_then(|it| it.id.clone());
+            let first = self
+                .parser
+                .events
+                .front()
+                .filter(|event| event.data.is_empty());
+            self.last_id = first.and_then(|event| event.id.clone());
         }
         Ok(())
     }

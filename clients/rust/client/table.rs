@@ -151,7 +151,7 @@ impl<T: Serialize + DeserializeOwned + 'static> Table<T> {
         let (key, local) = (self.record_key(&change.key), change.local);
         let record = match change
             .value
-            .and_then(|it| serde_json::from_value::<MapEntry>(it).ok())
+            .and_then(|value| serde_json::from_value::<MapEntry>(value).ok())
         {
             Some(map) => Some(map.fields.into()),
             None if change.deleted => None,
@@ -182,7 +182,7 @@ fn fields_of<T: Serialize + DeserializeOwned>(record: &T) -> Result<Fields> {
     };
     let fields = encode(record).map_err(unstorable)?;
     let read = T::deserialize(&fields)
-        .and_then(|it| encode(&it))
+        .and_then(|record| encode(&record))
         .map_err(unstorable)?;
     match read.keys().find(|name| !fields.contains_key(*name)) {
         Some(name) => Err(unstorable(format!(

@@ -34,7 +34,7 @@ impl ChunkIndex {
     }
 
     pub(crate) fn last_dot(&self, replica: ReplicaId) -> Option<Dot> {
-        self.greatest.filter(|it| replica <= it.replica)?;
+        self.greatest.filter(|dot| replica <= dot.replica)?;
         self.last_dots.get(replica)
     }
 }

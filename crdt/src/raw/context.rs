@@ -36,7 +36,8 @@ impl CausalContext {
     /// Returns true if the writer had seen the write `dot`.
     #[must_use]
     pub fn covers(&self, dot: Dot) -> bool {
-        self.get(dot.replica).is_some_and(|it| it.seq >= dot.seq)
+        self.get(dot.replica)
+            .is_some_and(|stored| stored.seq >= dot.seq)
     }
 
     /// Returns the highest dot of `replica`.
@@ -112,7 +113,9 @@ impl<'de> Deserialize<'de> for CausalContext {
         if entries.iter().any(|(_, seq)| *seq == Seq::ZERO) {
             return Err(de::Error::custom(Malformed::ZeroSeq));
         }
-        let dots = entries.into_iter().map(|(it, seq)| Dot::new(it, seq));
+        let dots = entries
+            .into_iter()
+            .map(|(replica, seq)| Dot::new(replica, seq));
         Ok(dots.collect())
     }
 }

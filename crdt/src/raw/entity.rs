@@ -55,7 +55,7 @@ impl Entity {
     #[must_use]
     pub fn is_bound_to(&self, holder: &Fence) -> bool {
         self.fence()
-            .is_some_and(|it| it.token == holder.token && it.lease == holder.lease)
+            .is_some_and(|fence| fence.token == holder.token && fence.lease == holder.lease)
     }
 
     /// Returns the epoch of the fence; 0 without one.
@@ -145,7 +145,10 @@ impl Entity {
         prefix: String,
     ) -> impl Iterator<Item = (&FieldKey, &Field)> {
         let fields = self.fields.iter_from(&FieldKey::Attribute(prefix.clone()));
-        fields.take_while(move |(key, _)| key.attribute().is_some_and(|it| it.starts_with(&prefix)))
+        fields.take_while(move |(key, _)| {
+            key.attribute()
+                .is_some_and(|name| name.starts_with(&prefix))
+        })
     }
 
     /// Returns true if the entity holds no cell.
@@ -187,7 +190,9 @@ impl Entity {
     pub fn last_dot(&self, replica: ReplicaId) -> Option<Dot> {
         if self.is_large() {
             let chunks = self.chunks().iter();
-            return chunks.filter_map(|it| it.index().last_dot(replica)).max();
+            return chunks
+                .filter_map(|chunk| chunk.index().last_dot(replica))
+                .max();
         }
         let dots = self.cells().map(|(_, cell)| cell.dot);
         dots.filter(|dot| dot.replica == replica).max()
@@ -198,7 +203,9 @@ impl Entity {
     pub fn last_dots(&self) -> CausalContext {
         if self.is_large() {
             let chunks = self.chunks().iter();
-            return chunks.flat_map(|it| it.index().last_dots.iter()).collect();
+            return chunks
+                .flat_map(|chunk| chunk.index().last_dots.iter())
+                .collect();
         }
         self.cells().map(|(_, cell)| cell.dot).collect()
     }
@@ -428,7 +435,8 @@ impl Entity {
             _ if !is_visible => false,
             (FieldKey::Removal(_) | FieldKey::Clearing(_), _) => false,
             (_, Value::Request(count)) => {
-                count.until == Timestamp::MAX || needed.as_ref().is_some_and(|it| it.contains(key))
+                count.until == Timestamp::MAX
+                    || needed.as_ref().is_some_and(|keys| keys.contains(key))
             }
             (_, Value::Tombstone) => core::ptr::eq(cell, field.winner()) && field.hides_a_value(),
             _ => true,

@@ -49,14 +49,15 @@ impl Entity {
     #[must_use]
     pub fn legacy_request(&self, name: [u8; 14]) -> Option<i128> {
         let key = RequestKey::new(name, [0; 2]);
-        let record = self.accepted().find(|it| it.key.is_retry_of(&key));
+        let record = self.accepted().find(|record| record.key.is_retry_of(&key));
         record.map(|record| record.change())
     }
 
     /// Returns true if a request has a time until which it can be repeated, and that has not come.
     pub(crate) fn has_repeatable_requests(&self, now_ms: u64) -> bool {
         let future = Timestamp::from_unix_ms(now_ms)..Timestamp::MAX;
-        self.accepted().any(|it| future.contains(&it.count.until))
+        self.accepted()
+            .any(|record| future.contains(&record.count.until))
     }
 
     /// Returns the records of requests. Those of one request are next to each other.
@@ -131,7 +132,7 @@ impl Entity {
             .is_some_and(|forgotten| {
                 let (until, needed) = (forgotten.winner().rank.time(), self.needed_records());
                 self.accepted()
-                    .any(|it| it.count.until <= until && !needed.contains(it.field))
+                    .any(|record| record.count.until <= until && !needed.contains(record.field))
             })
     }
 }

@@ -65,13 +65,16 @@ impl SharedFields {
     /// Removes all fields and returns them. It copies them if a clone exists.
     pub(crate) fn take(&mut self) -> impl Iterator<Item = (FieldKey, Field)> + use<> {
         let shared = self.0.take().map(Arc::unwrap_or_clone);
-        let chunks = shared.into_iter().flat_map(|it| it.chunks);
+        let chunks = shared.into_iter().flat_map(|shared| shared.chunks);
         chunks.flat_map(|mut chunk| mem::take(chunk.fields_mut()))
     }
 
     #[inline]
     pub(crate) fn totals(&self) -> CellTotals {
-        self.0.as_ref().map(|it| it.totals).unwrap_or_default()
+        self.0
+            .as_ref()
+            .map(|chunk| chunk.totals)
+            .unwrap_or_default()
     }
 
     #[inline]
@@ -94,7 +97,9 @@ impl SharedFields {
 
     pub(crate) fn get(&self, key: &FieldKey) -> Option<(&FieldKey, &Field)> {
         let fields = self.chunks().get(self.chunk_index(key))?.fields();
-        let (key, field) = &fields[fields.binary_search_by(|(it, _)| it.cmp(key)).ok()?];
+        let (key, field) = &fields[fields
+            .binary_search_by(|(stored, _)| stored.cmp(key))
+            .ok()?];
         Some((key, field))
     }
 
@@ -116,7 +121,7 @@ impl SharedFields {
         let is_hot =
             shared.totals.fields >= LARGE_ENTITY_FIELDS && shared.chunks[chunk].is_shared();
         let fields = shared.chunks[chunk].fields_mut();
-        let (changed, max_fields) = match fields.binary_search_by(|(it, _)| it.cmp(&key)) {
+        let (changed, max_fields) = match fields.binary_search_by(|(stored, _)| stored.cmp(&key)) {
             Ok(index) => {
                 let (_, field) = &mut fields[index];
                 shared.totals.count(&key, field, Sign::Minus);

@@ -82,7 +82,7 @@ impl VersionVector {
             return;
         }
         self.len += usize::from(before == Seq::ZERO);
-        match self.recent.binary_search_by_key(&replica, |(it, _)| *it) {
+        match self.recent.binary_search_by_key(&replica, |(id, _)| *id) {
             Ok(index) => Arc::make_mut(&mut self.recent)[index].1 = seq,
             Err(index) => {
                 let (lower, higher) = self.recent.split_at(index);
@@ -112,7 +112,7 @@ impl VersionVector {
         let lower = |(replica, seq): (ReplicaId, Seq)| (replica, seq.min(other.get(replica)));
         if let Some((lesser, _)) = [(self, other), (other, self)]
             .into_iter()
-            .find(|(it, greater)| greater.includes(it))
+            .find(|(lesser, greater)| greater.includes(lesser))
         {
             return lesser.clone();
         }
@@ -166,7 +166,7 @@ impl VersionVector {
         let recent = self
             .recent
             .iter()
-            .map(|(it, seq)| seq.get() - self.get_settled(*it).get());
+            .map(|(replica, seq)| seq.get() - self.get_settled(*replica).get());
         recent.fold(self.settled_writes, u64::wrapping_add)
     }
 
@@ -176,7 +176,7 @@ impl VersionVector {
         let entries = self.settled.iter().chain(&*self.recent).rev();
         entries
             .map(|(replica, _)| *replica)
-            .find(|it| Origin::from(*it) == origin)
+            .find(|replica| Origin::from(*replica) == origin)
     }
 
     /// Returns the number of replicas in the vector.
@@ -288,7 +288,7 @@ impl VersionVector {
     pub fn with(&self, entries: impl IntoIterator<Item = (ReplicaId, Seq)>) -> Self {
         let mut entries = entries
             .into_iter()
-            .skip_while(|(it, seq)| self.get(*it) == *seq)
+            .skip_while(|(replica, seq)| self.get(*replica) == *seq)
             .peekable();
         if entries.peek().is_none() {
             return self.clone();
@@ -344,16 +344,16 @@ impl VersionVector {
 fn find(level: &[Entry], replica: ReplicaId) -> Option<usize> {
     // Replica ids rise with time, so a running replica is usually after the whole settled block.
     level.last().filter(|(last, _)| replica <= *last)?;
-    level.binary_search_by(|(it, _)| it.cmp(&replica)).ok()
+    level.binary_search_by(|(id, _)| id.cmp(&replica)).ok()
 }
 
 /// Returns the entry of `replica`, and removes it and all before it from `level`. Two vectors
 /// usually have the same replicas, so it is the first one.
 fn seek(level: &mut &[Entry], replica: ReplicaId) -> Option<Seq> {
     if level.first()?.0 < replica {
-        *level = &level[level.partition_point(|(it, _)| *it < replica)..];
+        *level = &level[level.partition_point(|(id, _)| *id < replica)..];
     }
-    let ((_, seq), rest) = level.split_first().filter(|((it, _), _)| *it == replica)?;
+    let ((_, seq), rest) = level.split_first().filter(|((id, _), _)| *id == replica)?;
     *level = rest;
     Some(*seq)
 }

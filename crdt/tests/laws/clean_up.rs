@@ -41,7 +41,7 @@ fn write(entity: &Entity, kind: u8, dot: Dot, now_ms: u64) -> Vec<FieldCell> {
             .expect("the count is small"),
         _ => {
             let dots = entity.last_dots();
-            let stable: VersionVector = dots.iter().map(|it| (it.replica, it.seq)).collect();
+            let stable: VersionVector = dots.iter().map(|dot| (dot.replica, dot.seq)).collect();
             map.clean_up(&stable, now_ms, dot, time)
         }
     }

@@ -61,16 +61,16 @@ proptest! {
         let requests = [1, 10, 100, 1_000].map(|by| nodes.each_mut().map(|node| node.add(by)));
         for (index, known, settle_ms) in rounds {
             let peer = nodes[(index + 1) % 3].entity.clone();
-            let counts = [0, 1, 2].map(|it| nodes[it].entity.delta(&VersionVector::default()));
-            let slots = counts.concat().into_iter().filter(|it| it.cell.dot.seq.get() <= 4);
+            let counts = [0, 1, 2].map(|index| nodes[index].entity.delta(&VersionVector::default()));
+            let slots = counts.concat().into_iter().filter(|change| change.cell.dot.seq.get() <= 4);
             let node = &mut nodes[index];
             node.entity.merge_under(None, slots);
             node.entity.merge(&peer);
             let mut bits = (0..16).map(|bit| known >> bit & 1 == 1);
             let known = requests.map(|all| all.into_iter().filter(|_| bits.next() == Some(true)).collect());
-            node.write(|it, dot, time| it.correct(&known, Timestamp::from_unix_ms(settle_ms), dot, time));
+            node.write(|counter, dot, time| counter.correct(&known, Timestamp::from_unix_ms(settle_ms), dot, time));
             let digits = node.value().to_string();
-            prop_assert!(digits.len() == 4 && digits.chars().all(|it| "123".contains(it)), "{}", digits);
+            prop_assert!(digits.len() == 4 && digits.chars().all(|digit| "123".contains(digit)), "{}", digits);
         }
     }
 }
@@ -141,21 +141,21 @@ impl Node {
         &mut self,
         cells: impl FnOnce(&PnCounter<'_>, Dot, Timestamp) -> Vec<FieldCell>,
     ) -> bool {
-        self.try_write(|it, dot, time| Ok(cells(it, dot, time))) == Ok(true)
+        self.try_write(|counter, dot, time| Ok(cells(counter, dot, time))) == Ok(true)
     }
 
     fn reset(&mut self) {
-        self.try_write(|it, dot, time| Ok(it.reset(dot, time)))
+        self.try_write(|counter, dot, time| Ok(counter.reset(dot, time)))
             .expect("it cannot fail");
     }
 
     fn delete(&mut self) {
-        self.try_write(|it, dot, time| Ok(it.delete(dot, time)))
+        self.try_write(|counter, dot, time| Ok(counter.delete(dot, time)))
             .expect("it cannot fail");
     }
 
     fn try_add(&mut self, by: i128) -> Result<bool, CounterError> {
-        self.try_write(|it, dot, time| it.add(by, None, dot, time))
+        self.try_write(|counter, dot, time| counter.add(by, None, dot, time))
     }
 
     fn add(&mut self, by: i128) -> Acceptance {
@@ -165,18 +165,18 @@ impl Node {
     }
 
     fn tell(&mut self, writer: &str, count: u64) -> Result<bool, CounterError> {
-        self.try_write(|it, dot, time| it.raise_tally(writer, count, dot, time))
+        self.try_write(|counter, dot, time| counter.raise_tally(writer, count, dot, time))
     }
 
     fn correct(&mut self, requests: &[Vec<Acceptance>], settle_until: Timestamp) -> bool {
-        self.write(|it, dot, time| it.correct(requests, settle_until, dot, time))
+        self.write(|counter, dot, time| counter.correct(requests, settle_until, dot, time))
     }
 
     /// Cleans up and collects as if every member had everything.
     fn collect(&mut self, forgotten_ms: u64) {
         let all = (0..=255).map(|id| dot(id, u64::MAX));
         let all: VersionVector = all.map(|dot| (dot.replica, dot.seq)).collect();
-        while self.write(|it, dot, time| it.clean_up(&all, forgotten_ms, dot, time)) {}
+        while self.write(|counter, dot, time| counter.clean_up(&all, forgotten_ms, dot, time)) {}
         self.entity.collect(&all);
     }
 }
@@ -237,7 +237,7 @@ fn a_correction_expires_with_its_counts() {
     let request = vec![here.add(5), there.add(5)];
     here.entity.merge(&there.entity);
     here.correct(&[request], Timestamp::ZERO);
-    here.write(|it, dot, time| it.expire(Deadline::At(10), dot, time));
+    here.write(|counter, dot, time| counter.expire(Deadline::At(10), dot, time));
     assert_eq!((here.value(), here.counter().expires_ms()), (5, Some(10)));
     here.writes = 10;
     assert_eq!((here.value(), here.counter().exists()), (0, false));
@@ -254,7 +254,7 @@ fn a_repeated_external_count_does_not_count_while_its_end_is_remembered() {
             [Ok(true); 2]
         );
         if expires {
-            here.write(|it, dot, time| it.expire(Deadline::At(0), dot, time));
+            here.write(|counter, dot, time| counter.expire(Deadline::At(0), dot, time));
         } else {
             here.delete();
         }

@@ -156,7 +156,11 @@ impl World {
                 ) => dot.replica == write.dot.replica,
                 _ => false,
             };
-            if write.cells.iter().any(|it| it.field.attribute().is_some()) {
+            if write
+                .cells
+                .iter()
+                .any(|change| change.field.attribute().is_some())
+            {
                 forgotten.extend(cancelled(&write.had).into_iter().filter(shares_slot));
             }
         }

@@ -83,8 +83,8 @@ where
     assert_eq!(merged(a, a), *a);
     assert_eq!(merged(a, b), merged(b, a));
     assert_eq!(merged(a, &merged(b, c)), all);
-    let by_deltas = [b, c].into_iter().fold(a.clone(), |it, other| {
-        merged(&it, &other.delta(&it.version()))
+    let by_deltas = [b, c].into_iter().fold(a.clone(), |state, other| {
+        merged(&state, &other.delta(&state.version()))
     });
     assert_eq!(by_deltas, all);
     assert_eq!(all.delta(&all.version()), T::default());
@@ -137,7 +137,7 @@ proptest! {
         };
         let all = assert_laws(&history, |map, replica, input| {
             let key = (true, input % 2);
-            live.retain(|it| !values(map, key).contains(it));
+            live.retain(|value| !values(map, key).contains(value));
             if input < 64 {
                 map.remove(replica, &key);
             } else {

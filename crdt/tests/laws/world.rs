@@ -188,7 +188,7 @@ impl World {
                 if self
                     .writes
                     .values()
-                    .any(|it| matches!(it.deed, UserAction::CountOnce(..)))
+                    .any(|write| matches!(write.deed, UserAction::CountOnce(..)))
                 {
                     self.settle();
                 }
@@ -293,8 +293,8 @@ impl World {
     fn stable(&self, index: usize) -> Option<VersionVector> {
         let ours = &self.replicas[index].vector;
         let mut reports = self.replicas.iter().map(|replica| &replica.vector);
-        reports.try_fold(ours.clone(), |stable, it| {
-            ours.includes(it).then(|| stable.meet(it))
+        reports.try_fold(ours.clone(), |stable, report| {
+            ours.includes(report).then(|| stable.meet(report))
         })
     }
 

@@ -80,7 +80,7 @@ impl Rebalance {
 
     async fn confirm_copies(&self, client: &Client, copies: u8) -> anyhow::Result<()> {
         let (layout, confirmation) = (client.cluster().layout().await?, self.change.confirmation);
-        match layout.sharding.map(|it| it.replication_factor) {
+        match layout.sharding.map(|sharding| sharding.replication_factor) {
             None => {
                 let members = layout.members.len();
                 let text = format!(
@@ -153,7 +153,8 @@ fn has_moved(layout: &ClusterLayout, plan: &RebalancePlan) -> bool {
         Some(LayoutBlock::Down) => !plan.absent.contains(&member.name),
         Some(LayoutBlock::Evicted | LayoutBlock::OldLayout) => true,
     };
-    layout.sharding.is_some_and(|it| it.moving == 0) && !layout.members.iter().any(is_awaited)
+    layout.sharding.is_some_and(|sharding| sharding.moving == 0)
+        && !layout.members.iter().any(is_awaited)
 }
 
 /// Says what is lost if the member with this name is removed.
@@ -163,16 +164,16 @@ pub(super) async fn removal_text(client: &Client, name: &str) -> String {
         printable(name)
     );
     let layout = client.cluster().layout().await.unwrap_or_default();
-    let (live, absent): (Vec<_>, Vec<_>) = layout.members.iter().partition(|it| it.alive);
+    let (live, absent): (Vec<_>, Vec<_>) = layout.members.iter().partition(|member| member.alive);
     match absent
         .iter()
-        .find(|it| it.name == name)
+        .find(|member| member.name == name)
         .zip(layout.sharding)
     {
         Some((MemberPartitions { owns, .. }, _)) if !owns.is_empty() => {
             let last = owns
                 .iter()
-                .filter(|it| !live.iter().any(|other| other.has.contains(it)));
+                .filter(|partition| !live.iter().any(|other| other.has.contains(partition)));
             format!(
                 "{text}; {} partitions lose a copy, and {} of them have none on a live member",
                 owns.len(),
@@ -186,10 +187,13 @@ pub(super) async fn removal_text(client: &Client, name: &str) -> String {
 /// Makes the only node of `client` give away its partitions, if the cluster has a layout.
 pub(super) async fn hand_over(client: &Client) -> anyhow::Result<()> {
     let local = |layout: &ClusterLayout, holds: fn(&MemberPartitions) -> bool| {
-        layout.members.iter().any(|it| it.local && holds(it))
+        layout
+            .members
+            .iter()
+            .any(|member| member.local && holds(member))
     };
-    let is_empty = |layout: &ClusterLayout| local(layout, |it| it.has.is_empty());
-    let is_owner = |layout: &ClusterLayout| local(layout, |it| !it.owns.is_empty());
+    let is_empty = |layout: &ClusterLayout| local(layout, |member| member.has.is_empty());
+    let is_owner = |layout: &ClusterLayout| local(layout, |member| !member.owns.is_empty());
     let layout = client.cluster().layout().await?;
     if layout.sharding.is_none() || is_empty(&layout) {
         return Ok(());
@@ -266,15 +270,17 @@ fn loss_text(lost: &[u8]) -> String {
 
 fn plan_text(plan: &RebalancePlan) -> String {
     let columns: &[Column<MemberMoves>] = &[
-        ("NAME", |it| it.name.clone()),
-        ("ZONE", |it| zone_text(&it.zone)),
-        ("WEIGHT", |it| it.weight.to_string()),
-        ("OWNS", |it| it.owns.to_string()),
-        ("BOOTSTRAPS", |it| it.bootstraps.to_string()),
-        ("RELEASES", |it| it.releases.to_string()),
-        ("NEEDS", |it| DecimalBytes(it.needed_bytes).to_string()),
-        ("AVAILABLE", |it| {
-            or_dash(it.available_bytes.map(DecimalBytes))
+        ("NAME", |member| member.name.clone()),
+        ("ZONE", |member| zone_text(&member.zone)),
+        ("WEIGHT", |member| member.weight.to_string()),
+        ("OWNS", |member| member.owns.to_string()),
+        ("BOOTSTRAPS", |member| member.bootstraps.to_string()),
+        ("RELEASES", |member| member.releases.to_string()),
+        ("NEEDS", |member| {
+            DecimalBytes(member.needed_bytes).to_string()
+        }),
+        ("AVAILABLE", |member| {
+            or_dash(member.available_bytes.map(DecimalBytes))
         }),
     ];
     let moved: usize = plan.members.iter().map(|member| member.bootstraps).sum();
@@ -285,7 +291,7 @@ fn plan_text(plan: &RebalancePlan) -> String {
     for member in plan
         .members
         .iter()
-        .filter(|it| it.owns > 0 && plan.absent.contains(&it.name))
+        .filter(|member| member.owns > 0 && plan.absent.contains(&member.name))
     {
         let name = printable(&member.name);
         lines.push(format!(
@@ -293,26 +299,28 @@ fn plan_text(plan: &RebalancePlan) -> String {
              lost, run `grapevine cluster replace {name} NEW`, or forget it and rebalance"
         ));
     }
-    lines.extend(plan.warnings.iter().map(|it| warning_text(it)));
+    lines.extend(plan.warnings.iter().map(|warning| warning_text(warning)));
     lines.join("\n")
 }
 
 pub(super) fn layout_text(layout: &ClusterLayout) -> String {
     let primaries: fn(&MemberPartitions) -> String = match layout.sharding {
-        Some(_) => |it| it.primaries.to_string(),
+        Some(_) => |member| member.primaries.to_string(),
         None => |_| "-".to_owned(),
     };
     let columns: &[Column<MemberPartitions>] = &[
-        ("NAME", |it| it.name.clone()),
-        ("ZONE", |it| zone_text(&it.zone)),
-        ("WEIGHT", |it| it.weight.to_string()),
-        ("ALIVE", |it| yes_no(it.alive)),
-        ("OWNS", |it| it.owns.len().to_string()),
+        ("NAME", |member| member.name.clone()),
+        ("ZONE", |member| zone_text(&member.zone)),
+        ("WEIGHT", |member| member.weight.to_string()),
+        ("ALIVE", |member| yes_no(member.alive)),
+        ("OWNS", |member| member.owns.len().to_string()),
         ("PRIMARY", primaries),
-        ("HAS", |it| it.has.len().to_string()),
-        ("BOOTSTRAPS", |it| it.bootstrapping.len().to_string()),
-        ("SIZE", |it| or_dash(it.bytes.map(DecimalBytes))),
-        ("CONDITION", |it| or_dash(it.condition.as_ref())),
+        ("HAS", |member| member.has.len().to_string()),
+        ("BOOTSTRAPS", |member| {
+            member.bootstrapping.len().to_string()
+        }),
+        ("SIZE", |member| or_dash(member.bytes.map(DecimalBytes))),
+        ("CONDITION", |member| or_dash(member.condition.as_ref())),
     ];
     let summary = layout.sharding.as_ref().map_or_else(
         || "the cluster has no layout: every member has all data".to_owned(),
@@ -323,7 +331,7 @@ pub(super) fn layout_text(layout: &ClusterLayout) -> String {
         let sizes = layout
             .largest
             .iter()
-            .map(|it| format!("{} ({})", it.partition, DecimalBytes(it.bytes)));
+            .map(|size| format!("{} ({})", size.partition, DecimalBytes(size.bytes)));
         lines.push(format!(
             "largest partitions: {}",
             sizes.collect::<Vec<_>>().join(", ")
@@ -334,7 +342,7 @@ pub(super) fn layout_text(layout: &ClusterLayout) -> String {
         lines.push(format!("{count} two copies in one zone; --json lists them"));
     }
     lines.extend(blockers(layout));
-    lines.extend(layout.warnings.iter().map(|it| warning_text(it)));
+    lines.extend(layout.warnings.iter().map(|warning| warning_text(warning)));
     if layout.outdated {
         lines.push("the members have changed; run `grapevine cluster rebalance`".to_owned());
     }
@@ -354,10 +362,10 @@ pub(super) fn sharding_text(status: &ShardingStatus) -> String {
 
 pub(super) fn location_text(location: &KeyLocation) -> String {
     let columns: &[Column<KeyReplica>] = &[
-        ("NAME", |it| it.name.clone()),
-        ("ZONE", |it| zone_text(&it.zone)),
-        ("OWNER", |it| yes_no(it.owner)),
-        ("STATE", |it| it.state.clone()),
+        ("NAME", |replica| replica.name.clone()),
+        ("ZONE", |replica| zone_text(&replica.zone)),
+        ("OWNER", |replica| yes_no(replica.owner)),
+        ("STATE", |replica| replica.state.clone()),
     ];
     let replicas = table(&location.replicas, columns);
     format!("partition {}\n\n{replicas}", location.partition)
@@ -367,7 +375,7 @@ pub(super) fn location_text(location: &KeyLocation) -> String {
 fn blockers(layout: &ClusterLayout) -> Vec<String> {
     let unreachable = layout
         .sharding
-        .map(|it| it.unreachable)
+        .map(|sharding| sharding.unreachable)
         .filter(|count| *count > 0);
     let unreachable = unreachable.map(|count| {
         format!("{count} partitions have no live copy; if they are lost, see `--accept-loss`")

@@ -172,23 +172,25 @@ impl Edit {
             updated.name.clone_from(&self.name);
         }
         for gone in &self.remove_phone {
-            let is_gone = |it: &PhoneBody| it.number == *gone || it.id.as_ref() == Some(gone);
+            let is_gone =
+                |phone: &PhoneBody| phone.number == *gone || phone.id.as_ref() == Some(gone);
             remove(&mut updated.phones, is_gone, "phone", gone)?;
         }
         for gone in &self.remove_email {
-            let is_gone = |it: &EmailBody| it.address == *gone || it.id.as_ref() == Some(gone);
+            let is_gone =
+                |email: &EmailBody| email.address == *gone || email.id.as_ref() == Some(gone);
             remove(&mut updated.emails, is_gone, "e-mail address", gone)?;
         }
         for gone in &self.remove_url {
-            let is_gone = |it: &UrlBody| it.url == *gone || it.id.as_ref() == Some(gone);
+            let is_gone = |url: &UrlBody| url.url == *gone || url.id.as_ref() == Some(gone);
             remove(&mut updated.urls, is_gone, "web address", gone)?;
         }
         for gone in &self.remove_postal_address {
-            let is_gone = |it: &AddressBody| it.id.as_ref() == Some(gone);
+            let is_gone = |address: &AddressBody| address.id.as_ref() == Some(gone);
             remove(&mut updated.addresses, is_gone, "postal address", gone)?;
         }
         for gone in &self.remove_group {
-            remove(&mut updated.groups, |it| it == gone, "group", gone)?;
+            remove(&mut updated.groups, |group| group == gone, "group", gone)?;
         }
         self.parts.put_into(&mut updated);
         self.texts.put_into(&mut updated);
@@ -257,7 +259,7 @@ impl Texts {
         let addresses = self.addresses.iter();
         draft
             .addresses
-            .extend(addresses.map(|it| postal_address(it)));
+            .extend(addresses.map(|text| postal_address(text)));
         for group in &self.groups {
             if !draft.groups.contains(group) {
                 draft.groups.push(group.clone());

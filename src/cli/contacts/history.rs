@@ -12,16 +12,16 @@ use crate::terminal::{Column, Output, printable};
 
 /// One line for each change, with the old and new values of its fields.
 pub(super) const COLUMNS: &[Column<ContactChange>] = &[
-    ("AT", |it| it.at.clone()),
-    ("BY", |it| {
+    ("AT", |entry| entry.at.clone()),
+    ("BY", |entry| {
         writer(
-            it.node.as_deref().or(Some(&it.replica)),
-            it.author.as_deref(),
+            entry.node.as_deref().or(Some(&entry.replica)),
+            entry.author.as_deref(),
         )
     }),
-    ("CHANGE", |it| text(&json!(it.change))),
-    ("FIELDS", |it| {
-        let fields: Vec<String> = it.fields.iter().map(change_text).collect();
+    ("CHANGE", |entry| text(&json!(entry.change))),
+    ("FIELDS", |entry| {
+        let fields: Vec<String> = entry.fields.iter().map(change_text).collect();
         fields.join("; ")
     }),
 ];
@@ -49,7 +49,7 @@ pub(crate) async fn undo(client: &Client, output: &mut Output, id: &str) -> anyh
     }
     // A group is not returned either.
     let last = client.contacts().history(id).next().await?;
-    let is_deleted = last.is_none_or(|it| it.change == ChangeKind::Removed);
+    let is_deleted = last.is_none_or(|entry| entry.change == ChangeKind::Removed);
     output.emit(&json!({ "id": id, "deleted": is_deleted }), |_| {
         if is_deleted {
             format!("{} is deleted again", printable(id))

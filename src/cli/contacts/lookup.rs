@@ -60,8 +60,8 @@ async fn find(
     let mut found = found.take(MAX_COMPARED).await?;
     found.retain(|contact| is_same(&contact.name, named));
     // If several names differ only in case or accents, an exact match wins.
-    if found.iter().filter(|it| it.name == named).count() == 1 {
-        found.retain(|it| it.name == named);
+    if found.iter().filter(|contact| contact.name == named).count() == 1 {
+        found.retain(|contact| contact.name == named);
     }
     match &found[..] {
         [] => Ok(None),

@@ -53,10 +53,12 @@ impl Trash {
     pub(crate) async fn run(self, client: &Client, output: &mut Output) -> anyhow::Result<()> {
         let entries = client.trash().list(Some(&self.words.join(" ")), self.since);
         let columns: &[Column<TrashEntry>] = &[
-            ("ID", |it| it.id.clone()),
-            ("NAME", |it| it.name.clone()),
-            ("DELETED", |it| it.deleted_at.clone()),
-            ("BY", |it| writer(it.node.as_deref(), it.author.as_deref())),
+            ("ID", |entry| entry.id.clone()),
+            ("NAME", |entry| entry.name.clone()),
+            ("DELETED", |entry| entry.deleted_at.clone()),
+            ("BY", |entry| {
+                writer(entry.node.as_deref(), entry.author.as_deref())
+            }),
             ("NOTE", note),
         ];
         self.limit.print(output, entries, columns).await?;

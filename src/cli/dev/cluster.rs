@@ -57,15 +57,15 @@ impl DevCluster {
         let seed = self
             .nodes
             .iter()
-            .find(|it| it.connected().is_some())
+            .find(|node| node.connected().is_some())
             .or(self.nodes.first());
         config
             .seeds
-            .extend(seed.map(|it| it.config.peer.to_string()));
+            .extend(seed.map(|node| node.config.peer.to_string()));
         config.new_cluster = seed.is_none();
         let mut node = DevNode {
             config,
-            seed: seed.map(|it| it.config.name.clone()),
+            seed: seed.map(|node| node.config.name.clone()),
             is_cut: watch::Sender::new(false),
             running: None,
         };
@@ -76,7 +76,7 @@ impl DevCluster {
 
     pub(super) fn find(&mut self, name: &str) -> anyhow::Result<&mut DevNode> {
         let count = self.nodes.len();
-        let node = self.nodes.iter_mut().find(|it| it.config.name == name);
+        let node = self.nodes.iter_mut().find(|node| node.config.name == name);
         node.with_context(|| format!("there is no {name}; the nodes are node-1 to node-{count}"))
     }
 
@@ -95,7 +95,7 @@ impl DevCluster {
                     .members()
                     .await
                     .iter()
-                    .filter(|it| it.alive)
+                    .filter(|member| member.alive)
                     .count()
                     < self.connected().count()
                 {
@@ -115,7 +115,7 @@ impl DevCluster {
         let is_sharded = |node: &&Node| node.store().snapshot().state().layout().is_some();
         let Some(node) = self
             .connected()
-            .find(|it| replication_factor.is_some() || is_sharded(it))
+            .find(|node| replication_factor.is_some() || is_sharded(node))
         else {
             return Ok(());
         };
@@ -146,7 +146,7 @@ impl DevCluster {
         };
         let counts = VOTER_COUNTS
             .into_iter()
-            .filter(|it| *it <= self.nodes.len());
+            .filter(|count| *count <= self.nodes.len());
         let voters = self.connected().take(counts.max().unwrap_or(1));
         let voters: Vec<String> = voters.map(|voter| voter.name().to_owned()).collect();
         if leasing.status().await.id.is_none()
@@ -157,7 +157,7 @@ impl DevCluster {
     }
 
     pub(super) async fn shutdown(&mut self) {
-        let running = self.nodes.iter_mut().filter_map(|it| it.running.take());
+        let running = self.nodes.iter_mut().filter_map(|node| node.running.take());
         running
             .map(Node::shutdown)
             .collect::<JoinSet<_>>()
@@ -207,13 +207,15 @@ impl DevNode {
         let peers = cluster
             .members
             .into_iter()
-            .filter(|it| it.route == Route::Direct);
+            .filter(|member| member.route == Route::Direct);
         Ok(DevNodeStatus {
             state: self.connected().map_or("cut", |_| "running"),
             sharded: cluster.sharding.is_some(),
             version: node.store().snapshot().changed(),
             applied: node.sync_totals().steps_applied,
-            links: peers.map(|it| (it.name, it.received_bytes)).collect(),
+            links: peers
+                .map(|member| (member.name, member.received_bytes))
+                .collect(),
             ..stopped
         })
     }

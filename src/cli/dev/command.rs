@@ -90,11 +90,11 @@ fn check(options: &DevOptions) -> anyhow::Result<()> {
     let size = options.size();
     if let Some(copies) = options
         .replication_factor
-        .filter(|it| u16::from(*it) > size)
+        .filter(|copies| u16::from(*copies) > size)
     {
         bail!("--replication-factor {copies} needs --nodes {copies} or more");
     }
-    if let Some(stored) = options.stored_size().filter(|it| *it > size) {
+    if let Some(stored) = options.stored_size().filter(|stored| *stored > size) {
         bail!("this cluster has {stored} nodes; leave out --nodes, or choose another --data");
     }
     (0..size).try_for_each(|index| options.config(index).map(drop))

@@ -79,7 +79,7 @@ impl Control {
         let nodes: Vec<Value> = serde_json::from_slice(&body)?;
         let line = |node: &Value| {
             ["name", "url", "state"]
-                .map(|it| node[it].as_str().unwrap_or_default())
+                .map(|field| node[field].as_str().unwrap_or_default())
                 .join("  ")
         };
         Ok(nodes.iter().map(line).collect::<Vec<_>>().join("\n"))
@@ -117,12 +117,12 @@ async fn respond(
 fn is_own_origin(headers: &HeaderMap) -> bool {
     let host = headers
         .get("host")
-        .and_then(|it| it.to_str().ok())
+        .and_then(|value| value.to_str().ok())
         .unwrap_or_default();
     matches!(host.split(':').next(), Some("localhost" | "127.0.0.1"))
         && headers
             .get("origin")
-            .is_none_or(|it| *it == format!("http://{host}"))
+            .is_none_or(|origin| *origin == format!("http://{host}"))
 }
 
 async fn apply(cluster: &mut DevCluster, action: &str) -> anyhow::Result<Vec<DevNodeStatus>> {

@@ -23,7 +23,10 @@ pub(super) async fn welcome(
         table.add_row([
             config.name.clone(),
             node.url(),
-            config.redis.map(|it| it.to_string()).unwrap_or_default(),
+            config
+                .redis
+                .map(|address| address.to_string())
+                .unwrap_or_default(),
             config.peer.to_string(),
             config.data.display().to_string(),
         ]);
@@ -39,7 +42,7 @@ pub(super) async fn welcome(
         );
     }
     let login = login_flag(cluster, first).await?;
-    let [one, two, three] = [0, 1, 2].map(|it| cluster.nodes[it % cluster.nodes.len()].url());
+    let [one, two, three] = [0, 1, 2].map(|index| cluster.nodes[index % cluster.nodes.len()].url());
     parts.push(format!(
         "Write to one node, read from another, show the cluster:\n\n  \
          curl -X PUT {one}/v1/kv/greeting -H 'content-type: text/plain' -d 'hello'{login}\n  \

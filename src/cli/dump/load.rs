@@ -342,7 +342,9 @@ async fn put_message(
 
 /// Stores the fields of a contact, and then the rest of its card.
 async fn put_contact(client: &Client, id: &str, mut contact: Value) -> Result<(), ClientError> {
-    let card = contact.as_object_mut().and_then(|it| it.remove("card"));
+    let card = contact
+        .as_object_mut()
+        .and_then(|fields| fields.remove("card"));
     client.raw_data().put_contact(id, &contact).await?;
     match card {
         Some(card) => client.raw_data().put_card_data(id, &card).await,

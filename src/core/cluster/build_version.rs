@@ -21,8 +21,10 @@ pub(crate) fn encode(features: FeatureSet) -> String {
 /// Returns the version number and the features. Unknown names are ignored.
 pub(crate) fn decode(version: &str) -> (&str, FeatureSet) {
     let (number, missing) = version.split_once(WITHOUT).unwrap_or((version, ""));
-    let is_missing = |name| missing.split('.').any(|it| it == name);
-    let features = FeatureSet::ALL.iter().filter(|it| !is_missing(it.as_str()));
+    let is_missing = |name| missing.split('.').any(|part| part == name);
+    let features = FeatureSet::ALL
+        .iter()
+        .filter(|feature| !is_missing(feature.as_str()));
     (number, features.collect())
 }
 

@@ -110,7 +110,7 @@ impl BundleLink {
         // Version 0.2.0 wrote no mark, and its nodes count as having met their cluster.
         let mark = membership
             .as_ref()
-            .map(|it| ClusterMark::read(&it.evictions.vector));
+            .map(|membership| ClusterMark::read(&membership.evictions.vector));
         let has_met = self.store.snapshot().state().has_met_cluster();
         if is_trusted && !has_met && mark == Some(ClusterMark::Missing) {
             Handle::current().block_on(mark_founded(&self.store))?;

@@ -39,7 +39,9 @@ pub fn cluster_of_copy(store: &Store) -> Result<Option<String>, StoreError> {
         .snapshot()
         .entity(&entry_id(COPY_KEY))?
         .unwrap_or_default();
-    let name = entity.field(&field()).and_then(|it| it.winner().bytes());
+    let name = entity
+        .field(&field())
+        .and_then(|field| field.winner().bytes());
     Ok(name.map(|name| String::from_utf8_lossy(name).into_owned()))
 }
 

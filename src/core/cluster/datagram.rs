@@ -49,7 +49,7 @@ pub fn decode(datagram: &[u8]) -> Result<ChitchatMessage, DatagramError> {
     }
     let blocks = rest
         .windows(ZSTD_MAGIC.len())
-        .filter(|it| *it == ZSTD_MAGIC);
+        .filter(|window| *window == ZSTD_MAGIC);
     if blocks.count() > MAX_BLOCKS {
         return Err(DatagramError::Garbage(
             "too many compressed blocks".to_owned(),

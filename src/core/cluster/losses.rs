@@ -32,6 +32,9 @@ pub(crate) async fn record(store: &Store) -> Result<(), StoreError> {
 }
 
 fn count(field: &Field) -> u64 {
-    let bytes = field.winner().bytes().and_then(|it| it.try_into().ok());
+    let bytes = field
+        .winner()
+        .bytes()
+        .and_then(|bytes| bytes.try_into().ok());
     bytes.map_or(0, u64::from_be_bytes)
 }

@@ -157,7 +157,7 @@ impl MemberListSnapshot {
         let records = self
             .evictions
             .iter()
-            .map(|it| ((it.store, it.id()), it.dot));
+            .map(|eviction| ((eviction.store, eviction.id()), eviction.dot));
         KnownEvictions {
             records: records.collect(),
             vector: self.vector,

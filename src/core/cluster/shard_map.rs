@@ -80,7 +80,7 @@ impl ShardMap {
             let rank = self
                 .layout
                 .owners(partition)
-                .position(|it| it.store == *store);
+                .position(|owner| owner.store == *store);
             let is_far = zone(*store) != zone(self.local);
             (
                 self.nodes[store].condition,

@@ -140,7 +140,8 @@ pub(super) fn seed() -> CheckedParser<String> {
         "up to {MAX_LIST_VALUES} addresses host:port, with an IP address or a DNS name and a port from 1 to 65535"
     );
     allowed(description, |text| {
-        let text = socket_address(text).map_or_else(|| text.to_owned(), |it| it.to_string());
+        let text =
+            socket_address(text).map_or_else(|| text.to_owned(), |address| address.to_string());
         is_host_and_port(&text).then_some(text)
     })
 }

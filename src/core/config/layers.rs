@@ -225,7 +225,7 @@ fn find(
             known.extend([FILE_VARIABLE, SECRET_VARIABLE].map(str::to_owned));
         }
         let sounds = ["TOK", "SECR", "KEY", "PASS"];
-        let is_secret = sounds.iter().any(|it| name.to_uppercase().contains(it));
+        let is_secret = sounds.iter().any(|word| name.to_uppercase().contains(word));
         ConfigError::Unknown {
             key: name.to_owned(),
             value: if is_secret { REDACTED } else { redact(value) }.to_owned(),

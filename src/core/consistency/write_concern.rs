@@ -87,7 +87,9 @@ mod tests {
     #[test]
     fn only_positive_numbers_and_three_words_are_write_concerns() {
         for text in ["1", "65535", "any", "majority", "all"] {
-            let concern = text.parse::<WriteConcern>().map(|it| it.to_string());
+            let concern = text
+                .parse::<WriteConcern>()
+                .map(|concern| concern.to_string());
             assert_eq!(concern.as_deref(), Ok(text));
         }
         for text in ["", "0", "-1", "+2", "65536", "2.0", "ALL", "quorum"] {

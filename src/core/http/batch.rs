@@ -104,7 +104,9 @@ pub(super) async fn post(mut request: ApiRequest) -> ApiResult {
         .state
         .write_batch(&request.caller, request.session, writes.collect());
     let (replies, token) = writes.await?;
-    let results = replies.into_iter().map(|it| result(&request.state, it));
+    let results = replies
+        .into_iter()
+        .map(|reply| result(&request.state, reply));
     let results = results.collect::<Result<Vec<_>, _>>()?;
     let mut response = ok_json(&BTreeMap::from([("results", results)]))?;
     idempotency::mark_replay(&mut response, is_replay);

@@ -188,7 +188,8 @@ pub(super) async fn delete(Path(key): Path<String>, request: ApiRequest) -> ApiR
 pub(super) async fn add(Path(key): Path<String>, mut request: ApiRequest) -> ApiResult {
     let id = kv_id(key)?;
     let preconditions = request.preconditions()?;
-    let suggest_put = |it: Problem| it.after("POST adds to a number; to store a value, use PUT");
+    let suggest_put =
+        |problem: Problem| problem.after("POST adds to a number; to store a value, use PUT");
     let AddBody { by } = request.json_or_default().await.map_err(suggest_put)?;
     request.write(id, KvCommand::Add(by), preconditions).await
 }

@@ -234,7 +234,7 @@ fn describe_bytes(body: &mut Value) {
 fn add_tags(listed: &mut Value, tags: &[OperationTag]) {
     let listed = listed.as_array_mut().expect("the core has tags");
     for tag in tags {
-        let index = listed.iter().position(|it| it["name"] == tag.before);
+        let index = listed.iter().position(|other| other["name"] == tag.before);
         let tag = json!({"name": tag.name, "description": tag.description});
         listed.insert(index.unwrap_or(listed.len()), tag);
     }

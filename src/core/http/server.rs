@@ -242,7 +242,8 @@ mod tests {
 
     #[tokio::test]
     async fn only_a_slow_read_ends_when_its_client_closes_the_sending_side() {
-        let [read, write] = ["GET", "POST"].map(|it| format!("{it} / HTTP/1.1\r\nhost: a\r\n\r\n"));
+        let [read, write] =
+            ["GET", "POST"].map(|method| format!("{method} / HTTP/1.1\r\nhost: a\r\n\r\n"));
         for (request, takes_ms, responses) in [
             (read.clone(), 0, 1),
             (read.repeat(3), 0, 3),

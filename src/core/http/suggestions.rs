@@ -23,18 +23,20 @@ pub(crate) fn add_usage(state: &HttpState, method: &str, route: &str, response: 
     let usages = state.usages.get_or_init(|| usages(&state.descriptions));
     if let Some(usage) = usages
         .iter()
-        .find(|it| it.path == route && it.method == method)
+        .find(|usage| usage.path == route && usage.method == method)
     {
         let Some(example) = &usage.example else {
             return;
         };
         problem["example"] = example.clone();
     } else {
-        let is_child = |path: &str| path.rsplit_once('/').is_some_and(|it| it.0 == route);
+        let is_child = |path: &str| path.rsplit_once('/').is_some_and(|parts| parts.0 == route);
         let alternatives: Vec<_> = usages
             .iter()
-            .filter(|it| it.path == route || (it.method == method && is_child(&it.path)))
-            .map(|it| format!("{} {} ({})", it.method, it.path, it.summary))
+            .filter(|usage| {
+                usage.path == route || (usage.method == method && is_child(&usage.path))
+            })
+            .map(|usage| format!("{} {} ({})", usage.method, usage.path, usage.summary))
             .collect();
         if alternatives.is_empty() {
             return;

@@ -18,7 +18,9 @@ fn partition_of(collection: Collection, key: &str) -> PartitionId {
     let key = match rules.partitioning {
         Partitioning::OnePartition(partition) => return partition,
         Partitioning::Prefix => {
-            let number = key.get(..2).and_then(|it| u8::from_str_radix(it, 16).ok());
+            let number = key
+                .get(..2)
+                .and_then(|digits| u8::from_str_radix(digits, 16).ok());
             return PartitionId::new(number.unwrap_or(0));
         }
         Partitioning::Groups { .. } | Partitioning::Keys => {

@@ -119,7 +119,9 @@ impl Collection {
     /// Returns the names of the collections that users write to, with commas between them.
     #[must_use]
     pub fn names_of_users() -> String {
-        let of_users = Self::ALL.into_iter().filter(|it| it.is_of_users());
+        let of_users = Self::ALL
+            .into_iter()
+            .filter(|collection| collection.is_of_users());
         of_users.map(Self::name).collect::<Vec<_>>().join(", ")
     }
 }

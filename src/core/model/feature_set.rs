@@ -97,13 +97,15 @@ impl FeatureSet {
     pub fn iter(self) -> impl Iterator<Item = FeatureName> {
         FeatureName::ALL
             .into_iter()
-            .filter(move |it| self.contains(*it))
+            .filter(move |feature| self.contains(*feature))
     }
 
     /// Returns their names.
     #[must_use]
     pub fn names(self) -> Vec<String> {
-        self.iter().map(|it| it.as_str().to_owned()).collect()
+        self.iter()
+            .map(|feature| feature.as_str().to_owned())
+            .collect()
     }
 }
 

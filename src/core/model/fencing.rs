@@ -67,7 +67,7 @@ impl UnbindRules {
             name.strip_prefix(LEASE) == Some(lease)
                 || name
                     .strip_prefix(PREFIX)
-                    .is_some_and(|it| key.starts_with(it))
+                    .is_some_and(|prefix| key.starts_with(prefix))
         })
     }
 
@@ -88,7 +88,7 @@ impl UnbindRules {
         let fence = incoming.fence.as_ref()?;
         let times = stored.cells().map(|(_, cell)| cell.rank.time());
         let time = times.filter(|time| *time <= now).max()?;
-        let is_later = |it: &FieldCell| (time..=now).contains(&it.cell.rank.time());
+        let is_later = |change: &FieldCell| (time..=now).contains(&change.cell.rank.time());
         let epoch = if fence.lease.is_empty() {
             // The epochs of admins are times of day, so this one is that of a saved value.
             (fence.epoch == 1 && !incoming.cells.iter().any(is_later)).then_some(1)?

@@ -509,11 +509,11 @@ mod tests {
         let original = Grant::new(&bearer, draft, 5).expect("the draft is valid");
         assert!(original.has_own_id());
         let changes: [fn(&mut Grant); 5] = [
-            |it| it.name.clear(),
-            |it| it.role = Role::Write,
-            |it| it.limit = Some(Limit::prefix(Collection::Counters, "visits".to_owned())),
-            |it| it.expires_ms = None,
-            |it| it.hash[31] ^= 1,
+            |grant| grant.name.clear(),
+            |grant| grant.role = Role::Write,
+            |grant| grant.limit = Some(Limit::prefix(Collection::Counters, "visits".to_owned())),
+            |grant| grant.expires_ms = None,
+            |grant| grant.hash[31] ^= 1,
         ];
         for change in changes {
             let mut forged = original.clone();

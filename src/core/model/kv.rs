@@ -149,7 +149,7 @@ pub fn whole(
     time: Timestamp,
 ) -> Result<Vec<FieldCell>, InvalidValue> {
     let value = KeyValue::read(entity, now_ms);
-    let value = value.map(|it| encode(it.content_type, &it.bytes, it.expires_ms));
+    let value = value.map(|value| encode(value.content_type, &value.bytes, value.expires_ms));
     Ok(set_register(
         &Entity::default(),
         value.transpose()?,
@@ -180,7 +180,8 @@ pub fn add(
     time: Timestamp,
 ) -> Result<(Vec<FieldCell>, i64), AddError> {
     let map = OrMap::new(entity);
-    let before = KeyValue::from_map(&map, now_ms).map_or(Some(0), |it| read_number(&it.bytes));
+    let before =
+        KeyValue::from_map(&map, now_ms).map_or(Some(0), |value| read_number(&value.bytes));
     let after = added(before.ok_or(AddError::NotANumber)?, by)?;
     Ok((map.write(dot, time, now_ms).add(FIELD, by).finish(), after))
 }

@@ -104,7 +104,9 @@ impl Layout {
     #[must_use]
     pub fn partitions_of(&self, store: Uuid) -> PartitionSet {
         let partitions = PartitionId::user_partitions();
-        partitions.filter(|it| self.is_owner(store, *it)).collect()
+        partitions
+            .filter(|partition| self.is_owner(store, *partition))
+            .collect()
     }
 
     /// Returns the layout in which `new`, which owns nothing, has the place of the store `old`.
@@ -113,13 +115,21 @@ impl Layout {
         let mut layout = self.clone();
         // A loss that the operator accepted earlier must not let `new` begin a partition empty.
         layout.accepted_loss = PartitionSet::EMPTY;
-        if let Some(earlier) = self.members.iter().position(|it| it.store == new.store) {
+        if let Some(earlier) = self
+            .members
+            .iter()
+            .position(|member| member.store == new.store)
+        {
             layout.members.remove(earlier);
             for index in layout.owners.iter_mut().flatten() {
                 *index -= u16::from(usize::from(*index) > earlier);
             }
         }
-        for member in layout.members.iter_mut().filter(|it| it.store == old) {
+        for member in layout
+            .members
+            .iter_mut()
+            .filter(|member| member.store == old)
+        {
             member.clone_from(new);
         }
         layout

@@ -61,7 +61,9 @@ pub fn check_value(json: &Value, depth: usize) -> Result<(), InvalidMap> {
     match json {
         Value::Array(_) | Value::Object(_) if depth == MAX_DEPTH => Err(InvalidMap::Deep),
         Value::Array(items) => items.iter().try_for_each(check_inner),
-        Value::Object(it) if it.contains_key(RESERVED_NAME) => Err(InvalidMap::ReservedName),
+        Value::Object(object) if object.contains_key(RESERVED_NAME) => {
+            Err(InvalidMap::ReservedName)
+        }
         Value::Object(fields) => fields.values().try_for_each(check_inner),
         _ => Ok(()),
     }

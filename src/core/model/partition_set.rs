@@ -98,7 +98,9 @@ impl From<PartitionId> for PartitionSet {
 impl FromIterator<PartitionId> for PartitionSet {
     fn from_iter<I: IntoIterator<Item = PartitionId>>(partitions: I) -> Self {
         let mut set = Self::EMPTY;
-        partitions.into_iter().for_each(|it| set.insert(it));
+        partitions
+            .into_iter()
+            .for_each(|partition| set.insert(partition));
         set
     }
 }

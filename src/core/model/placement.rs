@@ -80,7 +80,9 @@ impl Layout {
         Ok(Self {
             replication_factor,
             members: members.iter().map(|(member, _)| member.clone()).collect(),
-            owners: owners.map(|it| it.iter().map(index).collect()).collect(),
+            owners: owners
+                .map(|members| members.iter().map(index).collect())
+                .collect(),
             accepted_loss: PartitionSet::EMPTY,
         })
     }
@@ -120,7 +122,9 @@ impl<'a> Placement<'a> {
             limits,
             previous: vec![PartitionSet::EMPTY; count],
             copies,
-            weighted: (0..count).filter(|it| members[*it].0.weight > 0).collect(),
+            weighted: (0..count)
+                .filter(|member| members[*member].0.weight > 0)
+                .collect(),
             zones: (0..count).map(zone).collect(),
             owners: PartitionId::user_partitions().map(|_| Vec::new()).collect(),
             loads: vec![0; count],
@@ -132,7 +136,9 @@ impl<'a> Placement<'a> {
         for partition in PartitionId::user_partitions() {
             for owner in previous.owners(partition) {
                 let mut weighted = self.weighted.iter().copied();
-                if let Some(member) = weighted.find(|it| self.members[*it].0.store == owner.store) {
+                if let Some(member) =
+                    weighted.find(|member| self.members[*member].0.store == owner.store)
+                {
                     self.add(partition, member);
                     self.previous[member].insert(partition);
                 }
@@ -164,7 +170,11 @@ impl<'a> Placement<'a> {
 
     /// Returns the best further owner of a partition; `None` if all members own it.
     fn best_candidate(&self, partition: PartitionId) -> Option<usize> {
-        let total_weight: u64 = self.weighted.iter().map(|it| self.weight(*it)).sum();
+        let total_weight: u64 = self
+            .weighted
+            .iter()
+            .map(|member| self.weight(*member))
+            .sum();
         let total_copies = (self.owners.len() * self.copies) as u64;
         let candidates = self.weighted.iter().copied();
         let candidates = candidates.filter(|member| !self.owns(*member, partition));
@@ -216,7 +226,7 @@ impl<'a> Placement<'a> {
             let mut receivers = self.weighted.clone();
             while let Some(&to) = receivers
                 .iter()
-                .min_by_key(|it| self.fill(**it, self.loads[**it]))
+                .min_by_key(|member| self.fill(**member, self.loads[**member]))
             {
                 let Some((partition, from)) = self.best_move(to) else {
                     receivers.retain(|member| *member != to);
@@ -233,7 +243,8 @@ impl<'a> Placement<'a> {
     fn best_move(&self, to: usize) -> Option<(PartitionId, usize)> {
         let fill = self.fill(to, self.loads[to]);
         let last_fill = |from: usize| self.fill(from, self.loads[from] - 1);
-        let partitions = PartitionId::user_partitions().filter(|it| !self.owns(to, *it));
+        let partitions =
+            PartitionId::user_partitions().filter(|partition| !self.owns(to, *partition));
         let copies = partitions.flat_map(|partition| {
             let owners = self.owners[partition.index()].iter();
             owners.map(move |from| (partition, *from))
@@ -257,9 +268,9 @@ impl<'a> Placement<'a> {
     fn may_move(&self, partition: PartitionId, from: usize, to: usize) -> bool {
         let mut staying = self.owners[partition.index()]
             .iter()
-            .filter(|it| **it != from);
+            .filter(|owner| **owner != from);
         let is_fixed = self.previous[from].contains(partition)
-            && (self.limits.is_repair || staying.any(|it| self.is_unavailable(*it)));
+            && (self.limits.is_repair || staying.any(|owner| self.is_unavailable(*owner)));
         !is_fixed && !self.is_unavailable(to)
     }
 
@@ -339,7 +350,7 @@ impl<'a> Placement<'a> {
     fn copies_in_zone(&self, partition: PartitionId, member: usize) -> usize {
         let owners = self.owners[partition.index()].iter();
         owners
-            .filter(|it| self.zones[**it] == self.zones[member])
+            .filter(|owner| self.zones[**owner] == self.zones[member])
             .count()
     }
 

@@ -321,7 +321,7 @@ impl EntityCells {
             source,
         };
         fence.map_or(Ok(()), Fence::check).map_err(malformed)?;
-        let is_register = |it: &FieldCell| matches!(it.field, FieldKey::Register(_));
+        let is_register = |change: &FieldCell| matches!(change.field, FieldKey::Register(_));
         if id.collection() == crate::Collection::Tokens
             && (fence.is_some() || !cells.iter().all(is_register))
         {

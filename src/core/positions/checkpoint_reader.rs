@@ -42,7 +42,7 @@ impl CheckpointReader {
         id: &EntityId,
     ) -> Result<Option<(Arc<Cut>, bool)>, StoreError> {
         let cuts = || self.cuts.lock().unwrap_or_else(PoisonError::into_inner);
-        if let Some((_, cut)) = cuts().iter().find(|(it, _)| it == id) {
+        if let Some((_, cut)) = cuts().iter().find(|(cached, _)| cached == id) {
             return Ok(Some((Arc::clone(cut), true)));
         }
         let Some(checkpoint) = read_entity(rows, id)?.as_ref().and_then(Checkpoint::read) else {

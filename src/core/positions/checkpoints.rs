@@ -239,7 +239,7 @@ impl Checkpoints {
 
     async fn refresh_known_cut(&self, last: &mut LastCheckpoint) {
         let refresher = self.refresher.get().and_then(Weak::upgrade);
-        let Some(refresher) = refresher.filter(|it| !it.is_closing()) else {
+        let Some(refresher) = refresher.filter(|refresher| !refresher.is_closing()) else {
             return;
         };
         let steps = member_list_steps(&self.store.snapshot());

@@ -128,7 +128,7 @@ impl KnownCut {
         let previous = entry
             .source
             .as_mut()
-            .map(|it| std::mem::replace(it, replica));
+            .map(|source| std::mem::replace(source, replica));
         drop(inner);
         if previous.is_some_and(|previous| previous != replica) {
             self.rerouted.send_replace(());
@@ -192,7 +192,11 @@ impl KnownCut {
 
     /// Returns the partitions whose replicas have lacked known writes for at least `lasted`.
     pub fn lagging(&self, lasted: Duration) -> PartitionSet {
-        self.select(|entry| entry.lagging_since.is_some_and(|it| it.elapsed() >= lasted))
+        self.select(|entry| {
+            entry
+                .lagging_since
+                .is_some_and(|since| since.elapsed() >= lasted)
+        })
     }
 
     /// Stops the wait for the replicas of `partitions`, because none of them can be reached.

@@ -35,7 +35,7 @@ struct Difference {
 
 impl MomentCache {
     pub(super) fn contains(&self, group: u64) -> bool {
-        self.older.contains_key(&group) || self.newest().is_some_and(|(it, _)| it == group)
+        self.older.contains_key(&group) || self.newest().is_some_and(|(newest, _)| newest == group)
     }
 
     pub(super) fn newest(&self) -> Option<(u64, &State)> {
@@ -127,7 +127,9 @@ mod tests {
             }
             cache.insert(group, &state);
         }
-        let count = (0..moments).rev().take_while(|it| cache.contains(*it));
+        let count = (0..moments)
+            .rev()
+            .take_while(|moment| cache.contains(*moment));
         let count = count.count();
         assert_eq!(count, cache.older.len() + 1, "the latest moments stay");
         count

@@ -136,7 +136,10 @@ impl Positions {
         }
         moments.states.insert(group, &view.state);
         // The position stays the same until user data changes.
-        let newest = moments.states.newest().filter(|(it, _)| *it == group);
+        let newest = moments
+            .states
+            .newest()
+            .filter(|(newest, _)| *newest == group);
         let state = newest.map_or(&view.state, |(_, state)| state);
         let own_writes = match view.losses {
             Some(losses) => LOSS_COUNT_FLAG | losses,

@@ -65,7 +65,8 @@ pub fn read_since(
     let replicas = state.partition(reading.partition).vector.iter();
     let replicas = replicas.map(|(replica, _)| replica);
     // Nodes collect garbage at different times, so an entity may have had other dots elsewhere.
-    let is_same_node = begins.is_some_and(|it| it.newest().moment.origin == position.moment.origin);
+    let is_same_node =
+        begins.is_some_and(|since| since.newest().moment.origin == position.moment.origin);
     let cursor = ChangesCursor {
         partition: reading.partition,
         after: reading.after.and_then(|after| after.dot(replicas)),

@@ -184,7 +184,7 @@ mod tests {
             |replica: u128, seq| (ReplicaId::from_bytes(replica.to_be_bytes()), Seq::new(seq));
         let (id, old): (_, VersionVector) = (
             PartitionId::new(7),
-            (1..5_000).map(|it| entry(it, 3)).collect(),
+            (1..5_000).map(|number| entry(number, 3)).collect(),
         );
         let state = |entries: &[_]| {
             let (mut state, mut partition) = (State::default(), PartitionState::default());

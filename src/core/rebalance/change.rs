@@ -122,11 +122,15 @@ async fn spread(
 /// Returns the members that have given away their partitions. Fails while one is still doing so.
 fn earlier_leavers(survey: &Survey) -> Result<Vec<Uuid>, ServiceError> {
     let mut leavers = Vec::new();
-    for member in survey.members.iter().filter(|it| it.entry.weight > 0) {
+    for member in survey
+        .members
+        .iter()
+        .filter(|member| member.entry.weight > 0)
+    {
         let stored = survey
             .layout()
-            .and_then(|it| it.member(member.entry.store_id));
-        if let Some(leaver) = stored.filter(|it| it.weight == 0) {
+            .and_then(|layout| layout.member(member.entry.store_id));
+        if let Some(leaver) = stored.filter(|member| member.weight == 0) {
             if member.capacity.is_some() && !member.present.is_empty() {
                 return Err(refusal(format!(
                     "the member {} is leaving; wait until it has left, or run `grapevine cluster \
@@ -151,19 +155,23 @@ async fn replace(
         let (old, layout) = plan::replace(&survey, names)?;
         let removed: Vec<_> = survey
             .members
-            .extract_if(.., |it| it.entry.store_id == old)
+            .extract_if(.., |member| member.entry.store_id == old)
             .collect();
         plan::check_features(&survey, &[])?;
         let mut plan = plan::moves(&survey, &layout, survey.lost())?;
         if is_dry_run {
             return Ok(plan);
         }
-        for status in removed.iter().flat_map(|it| &it.statuses) {
+        for status in removed.iter().flat_map(|member| &member.statuses) {
             service.forget_member(caller, status.replica).await?;
         }
         plan.applied = store_layout(service, &survey, layout).await?;
         survey = Survey::take(service).await?;
-        if plan.applied && survey.layout().is_some_and(|it| it.member(old).is_none()) {
+        if plan.applied
+            && survey
+                .layout()
+                .is_some_and(|layout| layout.member(old).is_none())
+        {
             return Ok(plan);
         }
     }

@@ -22,7 +22,7 @@ pub(crate) async fn spread(
 ) -> Result<Layout, ServiceError> {
     const FIELD: &str = "replication_factor";
     let previous = survey.layout().cloned();
-    let previous_copies = previous.as_ref().map(|it| it.replication_factor);
+    let previous_copies = previous.as_ref().map(|layout| layout.replication_factor);
     let copies = replication_factor.or(previous_copies).ok_or_else(|| {
         let detail = "the cluster has no layout yet; give a replication factor, such as 3";
         ServiceError::conflict(Some(FIELD), detail)
@@ -30,7 +30,7 @@ pub(crate) async fn spread(
     let keeps_copies = previous_copies == Some(copies);
     if let Some(absent) = survey
         .absent()
-        .find(|it| it.entry.weight > 0 && !keeps_copies)
+        .find(|member| member.entry.weight > 0 && !keeps_copies)
     {
         let name = &absent.entry.name;
         return Err(refusal(format!(
@@ -41,7 +41,9 @@ pub(crate) async fn spread(
     let (mut members, mut limits) = (Vec::new(), PlacementLimits::default());
     for surveyed in &survey.members {
         let (entry, capacity) = (&surveyed.entry, surveyed.capacity.as_ref());
-        let stored = survey.layout().and_then(|it| it.member(entry.store_id));
+        let stored = survey
+            .layout()
+            .and_then(|layout| layout.member(entry.store_id));
         let mut member = match (capacity, stored) {
             (Some(_), _) => layout_member(entry.clone()),
             (None, Some(member)) => member.clone(),
@@ -51,7 +53,7 @@ pub(crate) async fn spread(
         if leaving.contains(&member.store) {
             member.weight = 0;
         }
-        if capacity.is_none_or(|it| it.write_fault.is_some()) {
+        if capacity.is_none_or(|capacity| capacity.write_fault.is_some()) {
             limits.unavailable.push(member.store);
         }
         limits.is_repair |= capacity.is_none() && member.weight > 0;
@@ -60,7 +62,7 @@ pub(crate) async fn spread(
     limits.is_repair |= keeps_copies
         && previous
             .as_ref()
-            .is_some_and(|it| only_loses_owners(it, &members));
+            .is_some_and(|layout| only_loses_owners(layout, &members));
     long_read(move || {
         Layout::compute(&members, copies, previous.as_ref(), &limits).map_err(|error| match error {
             PlacementError::ReplicationFactor => ServiceError::invalid(FIELD, error.to_string()),
@@ -71,9 +73,16 @@ pub(crate) async fn spread(
 }
 
 fn only_loses_owners(previous: &Layout, members: &[(LayoutMember, PartitionSet)]) -> bool {
-    let before: Vec<_> = previous.members.iter().filter(|it| it.weight > 0).collect();
-    let after: Vec<_> = members.iter().filter(|(it, _)| it.weight > 0).collect();
-    after.len() < before.len() && after.iter().all(|(it, _)| before.contains(&it))
+    let before: Vec<_> = previous
+        .members
+        .iter()
+        .filter(|member| member.weight > 0)
+        .collect();
+    let after: Vec<_> = members
+        .iter()
+        .filter(|(member, _)| member.weight > 0)
+        .collect();
+    after.len() < before.len() && after.iter().all(|(member, _)| before.contains(&member))
 }
 
 /// Returns the store that is replaced, and the layout after that.
@@ -91,14 +100,14 @@ pub(crate) fn replace(
     let lost = layout
         .members
         .iter()
-        .find(|it| it.name == *old && owns(it.store));
+        .find(|member| member.name == *old && owns(member.store));
     let lost = lost.ok_or_else(|| refusal(format!("no owner of partitions has the name {old}")))?;
     let listed = survey
         .members
         .iter()
-        .filter(|it| it.entry.store_id == lost.store);
+        .filter(|member| member.entry.store_id == lost.store);
     if listed
-        .flat_map(|it| &it.statuses)
+        .flat_map(|member| &member.statuses)
         .any(|status| status.alive)
     {
         return Err(refusal(format!(
@@ -108,8 +117,8 @@ pub(crate) fn replace(
     let successor = survey
         .members
         .iter()
-        .find(|it| it.entry.name == *new && it.capacity.is_some());
-    let reason = match successor.map(|it| &it.entry) {
+        .find(|member| member.entry.name == *new && member.capacity.is_some());
+    let reason = match successor.map(|member| &member.entry) {
         None => "is not a running member; start it first",
         Some(entry) if entry.weight == 0 => "has the weight 0; start it with another weight",
         Some(entry) if owns(entry.store_id) => {
@@ -132,9 +141,9 @@ pub(crate) fn moves(
     lost: PartitionSet,
 ) -> Result<RebalancePlan, ServiceError> {
     let disk_bytes = |partition| {
-        let capacities = survey.members.iter().flat_map(|it| &it.capacity);
+        let capacities = survey.members.iter().flat_map(|member| &member.capacity);
         capacities
-            .map(|it| it.disk_bytes(partition))
+            .map(|capacity| capacity.disk_bytes(partition))
             .max()
             .unwrap_or(0)
     };
@@ -148,19 +157,22 @@ pub(crate) fn moves(
             zone: entry.zone.clone(),
             weight: layout
                 .member(entry.store_id)
-                .map_or(entry.weight, |it| it.weight),
+                .map_or(entry.weight, |member| member.weight),
             owns: owned.len(),
             bootstraps: missing.len(),
-            releases: capacity.map_or(0, |it| it.present.difference(owned).len()),
+            releases: capacity.map_or(0, |capacity| capacity.present.difference(owned).len()),
             needed_bytes: missing.iter().map(disk_bytes).fold(0, u64::saturating_add),
             available_bytes: capacity.and_then(Capacity::available_bytes),
         };
         // A member that is stuck in an earlier rebalance must not block the one that relieves it.
         if !survey
             .layout()
-            .is_some_and(|it| it.partitions_of(entry.store_id).includes(owned))
+            .is_some_and(|layout| layout.partitions_of(entry.store_id).includes(owned))
         {
-            check_space(&moves, capacity.and_then(|it| it.write_fault.clone()))?;
+            check_space(
+                &moves,
+                capacity.and_then(|capacity| capacity.write_fault.clone()),
+            )?;
         }
         members.push(moves);
     }
@@ -169,17 +181,20 @@ pub(crate) fn moves(
         replication_factor: layout.replication_factor,
         members,
         lost: numbers(lost),
-        absent: survey.absent().map(|it| it.entry.name.clone()).collect(),
+        absent: survey
+            .absent()
+            .map(|member| member.entry.name.clone())
+            .collect(),
         warnings: zone_warnings(&layout.members),
     })
 }
 
 /// Names the members that lack a zone although others have one.
 pub(crate) fn zone_warnings(members: &[LayoutMember]) -> Vec<String> {
-    let has_zones = members.iter().any(|it| !it.zone.is_empty());
+    let has_zones = members.iter().any(|member| !member.zone.is_empty());
     let lacking = members
         .iter()
-        .filter(|it| has_zones && it.weight > 0 && it.zone.is_empty());
+        .filter(|member| has_zones && member.weight > 0 && member.zone.is_empty());
     let warning = |LayoutMember { name, .. }: &LayoutMember| {
         format!(
             "{name} has no zone, so it counts as a further zone and can get far more than its share; \
@@ -213,7 +228,7 @@ fn check_space(moves: &MemberMoves, write_fault: Option<String>) -> Result<(), S
 /// requests that it cannot serve.
 pub(crate) fn check_features(survey: &Survey, leaving: &[Uuid]) -> Result<(), ServiceError> {
     let entries = survey.members.iter().map(|member| &member.entry);
-    let members = entries.filter(|it| !leaving.contains(&it.store_id));
+    let members = entries.filter(|member| !leaving.contains(&member.store_id));
     for owner in members.clone().filter(|member| member.weight > 0) {
         let lacking = owner.features().missing();
         for other in members.clone() {

@@ -35,7 +35,7 @@ pub fn cluster_layout<'a>(
         );
         let mut layout = if let Some(map) = &map {
             let removed = map.layout.members.iter().filter(|member| {
-                let is_listed = members.iter().any(|it| it.store == member.store);
+                let is_listed = members.iter().any(|other| other.store == member.store);
                 !is_listed && !map.layout.partitions_of(member.store).is_empty()
             });
             members.extend(removed.cloned().collect::<Vec<_>>());
@@ -71,33 +71,35 @@ pub async fn locate(
         .partition();
     let map = service.shard_maps().borrow().clone();
     let replicas = if let Some(map) = map {
-        let is_owner = |it: &LayoutMember| map.layout.is_owner(it.store, partition);
-        let has_copy = |it: &LayoutMember| {
+        let is_owner = |member: &LayoutMember| map.layout.is_owner(member.store, partition);
+        let has_copy = |member: &LayoutMember| {
             map.nodes
-                .get(&it.store)
+                .get(&member.store)
                 .is_some_and(|node| node.present.contains(partition))
         };
-        let former = members.iter().filter(|it| has_copy(it) && !is_owner(it));
+        let former = members
+            .iter()
+            .filter(|member| has_copy(member) && !is_owner(member));
         let replicas = map
             .layout
             .owners(partition)
             .chain(former)
-            .map(|it| KeyReplica {
-                name: it.name.clone(),
-                zone: it.zone.clone(),
-                owner: is_owner(it),
-                state: map.state(it.store, partition).to_owned(),
+            .map(|member| KeyReplica {
+                name: member.name.clone(),
+                zone: member.zone.clone(),
+                owner: is_owner(member),
+                state: map.state(member.store, partition).to_owned(),
             });
         replicas.collect()
     } else {
         let members = full_layout(service, &members).await.members.into_iter();
-        let replicas = members.map(|it| KeyReplica {
-            name: it.name,
-            zone: it.zone,
+        let replicas = members.map(|member| KeyReplica {
+            name: member.name,
+            zone: member.zone,
             owner: true,
-            state: it
+            state: member
                 .condition
-                .unwrap_or_else(|| if it.alive { "relayed" } else { "down" }.to_owned()),
+                .unwrap_or_else(|| if member.alive { "relayed" } else { "down" }.to_owned()),
         });
         replicas.collect()
     };
@@ -123,19 +125,19 @@ async fn full_layout(service: &Service, members: &[LayoutMember]) -> ClusterLayo
     let members = members.iter().cloned().map(|member| {
         let status = statuses
             .iter()
-            .find(|it| it.alive && it.name == member.name);
+            .find(|status| status.alive && status.name == member.name);
         let condition = status.and_then(|status| status.condition);
         MemberPartitions {
             local: member.store == service.store().identity().store_id,
             alive: status.is_some(),
-            condition: condition.map(|it| it.name().to_owned()),
+            condition: condition.map(|condition| condition.name().to_owned()),
             name: member.name,
             zone: member.zone,
             weight: member.weight,
             owns: numbers(PartitionSet::USER),
             has: numbers(PartitionSet::USER),
             blocks: condition
-                .filter(|it| !it.is_writable())
+                .filter(|condition| !condition.is_writable())
                 .and(Some(LayoutBlock::CannotWrite)),
             ..MemberPartitions::default()
         }
@@ -155,7 +157,7 @@ fn sharded_layout(map: &ShardMap, members: &[LayoutMember]) -> ClusterLayout {
     });
     let members: Vec<_> = members
         .iter()
-        .map(|it| member_partitions(map, it.clone()))
+        .map(|member| member_partitions(map, member.clone()))
         .collect();
     let status = count_partitions(map);
     let is_blocked = members.iter().any(|member| member.blocks.is_some());
@@ -179,14 +181,17 @@ fn member_partitions(map: &ShardMap, member: LayoutMember) -> MemberPartitions {
                 .intersection(PartitionSet::USER),
         )
     };
-    let primaries = PartitionId::user_partitions().filter_map(|it| map.layout.owners(it).next());
+    let primaries =
+        PartitionId::user_partitions().filter_map(|partition| map.layout.owners(partition).next());
     MemberPartitions {
         local: member.store == map.local,
         alive: live.is_some(),
         condition: live.map(|node| node.condition.name().to_owned()),
         bytes: None,
         owns: numbers(map.layout.partitions_of(member.store)),
-        primaries: primaries.filter(|it| it.store == member.store).count(),
+        primaries: primaries
+            .filter(|primary| primary.store == member.store)
+            .count(),
         has: user_data(|node| node.present),
         bootstrapping: user_data(|node| node.bootstrapping),
         blocks: layout_block(map, member.store),
@@ -209,10 +214,13 @@ fn layout_block(map: &ShardMap, store: Uuid) -> Option<LayoutBlock> {
 
 /// Returns the partitions with two owners in one zone, if the cluster has zones.
 fn in_same_zone(layout: &Layout) -> PartitionSet {
-    let has_zones = layout.members.iter().any(|it| !it.zone.is_empty());
+    let has_zones = layout.members.iter().any(|member| !member.zone.is_empty());
     let shares_zone = |partition: &PartitionId| {
         let mut zones = BTreeSet::new();
-        has_zones && !layout.owners(*partition).all(|it| zones.insert(&it.zone))
+        has_zones
+            && !layout
+                .owners(*partition)
+                .all(|owner| zones.insert(&owner.zone))
     };
     PartitionId::user_partitions().filter(shares_zone).collect()
 }
@@ -243,7 +251,7 @@ async fn add_sizes(
                 capacity
                     .present
                     .iter()
-                    .map(|it| capacity.disk_bytes(it))
+                    .map(|partition| capacity.disk_bytes(partition))
                     .fold(0, u64::saturating_add),
             );
             Some(capacity)
@@ -253,7 +261,7 @@ async fn add_sizes(
         let bytes = capacities
             .iter()
             .flatten()
-            .map(|it| it.disk_bytes(id))
+            .map(|capacity| capacity.disk_bytes(id))
             .max()?;
         (bytes > 0).then_some(PartitionSize {
             partition: id.get(),
@@ -261,17 +269,17 @@ async fn add_sizes(
         })
     });
     layout.largest = sizes.collect();
-    layout.largest.sort_by_key(|it| Reverse(it.bytes));
+    layout.largest.sort_by_key(|size| Reverse(size.bytes));
     layout.largest.truncate(LARGEST_PARTITIONS);
 }
 
 /// Chooses live members with good disks until they have all partitions, each time the one that adds
 /// most.
 fn backup_nodes(members: &[MemberPartitions]) -> Vec<String> {
-    let usable = members.iter().filter(|it| {
-        it.alive
+    let usable = members.iter().filter(|member| {
+        member.alive
             && !matches!(
-                it.blocks,
+                member.blocks,
                 Some(LayoutBlock::Evicted | LayoutBlock::CannotWrite)
             )
     });

@@ -42,12 +42,18 @@ impl Survey {
         let began = Instant::now();
         loop {
             let survey = Self::ask_all(service).await;
-            let is_complete = survey.as_ref().is_ok_and(|it| it.absent().next().is_none());
+            let is_complete = survey
+                .as_ref()
+                .is_ok_and(|survey| survey.absent().next().is_none());
             if is_complete || began.elapsed() >= LINK_TIMEOUT {
                 let survey = survey?;
                 let id = survey.stored.as_ref().map(|stored| stored.id);
-                let differs =
-                    |it: &&SurveyedMember| it.capacity.as_ref().is_some_and(|it| it.layout != id);
+                let differs = |member: &&SurveyedMember| {
+                    member
+                        .capacity
+                        .as_ref()
+                        .is_some_and(|capacity| capacity.layout != id)
+                };
                 let Some(member) = survey.members.iter().find(differs) else {
                     return Ok(survey);
                 };
@@ -78,7 +84,7 @@ impl Survey {
         let responses = entries.into_iter().map(|entry| {
             let own = statuses
                 .iter()
-                .filter(|it| store(it) == Some(entry.store_id));
+                .filter(|status| store(status) == Some(entry.store_id));
             ask(service, own.cloned().collect(), entry)
         });
         let members = try_join_all(responses).await?;
@@ -91,7 +97,9 @@ impl Survey {
     }
 
     pub(crate) fn absent(&self) -> impl Iterator<Item = &SurveyedMember> {
-        self.members.iter().filter(|it| it.capacity.is_none())
+        self.members
+            .iter()
+            .filter(|member| member.capacity.is_none())
     }
 
     /// Returns the partitions that no member has, not even an absent one.

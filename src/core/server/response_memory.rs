@@ -132,7 +132,10 @@ impl State {
     /// response `except`. Returns false if they do not fit.
     fn free_memory(&mut self, more: usize, except: Option<u64>) -> bool {
         while self.bytes + more > self.max_bytes {
-            let others = self.by_number.iter().filter(|(it, _)| Some(**it) != except);
+            let others = self
+                .by_number
+                .iter()
+                .filter(|(number, _)| Some(**number) != except);
             let idle = others.min_by_key(|(_, one)| one.last_read);
             let idle = idle.filter(|(_, one)| one.last_read.elapsed() >= self.stalled_after);
             let Some(number) = idle.map(|(number, _)| *number) else {

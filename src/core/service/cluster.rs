@@ -77,7 +77,10 @@ impl Service {
             namesakes: namesakes.collect(),
             collection: garbage_collection(&health.collection, &members),
             divergences: divergences.collect(),
-            members: members.into_iter().map(|it| member(it, caller)).collect(),
+            members: members
+                .into_iter()
+                .map(|status| member(status, caller))
+                .collect(),
             alarms: Alarms {
                 damaged: health.alarms.damaged,
                 divergences: health.alarms.divergences,
@@ -312,7 +315,7 @@ impl Service {
         let disk = self
             .store
             .disk_fault()
-            .map(|it| format!("the condition of this node is {}", it.name()));
+            .map(|condition| format!("the condition of this node is {}", condition.name()));
         Ok([
             ("leaving", is_leaving.then(|| leaving.to_owned())),
             ("reads", read.err().map(|error| error.to_string())),
@@ -365,7 +368,9 @@ fn member(mut member: MemberStatus, caller: &Caller) -> Member {
         missing_features: member.features.missing().names(),
         secret_fingerprints: member.secret_fingerprints,
         alive: member.alive,
-        condition: member.condition.map(|it| it.name().to_owned()),
+        condition: member
+            .condition
+            .map(|condition| condition.name().to_owned()),
         agrees: member.agrees,
         lag: member.lag,
         last_heard_ms: member.last_heard.map(milliseconds),

@@ -110,7 +110,9 @@ impl Features {
         &self,
         collection: Collection,
     ) -> Option<&'static dyn FeatureCollection> {
-        self.all.iter().find_map(|it| it.collection(collection))
+        self.all
+            .iter()
+            .find_map(|feature| feature.collection(collection))
     }
 
     /// Refuses a collection that belongs to a feature which this node lacks.
@@ -125,11 +127,15 @@ impl Features {
     }
 
     pub(crate) fn decode_command(&self, tag: &str, cbor: &[u8]) -> Option<Arc<dyn FeatureCommand>> {
-        self.all.iter().find_map(|it| it.decode_command(tag, cbor))
+        self.all
+            .iter()
+            .find_map(|feature| feature.decode_command(tag, cbor))
     }
 
     pub(crate) fn decode_reply(&self, cbor: &[u8]) -> Option<Reply> {
-        self.all.iter().find_map(|it| it.decode_reply(cbor))
+        self.all
+            .iter()
+            .find_map(|feature| feature.decode_reply(cbor))
     }
 
     /// Reads the JSON of an offline edit. The error says why it is not valid.

@@ -70,7 +70,11 @@ impl Limits {
     /// that do not exist, so a node that pays for each byte asks less and less often.
     pub(super) fn request_sync(&self, cluster: &dyn ClusterView, caller: Option<&Caller>) {
         let mut backoff = self.backoff(caller);
-        let is_metered = || cluster.driver().is_some_and(|it| it.local().metered);
+        let is_metered = || {
+            cluster
+                .driver()
+                .is_some_and(|driver| driver.local().metered)
+        };
         let pause = match *backoff {
             Some(Backoff { last, pause }) if last.elapsed() < pause => return,
             Some(Backoff { last, pause })

@@ -72,7 +72,7 @@ impl Service {
             let grant = self.grants.find(id)?.ok_or_else(no_token)?;
             if rights
                 .as_ref()
-                .is_some_and(|it| *it != info(&grant, true).into())
+                .is_some_and(|rights| *rights != info(&grant, true).into())
             {
                 let detail =
                     "the token has other rights than these; if a thief has changed them, revoke it";

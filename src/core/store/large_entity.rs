@@ -63,13 +63,13 @@ impl LargeEntity {
         entity: &Entity,
         earlier: Option<&Self>,
     ) -> Result<Self, StoreError> {
-        let encoded_before = earlier.map_or(0, |it| it.encoded_bytes);
+        let encoded_before = earlier.map_or(0, |earlier| earlier.encoded_bytes);
         // A hidden entity has no digested cells, and those of a legacy counter depend on other
         // chunks. So neither can share encodings with another version.
-        let is_plain = |it: &Entity| it.is_visible() && !it.is_legacy_counter();
+        let is_plain = |entity: &Entity| entity.is_visible() && !entity.is_legacy_counter();
         let nothing = Self::default();
         let earlier = earlier
-            .filter(|it| is_plain(&it.entity) && is_plain(entity))
+            .filter(|earlier| is_plain(&earlier.entity) && is_plain(entity))
             .unwrap_or(&nothing);
         let mut known = earlier
             .entity
@@ -86,9 +86,10 @@ impl LargeEntity {
         };
         new.push(Arc::new(head));
         for chunk in entity.chunks() {
-            let is_replaced = |it: &Chunk| !it.ptr_eq(chunk) && it.first_key() <= chunk.first_key();
-            while known.next_if(|(it, _)| is_replaced(it)).is_some() {}
-            if let Some((_, segment)) = known.next_if(|(it, _)| it.ptr_eq(chunk)) {
+            let is_replaced =
+                |old: &Chunk| !old.ptr_eq(chunk) && old.first_key() <= chunk.first_key();
+            while known.next_if(|(old, _)| is_replaced(old)).is_some() {}
+            if let Some((_, segment)) = known.next_if(|(old, _)| old.ptr_eq(chunk)) {
                 new.push(Arc::clone(&segment.encoding));
             } else {
                 let mut encoding = Encoding::with_capacity(chunk.fields().len() * FIELD_BYTES / 2);
@@ -107,7 +108,11 @@ impl LargeEntity {
 
     /// Returns the row, as `data.redb` stores it.
     pub(crate) fn to_row(&self) -> Bytes {
-        let parts: Vec<&[u8]> = self.segments.iter().map(|it| &*it.encoding.row).collect();
+        let parts: Vec<&[u8]> = self
+            .segments
+            .iter()
+            .map(|segment| &*segment.encoding.row)
+            .collect();
         entity_row::with_hash(parts.concat(), self.hash)
     }
 
@@ -116,7 +121,8 @@ impl LargeEntity {
     pub(crate) fn memory_bytes(&self, earlier: Option<&Self>) -> usize {
         // Each byte is in the entity, in the row, and in the input of the hash.
         let factor = 3 + FIELD_BYTES * self.entity.field_count() / self.row_bytes;
-        let since = earlier.and_then(|it| self.encoded_bytes.checked_sub(it.encoded_bytes));
+        let since =
+            earlier.and_then(|earlier| self.encoded_bytes.checked_sub(earlier.encoded_bytes));
         let bytes = since
             .unwrap_or(usize::MAX)
             .clamp(self.new_bytes, self.row_bytes);
@@ -137,19 +143,21 @@ impl LargeEntity {
     }
 
     fn input_bytes(&self) -> usize {
-        self.segments.last().map_or(0, |it| it.end)
+        self.segments.last().map_or(0, |segment| segment.end)
     }
 
     /// Returns the parts of the input of the subtree that begins at the position `start`.
     fn input(&self, start: usize) -> impl Iterator<Item = &[u8]> {
-        let first = self.segments.partition_point(|it| it.end <= start);
+        let first = self
+            .segments
+            .partition_point(|segment| segment.end <= start);
         let end = start + SUBTREE_BYTES;
         self.segments[first..]
             .iter()
-            .take_while(move |it| it.offset < end)
-            .map(move |it| {
-                let bytes = &it.encoding.digested;
-                &bytes[start.saturating_sub(it.offset)..bytes.len().min(end - it.offset)]
+            .take_while(move |segment| segment.offset < end)
+            .map(move |segment| {
+                let bytes = &segment.encoding.digested;
+                &bytes[start.saturating_sub(segment.offset)..bytes.len().min(end - segment.offset)]
             })
     }
 
@@ -160,7 +168,8 @@ impl LargeEntity {
         }
         let subtrees = (0..self.input_bytes()).step_by(SUBTREE_BYTES).map(|start| {
             // Encodings never change, so the same memory has the same bytes.
-            let [new, old] = [&*self, earlier].map(|it| it.input(start).map(<[u8]>::as_ptr_range));
+            let [new, old] =
+                [&*self, earlier].map(|version| version.input(start).map(<[u8]>::as_ptr_range));
             match earlier.subtrees.get(start / SUBTREE_BYTES) {
                 Some(known) if new.eq(old) => *known,
                 Some(_) | None => blake3::Hasher::new()

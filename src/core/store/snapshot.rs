@@ -136,7 +136,7 @@ impl Snapshot {
         let frozen = self.frozen.iter().map(|frozen| &frozen.rows);
         let is_in_memtable = frozen
             .chain([&self.active])
-            .any(|it| it.has_prefix(Table::Entities, &prefix));
+            .any(|generation| generation.has_prefix(Table::Entities, &prefix));
         let is_damaged = !self.state.partition(partition).damaged.is_empty();
         Ok(is_damaged || is_in_memtable || self.data.may_have_entity(&prefix)?)
     }
@@ -235,9 +235,9 @@ impl Snapshot {
                 if below.as_ref().is_some_and(|row| row.key == key.as_ref()) {
                     below = stored.next()?;
                 }
-                let value = value.map(|it| {
-                    if reads_long || it.as_large().is_none() {
-                        it.into_bytes()
+                let value = value.map(|value| {
+                    if reads_long || value.as_large().is_none() {
+                        value.into_bytes()
                     } else {
                         Bytes::new()
                     }

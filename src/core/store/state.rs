@@ -79,7 +79,9 @@ impl State {
 
     /// Returns false if `partition` is present, and `collection` has no visible key in it.
     pub(crate) fn may_have_keys(&self, partition: PartitionId, collection: Collection) -> bool {
-        let index = KEY_COLLECTIONS.iter().position(|it| *it == collection);
+        let index = KEY_COLLECTIONS
+            .iter()
+            .position(|other| *other == collection);
         let counts = &self.partition(partition).keys.by_collection;
         index.is_none_or(|index| counts[index] > 0)
             || !self.present().contains(partition)

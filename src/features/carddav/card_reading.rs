@@ -220,8 +220,9 @@ impl Output {
         let card = card.filter(|_| self.lists_all_groups || entity.is_visible());
         if is_listed(&entity, card.is_some()) {
             let card = card.as_ref();
-            let _flow =
-                self.add(card.map_or(CardEvent::Missing(&name), |it| CardEvent::Card(&name, it)));
+            let _flow = self.add(card.map_or(CardEvent::Missing(&name), |card| {
+                CardEvent::Card(&name, card)
+            }));
         }
         Ok(())
     }

@@ -108,7 +108,10 @@ impl Client {
         });
         let (mut members, namesake, adopted) = changes.await?;
         let adopted = adopted.filter(|_| group.is_none() && entity.is_empty());
-        let adopted: Vec<String> = adopted.into_iter().flat_map(|it| it.members).collect();
+        let adopted: Vec<String> = adopted
+            .into_iter()
+            .flat_map(|group| group.members)
+            .collect();
         members.entering.extend(adopted.iter().cloned());
         drop(data);
         let (is_new, content) = (group.is_none(), sent.content(members.sent.iter()));

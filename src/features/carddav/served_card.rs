@@ -38,7 +38,9 @@ impl<'a> ServedCard<'a> {
             group.members.retain(may_see);
         }
         let entity = client.contact_view(data, entity)?;
-        let has_members = group.as_ref().is_some_and(|it| !it.members.is_empty());
+        let has_members = group
+            .as_ref()
+            .is_some_and(|group| !group.members.is_empty());
         Ok((has_members || entity.is_visible()).then(|| Self {
             data,
             id,

@@ -87,7 +87,7 @@ impl Worker for GroupNameWorker {
         let searched = self.searched.load(Ordering::Relaxed);
         self.service
             .store()
-            .wait_for(|it| it.changed() != searched)
+            .wait_for(|snapshot| snapshot.changed() != searched)
             .await;
         tokio::time::sleep(self.period()).await;
     }

@@ -27,7 +27,9 @@ impl NodeNames {
 
     pub(super) async fn read(service: &Service) -> Result<Self, ServiceError> {
         let members = service.cluster().members().await.into_iter();
-        let mut current: BTreeMap<_, _> = members.map(|it| (it.replica, it.name)).collect();
+        let mut current: BTreeMap<_, _> = members
+            .map(|member| (member.replica, member.name))
+            .collect();
         let here = service.cluster().node();
         current.extend(here.replica.map(|replica| (replica, here.name)));
         let stores = service.member_entries().await?;

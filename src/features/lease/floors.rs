@@ -25,7 +25,7 @@ pub(crate) fn read(store: &Store) -> Result<Fences, Box<dyn Error + Send + Sync>
     snapshot.list(&listing, &mut |id, entity| {
         let times = entity
             .fields()
-            .map(|(_, it)| it.winner().rank.time().unix_ms());
+            .map(|(_, field)| field.winner().rank.time().unix_ms());
         let unix_ms = times.max().unwrap_or_default();
         let record = HolderRecord(entity);
         let token = Token::new(record.token());
@@ -47,12 +47,12 @@ pub(crate) fn read(store: &Store) -> Result<Fences, Box<dyn Error + Send + Sync>
         .vector;
     if let Some(first_ms) = writers
         .iter()
-        .filter(|(it, _)| *it != ClusterMark::REPLICA)
-        .map(|(it, _)| created_ms(it.as_bytes()))
+        .filter(|(replica, _)| *replica != ClusterMark::REPLICA)
+        .map(|(replica, _)| created_ms(replica.as_bytes()))
         .min()
         && members
             .iter()
-            .all(|(_, it)| first_ms < created_ms(it.store_id.as_bytes()))
+            .all(|(_, member)| first_ms < created_ms(member.store_id.as_bytes()))
     {
         fences.insert_floor(Token::default(), first_ms);
     }

@@ -147,7 +147,9 @@ struct EarlierWrites {
 impl EarlierWrites {
     fn all(&self) -> SessionToken {
         let mut all = self.released.clone();
-        self.neighbours.iter().for_each(|(_, it)| all.join(it));
+        self.neighbours
+            .iter()
+            .for_each(|(_, token)| all.join(token));
         all
     }
 }
@@ -164,7 +166,9 @@ struct ServiceHook(Leasing);
 impl LeaseHook for ServiceHook {
     async fn is_holder(&self, holder: &Fence) -> Result<bool, ServiceError> {
         let error = match self.0.get(holder.lease.clone()).await {
-            Ok(active) => return Ok(active.is_some_and(|it| it.lease.token.get() == holder.token)),
+            Ok(active) => {
+                return Ok(active.is_some_and(|active| active.lease.token.get() == holder.token));
+            }
             Err(error) => error,
         };
         let detail =
@@ -189,12 +193,16 @@ impl LeaseHook for ServiceHook {
         if service.is_sharded() {
             let earlier = writes_of_earlier_holders(service, caller, released, partitions);
             let earlier = Box::pin(earlier).await;
-            return service.wait_until(caller, |it| earlier.lacking(it)).await;
+            return service
+                .wait_until(caller, |snapshot| earlier.lacking(snapshot))
+                .await;
         }
         let handover = Handover { service, leasing };
         let earlier = handover.earlier_writes(partitions, released).await.all();
         service
-            .wait_until(caller, |it| service.lacking_in(&earlier, partitions, it))
+            .wait_until(caller, |snapshot| {
+                service.lacking_in(&earlier, partitions, snapshot)
+            })
             .await
     }
 
@@ -292,10 +300,12 @@ impl Handover<'_> {
     ) -> Result<(), ServiceError> {
         let (store, connected) = (self.service.store(), self.leasing.connected().await);
         let mut distant = self.service.cluster().members().await;
-        distant.retain(|it| {
-            it.alive && !connected.contains_key(&it.replica) && Some(it.replica) != store.replica()
+        distant.retain(|member| {
+            member.alive
+                && !connected.contains_key(&member.replica)
+                && Some(member.replica) != store.replica()
         });
-        session.retain(|origin| distant.iter().any(|it| origin == it.replica.into()));
+        session.retain(|origin| distant.iter().any(|member| origin == member.replica.into()));
         let snapshot = store.snapshot();
         session.forget(|partition| &snapshot.state().partition(partition).vector);
         let is_missing = self.service.lacking(&session, &snapshot) > 0;
@@ -357,7 +367,12 @@ impl Handover<'_> {
             let leasing = self.leasing;
             let (neighbours, connected) = tokio::join!(leasing.neighbours(), leasing.connected());
             let snapshot = self.service.store().snapshot();
-            let hashed = |it: PartitionId| (it, hash(&snapshot.state().partition(it).vector));
+            let hashed = |partition: PartitionId| {
+                (
+                    partition,
+                    hash(&snapshot.state().partition(partition).vector),
+                )
+            };
             let query = NeighbourQuery::Vectors(partitions.iter().map(hashed).collect());
             drop(snapshot);
             let mut asking = Vec::new();

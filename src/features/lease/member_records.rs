@@ -20,7 +20,9 @@ impl MemberRecords {
 
     pub(crate) fn read(self, store: &Store) -> Result<Vec<(Uuid, Vec<u8>)>, String> {
         let entity = store.snapshot().entity(&self.id());
-        let entity = entity.map_err(|it| it.to_string())?.unwrap_or_default();
+        let entity = entity
+            .map_err(|error| error.to_string())?
+            .unwrap_or_default();
         let records = entity.fields().filter_map(|(key, field)| {
             let FieldKey::Register(member) = key else {
                 return None;

@@ -50,7 +50,7 @@ fn released_elsewhere<'a>(
     Box::pin(async move {
         let mut members = service.cluster().members().await;
         members.retain(|member| member.alive);
-        let alive: BTreeSet<Origin> = members.iter().map(|it| it.replica.into()).collect();
+        let alive: BTreeSet<Origin> = members.iter().map(|member| member.replica.into()).collect();
         members.retain(|member| !Coordinator::new(service).is_connected_to(&member.name));
         let mut token = SessionToken::default();
         if members.is_empty() {

@@ -37,7 +37,9 @@ pub(super) fn publish(client: &Client, arguments: &[Bytes]) -> Result<Plan, Redi
         &client.name
     };
     let write = service.publish(channel(name)?, author.to_owned(), &arguments[2])?;
-    let receivers = service.subscribers.receivers(name, |it| matches(it, name));
+    let receivers = service
+        .subscribers
+        .receivers(name, |pattern| matches(pattern, name));
     Ok(Plan::from_write(write, Reply::count(receivers)))
 }
 
@@ -94,7 +96,9 @@ impl Client {
                 let pattern = patterns.first().map(checked_pattern).transpose()?;
                 let subjects = count(None).await?.into_keys();
                 let channels = subjects.filter_map(|subject| match subject {
-                    Subject::Channel(name) if pattern.is_none_or(|it| matches(it, &name)) => {
+                    Subject::Channel(name)
+                        if pattern.is_none_or(|pattern| matches(pattern, &name)) =>
+                    {
                         Some(Reply::Bytes(name))
                     }
                     Subject::Channel(_) | Subject::Pattern(_) => None,
@@ -112,7 +116,7 @@ impl Client {
             }
             (b"numpat", []) => {
                 let subjects = count(None).await?.into_keys();
-                let patterns = subjects.filter(|it| matches!(it, Subject::Pattern(_)));
+                let patterns = subjects.filter(|subject| matches!(subject, Subject::Pattern(_)));
                 Ok(Reply::count(patterns.count()))
             }
             (b"numpat", _) => Err(wrong_arguments("pubsub|numpat")),
@@ -147,7 +151,7 @@ pub(super) fn unsubscribe(client: &mut Client, arguments: &[Bytes]) -> Result<Re
         arguments[1..].iter().cloned().map(of).collect()
     } else {
         let all = client.subscriptions.tasks.keys();
-        let all = all.filter(|it| matches!(it, Subject::Pattern(_)) == by_pattern);
+        let all = all.filter(|subject| matches!(subject, Subject::Pattern(_)) == by_pattern);
         all.cloned().collect()
     };
     if subjects.is_empty() {

@@ -118,7 +118,10 @@ impl Decoder {
     /// Returns the approximate memory of the command that has begun to arrive; 0 if there is none.
     #[must_use]
     pub(crate) fn buffered_bytes(&self) -> usize {
-        let arguments = self.begun.as_ref().map_or(0, |it| it.arguments.len());
+        let arguments = self
+            .begun
+            .as_ref()
+            .map_or(0, |command| command.arguments.len());
         self.buffer.len() + arguments * ARGUMENT_BYTES
     }
 

@@ -76,7 +76,10 @@ fn in_set(mut set: &[u8], byte: u8) -> (bool, &[u8]) {
 pub(super) fn literal_prefix(pattern: &[u8]) -> &str {
     let end = pattern.iter().position(|byte| b"*?[\\".contains(byte));
     let literal = &pattern[..end.unwrap_or(pattern.len())];
-    literal.utf8_chunks().next().map_or("", |it| it.valid())
+    literal
+        .utf8_chunks()
+        .next()
+        .map_or("", |chunk| chunk.valid())
 }
 
 #[cfg(test)]

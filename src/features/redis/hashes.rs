@@ -115,7 +115,9 @@ pub(super) fn hrandfield(client: &Client, arguments: &[Bytes]) -> PlanResult {
 fn each_field<const N: usize>(replies: Replies, items: fn(Reply, Reply) -> [Reply; N]) -> Reply {
     match first(replies) {
         Reply::Map(fields) => {
-            let items = fields.into_iter().flat_map(|(name, it)| items(name, it));
+            let items = fields
+                .into_iter()
+                .flat_map(|(name, value)| items(name, value));
             Reply::Array(items.collect())
         }
         other => other,

@@ -293,8 +293,9 @@ pub(super) fn setex(client: &Client, arguments: &[Bytes]) -> PlanResult {
 impl Client {
     /// `FLUSHDB [ASYNC | SYNC]` and `FLUSHALL`. Both reply when all is deleted.
     pub(super) async fn flush(&self, arguments: &[Bytes]) -> Result<Reply, RedisError> {
-        let is_mode =
-            |it: &Bytes| it.eq_ignore_ascii_case(b"async") || it.eq_ignore_ascii_case(b"sync");
+        let is_mode = |argument: &Bytes| {
+            argument.eq_ignore_ascii_case(b"async") || argument.eq_ignore_ascii_case(b"sync")
+        };
         if arguments.len() > 2 || !arguments[1..].iter().all(is_mode) {
             return Err(RedisError::SYNTAX);
         }

@@ -111,7 +111,9 @@ impl Meter {
     pub(super) fn outcomes(&self) -> [u64; OUTCOMES.len()] {
         std::array::from_fn(|outcome| {
             let counts = self.commands.iter();
-            counts.map(|it| it[outcome].load(Ordering::Relaxed)).sum()
+            counts
+                .map(|by_outcome| by_outcome[outcome].load(Ordering::Relaxed))
+                .sum()
         })
     }
 

@@ -131,7 +131,7 @@ impl Pipeline {
             Vec::new()
         } else {
             let results = self.read(service, caller).await?;
-            if let Some(Err(error)) = results.iter().find(|it| it.is_err()) {
+            if let Some(Err(error)) = results.iter().find(|result| result.is_err()) {
                 return Err(transaction_error(error.clone()));
             }
             results
@@ -283,6 +283,9 @@ fn transaction_error(error: ServiceError) -> RedisError {
 }
 
 fn is_read(write: &Result<Write, ServiceError>) -> bool {
-    let command = write.as_ref().ok().and_then(|it| it.command.as_feature());
+    let command = write
+        .as_ref()
+        .ok()
+        .and_then(|write| write.command.as_feature());
     command.is_some_and(KeysCommand::is_read)
 }

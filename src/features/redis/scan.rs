@@ -98,7 +98,7 @@ impl Client {
             return Ok(replies.pop().map_or(Reply::Nothing, |(_, error)| error));
         };
         let is_match =
-            |name: &Reply| matches!(name, Reply::Bytes(it) if matches(&scan.pattern, it));
+            |name: &Reply| matches!(name, Reply::Bytes(bytes) if matches(&scan.pattern, bytes));
         let fields = fields.into_iter().filter(|(name, _)| is_match(name));
         let fields = fields.flat_map(|(name, value)| [name, value]);
         Ok(self.found(None, fields.collect()))

@@ -79,21 +79,21 @@ impl Client {
     pub(super) async fn info(&self, arguments: &[Bytes]) -> Reply {
         let is_requested = |section: &str| {
             let names = ["all", "default", "everything", section];
-            let is_name = |it: &Bytes| {
+            let is_name = |argument: &Bytes| {
                 names
                     .iter()
-                    .any(|name| it.eq_ignore_ascii_case(name.as_bytes()))
+                    .any(|name| argument.eq_ignore_ascii_case(name.as_bytes()))
             };
             arguments.len() == 1 || arguments[1..].iter().any(is_name)
         };
         let mut sections = Vec::new();
-        for section in SECTIONS.into_iter().filter(|it| is_requested(it)) {
+        for section in SECTIONS.into_iter().filter(|section| is_requested(section)) {
             let lines = match section {
                 "Keyspace" => self.keyspace().await,
                 // Everybody may know the token of a public web page.
                 "Clients" | "Memory" | "Stats" if self.is_public() => continue,
                 // It depends on the values of others.
-                "Memory" if self.caller().is_ok_and(|it| it.limit().is_some()) => continue,
+                "Memory" if self.caller().is_ok_and(|caller| caller.limit().is_some()) => continue,
                 _ => self.section(section),
             };
             let lines = lines.into_iter().map(|line| line + "\r\n");

@@ -89,9 +89,11 @@ pub(super) fn srandmember(_: &Client, arguments: &[Bytes]) -> PlanResult {
     let query = |count| KeyOperation::Read(KeyQuery::RandomMembers(count));
     match &arguments[1..] {
         [key] => one(key, query(1), |replies| only_item(first(replies))),
-        [key, count] => one(key, query(random_count(count)?), |it| match first(it) {
-            Reply::Set(members) => Reply::Array(members),
-            other => other,
+        [key, count] => one(key, query(random_count(count)?), |replies| {
+            match first(replies) {
+                Reply::Set(members) => Reply::Array(members),
+                other => other,
+            }
         }),
         _ => Err(RedisError::SYNTAX),
     }

@@ -117,11 +117,15 @@ impl Subscribers {
         caller.check_sees_cluster()?;
         let (call, ours) = (SubscribersCall(only), service.store().identity().store_id);
         let statuses = service.cluster().members().await;
-        let is_alive = |name: &str| statuses.iter().any(|it| it.alive && it.name == name);
+        let is_alive = |name: &str| {
+            statuses
+                .iter()
+                .any(|member| member.alive && member.name == name)
+        };
         let mut members = service.member_entries().await?;
         members.retain(|store, member| *store != ours && is_alive(&member.name));
-        let calls = members.keys().map(|it| {
-            service.call_member::<Counts>(*it, SubscribersCall::KIND, &call, CALL_TIMEOUT)
+        let calls = members.keys().map(|store| {
+            service.call_member::<Counts>(*store, SubscribersCall::KIND, &call, CALL_TIMEOUT)
         });
         let mut counts = call.read(self);
         for (subject, count) in join_all(calls).await.into_iter().flatten().flatten() {

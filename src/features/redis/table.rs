@@ -258,8 +258,8 @@ fn command(_: &mut Client, arguments: &[Bytes]) -> Result<Reply, RedisError> {
         b"info" if names.is_empty() => Ok(Reply::Array(COMMANDS.iter().map(described).collect())),
         b"info" => {
             let found = names.iter().map(|name| find(name));
-            let found =
-                found.map(|found| found.map_or(Reply::Nothing, |it| described(&COMMANDS[it])));
+            let found = found
+                .map(|found| found.map_or(Reply::Nothing, |index| described(&COMMANDS[index])));
             Ok(Reply::Array(found.collect()))
         }
         _ => Err(unknown_subcommand("COMMAND", subcommand)),

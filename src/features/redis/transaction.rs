@@ -42,7 +42,9 @@ impl Transaction {
             // It will not run.
             return Ok(Reply::Status("QUEUED"));
         };
-        let bytes = arguments.iter().map(|it| ARGUMENT_BYTES + it.len());
+        let bytes = arguments
+            .iter()
+            .map(|argument| ARGUMENT_BYTES + argument.len());
         let bytes = bytes.sum::<usize>();
         let has_memory = memory.try_take(u32::try_from(bytes).unwrap_or(u32::MAX));
         self.bytes += bytes;
@@ -54,7 +56,9 @@ impl Transaction {
             self.fail();
             return Err(format!("ERR {OutOfRequestMemory}").into());
         }
-        let arguments = arguments.iter().map(|it| Bytes::copy_from_slice(it));
+        let arguments = arguments
+            .iter()
+            .map(|argument| Bytes::copy_from_slice(argument));
         self.commands.push((index, arguments.collect()));
         Ok(Reply::Status("QUEUED"))
     }

@@ -24,10 +24,15 @@ impl EvictedMembers {
     /// Returns `None` if there are none. Blocks while it reads.
     pub(super) fn read(store: &Store) -> Result<Option<Self>, StoreError> {
         let list = MemberList::new(store.clone()).read()?;
-        let youngest = list.evictions.iter().map(|it| it.incarnation).max();
+        let youngest = list
+            .evictions
+            .iter()
+            .map(|eviction| eviction.incarnation)
+            .max();
         // Replica ids have the order in which the incarnations began.
         let replicas = list.vector.iter().map(|(replica, _)| replica);
-        let ended = replicas.filter(|it| Some(*it) <= youngest && !list.members.contains_key(it));
+        let ended = replicas
+            .filter(|replica| Some(*replica) <= youngest && !list.members.contains_key(replica));
         let latest = list.evictions.iter().map(|eviction| eviction.mark).max();
         Ok(latest.map(|mark| Self {
             since: Timestamp::from_u64(mark),
@@ -41,6 +46,7 @@ impl EvictedMembers {
         let Ok(Some(entity)) = snapshot.entity(&row.id) else {
             return true;
         };
-        OrMap::new(&entity).concerns_absent_replica(self.since, |it| self.writers.contains(&it))
+        OrMap::new(&entity)
+            .concerns_absent_replica(self.since, |origin| self.writers.contains(&origin))
     }
 }

@@ -98,8 +98,12 @@ impl Fixture {
     /// Lets all members acknowledge all writes so far.
     fn acknowledge(&self) {
         let snapshot = self.expiry.store.snapshot();
-        let vectors =
-            PartitionId::all().map(|it| (it, snapshot.state().partition(it).vector.clone()));
+        let vectors = PartitionId::all().map(|partition| {
+            (
+                partition,
+                snapshot.state().partition(partition).vector.clone(),
+            )
+        });
         self.stable.send_replace(vectors.collect());
     }
 
@@ -110,7 +114,7 @@ impl Fixture {
         for key in 0..OLD_KEYS + 3 {
             let entity = snapshot.entity(&id(key)).expect("the store can be read");
             assert_eq!(
-                entity.is_some_and(|it| it.is_visible()),
+                entity.is_some_and(|entity| entity.is_visible()),
                 key >= oldest,
                 "{key}"
             );
@@ -159,9 +163,9 @@ async fn above_the_limit_the_oldest_values_are_removed_and_counted() {
 async fn keys_that_an_evicted_member_knew_stay_while_deletions_are_remembered() {
     let (number, later) = (1_000, 1_001);
     let mut fixture = Fixture::new(u64::MAX).await;
-    let add = |it: &Edit<'_>| {
-        OrMap::new(it.entity)
-            .write(it.dot, it.time, 0)
+    let add = |edit: &Edit<'_>| {
+        OrMap::new(edit.entity)
+            .write(edit.dot, edit.time, 0)
             .add("", 100)
             .finish()
     };
@@ -177,16 +181,16 @@ async fn keys_that_an_evicted_member_knew_stay_while_deletions_are_remembered() 
     );
     fixture.evict_writer().await;
     // The deletion is long past on every clock.
-    let delete = |it: &Edit<'_>| {
-        OrMap::new(it.entity)
-            .write(it.dot, Timestamp::from_unix_ms(1), 0)
+    let delete = |edit: &Edit<'_>| {
+        OrMap::new(edit.entity)
+            .write(edit.dot, Timestamp::from_unix_ms(1), 0)
             .clear()
             .finish()
     };
     fixture.write(number, delete).await;
-    let put = |it: &Edit<'_>| {
+    let put = |edit: &Edit<'_>| {
         let value = kv::encode("a/b", b"hi", Some(1)).expect("a valid value");
-        kv::put(it.entity, value, it.dot, it.time)
+        kv::put(edit.entity, value, edit.dot, edit.time)
     };
     fixture.write(later, put).await;
     for _ in 0..2 {
@@ -195,7 +199,10 @@ async fn keys_that_an_evicted_member_knew_stay_while_deletions_are_remembered() 
     }
     assert!(!fixture.write(later, |_| Vec::new()).await.is_visible());
     on_ship.merge(&fixture.write(number, |_| Vec::new()).await);
-    assert_eq!(OrMap::new(&on_ship).get("", 0).map(|it| it.sum), Some(7));
+    assert_eq!(
+        OrMap::new(&on_ship).get("", 0).map(|value| value.sum),
+        Some(7)
+    );
 
     fixture.expiry.remember_deletions_ms = 1_000;
     fixture.assert_round_leaves_out(0, 0).await;
@@ -242,7 +249,7 @@ async fn an_expired_set_is_removed_in_several_commits_and_then_its_deadline() {
         let size = group_size(&*snapshot, id.partition(), Collection::Sets, "k");
         let lifetimes = snapshot.entity(&id).expect("the store can be read");
         let size = size.expect("the store can be read").count(|_| true);
-        (size, lifetimes.is_some_and(|it| it.is_visible()))
+        (size, lifetimes.is_some_and(|entity| entity.is_visible()))
     };
     for _ in 0..2 {
         fixture.expiry.round().await.expect("the round succeeds");

@@ -62,11 +62,14 @@ pub(crate) fn check_layout(store: &Store, features: FeatureSet) -> Result<(), No
     let (earlier, others): (Vec<Member>, Vec<Member>) = members
         .map(|(_, member)| member)
         .partition(|member| member.store_id == ours);
-    let any_has =
-        |members: &[Member], feature| members.iter().any(|it| it.features().contains(feature));
+    let any_has = |members: &[Member], feature| {
+        members
+            .iter()
+            .any(|member| member.features().contains(feature))
+    };
     let missing = features.missing().iter();
     let lost: FeatureSet = missing
-        .filter(|it| any_has(&earlier, *it) && any_has(&others, *it))
+        .filter(|feature| any_has(&earlier, *feature) && any_has(&others, *feature))
         .collect();
     if lost == FeatureSet::NONE {
         Ok(())

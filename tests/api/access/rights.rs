@@ -82,7 +82,8 @@ impl<'a> Operation<'a> {
     /// Fills in the examples of the required parameters.
     fn new(path: &str, method: &'a str, documented: &'a Value) -> Self {
         let parameters = documented["parameters"].as_array().into_iter().flatten();
-        let required = parameters.filter(|it| it["required"] == true && it["in"] != "header");
+        let required = parameters
+            .filter(|parameter| parameter["required"] == true && parameter["in"] != "header");
         let path = required.fold(path.to_owned(), |path, parameter| {
             let name = parameter["name"].as_str().expect("a name");
             let examples = [&parameter["example"], &parameter["schema"]["example"]];

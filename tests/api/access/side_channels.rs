@@ -63,7 +63,7 @@ async fn a_token_for_one_collection_hides_no_key_of_another_from_redis_clients()
         assert!(!limited.request("INFO").await.contains("used_memory"));
         for key in ["kv", "maps", "sets", "counters"]
             .into_iter()
-            .filter(|it| *it != collection)
+            .filter(|other| *other != collection)
         {
             let request = world.request(
                 0,
@@ -72,7 +72,7 @@ async fn a_token_for_one_collection_hides_no_key_of_another_from_redis_clients()
                 &format!("/v1/{collection}/{key}{suffix}"),
             );
             expect(send(request.json(&json!({"members": ["9"]}))).await, 409).await;
-            for command in commands.map(|it| it.replace("{}", key)) {
+            for command in commands.map(|command| command.replace("{}", key)) {
                 assert!(
                     limited.request(&command).await.starts_with('-'),
                     "{command}"

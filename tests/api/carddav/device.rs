@@ -156,7 +156,11 @@ impl Device {
     /// Returns the contact whose name begins with `name`, and its path in the API.
     pub(super) async fn contact(&self, name: &str) -> (Value, String) {
         let mut contacts = self.contacts().await.into_iter();
-        let found = contacts.find(|it| it["name"].as_str().is_some_and(|it| it.starts_with(name)));
+        let found = contacts.find(|contact| {
+            contact["name"]
+                .as_str()
+                .is_some_and(|text| text.starts_with(name))
+        });
         let contact = found.expect(name);
         let path = format!("contacts/{}", contact["id"].as_str().expect("an id"));
         (contact, path)
@@ -172,16 +176,16 @@ impl Device {
         let page = self.api("GET", &path, Value::Null).await;
         let conflicts = page["items"].as_array().expect("a list").iter();
         conflicts
-            .map(|it| json!([it["field"], it["value"]]))
+            .map(|conflict| json!([conflict["field"], conflict["value"]]))
             .collect()
     }
 
     /// Returns the groups of all contacts, by their names.
     pub(super) async fn groups(&self) -> Value {
         let contacts = self.contacts().await.into_iter();
-        let name = |it: &Value| it["name"].as_str().expect("a name").to_owned();
+        let name = |contact: &Value| contact["name"].as_str().expect("a name").to_owned();
         contacts
-            .map(|it| (name(&it), it["groups"].clone()))
+            .map(|contact| (name(&contact), contact["groups"].clone()))
             .collect()
     }
 }

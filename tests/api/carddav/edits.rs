@@ -77,7 +77,7 @@ async fn a_group_of_a_mac_is_a_group_of_contacts() {
         let list = body(server.get(&format!("/v1/contacts?group={name}")).await).await;
         let names = list["items"].as_array().expect("a list").iter();
         names
-            .map(|it| it["name"].as_str().expect("a name").to_owned())
+            .map(|contact| contact["name"].as_str().expect("a name").to_owned())
             .collect::<Vec<_>>()
     };
     assert_eq!(crew("Crew").await, ["Ada", "Bob"]);
@@ -102,7 +102,7 @@ async fn a_group_of_a_mac_is_a_group_of_contacts() {
         .as_array()
         .expect("a list")
         .iter()
-        .find(|it| it["name"] == "Cleo");
+        .find(|contact| contact["name"] == "Cleo");
     let path = format!(
         "/v1/contacts/{}",
         cleo.expect("a contact")["id"].as_str().expect("an id")

@@ -168,7 +168,7 @@ async fn older_edits_of_contacts_follow_a_rename_and_a_new_group_can_have_the_ol
         let cards = mac.group_cards().await;
         let sizes: Vec<_> = cards
             .iter()
-            .map(|it| it.text.matches("MEMBER").count())
+            .map(|card| card.text.matches("MEMBER").count())
             .collect();
         assert_eq!((sizes, &cards[1].name), (vec![1, 3], &old.name));
         assert_eq!(each_conflicts(&mac).await, json!([0, 0, 0, 0]));
@@ -209,7 +209,7 @@ async fn a_deleted_group_stays_apart_from_a_new_one_and_an_edit_brings_it_back()
 async fn edits_of_a_group_with_many_members_merge() {
     let server = TestServer::start_limited(|_| {}, |limits| limits.max_body_bytes = 8 << 20).await;
     let mac = Device::new(&server, MAC);
-    let cards = (0..1_003).map(|it| card(&format!("u{it}x"), "A", "CATEGORIES:All\r\n"));
+    let cards = (0..1_003).map(|number| card(&format!("u{number}x"), "A", "CATEGORIES:All\r\n"));
     let import = mac
         .request("POST", "/v1/contacts/import")
         .header("Content-Type", "text/vcard");

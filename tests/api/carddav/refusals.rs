@@ -64,7 +64,9 @@ async fn a_card_with_invalid_lines_or_without_a_name_is_stored_with_all_its_text
         "{text}"
     );
     assert_eq!(text.matches("FN:").count(), 1, "{text}");
-    let lines: Vec<String> = (0..600).map(|it| format!("X-A{it}:1\r\n")).collect();
+    let lines: Vec<String> = (0..600)
+        .map(|number| format!("X-A{number}:1\r\n"))
+        .collect();
     device.create("b", card("b", "Bo", &lines.concat())).await;
     assert!(
         device

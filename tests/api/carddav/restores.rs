@@ -83,8 +83,12 @@ async fn a_program_that_got_no_new_tag_does_not_conflict_with_itself() {
     let server = TestServer::start().await;
     let phone = Device::new(&server, IPHONE);
     let state = async |name| {
-        let (it, _) = phone.contact(name).await;
-        json!([it["title"], each(&it["phones"], "number"), it["conflicts"]])
+        let (contact, _) = phone.contact(name).await;
+        json!([
+            contact["title"],
+            each(&contact["phones"], "number"),
+            contact["conflicts"]
+        ])
     };
     add(&phone, "b", "Bo", "TITLE:Zero\r\nTEL:8\r\n").await;
     let bo = add(&phone, "b", "Bo", "TITLE:One\r\nTEL:9\r\n").await;

@@ -212,7 +212,7 @@ async fn photo_birthday_and_url_go_only_if_the_program_had_them_and_can_come_bac
     mac.save(before.adding(all)).await;
     let has = async || {
         let (ada, _) = mac.contact("Ada").await;
-        [&ada["photo"], &ada["birthday"], &ada["urls"][0]].map(|it| !it.is_null())
+        [&ada["photo"], &ada["birthday"], &ada["urls"][0]].map(|value| !value.is_null())
     };
     let dropped = |card: &LocalCard| card.without(&[TAG, "PHOTO", "BDAY", "URL"]);
     simple.save(dropped(&before).adding("TITLE:Cook")).await;
@@ -259,8 +259,13 @@ async fn a_rich_card_has_a_short_tag_and_its_stale_edits_lose_nothing() {
     let rich = include_str!("../../data/reports/rich-contact-long-etag.vcf");
     phone.create("rich", rich.to_owned()).await;
     let state = async || {
-        let (it, _) = phone.contact("Dr.").await;
-        json!([it["title"], it["nickname"], it["birthday"], it["conflicts"]])
+        let (contact, _) = phone.contact("Dr.").await;
+        json!([
+            contact["title"],
+            contact["nickname"],
+            contact["birthday"],
+            contact["conflicts"]
+        ])
     };
     // The receipt has the facts of this version.
     let old = phone.fetch("rich.vcf").await.without(&[TAG]);

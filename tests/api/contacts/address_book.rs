@@ -412,7 +412,7 @@ async fn names_are_sorted_by_the_rules_of_the_requested_locale() {
             let path = format!("/v1/contacts?limit=2&{query}{cursor}");
             let page = expect(server.get(&path).await, 200).await;
             let items = page["items"].as_array().expect("items").iter();
-            names.extend(items.filter_map(|it| it["name"].as_str().map(str::to_owned)));
+            names.extend(items.filter_map(|contact| contact["name"].as_str().map(str::to_owned)));
             match page["next"].as_str() {
                 Some(next) => cursor = format!("&cursor={next}"),
                 None => return names.join(", "),

@@ -25,7 +25,9 @@ async fn import_as(server: &TestServer, content_type: &str, bytes: impl Into<Vec
 }
 
 async fn import(server: &TestServer, name: &str) -> Value {
-    let is_csv = Path::new(name).extension().is_some_and(|it| it == "csv");
+    let is_csv = Path::new(name)
+        .extension()
+        .is_some_and(|extension| extension == "csv");
     let content_type = if is_csv { "text/csv" } else { "text/vcard" };
     import_as(server, content_type, file(name)).await
 }
@@ -142,7 +144,10 @@ async fn contacts_stay_merged_when_their_file_is_imported_again() {
         expect(server.json("POST", &path, &json!({})).await, 200).await
     };
     let found = list(&server, "").await;
-    let ids: Vec<&str> = found.iter().filter_map(|it| it["id"].as_str()).collect();
+    let ids: Vec<&str> = found
+        .iter()
+        .filter_map(|contact| contact["id"].as_str())
+        .collect();
     merge(ids[0], ids[1]).await;
     merge(ids[2], ids[0]).await;
     assert_eq!(counts(&import(&server, name).await), [0, 0, 2, 0]);
@@ -258,7 +263,7 @@ fn all_files() -> Vec<(&'static str, String, Vec<u8>)> {
     for directory in ["vcards", "reports"] {
         for entry in fs::read_dir(data.join(directory)).expect("the test data is there") {
             let path = entry.expect("the directory can be read").path();
-            let content_type = match path.extension().and_then(|it| it.to_str()) {
+            let content_type = match path.extension().and_then(|extension| extension.to_str()) {
                 Some("vcf") => "text/vcard",
                 Some("csv") => "text/csv",
                 _ => continue,

@@ -66,7 +66,8 @@ async fn pubsub_counts_the_subscribers_of_all_nodes() {
     let bob = start("bob", &[&ann]).await;
     sees_alive(&ann, &["ann", "bob"]).await;
     all_equal(&[&ann, &bob]).await;
-    let [here, there] = [&ann, &bob].map(|it| it.redis_addr().expect("it serves Redis clients"));
+    let [here, there] =
+        [&ann, &bob].map(|node| node.redis_addr().expect("it serves Redis clients"));
     let (mut near, mut far) = (
         RedisClient::connect(here).await,
         RedisClient::connect(there).await,

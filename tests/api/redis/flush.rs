@@ -16,7 +16,7 @@ use crate::{
 pub(super) async fn put_fenced(world: &World, key: &str) {
     let id = EntityId::new(Collection::Kv, key).expect("a valid key");
     let mut stores = world.nodes.iter().map(|node| node.store());
-    let store = stores.find(|it| it.snapshot().state().present().contains(id.partition()));
+    let store = stores.find(|store| store.snapshot().state().present().contains(id.partition()));
     let written = store
         .expect("a node has the key")
         .write_batch(move |batch| {

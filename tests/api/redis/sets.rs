@@ -118,7 +118,9 @@ async fn a_number_stays_a_number_while_the_large_set_behind_it_is_deleted() {
     client.request("SADD k !first").await;
     send(world.request(0, "", "PUT", "/v1/kv/k").body("5")).await;
     for first in (0..10_000).step_by(1_000) {
-        let members: Vec<_> = (first..first + 1_000).map(|it| it.to_string()).collect();
+        let members: Vec<_> = (first..first + 1_000)
+            .map(|number| number.to_string())
+            .collect();
         let request = world.request(0, "", "POST", "/v1/sets/k/add");
         expect(
             send(request.json(&json!({ "members": members }))).await,

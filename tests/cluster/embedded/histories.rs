@@ -107,7 +107,11 @@ impl Values {
                 "{name}"
             );
         }
-        let register = node.kv().get("register").await?.map(|it| it.value.bytes);
+        let register = node
+            .kv()
+            .get("register")
+            .await?
+            .map(|tagged| tagged.value.bytes);
         assert_eq!(
             register.as_deref(),
             self.register.get().map(String::as_bytes)
@@ -116,7 +120,7 @@ impl Values {
             .maps()
             .get("map")
             .await?
-            .map(|it| it.value)
+            .map(|tagged| tagged.value)
             .unwrap_or_default();
         assert_eq!(Vec::from_iter(&map), self.map.iter().collect::<Vec<_>>());
         for key in ["k0", "k1"] {

@@ -50,14 +50,14 @@ async fn records_that_were_edited_apart_merge_by_whole_fields() -> Result<()> {
     assert!(tools(&van).delete("axe").await?);
     assert!(!tools(&van).delete("axe").await?);
     tools(&van).add("saw", "stock", -3).await?;
-    let lend = |it: &mut Tool| (it.state, it.note) = (State::Lent { days: 7 }, None);
+    let lend = |tool: &mut Tool| (tool.state, tool.note) = (State::Lent { days: 7 }, None);
     tools(&van).update("saw", lend).await?;
     drop(van);
     let (office, state) = (open("office").await?, State::Broken { parts: 2 });
     tools(&office).add("saw", "stock", -2).await?;
     for key in ["axe", "saw"] {
         tools(&office)
-            .update(key, |it| it.state = state.clone())
+            .update(key, |tool| tool.state = state.clone())
             .await?;
     }
 
@@ -78,7 +78,7 @@ async fn records_that_were_edited_apart_merge_by_whole_fields() -> Result<()> {
             .conflicts("saw")
             .await?
             .into_iter()
-            .map(|it| it.value)
+            .map(|conflict| conflict.value)
             .collect();
         assert_eq!(lost, [json!(State::Lent { days: 7 })]);
         assert!(matches!(
@@ -94,7 +94,7 @@ async fn concurrent_updates_on_one_node_all_count() -> Result<()> {
     let node = Node::temporary().await?;
     let table = tools(&node);
     table.put("saw", &tool()).await?;
-    try_join_all((0..10).map(|_| table.update("saw", |it| it.stock += 1))).await?;
+    try_join_all((0..10).map(|_| table.update("saw", |tool| tool.stock += 1))).await?;
     let expected = Tool {
         stock: 20,
         ..tool()
@@ -110,7 +110,7 @@ async fn a_slow_reader_loses_no_change_also_across_a_restart() -> Result<()> {
     let (table, tool) = (tools(&node), tool());
     let mut changes = table.watch(None).await?;
     node.table("other/").put("saw", &tool).await?;
-    let keys: Vec<_> = (0..1_500).map(|it| format!("{it:04}")).collect();
+    let keys: Vec<_> = (0..1_500).map(|number| format!("{number:04}")).collect();
     for keys in keys.chunks(100) {
         try_join_all(keys.iter().map(|key| table.put(key, &tool))).await?;
     }
@@ -142,9 +142,14 @@ async fn a_write_that_a_read_would_not_return_is_refused() -> Result<()> {
     let node = Node::temporary().await?;
     let (crates, raw) = (node.table::<Crate>(""), node.table(""));
     raw.put("k", &json!({"shelf": 1})).await?;
-    assert!(crates.update("k", |it| it.weight = f64::NAN).await.is_err());
-    assert!(crates.update("k", |it| it.place = 2).await.is_err());
-    assert!(raw.update("k", |it| *it = json!({})).await.is_err());
+    assert!(
+        crates
+            .update("k", |record| record.weight = f64::NAN)
+            .await
+            .is_err()
+    );
+    assert!(crates.update("k", |record| record.place = 2).await.is_err());
+    assert!(raw.update("k", |record| *record = json!({})).await.is_err());
     assert_eq!(
         raw.get("k").await?,
         Some(Record::Whole(json!({"shelf": 1})))

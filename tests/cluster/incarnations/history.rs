@@ -31,7 +31,7 @@ async fn write_history(directory: &Path, starts: u64, crashes: u64) -> TestResul
     let now_ms = SystemClock.unix_ms();
     let first_writes = |count, seq| -> VersionVector {
         (0..count)
-            .map(|it| (incarnation(it), Seq::new(seq)))
+            .map(|number| (incarnation(number), Seq::new(seq)))
             .collect()
     };
     let (mut entities, mut writes) = (Vec::new(), StoredWrites::default());
@@ -62,7 +62,7 @@ async fn write_history(directory: &Path, starts: u64, crashes: u64) -> TestResul
             writes.update(&Cut::from_vectors(
                 PartitionId::all().map(|id| (id, &vector)),
             ));
-            let checkpoint = Checkpoint::new(&writes, |it| it == replica);
+            let checkpoint = Checkpoint::new(&writes, |other| other == replica);
             // The oldest incarnation that is left was running when its positions became old.
             for (group, unix_ms) in [(2, unix_ms), (3, unix_ms + START_PERIOD_MS - 1)] {
                 let id = Checkpoint::id(replica.into(), CheckpointKey { group, unix_ms });
@@ -72,7 +72,7 @@ async fn write_history(directory: &Path, starts: u64, crashes: u64) -> TestResul
     }
     entities.push((EntityId::new(Collection::Counters, "aged")?, counts));
     let store = Store::open(StoreOptions::new(directory, SCHEMA), Arc::new(SystemClock))?;
-    for partition in PartitionId::all().filter(|it| *it != PartitionId::tokens()) {
+    for partition in PartitionId::all().filter(|partition| *partition != PartitionId::tokens()) {
         let count = starts
             + if partition == PartitionId::member_list() {
                 crashes
@@ -175,7 +175,7 @@ async fn a_node_joins_an_old_cluster_and_serves_its_sessions_with_a_layout_too()
         ))
         .await;
         assert_eq!(
-            [list, page].map(|it| it["items"].as_array().map(Vec::len)),
+            [list, page].map(|body| body["items"].as_array().map(Vec::len)),
             [Some(300); 2]
         );
     }

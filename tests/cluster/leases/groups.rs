@@ -244,7 +244,7 @@ async fn leases_pause_until_most_voters_of_a_rival_have_handed_over() {
     winner.set_voters(&["n0"], false).await.assert_success();
     rivals[0].peer.knows(&NAMES[2..4]);
     rivals[1].peer.knows(&NAMES[3..4]);
-    all_equal(&rivals.iter().map(|it| &it.peer).collect::<Vec<_>>()).await;
+    all_equal(&rivals.iter().map(|rival| &rival.peer).collect::<Vec<_>>()).await;
     rivals[0]
         .set_voters(&NAMES[1..4], false)
         .await

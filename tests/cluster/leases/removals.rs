@@ -15,7 +15,10 @@ use crate::support::{
 async fn lose(sites: &Sites, lost: usize, nodes: &[usize]) {
     sites.nodes[lost].stop().await;
     sites.nodes[nodes[0]].forget(&sites.nodes[lost]).await;
-    let peers: Vec<_> = nodes.iter().map(|it| &sites.nodes[*it].peer).collect();
+    let peers: Vec<_> = nodes
+        .iter()
+        .map(|index| &sites.nodes[*index].peer)
+        .collect();
     all_equal(&peers).await;
 }
 

@@ -54,7 +54,7 @@ impl Connector for ShapedConnector {
         let to = NAMES.iter().position(|name| *name == address);
         let (pair, mut links) = ((self.from, to.expect("it is a node")), self.links.clone());
         let _test_ended = links
-            .wait_for(|it| !it[pair.0][pair.1].is_cut)
+            .wait_for(|links| !links[pair.0][pair.1].is_cut)
             .await
             .is_err();
         // The handshake of TCP.
@@ -98,7 +98,10 @@ async fn pass(
             if !per_byte.is_zero() {
                 sleep(per_byte * u32::try_from(chunk.len()).expect("a chunk is small")).await;
             }
-            let is_open = links.wait_for(|it| !it[one][other].is_cut).await.is_ok();
+            let is_open = links
+                .wait_for(|links| !links[one][other].is_cut)
+                .await
+                .is_ok();
             if !is_open || writing.write_all(&chunk).await.is_err() {
                 return;
             }
@@ -120,7 +123,9 @@ impl Response {
     pub(super) async fn fetch(request: RequestBuilder) -> Self {
         let response = request.send().await.expect("the node responds");
         let session = response.headers().get("grapevine-token");
-        let session = session.and_then(|it| it.to_str().ok()).unwrap_or_default();
+        let session = session
+            .and_then(|value| value.to_str().ok())
+            .unwrap_or_default();
         Self {
             session: session.to_owned(),
             status: response.status().as_u16(),
@@ -252,7 +257,7 @@ impl Site {
             .text()
             .expect("it is text")
             .lines()
-            .any(|it| it == line || it.strip_suffix(".0") == Some(line))
+            .any(|sample| sample == line || sample.strip_suffix(".0") == Some(line))
     }
 
     /// Removes another node from the member list.
@@ -362,7 +367,7 @@ impl Sites {
         self.links.send_modify(|links| {
             for (one, other) in some
                 .iter()
-                .flat_map(|it| others.iter().map(move |to| (it, to)))
+                .flat_map(|from| others.iter().map(move |to| (from, to)))
             {
                 change(&mut links[*one][*other]);
                 change(&mut links[*other][*one]);
@@ -384,12 +389,14 @@ impl Sites {
     }
 
     pub(super) fn set_round_trip(&self, some: &[usize], others: &[usize], ms: u64) {
-        self.change(some, others, |it| it.delay = Duration::from_millis(ms / 2));
+        self.change(some, others, |link| {
+            link.delay = Duration::from_millis(ms / 2)
+        });
     }
 
     pub(super) fn set_speed(&self, some: &[usize], others: &[usize], bytes_per_second: u32) {
-        self.change(some, others, |it| {
-            it.per_byte = Duration::from_secs(1) / bytes_per_second;
+        self.change(some, others, |link| {
+            link.per_byte = Duration::from_secs(1) / bytes_per_second;
         });
     }
 

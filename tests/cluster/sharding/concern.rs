@@ -272,7 +272,7 @@ async fn with_a_layout_only_the_replicas_of_the_partition_count() {
         let mut keys = (0..).map(|number| format!("k{number}"));
         keys.find(|key| id(key).partition().index() % 3 == primary)
     };
-    let [on_ann_and_bob, on_bob_and_eve] = [0, 1].map(|it| key_of(it).expect("there is one"));
+    let [on_ann_and_bob, on_bob_and_eve] = [0, 1].map(|index| key_of(index).expect("there is one"));
     let put = |node, key: &str, concern| send(request(node, &format!("PUT /v1/kv/{key}"), concern));
 
     expect_problem(put(&hasty, &on_bob_and_eve, "3").await, 422, Some(HEADER)).await;

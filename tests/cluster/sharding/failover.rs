@@ -128,7 +128,7 @@ impl Cluster {
     /// Moves all partitions to the replicas with these indexes.
     pub(super) async fn rebalance(&self, owners: &[usize], copies: u8) {
         let owners: Vec<&Node> = owners.iter().map(|index| self.replica(*index)).collect();
-        let is_other = |node: &&Node| owners.iter().all(|it| it.name() != node.name());
+        let is_other = |node: &&Node| owners.iter().all(|owner| owner.name() != node.name());
         apply(
             &owners,
             &self.nodes().filter(is_other).collect::<Vec<_>>(),
@@ -191,7 +191,7 @@ impl Cluster {
             let map = shards.borrow().clone()?;
             let mut nodes = map.nodes.values();
             nodes
-                .any(|it| it.name == format!("shard{index}") && is_ready(it))
+                .any(|node| node.name == format!("shard{index}") && is_ready(node))
                 .then_some(())
         })
         .await;

@@ -114,7 +114,10 @@ async fn a_cluster_is_restored_from_one_backup_of_each_shard() {
     let client = client(&nodes[0]);
     until("a member list without the old members", async || {
         let members = client.cluster().status().await.expect("a status").members;
-        for old in members.iter().filter(|it| !it.name.starts_with("new")) {
+        for old in members
+            .iter()
+            .filter(|member| !member.name.starts_with("new"))
+        {
             let _retried = client.cluster().forget(&old.replica).await;
         }
         let is_done = members.len() == 2 && members.iter().all(|member| member.alive);
@@ -145,7 +148,9 @@ async fn a_cluster_is_restored_from_one_backup_of_each_shard() {
 async fn every_topic_is_trimmed_by_a_node_that_has_it() {
     let shards = Shards::start(3, 1).await;
     let gateway = NodeClient::new(url(&shards.gateway));
-    let topics: Vec<String> = (0..8).map(|it| format!("/v1/topics/t{it}")).collect();
+    let topics: Vec<String> = (0..8)
+        .map(|number| format!("/v1/topics/t{number}"))
+        .collect();
     for topic in &topics {
         let limit = gateway.json(Method::PUT, topic, Some(json!({"retain_count": 1})));
         limit.await.expect("the limit is set");

@@ -189,7 +189,11 @@ async fn only_safe_writes_of_clients_that_ask_become_hints() {
     let any = client(&gateway);
     let large = async || any.kv().put("k", text, vec![1; 600_000]).await;
     large().await.expect("it fits");
-    assert!(large().await.is_err_and(|it| it.is(ProblemKind::NoSpace)));
+    assert!(
+        large()
+            .await
+            .is_err_and(|error| error.is(ProblemKind::NoSpace))
+    );
     let id = hints(&gateway).await.remove(0).id;
     any.cluster().drop_hint(&id).await.expect("it exists");
     let again = any.cluster().drop_hint(&id).await;
@@ -258,7 +262,7 @@ async fn a_hint_that_is_older_than_the_remembered_deletions_is_refused_and_stays
     let gateway = start(forgetful("gateway", &[])).await;
     let replica = start(forgetful("shard0", &[&gateway])).await;
     let refusal = refused(&gateway).await.refusal;
-    assert!(refusal.is_some_and(|it| it.starts_with("too_old")));
+    assert!(refusal.is_some_and(|reason| reason.starts_with("too_old")));
     assert_eq!(get(&replica, "k").await, None);
     let left = client(&gateway)
         .cluster()
@@ -317,7 +321,7 @@ async fn a_hint_that_a_lagging_replica_cannot_merge_is_sent_again() {
     );
     let lagging = start(config(&site, "shard1", &[&gateway])).await;
     let refusal = refused(&gateway).await.refusal;
-    assert!(refusal.is_some_and(|it| it.starts_with("gone")));
+    assert!(refusal.is_some_and(|reason| reason.starts_with("gone")));
     let other = start(config(&site, "shard0", &[&gateway])).await;
     delivered(&gateway).await;
     eventually("the hinted title", async || {

@@ -91,7 +91,7 @@ async fn metric(client: &NodeClient, name: &str) -> u64 {
     let text = String::from_utf8(text.expect("the node has metrics")).expect("a text");
     let value = text.lines().find_map(|line| line.strip_prefix(name));
     value
-        .and_then(|it| it.trim().parse().ok())
+        .and_then(|text| text.trim().parse().ok())
         .expect("a count")
 }
 
@@ -113,7 +113,7 @@ async fn fill(node: &Node) {
     }
     let statuses = batch(&client, writes).await;
     assert!(
-        statuses.iter().all(|it| it.as_u64() < Some(300)),
+        statuses.iter().all(|status| status.as_u64() < Some(300)),
         "{statuses:?}"
     );
     let mut redis = redis(node).await;

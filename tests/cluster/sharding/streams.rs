@@ -146,7 +146,7 @@ async fn an_idle_cluster_with_listeners_sends_at_most_twice_the_bytes_of_one_wit
         let sent = || {
             cluster
                 .nodes()
-                .map(|it| it.sync_totals().traffic.bytes_out)
+                .map(|node| node.sync_totals().traffic.bytes_out)
                 .sum::<u64>()
         };
         // The last checkpoints and reports follow the writes.

@@ -188,8 +188,11 @@ impl Cluster {
                 self.rewrites.join(node.vector());
                 // The node lacks an event, or the new dots decide between equal timestamps.
                 let events = &self.history.events;
-                let times: BTreeSet<_> =
-                    node.known.iter().map(|it| events[*it].timestamp).collect();
+                let times: BTreeSet<_> = node
+                    .known
+                    .iter()
+                    .map(|event| events[*event].timestamp)
+                    .collect();
                 self.is_beyond_limits |= times.len() < events.len();
             }
         }
@@ -198,12 +201,12 @@ impl Cluster {
     /// Returns the writes that all members have, if `node` is one and has the writes of all others.
     fn stable(&self, node: usize) -> Option<VersionVector> {
         let ours = Some(&self.nodes[node])
-            .filter(|it| !it.is_evicted)?
+            .filter(|node| !node.is_evicted)?
             .vector();
         let members = self.nodes.iter().filter(|node| !node.is_evicted);
         let mut vectors = members.map(Node::vector);
-        vectors.try_fold(ours.clone(), |stable, it| {
-            ours.includes(it).then(|| stable.meet(it))
+        vectors.try_fold(ours.clone(), |stable, vector| {
+            ours.includes(vector).then(|| stable.meet(vector))
         })
     }
 
@@ -221,7 +224,7 @@ impl Cluster {
             .nodes
             .iter()
             .enumerate()
-            .filter(|(it, _)| !self.is_behind(*it))
+            .filter(|(index, _)| !self.is_behind(*index))
         {
             let now_ms = self.now_ms + CLOCK_OFFSETS_MS[index];
             let mut states = [
@@ -235,7 +238,7 @@ impl Cluster {
                     .history
                     .events
                     .iter()
-                    .any(|it| it.operation == Operation::Delete)
+                    .any(|event| event.operation == Operation::Delete)
             {
                 states
                     .iter_mut()
@@ -279,7 +282,7 @@ impl Cluster {
         let now_ms = self.now_ms + CLOCK_OFFSETS_MS[index];
         let operation = self.operation(request, now_ms);
         let before = self.history.visible(&self.nodes[index].known, now_ms);
-        let value = |name: Name| before.as_ref().and_then(|it| it.values.get(name));
+        let value = |name: Name| before.as_ref().and_then(|visible| visible.values.get(name));
         let has_no_target = match request {
             Request::Put(..) => false,
             Request::Remove(name) => value(name).is_none(),
@@ -295,11 +298,11 @@ impl Cluster {
             && self
                 .steps
                 .iter()
-                .any(|it| matches!(it, Step::ForgetKeys(_)))
+                .any(|step| matches!(step, Step::ForgetKeys(_)))
         {
             return;
         }
-        let adds_to_text = matches!(request, Request::Add(name) if value(name).is_some_and(|it| it.parse::<i64>().is_err()));
+        let adds_to_text = matches!(request, Request::Add(name) if value(name).is_some_and(|text| text.parse::<i64>().is_err()));
         let node = &mut self.nodes[index];
         self.is_beyond_limits |= !node.vector().includes(&self.rewrites);
         assert_eq!(
@@ -361,7 +364,11 @@ impl Cluster {
     }
 
     fn merge(&mut self, index: usize) {
-        let Some(mut client) = self.client.take().filter(|it| self.is_exact(it, index)) else {
+        let Some(mut client) = self
+            .client
+            .take()
+            .filter(|client| self.is_exact(client, index))
+        else {
             return;
         };
         let (own, has_version) = (NAMES.map(|_| Arc::default()), !client.observed.is_empty());

@@ -62,10 +62,14 @@ fn run(node: usize, request: Request) -> Step {
 
 /// Runs all histories of `HISTORY_STEPS` steps, on a new key and on one that both have.
 fn check_short_histories(data_type: DataType) {
-    let length = std::env::var("HISTORY_STEPS").map_or(3, |it| it.parse().expect("a number"));
+    let length = std::env::var("HISTORY_STEPS").map_or(3, |text| text.parse().expect("a number"));
     let requests = requests(data_type);
     let mut alphabet = vec![Step::Pull(0, 1), Step::Pull(1, 0), Step::Wait];
-    alphabet.extend(requests.iter().flat_map(|it| [run(0, *it), run(1, *it)]));
+    alphabet.extend(
+        requests
+            .iter()
+            .flat_map(|request| [run(0, *request), run(1, *request)]),
+    );
     let base = alphabet.len();
     for prefix in [&[][..], &[run(0, requests[0]), Step::Pull(1, 0)]] {
         for number in 0..base.pow(length) {
@@ -91,7 +95,7 @@ fn check_evictions(data_type: DataType) {
     for (first, second) in pairs {
         for (cause, (early, late)) in CAUSES
             .into_iter()
-            .flat_map(|it| [(it, (0, 1)), (it, (1, 0))])
+            .flat_map(|cause| [(cause, (0, 1)), (cause, (1, 0))])
         {
             for third in [Step::Wait, Step::CollectGarbage(2)] {
                 let mut cluster = Cluster::new(data_type, 3);
@@ -149,10 +153,10 @@ fn random_step(data_type: DataType) -> impl Strategy<Value = Step> {
     let pairs = offline
         .iter()
         .skip(usize::from(data_type == DataType::Set))
-        .map(|it| vec![offline[0], *it]);
+        .map(|request| vec![offline[0], *request]);
     let edits: Vec<_> = offline
         .iter()
-        .map(|it| vec![*it])
+        .map(|request| vec![*request])
         .chain(pairs)
         .chain([vec![]])
         .collect();
@@ -254,7 +258,7 @@ histories! {
 fn retrying_step() -> impl Strategy<Value = Step> {
     let other = random_step(DataType::Counter);
     prop_oneof![
-        8 => other.prop_filter("no lifetime", |it| !matches!(it, Step::Run(_, Expire(_), _))),
+        8 => other.prop_filter("no lifetime", |step| !matches!(step, Step::Run(_, Expire(_), _))),
         5 => (0..3_usize, 0..3_i64).prop_map(|(node, key)| run(node, AddOnce(key))),
         2 => (0..3_usize).prop_map(Step::ForgetKeys),
     ]
@@ -393,6 +397,6 @@ fn a_collected_message_does_not_change_the_order_of_the_edits_of_evicted_nodes()
             .apply(collect, node.batch.state().clock())
             .is_ok()
     );
-    assert!(node.batch.entity(&id).is_ok_and(|it| it.is_empty()));
+    assert!(node.batch.entity(&id).is_ok_and(|entity| entity.is_empty()));
     cluster.run(&[Step::Sync]);
 }

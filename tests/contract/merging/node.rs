@@ -304,12 +304,12 @@ impl Node {
                 let map = Map::read(&entity, now_ms)?;
                 visible.values.extend(
                     map.fields()
-                        .map(|(name, it)| (name.to_owned(), text(it.into_bytes()))),
+                        .map(|(name, value)| (name.to_owned(), text(value.into_bytes()))),
                 );
                 let conflicts = map.conflicts().into_iter();
-                visible
-                    .conflicts
-                    .extend(conflicts.map(|it| (it.field.to_owned(), text(it.value.into_bytes()))));
+                visible.conflicts.extend(conflicts.map(|conflict| {
+                    (conflict.field.to_owned(), text(conflict.value.into_bytes()))
+                }));
                 visible.deadline = map.expires_ms;
             }
             DataType::Set => {
@@ -344,7 +344,7 @@ impl Node {
                 visible.conflicts.extend(
                     conflicts(&entity)
                         .iter()
-                        .filter_map(|it| field(&it.field, &it.lost.value)),
+                        .filter_map(|conflict| field(&conflict.field, &conflict.lost.value)),
                 );
             }
         }

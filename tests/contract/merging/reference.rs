@@ -147,7 +147,7 @@ impl History {
             let observed = self
                 .writes
                 .iter_mut()
-                .filter(|it| event.observed.contains(&it.event));
+                .filter(|write| event.observed.contains(&write.event));
             observed.for_each(|write| write.cancelled_by.extend([id]));
         }
         let generation = joined.unwrap_or(id);
@@ -157,7 +157,7 @@ impl History {
                 self.writes.extend(
                     values
                         .iter()
-                        .map(|(name, it)| write(*name, Some(it), 0, id)),
+                        .map(|(name, value)| write(*name, Some(value), 0, id)),
                 );
             }
             Operation::Set(name, value) => {
@@ -175,8 +175,11 @@ impl History {
             }
             Operation::Delete => self.cancel(id, None),
             Operation::Expire(deadline) => {
-                self.renewals
-                    .extend(generations.iter().map(|it| (id, *it, *deadline)));
+                self.renewals.extend(
+                    generations
+                        .iter()
+                        .map(|generation| (id, *generation, *deadline)),
+                );
             }
         }
     }
@@ -232,7 +235,7 @@ impl History {
         let events = known
             .iter()
             .copied()
-            .filter(|it| matches(&self.events[*it].operation));
+            .filter(|event| matches(&self.events[*event].operation));
         let mut events: Vec<usize> = events.collect();
         events.sort_by_key(|event| std::cmp::Reverse(self.order(*event)));
         events
@@ -240,8 +243,8 @@ impl History {
 
     /// Rules 3 and 6: the writes that are not cancelled, have not lost, and have not expired.
     fn live(&self, known: &EventSet, now_ms: u64) -> Vec<&Write> {
-        let register = self.matching(known, |it| {
-            matches!(it, Operation::Put(..) | Operation::Delete)
+        let register = self.matching(known, |operation| {
+            matches!(operation, Operation::Put(..) | Operation::Delete)
         });
         let live = self.writes.iter().filter(|write| {
             let has_lost = self.data_type == DataType::KeyValue
@@ -262,7 +265,7 @@ impl History {
         match self.data_type {
             DataType::KeyValue | DataType::Map | DataType::Set | DataType::Counter => visible,
             DataType::Contact => self
-                .outlives_deletes(known, |it| *it != Operation::Delete)
+                .outlives_deletes(known, |operation| *operation != Operation::Delete)
                 .then(|| self.contact(known)),
         }
     }
@@ -273,7 +276,7 @@ impl History {
         live.sort_by_key(|write| (write.name, std::cmp::Reverse(self.order(write.event))));
         let deadline = live
             .iter()
-            .map(|it| self.deadline(it.generation, known))
+            .map(|write| self.deadline(write.generation, known))
             .max()?;
         let mut visible = Visible {
             deadline: (deadline != NEVER).then_some(deadline),
@@ -287,7 +290,9 @@ impl History {
             visible
                 .conflicts
                 .extend(conflicts.map(|value| (name.to_owned(), value)));
-            let counted = writes.iter().filter(|it| !self.is_duplicate(it, known));
+            let counted = writes
+                .iter()
+                .filter(|write| !self.is_duplicate(write, known));
             let sum: i64 = counted.map(|write| write.increment).sum();
             let value = latest
                 .parse()
@@ -300,17 +305,17 @@ impl History {
     /// A request with a key counts once, or not at all if any of its counts is cancelled.
     fn is_duplicate(&self, write: &Write, known: &EventSet) -> bool {
         let request = &self.events[write.event].operation;
-        let mut counts = self
-            .writes
-            .iter()
-            .filter(|it| known.contains(&it.event) && self.events[it.event].operation == *request);
+        let mut counts = self.writes.iter().filter(|other| {
+            known.contains(&other.event) && self.events[other.event].operation == *request
+        });
         matches!(request, Operation::AddOnce(_))
-            && counts.any(|it| it.event < write.event || !it.cancelled_by.is_disjoint(known))
+            && counts
+                .any(|other| other.event < write.event || !other.cancelled_by.is_disjoint(known))
     }
 
     /// A contact exists while it has an edit that no delete had observed.
     fn outlives_deletes(&self, known: &EventSet, is_edit: impl Fn(&Operation) -> bool) -> bool {
-        let deletes = self.matching(known, |it| *it == Operation::Delete);
+        let deletes = self.matching(known, |operation| *operation == Operation::Delete);
         self.matching(known, is_edit)
             .iter()
             .any(|edit| !self.is_observed(*edit, &deletes))

@@ -177,8 +177,8 @@ pub(crate) fn may_be_unreachable(
 ) -> bool {
     let active = planned
         .iter()
-        .filter(|it| it.begins < during.end && it.ends > during.start);
-    let active: Vec<Fault> = active.map(|it| it.fault).collect();
+        .filter(|planned| planned.begins < during.end && planned.ends > during.start);
+    let active: Vec<Fault> = active.map(|planned| planned.fault).collect();
     let links = conditions(&active, [0; MAX_NODES]).links;
     let is_bad = |link: Link| link.cut || link.loss > 0 || link.delay_ms > 150;
     let interrupts = |fault: &Fault| {

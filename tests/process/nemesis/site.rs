@@ -104,7 +104,7 @@ impl Port {
     /// Returns how to start the node of this port, with its data in `directory`.
     pub(crate) fn node(&self, directory: &Path, seeds: Range<usize>) -> Start {
         let seeds = seeds.filter(|seed| *seed != self.node);
-        let seeds: Vec<_> = seeds.map(|it| peer_address(it).to_string()).collect();
+        let seeds: Vec<_> = seeds.map(|seed| peer_address(seed).to_string()).collect();
         Start {
             http: http_address(self.node).to_string(),
             peer: peer_address(self.node).to_string(),

@@ -282,7 +282,7 @@ pub(crate) fn judge_updates(
 ) -> (usize, Vec<String>) {
     let updates = all
         .iter()
-        .filter_map(|it| Some((it.token, it.update.as_ref()?)));
+        .filter_map(|holding| Some((holding.token, holding.update.as_ref()?)));
     let mut updates: Vec<(u64, &Update)> = updates.collect();
     updates.sort_by_key(|(token, _)| *token);
     let (mut compared, mut wrong) = (0, Vec::new());
@@ -290,14 +290,20 @@ pub(crate) fn judge_updates(
         let (Some(before), Some(after)) = (&earlier.result, &later.result) else {
             continue;
         };
-        let granted = all.iter().find(|it| it.token == *token).map(|it| it.from);
+        let granted = all
+            .iter()
+            .find(|holding| holding.token == *token)
+            .map(|holding| holding.from);
         let excused = |reader| is_excused(&later.during, (earlier.nodes[1], reader));
         if Some(earlier.during.end) > granted || later.nodes.into_iter().any(excused) {
             continue;
         }
         compared += 1;
         let count = |ledger: &Value| ledger["count"].as_u64().unwrap_or(0);
-        let mut fields = before.as_object().into_iter().flat_map(|it| it.keys());
+        let mut fields = before
+            .as_object()
+            .into_iter()
+            .flat_map(|object| object.keys());
         if count(after) != count(before) + u64::from(later.has_counted)
             || fields.any(|field| after.get(field).is_none())
         {

@@ -117,7 +117,10 @@ impl Cluster {
 
     /// Gives nodes empty disks, under their names and addresses.
     pub(super) fn wipe(&mut self, numbers: &[usize], stop: fn(NodeProcess) -> Start) {
-        let starts: Vec<_> = numbers.iter().map(|it| stop(self.take(*it))).collect();
+        let starts: Vec<_> = numbers
+            .iter()
+            .map(|number| stop(self.take(*number)))
+            .collect();
         for (number, start) in numbers.iter().zip(starts) {
             for file in fs::read_dir(&start.data).expect("a directory").flatten() {
                 fs::remove_file(file.path()).expect("the file can be removed");
@@ -150,7 +153,10 @@ impl Cluster {
     }
 
     fn clients(&self) -> Vec<NodeClient> {
-        self.nodes.keys().map(|it| self.client(*it)).collect()
+        self.nodes
+            .keys()
+            .map(|number| self.client(*number))
+            .collect()
     }
 
     pub(super) fn run(&self, command: &str) -> String {
@@ -190,8 +196,9 @@ impl Cluster {
             until(condition, async || {
                 let status = client.get("/v1/cluster").await.map_err(|error| error.0)?;
                 let mut members = status["members"].as_array().into_iter().flatten();
-                let is_known = members
-                    .any(|it| it["name"] == format!("n{number}") && it["condition"] == condition);
+                let is_known = members.any(|member| {
+                    member["name"] == format!("n{number}") && member["condition"] == condition
+                });
                 is_known.then_some(()).ok_or(status.to_string())
             })
             .await;

@@ -84,7 +84,7 @@ async fn a_write_does_not_wait_for_replicas_that_are_down() {
         ];
         sizes
             .iter()
-            .all(|it| it.as_u64() > Some(0))
+            .all(|size| size.as_u64() > Some(0))
             .then_some(())
             .ok_or(layout.to_string())
     })
@@ -103,7 +103,8 @@ async fn a_write_does_not_wait_for_replicas_that_are_down() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_put_of_a_contact_waits_as_a_hint_and_removes_no_field() {
     let mut cluster = Cluster::start(&["--weight 0", ""], 1).await;
-    let paths = [1, 2, 3].map(|it| format!("/v1/contacts/01974c2e-8a00-7000-8000-00000000000{it}"));
+    let paths =
+        [1, 2, 3].map(|number| format!("/v1/contacts/01974c2e-8a00-7000-8000-00000000000{number}"));
     let [stored, deleted, _new] = &paths;
     let phones = json!([{"number": "+1 202 555 0100"}]);
     for path in [stored, deleted] {

@@ -70,7 +70,7 @@ impl Load {
             self.rounds
                 .borrow()
                 .iter()
-                .filter(|it| it.began >= since)
+                .filter(|round| round.began >= since)
                 .count()
         };
         eventually("further rounds", async || (ended() >= count).then_some(())).await;
@@ -81,9 +81,12 @@ impl Load {
         self.is_stopping.send_replace(true);
         while self.rounds.changed().await.is_ok() {}
         let rounds = self.rounds.borrow().clone();
-        let failed: Vec<_> = rounds.iter().filter(|it| it.result.is_err()).collect();
+        let failed: Vec<_> = rounds
+            .iter()
+            .filter(|round| round.result.is_err())
+            .collect();
         println!("{} rounds, {} failed", rounds.len(), failed.len());
-        let late: Vec<_> = failed.iter().filter(|it| it.began >= since).collect();
+        let late: Vec<_> = failed.iter().filter(|round| round.began >= since).collect();
         assert!(late.is_empty(), "after {since:?}: {late:#?}");
         rounds
     }
@@ -118,10 +121,13 @@ pub(super) async fn assert_counted_once(node: &NodeClient, rounds: &[Round]) {
         .whole_list("/v1/counters?limit=1000")
         .await
         .expect("a list");
-    assert!(counters.iter().all(|it| it["value"] == 1), "{counters:?}");
-    for round in rounds.iter().filter(|it| it.result.is_ok()) {
+    assert!(
+        counters.iter().all(|counter| counter["value"] == 1),
+        "{counters:?}"
+    );
+    for round in rounds.iter().filter(|round| round.result.is_ok()) {
         assert!(
-            counters.iter().any(|it| it["name"] == round.key),
+            counters.iter().any(|counter| counter["name"] == round.key),
             "{round:?} is lost"
         );
     }

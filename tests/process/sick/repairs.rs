@@ -14,7 +14,7 @@ fn member(cluster: &Cluster, name: &str) -> Value {
     let layout = cluster.json("cluster layout");
     let mut members = layout["members"].as_array().into_iter().flatten();
     members
-        .find(|it| it["name"] == name)
+        .find(|member| member["name"] == name)
         .expect("a member")
         .clone()
 }
@@ -29,7 +29,12 @@ fn owned(cluster: &Cluster, name: &str) -> u64 {
 /// Returns the numbers of bootstraps and releases in a plan.
 fn moves(plan: &Value) -> [u64; 2] {
     let members = plan["members"].as_array().expect("a list");
-    ["bootstraps", "releases"].map(|kind| members.iter().filter_map(|it| it[kind].as_u64()).sum())
+    ["bootstraps", "releases"].map(|kind| {
+        members
+            .iter()
+            .filter_map(|member| member[kind].as_u64())
+            .sum()
+    })
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -53,7 +53,10 @@ async fn forge_admin(operator: &Operator, node: &str, token: &str) {
 /// Changes the secret in three steps, and waits for each as the runbook says.
 async fn change_secret(operator: &Operator, nodes: [&NodeProcess; 2]) {
     for secrets in [&["old", "new"][..], &["new", "old"], &["new"]] {
-        let expected: Vec<_> = secrets.iter().map(|it| operator.fingerprint(it)).collect();
+        let expected: Vec<_> = secrets
+            .iter()
+            .map(|secret| operator.fingerprint(secret))
+            .collect();
         for node in nodes {
             operator.give_secrets(node.name(), secrets);
         }
@@ -153,7 +156,7 @@ async fn the_runbook_locks_out_the_thief_and_tokens_that_arrive_later() {
     assert!(
         listed
             .lines()
-            .any(|it| it.contains(&id) && it.contains("suspended"))
+            .any(|line| line.contains(&id) && line.contains("suspended"))
     );
     for node in [&home, &office, &ship] {
         for token in ["new-admin.token", "till.token"] {

@@ -103,7 +103,7 @@ async fn new_nodes_found_a_cluster_when_the_last_of_their_seeds_responds() {
     let mut starts = ["a", "b", "c"].map(|name| operator.node(name, &[], &[]));
     let seeds = starts
         .each_ref()
-        .map(|it| it.peer.replace("127.0.0.1", "localhost"));
+        .map(|start| start.peer.replace("127.0.0.1", "localhost"));
     for start in &mut starts {
         start.seeds = seeds.to_vec();
     }

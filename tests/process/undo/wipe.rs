@@ -86,17 +86,18 @@ async fn address_book(node: &NodeProcess, contacts: usize) -> (String, Vec<Strin
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_wiped_address_book_is_restored_with_one_command_on_a_node_that_never_had_it() {
-    let contacts = env::var("WIPE_CONTACTS").map_or(CONTACTS, |it| it.parse().expect("a number"));
+    let contacts =
+        env::var("WIPE_CONTACTS").map_or(CONTACTS, |text| text.parse().expect("a number"));
     let directory = tempfile::tempdir().expect("a temporary directory can be made");
     let ann = NodeProcess::start(Start::new("ann", directory.path(), &[]));
     let phone = NodeClient::new(ann.url());
-    each_card(&phone, Method::PUT, 0..contacts, |it| {
-        Some(contact_card(it))
+    each_card(&phone, Method::PUT, 0..contacts, |number| {
+        Some(contact_card(number))
     })
     .await;
     let (first, end) = (contacts, contacts + GROUPS);
-    each_card(&phone, Method::PUT, first..end, |it| {
-        Some(group_card(it - first, contacts))
+    each_card(&phone, Method::PUT, first..end, |number| {
+        Some(group_card(number - first, contacts))
     })
     .await;
     let before = address_book(&ann, contacts).await;
@@ -135,7 +136,7 @@ async fn a_wiped_address_book_is_restored_with_one_command_on_a_node_that_never_
             .0
             .lines()
             .zip(before.0.lines())
-            .find(|(it, old)| it != old);
+            .find(|(new, old)| new != old);
         assert_eq!(difference, None, "on {}", node.name());
         assert!(
             after == before,
@@ -152,8 +153,8 @@ async fn a_contact_or_a_group_is_restored_by_its_name() {
     let node = NodeProcess::start(Start::new("ann", directory.path(), &[]));
     let (url, phone) = (node.url(), NodeClient::new(node.url()));
     let names = ["Ída Holm", "Bo", "Bo"];
-    each_card(&phone, Method::PUT, 0..3, |it| {
-        Some(card(it, names[it], ""))
+    each_card(&phone, Method::PUT, 0..3, |number| {
+        Some(card(number, names[number], ""))
     })
     .await;
     each_card(&phone, Method::PUT, 3..4, |_| Some(group_card(0, 3))).await;

@@ -196,7 +196,9 @@ pub(super) fn new_incarnation(world: &World, observed: &Observation<'_>) -> Chec
         return Ok(());
     };
     let writes = world.history.partitions.get(&partition);
-    let last = writes.map_or(Seq::ZERO, |it| it.vector.get(world.nodes[node].incarnation));
+    let last = writes.map_or(Seq::ZERO, |state| {
+        state.vector.get(world.nodes[node].incarnation)
+    });
     let is_new = last == Seq::ZERO || world.nodes[node].rolled_back;
     require(is_new, node, partition, "bootstraps its own writes")
 }
@@ -210,7 +212,7 @@ pub(super) fn owners(world: &World, observed: &Observation<'_>) -> Checked {
                 .history
                 .collected
                 .iter()
-                .filter(|it| it.0 == op.partition);
+                .filter(|collected| collected.0 == op.partition);
             let has_all = collected.all(|(_, dot)| vector.covers(*dot));
             require(
                 has_all,

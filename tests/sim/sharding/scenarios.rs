@@ -65,7 +65,7 @@ impl World {
                 self.keep_member_list(number);
             }
             self.tick(ROUND_MS);
-            self.settle_but(|what| matches!(what, SimEvent::Arrives(it) if is_delayed(it)));
+            self.settle_but(|what| matches!(what, SimEvent::Arrives(packet) if is_delayed(packet)));
         }
     }
 

@@ -24,8 +24,8 @@ impl OrMap<'_> {
         let baselines = self
             .slots
             .iter()
-            .filter(|it| it.slot.is_unused())
-            .map(|it| it.cell);
+            .filter(|stored| stored.slot.is_unused())
+            .map(|stored| stored.cell);
         let cells = baselines.chain(self.metadata(true, true).map(|(_, cell)| cell));
         if let Some(oldest) = cells.map(|cell| cell.rank.time().unix_ms()).min() {
             times.entry(oldest).or_default();
@@ -42,9 +42,16 @@ impl OrMap<'_> {
         since: Timestamp,
         is_away: impl Fn(Origin) -> bool,
     ) -> bool {
-        let starts = self.all_generations().into_iter().map(|it| it.id.time);
-        starts.chain(self.lifetimes.starts()).any(|it| it <= since)
-            || self.single_slots(None).any(|it| is_away(it.slot.owner))
+        let starts = self
+            .all_generations()
+            .into_iter()
+            .map(|generation| generation.id.time);
+        starts
+            .chain(self.lifetimes.starts())
+            .any(|start| start <= since)
+            || self
+                .single_slots(None)
+                .any(|stored| is_away(stored.slot.owner))
             || !self.cancellations.is_empty()
     }
 
@@ -68,11 +75,12 @@ impl OrMap<'_> {
             cells.all(|cell| stable.covers(cell.dot))
         };
         let mut write = self.write(dot, time, before_ms);
-        let has_ended =
-            |it: Generation| !it.is_live(before_ms) && self.lifetimes.is_stable(it.id, stable);
+        let has_ended = |generation: Generation| {
+            !generation.is_live(before_ms) && self.lifetimes.is_stable(generation.id, stable)
+        };
         self.remove_data(
             &mut write,
-            |key, it| has_ended(it) && is_stable(key),
+            |key, generation| has_ended(generation) && is_stable(key),
             is_stable,
         );
         let mut cells = write.finish();
@@ -82,7 +90,8 @@ impl OrMap<'_> {
         let after = OrMap::new(&after);
         // A member that lacks any write may still have data that needs a deadline.
         let lifetimes = self.entity.cells().all(|(_, cell)| stable.covers(cell.dot));
-        let cancellations = after.cancelled.is_empty() && after.slots.iter().all(|it| !it.is_dirty);
+        let cancellations =
+            after.cancelled.is_empty() && after.slots.iter().all(|slot| !slot.is_dirty);
         for (key, _) in after
             .metadata(lifetimes, cancellations)
             .filter(|(key, _)| is_stable(key))
@@ -116,11 +125,12 @@ impl OrMap<'_> {
         let cancelled: BTreeSet<_> = self
             .cancelled
             .iter()
-            .map(|it| (it.key, it.cell.dot))
+            .map(|entry| (entry.key, entry.cell.dot))
             .collect();
         let entries = [&self.entries[..], &self.cancelled].concat();
-        write.cancel_values(&entries, |it| {
-            cancelled.contains(&(it.key, it.cell.dot)) || has_ended(it.key, it.generation)
+        write.cancel_values(&entries, |entry| {
+            cancelled.contains(&(entry.key, entry.cell.dot))
+                || has_ended(entry.key, entry.generation)
         });
         for stored in self.single_slots(None) {
             let mut slot = Slot::clone(&stored.slot);
@@ -147,7 +157,7 @@ impl OrMap<'_> {
                     lifetimes
                         && self
                             .generations()
-                            .all(|it| self.lifetimes.get(it).is_none())
+                            .all(|generation| self.lifetimes.get(generation).is_none())
                 }
                 Some(Content::Cancellation(_)) => cancellations,
                 Some(Content::Value(..) | Content::Slot(_) | Content::Corrections(_)) | None => {

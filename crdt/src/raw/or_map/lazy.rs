@@ -25,19 +25,19 @@ impl MapSummary {
         let chunks = entity.chunks().iter();
         let others = chunks
             .clone()
-            .filter(|it| it.index().summary.values.is_none());
+            .filter(|chunk| chunk.index().summary.values.is_none());
         let mut map = OrMap::from_chunks(entity, others.collect());
         if map.cancellations.is_empty() {
-            let sizes = chunks.flat_map(|it| it.index().summary.values.iter().flatten());
+            let sizes = chunks.flat_map(|chunk| chunk.index().summary.values.iter().flatten());
             map.omitted = sizes
-                .map(|(it, bytes)| (map.lifetimes.resolve(*it), *bytes))
+                .map(|(generation, bytes)| (map.lifetimes.resolve(*generation), *bytes))
                 .collect();
         } else {
             map = OrMap::new(entity);
         }
-        let sums = map.slots.iter().filter_map(|it| it.summed);
+        let sums = map.slots.iter().filter_map(|slot| slot.summed);
         Self {
-            cost: entity.field_count() - sums.map(|it| it.fields().len() - 1).sum::<usize>(),
+            cost: entity.field_count() - sums.map(|chunk| chunk.fields().len() - 1).sum::<usize>(),
             latest: map.generations().max(),
             clean_up_times: map.clean_up_times(),
         }
@@ -168,7 +168,7 @@ mod tests {
                 let (entity, name) = (entities[replica].clone(), NAMES[name]);
                 let (lazy, whole) = (LazyOrMap::new(&entity, now_ms), OrMap::new(&entity));
                 let partial = lazy.partial([name]);
-                let get = |map: &OrMap<'_>| map.get(name, now_ms).map(|it| (it.cell.clone(), it.sum));
+                let get = |map: &OrMap<'_>| map.get(name, now_ms).map(|value| (value.cell.clone(), value.sum));
                 prop_assert_eq!(get(&partial), get(&whole));
                 prop_assert_eq!(lazy.deadline(), whole.deadline(now_ms));
                 prop_assert_eq!(LazyOrMap::clean_up_times(&entity), whole.clean_up_times());

@@ -187,7 +187,11 @@ impl Lifetimes {
                 );
             }
         }
-        let ends: BTreeSet<Timestamp> = self.summaries.values().map(|it| it.last).collect();
+        let ends: BTreeSet<Timestamp> = self
+            .summaries
+            .values()
+            .map(|summary| summary.last)
+            .collect();
         if let Some(end) = ends.iter().nth_back(MAX_SUMMARIES) {
             self.summaries.retain(|_, summary| summary.last > *end);
         }

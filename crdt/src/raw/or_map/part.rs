@@ -72,7 +72,9 @@ impl Part {
             Content::Slot(slot) => ENTRY_BYTES * slot.runs.len(),
             // A node with a full disk must accept a shorter lifetime, and a correction.
             Content::Lifetimes(_) | Content::Corrections(_) => 0,
-            Content::Cancellation(it) => ENTRY_BYTES * (it.fields.len() + it.observation.len()),
+            Content::Cancellation(cancellation) => {
+                ENTRY_BYTES * (cancellation.fields.len() + cancellation.observation.len())
+            }
         }
     }
 }

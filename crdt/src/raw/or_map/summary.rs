@@ -49,7 +49,7 @@ impl ChunkSummary {
 fn value_bytes(fields: &[(FieldKey, Field)]) -> Option<BTreeMap<Generation, usize>> {
     let mut sizes = BTreeMap::new();
     for (key, field) in fields {
-        for cell in field.cells().filter(|it| it.value != Value::Tombstone) {
+        for cell in field.cells().filter(|cell| cell.value != Value::Tombstone) {
             let Content::Value(generation, bytes) = content(cell).filter(|_| is_value_key(key))?
             else {
                 return None;
@@ -90,7 +90,9 @@ impl SlotSum {
             slot,
             least,
             greatest,
-            has_one_generation: generations.iter().all(|it| it.id == least.id),
+            has_one_generation: generations
+                .iter()
+                .all(|generation| generation.id == least.id),
         })
     }
 
@@ -146,7 +148,7 @@ mod tests {
             4 => write.add("0", 1),
             5 => {
                 let dots = map.entity.dots().into_iter();
-                let stable: VersionVector = dots.map(|it| (it.replica, it.seq)).collect();
+                let stable: VersionVector = dots.map(|dot| (dot.replica, dot.seq)).collect();
                 return map.clean_up(&stable, now_ms, dot, time);
             }
             _ => write.add("", -3),
@@ -178,7 +180,7 @@ mod tests {
                 let views = [OrMap::new(&entity), OrMap::from_fields(&entity, entity.fields())];
                 let [summed, plain] = views.map(|map| (
                     write(&map, kind, dot, now_ms),
-                    map.get("", now_ms).map(|it| (it.cell, it.sum)),
+                    map.get("", now_ms).map(|value| (value.cell, value.sum)),
                     (map.deadline(now_ms), map.updated(now_ms), map.names(now_ms)),
                     (map.clean_up_times(), map.all_generations()),
                     map.counts().collect::<Vec<_>>(),

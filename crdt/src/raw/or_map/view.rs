@@ -135,12 +135,14 @@ impl<'a> OrMap<'a> {
                     stored.resolve(&metadata.lifetimes, Timestamp::MAX);
                     sums.push(stored);
                 }
-                Some(_) | None => fields.extend(chunk.fields().iter().map(|(key, it)| (key, it))),
+                Some(_) | None => {
+                    fields.extend(chunk.fields().iter().map(|(key, field)| (key, field)));
+                }
             }
         }
         let mut map = Self::from_fields(entity, fields.into_iter());
         sums.append(&mut map.slots);
-        sums.sort_by_key(|it| (it.name, it.slot.owner));
+        sums.sort_by_key(|sum| (sum.name, sum.slot.owner));
         Self { slots: sums, ..map }
     }
 
@@ -171,7 +173,9 @@ impl<'a> OrMap<'a> {
             cancellations: Vec::new(),
             omitted: Vec::new(),
         };
-        for (key, cell) in fields.flat_map(|(key, field)| field.cells().map(move |it| (key, it))) {
+        for (key, cell) in
+            fields.flat_map(|(key, field)| field.cells().map(move |cell| (key, cell)))
+        {
             match content(cell) {
                 Some(Content::Value(generation, bytes)) => {
                     map.entries.push(Entry {
@@ -201,7 +205,7 @@ impl<'a> OrMap<'a> {
         let mut ends = map.entries.first().into_iter().chain(map.entries.last());
         if !ends.all(|entry| is_value_key(entry.key)) {
             map.entries
-                .sort_by_key(|it| (it.name, Reverse((it.cell.rank, it.cell.dot))));
+                .sort_by_key(|entry| (entry.name, Reverse((entry.cell.rank, entry.cell.dot))));
         }
         map.slots.sort_by_key(|stored| stored.name);
         if !map.cancellations.is_empty() {
@@ -223,12 +227,13 @@ impl<'a> OrMap<'a> {
         let observations = |name| {
             self.cancellations
                 .iter()
-                .filter_map(move |it| it.for_field(name))
+                .filter_map(move |cancellation| cancellation.for_field(name))
         };
         (self.cancelled, self.entries) = self.entries.iter().partition(|entry| {
             // The time protects later writes from a version that names dots of the future.
-            let covers =
-                |it: &Observation| it.covers(entry.cell.dot) && entry.cell.rank.time() <= it.time;
+            let covers = |observation: &Observation| {
+                observation.covers(entry.cell.dot) && entry.cell.rank.time() <= observation.time
+            };
             observations(entry.name).any(covers)
         });
         for stored in &mut self.slots {
@@ -276,8 +281,8 @@ impl<'a> OrMap<'a> {
             .iter()
             .filter(|stored| stored.slot.sum(now_ms).is_some());
         let mut names: Vec<_> = values
-            .map(|it| it.name)
-            .chain(slots.map(|it| it.name))
+            .map(|entry| entry.name)
+            .chain(slots.map(|slot| slot.name))
             .collect();
         names.sort_unstable();
         names.dedup();
@@ -320,7 +325,7 @@ impl<'a> OrMap<'a> {
                 .is_some_and(|field| core::ptr::eq(field.winner(), first.cell))
                 && entries
                     .iter()
-                    .all(|it| it.generation.deadline <= first.generation.deadline)
+                    .all(|entry| entry.generation.deadline <= first.generation.deadline)
         })
     }
 
@@ -336,7 +341,7 @@ impl<'a> OrMap<'a> {
     /// Returns the end of each slot that has increments.
     pub(crate) fn counts(&self) -> impl Iterator<Item = (Origin, Count)> {
         self.single_slots(None)
-            .filter_map(|it| Some((it.slot.owner, it.slot.runs.last()?.end)))
+            .filter_map(|stored| Some((stored.slot.owner, stored.slot.runs.last()?.end)))
     }
 
     pub(crate) fn runs(&self) -> impl Iterator<Item = &Run> {
@@ -351,7 +356,7 @@ impl<'a> OrMap<'a> {
     /// Returns the slot of `owner` in the field `name`.
     pub(crate) fn slot(&self, name: &str, owner: Origin) -> Option<StoredSlot<'a>> {
         let slots = self.slots_of(Some(name));
-        let stored = slots[..slots.partition_point(|it| it.slot.owner <= owner)].last()?;
+        let stored = slots[..slots.partition_point(|stored| stored.slot.owner <= owner)].last()?;
         if stored.summed.is_none() {
             return (stored.slot.owner == owner).then(|| stored.clone());
         }

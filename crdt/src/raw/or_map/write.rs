@@ -49,7 +49,10 @@ impl OrMap<'_> {
             time,
             now_ms,
             client: None,
-            generation: self.generations().max().filter(|it| it.is_live(now_ms)),
+            generation: self
+                .generations()
+                .max()
+                .filter(|generation| generation.is_live(now_ms)),
             cells: Vec::new(),
             cancellation: None,
         }
@@ -71,20 +74,21 @@ impl<'a> OrMapWrite<'a> {
         let has_cleared = markers
             .into_iter()
             .flat_map(Field::cells)
-            .any(|it| observation.is_own(it.dot));
+            .any(|marker| observation.is_own(marker.dot));
         let read = observation.generation.filter(|_| !has_cleared);
         let own = self
             .map
             .entries
             .iter()
-            .filter(|it| observation.is_own(it.cell.dot));
+            .filter(|entry| observation.is_own(entry.cell.dot));
         // A renewal counts although the client missed it. A new generation would cancel the data.
         let generations = read
             .into_iter()
-            .chain(own.map(|it| it.generation))
-            .filter_map(|it| {
-                let current = self.map.lifetimes.resolve(it);
-                it.max(current)
+            .chain(own.map(|entry| entry.generation))
+            .filter_map(|generation| {
+                let current = self.map.lifetimes.resolve(generation);
+                generation
+                    .max(current)
                     .is_live(edit.edit_time.unix_ms())
                     .then_some(current)
             });
@@ -124,7 +128,7 @@ impl<'a> OrMapWrite<'a> {
             FieldOutcome::Unchanged | FieldOutcome::Lost(_) => {
                 // Only increments are left to cancel.
                 self.cancellation
-                    .take_if(|it| it.observation.counts.is_empty());
+                    .take_if(|cancellation| cancellation.observation.counts.is_empty());
                 stored
             }
         }
@@ -133,7 +137,11 @@ impl<'a> OrMapWrite<'a> {
     /// Cancels all that the writer has observed.
     pub fn clear(&mut self) -> &mut Self {
         self.generation = None;
-        if self.client.is_some_and(|(it, _)| it.generation.is_some()) && self.map.has_data() {
+        if self
+            .client
+            .is_some_and(|(observation, _)| observation.generation.is_some())
+            && self.map.has_data()
+        {
             self.replace(cleared_key(), Value::Tombstone);
         }
         self.cancel(None)
@@ -156,7 +164,7 @@ impl<'a> OrMapWrite<'a> {
         self.cancel_increments(Some(name));
         let (mut field, entries) = (value_key(name), self.map.entries_of(Some(name)));
         let nothing = CausalContext::default();
-        let Some(edit) = self.client_edit(entries.iter().map(|it| it.cell), &nothing) else {
+        let Some(edit) = self.client_edit(entries.iter().map(|entry| entry.cell), &nothing) else {
             if entries.iter().any(|entry| *entry.key != field) {
                 self.cancel_values(entries, |_| true);
             }
@@ -166,15 +174,15 @@ impl<'a> OrMapWrite<'a> {
         let (rank, is_observed) = (edit.rank(&field), self.is_observed());
         let staying: Vec<_> = entries
             .iter()
-            .filter(|it| !is_observed(it))
+            .filter(|entry| !is_observed(entry))
             .take(MAX_CONFLICTS)
             .collect();
         self.cancel_values(entries, |entry| {
-            staying.iter().all(|it| it.cell.dot != entry.cell.dot)
+            staying.iter().all(|other| other.cell.dot != entry.cell.dot)
         });
         if staying
             .iter()
-            .any(|it| *it.key == field && it.cell.dot.replica == self.dot.replica)
+            .any(|entry| *entry.key == field && entry.cell.dot.replica == self.dot.replica)
         {
             field = single_value_key(name, self.dot);
         }
@@ -225,10 +233,13 @@ impl<'a> OrMapWrite<'a> {
         }
         let generations = self.map.all_generations();
         let mut lifetimes = self.map.lifetimes.clone().into_owned();
-        for generation in generations.iter().filter(|it| it.is_live(self.now_ms)) {
+        for generation in generations
+            .iter()
+            .filter(|generation| generation.is_live(self.now_ms))
+        {
             lifetimes.set(generation.id, deadline, self.dot);
         }
-        lifetimes.compact(&generations.iter().map(|it| it.id).collect());
+        lifetimes.compact(&generations.iter().map(|generation| generation.id).collect());
         self.replace(
             lifetimes_key(),
             Content::Lifetimes(Box::new(lifetimes)).into(),
@@ -245,7 +256,10 @@ impl<'a> OrMapWrite<'a> {
     /// Returns the cells; none if the write changes nothing.
     #[must_use]
     pub fn finish(&mut self) -> Vec<FieldCell> {
-        if let Some(cancellation) = self.cancellation.take_if(|it| !it.fields.is_empty()) {
+        if let Some(cancellation) = self
+            .cancellation
+            .take_if(|cancellation| !cancellation.fields.is_empty())
+        {
             self.replace(
                 cancellation_key(self.dot),
                 Content::Cancellation(Box::new(cancellation)).into(),
@@ -268,7 +282,11 @@ impl<'a> OrMapWrite<'a> {
 
     /// Returns the generation for new data. The first write to an absent key begins one.
     fn join(&mut self) -> Generation {
-        if self.generation.is_none() && self.client.is_none_or(|(it, _)| it.has_read()) {
+        if self.generation.is_none()
+            && self
+                .client
+                .is_none_or(|(observation, _)| observation.has_read())
+        {
             self.cancel(None);
         }
         let new = self.new_generation(Deadline::Never);
@@ -337,7 +355,7 @@ impl<'a> OrMapWrite<'a> {
         entries.sort_by_key(|entry| entry.key);
         for entries in entries.chunk_by(|one, other| one.key == other.key) {
             if let Some(entry) = entries.iter().find(|entry| cancels(entry)) {
-                let seen = self.context(entry.key, entries.iter().filter(|it| !cancels(it)));
+                let seen = self.context(entry.key, entries.iter().filter(|other| !cancels(other)));
                 if entries.iter().any(|entry| seen.covers(entry.cell.dot)) {
                     // In a register, the tombstone takes the value's place in the order.
                     let is_register = entry.key.attribute().is_none();
@@ -360,8 +378,8 @@ impl<'a> OrMapWrite<'a> {
     ) -> CausalContext {
         let staying = staying
             .into_iter()
-            .filter(|it| it.key == key)
-            .map(|it| it.cell.dot);
+            .filter(|entry| entry.key == key)
+            .map(|entry| entry.cell.dot);
         self.map
             .entity
             .field(key)

@@ -20,10 +20,10 @@ impl PnCounter<'_> {
     /// that. Those of a counter that was reset stay until it is deleted, because their writers go on.
     pub fn deleted_tallies(&self) -> impl Iterator<Item = (&FieldKey, u64)> {
         let may_be_reset = !self.map.entries.is_empty() || upgrade::has_legacy_data(&self.map);
-        let slots = self.map.slots.iter().filter(move |it| {
-            it.slot.owner == Origin::EXTERNAL && it.slot.runs.is_empty() && !may_be_reset
+        let slots = self.map.slots.iter().filter(move |stored| {
+            stored.slot.owner == Origin::EXTERNAL && stored.slot.runs.is_empty() && !may_be_reset
         });
-        slots.map(|it| (&*it.key, it.cell.rank.time().unix_ms()))
+        slots.map(|stored| (&*stored.key, stored.cell.rank.time().unix_ms()))
     }
 
     /// Like [`OrMap::clean_up`](crate::raw::OrMap::clean_up), before the time of this view. It also forgets
@@ -50,7 +50,7 @@ impl PnCounter<'_> {
             write.replace(corrections_key(), Value::Tombstone);
         }
         let mut cells = write.finish();
-        cells.retain(|it| it.cell.seen.iter().all(|dot| stable.covers(dot)));
+        cells.retain(|change| change.cell.seen.iter().all(|dot| stable.covers(dot)));
         cells.extend(self.map.clean_up(stable, self.now_ms, dot, time));
         cells
     }

@@ -68,7 +68,10 @@ impl PnCounter<'_> {
             .flat_map(|request| self.duplicates(request))
             .filter(|acceptance| acceptance.time > old.settled_until)
             .partition(|acceptance| acceptance.time <= settle_until);
-        let corrected = self.add_up(old.pending).into_iter().map(|it| it.counts);
+        let corrected = self
+            .add_up(old.pending)
+            .into_iter()
+            .map(|correction| correction.counts);
         // A replica that lacks acceptances must not undo the work of another one.
         if to_settle.is_empty() && pending.len() as u64 <= corrected.fold(0, u64::saturating_add) {
             return Vec::new();
@@ -89,14 +92,14 @@ impl PnCounter<'_> {
     /// Returns the counts of a request that the slots have too much: all but the first. If a reset
     /// has cancelled one, the first is too much as well.
     fn duplicates<'r>(&self, request: &'r [Acceptance]) -> impl Iterator<Item = &'r Acceptance> {
-        let is_counted = |it: &Acceptance| self.generation(&it.into()).is_some();
+        let is_counted = |acceptance: &Acceptance| self.generation(&acceptance.into()).is_some();
         let first = request
             .iter()
             .min()
             .filter(|_| request.iter().all(is_counted));
         request
             .iter()
-            .filter(move |it| is_counted(it) && Some(*it) != first)
+            .filter(move |acceptance| is_counted(acceptance) && Some(*acceptance) != first)
     }
 
     /// Returns one correction for each slot and generation, and leaves out cancelled ones.

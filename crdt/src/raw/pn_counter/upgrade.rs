@@ -13,7 +13,10 @@ use crate::raw::{
 /// Merges the old cells of the entity into the slots of `map`.
 pub(super) fn add_legacy_slots(map: &mut OrMap<'_>) {
     let (entity, generation) = (map.entity, map.lifetimes.resolve(Generation::LEGACY));
-    let slots = map.slots.drain(..).map(|it| ((it.name, it.slot.owner), it));
+    let slots = map
+        .slots
+        .drain(..)
+        .map(|stored| ((stored.name, stored.slot.owner), stored));
     let mut slots: BTreeMap<_, _> = slots.collect();
     let mut merge = |name, owner, cell, total, is_baseline| {
         let mut slot = Slot::new(owner);
@@ -35,13 +38,15 @@ pub(super) fn add_legacy_slots(map: &mut OrMap<'_>) {
     for (key, cell) in entity.legacy_cells() {
         let count = i128::from(cell.rank.get());
         let (name, owner, total) = match key {
-            FieldKey::Increments(it) | FieldKey::IncrementsBaseline(it) => {
-                ("", (*it).into(), count)
+            FieldKey::Increments(writer) | FieldKey::IncrementsBaseline(writer) => {
+                ("", (*writer).into(), count)
             }
-            FieldKey::Decrements(it) | FieldKey::DecrementsBaseline(it) => {
-                ("-", (*it).into(), -count)
+            FieldKey::Decrements(writer) | FieldKey::DecrementsBaseline(writer) => {
+                ("-", (*writer).into(), -count)
             }
-            FieldKey::Tally(it) | FieldKey::TallyBaseline(it) => (&**it, Origin::EXTERNAL, count),
+            FieldKey::Tally(writer) | FieldKey::TallyBaseline(writer) => {
+                (&**writer, Origin::EXTERNAL, count)
+            }
             FieldKey::Register(_)
             | FieldKey::Attribute(_)
             | FieldKey::Removal(_)
@@ -63,7 +68,7 @@ pub(super) fn add_legacy_slots(map: &mut OrMap<'_>) {
 /// Returns true if the counter was neither reset nor deleted since version 0.2.0.
 pub(super) fn has_legacy_data(map: &OrMap<'_>) -> bool {
     let stored = map.slot("", Origin::LEGACY);
-    stored.is_some_and(|it| !it.slot.runs.is_empty())
+    stored.is_some_and(|stored| !stored.slot.runs.is_empty())
 }
 
 /// Returns the cells that replace the old ones. Returns none until these are `stable`, and the

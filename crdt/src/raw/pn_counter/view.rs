@@ -56,8 +56,13 @@ impl<'a> PnCounter<'a> {
     pub fn read(entity: &'a Entity, now_ms: u64) -> (i128, Option<u64>) {
         let compute = || {
             let counter = Self::new(entity, now_ms);
-            let live = counter.map.generations().filter(|it| it.is_live(now_ms));
-            let until_ms = live.filter_map(|it| it.deadline.unix_ms()).min();
+            let live = counter
+                .map
+                .generations()
+                .filter(|generation| generation.is_live(now_ms));
+            let until_ms = live
+                .filter_map(|generation| generation.deadline.unix_ms())
+                .min();
             let valid_ms = now_ms..until_ms.unwrap_or(u64::MAX);
             ((counter.value(), counter.expires_ms()), valid_ms)
         };
@@ -74,10 +79,10 @@ impl<'a> PnCounter<'a> {
         let sums = slots.filter_map(|stored| stored.slot.sum(self.now_ms));
         let corrections = self.corrections().into_iter();
         corrections
-            .flat_map(|it| it.settled.iter().chain(&it.pending))
-            .filter(|it| {
-                self.generation(it)
-                    .is_some_and(|it| it.is_live(self.now_ms))
+            .flat_map(|corrections| corrections.settled.iter().chain(&corrections.pending))
+            .filter(|correction| {
+                self.generation(correction)
+                    .is_some_and(|generation| generation.is_live(self.now_ms))
             })
             .map(|correction| correction.total)
             .fold(sums.fold(0, i128::saturating_add), i128::saturating_sub)
@@ -86,7 +91,9 @@ impl<'a> PnCounter<'a> {
     /// Returns false if the counter was never changed, was deleted, or has expired.
     #[must_use]
     pub fn exists(&self) -> bool {
-        self.map.generations().any(|it| it.is_live(self.now_ms))
+        self.map
+            .generations()
+            .any(|generation| generation.is_live(self.now_ms))
     }
 
     /// Returns when the counter expires, if it exists and has a lifetime.
@@ -94,7 +101,9 @@ impl<'a> PnCounter<'a> {
     pub fn expires_ms(&self) -> Option<u64> {
         // The first count without a lifetime ends the search.
         let mut generations = self.map.generations();
-        let latest_ms = generations.try_fold(0, |ms, it| Some(it.deadline.unix_ms()?.max(ms)));
+        let latest_ms = generations.try_fold(0, |ms, generation| {
+            Some(generation.deadline.unix_ms()?.max(ms))
+        });
         latest_ms.filter(|ms| *ms > self.now_ms)
     }
 
@@ -117,7 +126,11 @@ impl<'a> PnCounter<'a> {
     }
 
     pub(super) fn external_slots(&self) -> impl Iterator<Item = (&'a str, &Slot)> {
-        let slots = self.map.slots.iter().map(|it| (it.name, &*it.slot));
+        let slots = self
+            .map
+            .slots
+            .iter()
+            .map(|stored| (stored.name, &*stored.slot));
         slots.filter(|(_, slot)| slot.owner == Origin::EXTERNAL)
     }
 
@@ -126,7 +139,9 @@ impl<'a> PnCounter<'a> {
         let field = self.map.entity.field(&corrections_key());
         let all = field.into_iter().flat_map(Field::cells);
         let all = all.filter_map(|cell| match content(cell)? {
-            Content::Corrections(it) => Some((it.settled_until, cell.rank, &**it)),
+            Content::Corrections(corrections) => {
+                Some((corrections.settled_until, cell.rank, &**corrections))
+            }
             Content::Value(..)
             | Content::Slot(_)
             | Content::Lifetimes(_)

@@ -167,7 +167,10 @@ impl CallClient {
     /// Returns the attempt to connect to `node`. Begins one if there is none.
     fn dial_state(&self, node: Callee<'_>) -> DialState {
         let mut connections = lock(&self.0.connections);
-        if let Some(dialed) = connections.get(&node.store).filter(|it| !has_ended(it)) {
+        if let Some(dialed) = connections
+            .get(&node.store)
+            .filter(|connection| !has_ended(connection))
+        {
             if let Some(Ok(connection)) = &*dialed.borrow() {
                 *lock(&connection.last_used) = Instant::now();
             }

@@ -183,7 +183,9 @@ impl Clocks {
             }
         }
         let disagreeing = far_offsets.len();
-        let nearest = far_offsets.into_iter().min_by_key(|it| it.unsigned_abs());
+        let nearest = far_offsets
+            .into_iter()
+            .min_by_key(|offset| offset.unsigned_abs());
         let offset_ms = nearest.filter(|_| disagreeing > agreeing + 1)?;
         let side = if offset_ms > 0 { "behind" } else { "ahead of" };
         Some(format!(

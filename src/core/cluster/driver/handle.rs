@@ -175,7 +175,8 @@ impl Driver {
 
     /// Takes the reports of an imported bundle.
     pub async fn import_reports(&self, reports: Vec<Report>) {
-        self.submit(|it| it.step(Event::Reports(reports))).await;
+        self.submit(|driver| driver.step(Event::Reports(reports)))
+            .await;
     }
 
     /// Says that a bundle is being imported, until the guard is dropped. The import must check for
@@ -205,7 +206,7 @@ impl Driver {
         if message.len() > MAX_FALLBACK_BYTES {
             return false;
         }
-        let send: Control = Box::new(move |it| it.send_gossip(to, message));
+        let send: Control = Box::new(move |driver| driver.send_gossip(to, message));
         let _busy = self.control.try_send(send);
         true
     }
@@ -252,7 +253,7 @@ impl Driver {
 
     /// Sends a probe to every peer that is up. Dropped if the driver is busy.
     pub fn probe_all(&self) {
-        let probe: Control = Box::new(|it| it.step(Event::ProbeAll));
+        let probe: Control = Box::new(|driver| driver.step(Event::ProbeAll));
         let _busy = self.control.try_send(probe);
     }
 
@@ -264,7 +265,8 @@ impl Driver {
 
     /// Returns the nodes to which links lead, directly or through others.
     pub async fn reachable(&self) -> BTreeSet<ReplicaId> {
-        self.request(|it| it.engine.reachable().collect()).await
+        self.request(|driver| driver.engine.reachable().collect())
+            .await
     }
 
     /// Sets the content of the member list. Nothing is garbage-collected before the first call.
@@ -285,7 +287,8 @@ impl Driver {
     pub async fn set_horizon(&self, horizon: Arc<Horizon>) {
         if !Arc::ptr_eq(&self.shared.horizon.load(), &horizon) {
             self.shared.horizon.store(horizon);
-            self.submit(|it| it.step(Event::HorizonAdvanced)).await;
+            self.submit(|driver| driver.step(Event::HorizonAdvanced))
+                .await;
         }
     }
 
@@ -401,7 +404,8 @@ impl Driver {
     /// Asks the event loop. Returns the default once it has stopped.
     async fn request<T: Default + Send + 'static>(&self, request: fn(&mut EventLoop) -> T) -> T {
         let (sender, response) = oneshot::channel();
-        self.submit(move |it| drop(sender.send(request(it)))).await;
+        self.submit(move |driver| drop(sender.send(request(driver))))
+            .await;
         response.await.unwrap_or_default()
     }
 

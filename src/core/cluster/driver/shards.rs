@@ -70,11 +70,15 @@ impl ShardMapSource {
                     .get(&store)
                     .copied()
                     .unwrap_or(Condition::CatchingUp),
-                is_evicted: self.members.evictions.iter().any(|it| it.store == store),
+                is_evicted: self
+                    .members
+                    .evictions
+                    .iter()
+                    .any(|eviction| eviction.store == store),
                 layout: status.map(|status| status.layout),
                 present: status.map_or(PartitionSet::EMPTY, ShardStatus::whole),
-                bootstrapping: status.map_or(PartitionSet::EMPTY, |it| it.bootstrapping),
-                releasing: status.map_or(PartitionSet::EMPTY, |it| it.releasing),
+                bootstrapping: status.map_or(PartitionSet::EMPTY, |status| status.bootstrapping),
+                releasing: status.map_or(PartitionSet::EMPTY, |status| status.releasing),
             };
             (store, node)
         };
@@ -132,7 +136,9 @@ fn replica_features(
 ) -> FeatureSet {
     // A later incarnation of a store replaces an earlier one.
     let members = members.members.values();
-    let features: BTreeMap<_, _> = members.map(|it| (it.store_id, it.features())).collect();
+    let features: BTreeMap<_, _> = members
+        .map(|member| (member.store_id, member.features()))
+        .collect();
     let owners = layout.members.iter().filter(|member| member.weight > 0);
     // A former owner serves its partitions until it has released them.
     let former = nodes.iter().filter(|(_, node)| !node.present.is_empty());

@@ -57,7 +57,7 @@ impl EventLoop {
     pub(super) fn update_condition(&mut self) {
         // A peer whose own disk hangs may never respond.
         let has_caught_up = || {
-            let mut sources = self.peers.infos().filter(|(_, it)| it.can_commit());
+            let mut sources = self.peers.infos().filter(|(_, info)| info.can_commit());
             sources.all(|(info, _)| self.engine.has_caught_up_with(info.replica))
         };
         if self.disk.update(&self.shared.store, has_caught_up) {

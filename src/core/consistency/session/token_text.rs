@@ -42,12 +42,12 @@ impl Packed {
         }
         let replicas = Vec::from_iter(replicas);
         let entry = |(replica, seq): (ReplicaId, Seq)| {
-            (replicas.partition_point(|it| *it < replica), seq.get())
+            (replicas.partition_point(|id| *id < replica), seq.get())
         };
         let partitions = vectors.map(|(id, vector)| (id.get(), vector.map(entry).collect()));
         Self {
             partitions: partitions.collect(),
-            replicas: replicas.iter().map(|it| *it.as_bytes()).collect(),
+            replicas: replicas.iter().map(|replica| *replica.as_bytes()).collect(),
         }
     }
 

@@ -146,7 +146,9 @@ impl HttpState {
     /// nobody on the network can read it: over TLS, also that of a trusted proxy, or from this
     /// machine.
     fn password(&self, headers: &HeaderMap, peer: SocketAddr) -> Result<Option<String>, Problem> {
-        let value = headers.get(AUTHORIZATION).and_then(|it| it.to_str().ok());
+        let value = headers
+            .get(AUTHORIZATION)
+            .and_then(|value| value.to_str().ok());
         let encoded = value.and_then(|value| after_scheme(value, BASIC));
         let Some(encoded) = encoded else {
             return Ok(None);
@@ -249,8 +251,9 @@ fn refused(refusal: Refusal) -> Problem {
 
 /// Refuses compressed bodies: a small one could unpack to a giant one.
 fn check_encoding(headers: &HeaderMap) -> Result<(), Problem> {
-    let is_plain =
-        |it: &HeaderValue| it.is_empty() || it.as_bytes().eq_ignore_ascii_case(b"identity");
+    let is_plain = |value: &HeaderValue| {
+        value.is_empty() || value.as_bytes().eq_ignore_ascii_case(b"identity")
+    };
     if !header_lookup::contains(headers, &CONTENT_ENCODING)
         || headers.get_all(CONTENT_ENCODING).iter().all(is_plain)
     {

@@ -44,7 +44,7 @@ pub(super) async fn confirmed(
     }
     // A streamed import still writes, and confirms its writes at its end.
     let content_type = response.headers().get(header::CONTENT_TYPE);
-    if content_type.is_some_and(|it| it == JSON_LINES) {
+    if content_type.is_some_and(|value| value == JSON_LINES) {
         return response;
     }
     let Err(error) = service.confirm(caller).await else {
@@ -53,7 +53,7 @@ pub(super) async fn confirmed(
     let (parts, body) = response.into_parts();
     let mut result = json!({"status": status.as_u16()});
     let content_type = parts.headers.get(header::CONTENT_TYPE);
-    if content_type.is_some_and(|it| it == "application/json")
+    if content_type.is_some_and(|value| value == "application/json")
         && let Ok(body) = to_bytes(body, MAX_BODY_BYTES).await
         && let Ok(value) = serde_json::from_slice::<Value>(&body)
     {

@@ -150,7 +150,7 @@ pub(crate) fn parse<T: DeserializeOwned>(
 /// Refuses a body whose media type is not JSON.
 pub(super) fn check_is_json(headers: &HeaderMap) -> Result<(), Problem> {
     let content_type = headers.get(header::CONTENT_TYPE);
-    if content_type.is_none_or(|it| it == JSON) {
+    if content_type.is_none_or(|value| value == JSON) {
         return Ok(());
     }
     let media_type = media_type(headers)?.unwrap_or_default();

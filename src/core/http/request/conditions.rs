@@ -49,7 +49,10 @@ pub(crate) fn read_texts(
 
 /// Reads the lease under which a request writes, if it names one.
 pub(crate) fn lease(headers: &HeaderMap) -> Result<Option<Fence>, ServiceError> {
-    if !headers.keys().any(|it| it == LEASE || it == FENCING_TOKEN) {
+    if !headers
+        .keys()
+        .any(|name| name == LEASE || name == FENCING_TOKEN)
+    {
         return Ok(None);
     }
     let text = |name: HeaderName| Some(headers.get(name)?.to_str().unwrap_or(""));

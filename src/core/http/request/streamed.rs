@@ -17,7 +17,8 @@ pub async fn streamed<P>(pieces: P) -> Result<Body, ServiceError>
 where
     P: Iterator<Item = Result<Vec<u8>, ServiceError>> + Send + 'static,
 {
-    let next = |mut rest: P| long_read(move || Ok(rest.next().transpose()?.map(|it| (it, rest))));
+    let next =
+        |mut rest: P| long_read(move || Ok(rest.next().transpose()?.map(|chunk| (chunk, rest))));
     let mut pieces = stream::try_unfold(pieces, next).fuse().boxed();
     let first = pieces.try_next().await?;
     let pieces = stream::iter(first.map(Ok))

@@ -74,7 +74,8 @@ impl Cors {
             _ => return false,
         };
         let is_of = |origin: &String| {
-            origin == ANY || origin_host(origin).is_some_and(|it| it.eq_ignore_ascii_case(host))
+            origin == ANY
+                || origin_host(origin).is_some_and(|allowed| allowed.eq_ignore_ascii_case(host))
         };
         let is_plain = |byte: u8| byte.is_ascii_alphanumeric() || matches!(byte, b'-' | b'_');
         (!host.is_empty() && host.bytes().all(is_plain))
@@ -123,7 +124,7 @@ impl Cors {
 fn is_on_this_machine(headers: &HeaderMap) -> bool {
     let text = |name| headers.get(name)?.to_str().ok();
     let is_local =
-        |host| host == "localhost" || ip_address(host).is_some_and(|it| it.is_loopback());
+        |host| host == "localhost" || ip_address(host).is_some_and(|address| address.is_loopback());
     text(ORIGIN).and_then(origin_host).is_some_and(is_local)
         && text(HOST).map(without_port).is_some_and(is_local)
 }
@@ -133,13 +134,15 @@ fn origin_host(origin: &str) -> Option<&str> {
 }
 
 fn without_port(authority: &str) -> &str {
-    let before_digits = authority.trim_end_matches(|it: char| it.is_ascii_digit());
+    let before_digits = authority.trim_end_matches(|character: char| character.is_ascii_digit());
     before_digits.strip_suffix(':').unwrap_or(authority)
 }
 
 /// Parses a host that is an IP address. One of version 6 is in brackets.
 fn ip_address(host: &str) -> Option<IpAddr> {
-    let bracketed = host.strip_prefix('[').and_then(|it| it.strip_suffix(']'));
+    let bracketed = host
+        .strip_prefix('[')
+        .and_then(|rest| rest.strip_suffix(']'));
     bracketed.unwrap_or(host).parse().ok()
 }
 

@@ -70,7 +70,8 @@ impl OfflineOperation for Operation {
         let bytes = self.0.as_deref();
         let (mut cells, outcome) = traced(offline, FieldKey::Register(edit.trace()), dot, || {
             let (cells, winner) = edit.write(offline, context, |write| {
-                let winner = write.set_register(bytes.map(|it| (it.to_vec(), Deadline::Never)));
+                let winner =
+                    write.set_register(bytes.map(|bytes| (bytes.to_vec(), Deadline::Never)));
                 let winner = winner.filter(|cell| cell.bytes() != bytes);
                 winner.map(|cell| (cell.rank.time(), cell.dot.replica))
             });

@@ -21,7 +21,9 @@ fn members(nodes: &[(u8, u16)]) -> Vec<LayoutMember> {
 /// Places `members`. Without a previous layout, each has all partitions.
 fn compute_layout(members: &[LayoutMember], copies: u8, previous: Option<&Layout>) -> Layout {
     let with_data = |member: &LayoutMember| {
-        let present = previous.map_or(PartitionSet::USER, |it| it.partitions_of(member.store));
+        let present = previous.map_or(PartitionSet::USER, |layout| {
+            layout.partitions_of(member.store)
+        });
         (member.clone(), present)
     };
     let members: Vec<_> = members.iter().map(with_data).collect();
@@ -32,7 +34,7 @@ fn compute_layout(members: &[LayoutMember], copies: u8, previous: Option<&Layout
 fn loads(layout: &Layout) -> Vec<usize> {
     let members = layout.members.iter();
     members
-        .map(|it| layout.partitions_of(it.store).len())
+        .map(|member| layout.partitions_of(member.store).len())
         .collect()
 }
 
@@ -53,7 +55,10 @@ fn moved(old: &Layout, new: &Layout) -> usize {
         new.partitions_of(store)
             .difference(old.partitions_of(store))
     };
-    new.members.iter().map(|it| gained(it.store).len()).sum()
+    new.members
+        .iter()
+        .map(|member| gained(member.store).len())
+        .sum()
 }
 
 #[test]
@@ -138,8 +143,8 @@ proptest! {
             let weighted = layout.members.iter().filter(|member| member.weight > 0);
             let all_zones: BTreeSet<_> = weighted.map(|member| &member.zone).collect();
             for partition in PartitionId::user_partitions() {
-                let stores: BTreeSet<_> = layout.owners(partition).map(|it| it.store).collect();
-                let zones: BTreeSet<_> = layout.owners(partition).map(|it| &it.zone).collect();
+                let stores: BTreeSet<_> = layout.owners(partition).map(|owner| owner.store).collect();
+                let zones: BTreeSet<_> = layout.owners(partition).map(|owner| &owner.zone).collect();
                 prop_assert_eq!(layout.owners(partition).count(), copies);
                 prop_assert_eq!(stores.len(), copies);
                 prop_assert_eq!(zones.len(), copies.min(all_zones.len()));
@@ -183,7 +188,7 @@ fn a_repair_makes_the_lost_copies_on_available_members_and_moves_nothing_else() 
         let old = compute_layout(&all, 3, None);
         let staying = all[1..]
             .iter()
-            .map(|it| (it.clone(), old.partitions_of(it.store)));
+            .map(|member| (member.clone(), old.partitions_of(member.store)));
         let staying: Vec<_> = staying.collect();
         let limits = PlacementLimits {
             unavailable: vec![all[1].store],
@@ -194,7 +199,7 @@ fn a_repair_makes_the_lost_copies_on_available_members_and_moves_nothing_else() 
         assert!(
             staying
                 .iter()
-                .all(|(it, before)| new.partitions_of(it.store).includes(*before))
+                .all(|(member, before)| new.partitions_of(member.store).includes(*before))
         );
         assert_eq!(new.partitions_of(all[1].store), staying[0].1);
     }

@@ -70,7 +70,9 @@ impl StoredWrites {
                 .by_hash
                 .iter()
                 .filter(|(hash, _)| others.binary_search(hash).is_err());
-            let mut held: BTreeMap<_, _> = unknown.map(|(_, it)| (*it, Writes::new())).collect();
+            let mut held: BTreeMap<_, _> = unknown
+                .map(|(_, replica)| (*replica, Writes::new()))
+                .collect();
             held.extend(active);
             for (replica, writes) in held {
                 let (least, count) = differing
@@ -135,12 +137,15 @@ impl Checkpoint {
     /// its last writes may not have reached every node yet.
     #[must_use]
     pub fn new(stored: &StoredWrites, is_active: impl Fn(ReplicaId) -> bool) -> Self {
-        let others = stored.by_hash.iter().filter(|(_, it)| !is_active(**it));
-        let active = stored.hashes.keys().filter(|it| is_active(**it));
+        let others = stored
+            .by_hash
+            .iter()
+            .filter(|(_, replica)| !is_active(**replica));
+        let active = stored.hashes.keys().filter(|replica| is_active(**replica));
         Self {
             others: others.map(|(hash, _)| *hash).collect(),
             active: active
-                .map(|it| (*it, writes_of(&stored.cut, *it)))
+                .map(|replica| (*replica, writes_of(&stored.cut, *replica)))
                 .collect(),
         }
     }
@@ -154,7 +159,9 @@ impl Checkpoint {
     /// Returns true if [`Self::cut`] is all that was held.
     #[must_use]
     pub fn is_explained_by(&self, ours: &StoredWrites) -> bool {
-        self.others.iter().all(|it| ours.by_hash.contains_key(it))
+        self.others
+            .iter()
+            .all(|hash| ours.by_hash.contains_key(hash))
     }
 
     /// Returns the entity that stores a checkpoint. The keys of one incarnation's checkpoints are
@@ -231,10 +238,14 @@ impl Horizon {
     pub fn join(&mut self, parts: &[Self]) {
         for partition in PartitionId::user_partitions() {
             let mut vector = self.cut.vector(partition).clone();
-            vector.extend(parts.iter().flat_map(|it| it.cut.vector(partition).iter()));
+            vector.extend(
+                parts
+                    .iter()
+                    .flat_map(|part| part.cut.vector(partition).iter()),
+            );
             self.cut.set(partition, vector);
         }
-        self.time = parts.iter().map(|it| it.time).fold(self.time, Ord::max);
+        self.time = parts.iter().map(|part| part.time).fold(self.time, Ord::max);
     }
 
     /// Returns the part with the writes of `replica`.

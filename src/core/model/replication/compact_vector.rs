@@ -84,7 +84,9 @@ impl HashedVector {
     /// each other. Hashes only these entries.
     #[must_use]
     pub fn with(&self, entries: &[(ReplicaId, Seq)]) -> Self {
-        let replaced = entries.iter().map(|(it, _)| (*it, self.vector.get(*it)));
+        let replaced = entries
+            .iter()
+            .map(|(replica, _)| (*replica, self.vector.get(*replica)));
         let rest = self.hash.wrapping_sub(sum(replaced));
         Self {
             vector: self.vector.with(entries.iter().copied()),

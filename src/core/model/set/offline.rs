@@ -54,12 +54,12 @@ impl OfflineOperation for Operation {
             let additions = stored
                 .into_iter()
                 .flat_map(Field::cells)
-                .filter(|it| it.bytes().is_some());
+                .filter(|cell| cell.bytes().is_some());
             let unobserved = additions
                 .map(|cell| cell.dot)
                 .filter(|dot| !observation.covers(*dot));
             let seen = stored
-                .map(|it| it.seen_except(unobserved))
+                .map(|field| field.seen_except(unobserved))
                 .unwrap_or_default();
             let (rank, value) = match self {
                 Self::Add(bytes) => {

@@ -27,7 +27,8 @@ impl Checkpoints {
         } = self.positions.view();
         let (version, now_ms) = ((snapshot.group(), number), self.clock.unix_ms());
         let mut idle = self.idle.lock().await;
-        if idle.is_some_and(|(it, until_ms)| it == version && now_ms < until_ms) {
+        if idle.is_some_and(|(idle_version, until_ms)| idle_version == version && now_ms < until_ms)
+        {
             return Ok(());
         }
         let members = MemberList::new(self.store.clone()).read()?.incarnations();
@@ -112,7 +113,7 @@ impl Checkpoints {
                 replaced.extend(
                     stored_ids(snapshot, &from, &to)?
                         .into_iter()
-                        .filter(|it| *it != id),
+                        .filter(|other| *other != id),
                 );
                 parts.push((id, horizon.part(*replica)));
             }

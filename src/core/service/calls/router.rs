@@ -72,7 +72,7 @@ impl Router {
         };
         let (mut replicas, source) = (map.replicas(partition), self.known.source(partition));
         let condition = |store| map.nodes[store].condition;
-        if let Some(index) = replicas.iter().position(|it| Some(*it) == source)
+        if let Some(index) = replicas.iter().position(|replica| Some(*replica) == source)
             && condition(&replicas[index]) == condition(&replicas[0])
         {
             replicas[..=index].rotate_right(1);

@@ -132,7 +132,10 @@ impl Write {
 
     /// Returns the entities that this write will probably read.
     pub(super) fn entities(&self) -> impl Iterator<Item = EntityId> {
-        let named = self.command.feature().map(|it| it.entities(&self.id));
+        let named = self
+            .command
+            .feature()
+            .map(|command| command.entities(&self.id));
         let own = named.is_none().then(|| self.id.clone());
         named.into_iter().flatten().chain(own)
     }
@@ -188,7 +191,9 @@ impl Write {
             // The key belongs to the access token.
             Command::ReserveKey(_) => Ok(()),
             Command::Feature(command) => command.authorize(&self.id, caller),
-            Command::Transaction(writes) => writes.iter().try_for_each(|it| it.authorize(caller)),
+            Command::Transaction(writes) => {
+                writes.iter().try_for_each(|write| write.authorize(caller))
+            }
             Command::Kv(_)
             | Command::Map(_)
             | Command::Set(_)
@@ -225,7 +230,10 @@ impl Write {
             Command::Unbind(_) => "unbind",
             Command::ReserveKey(_) => return Vec::new(),
             Command::Transaction(writes) => {
-                return writes.iter().flat_map(|it| it.audited(caller)).collect();
+                return writes
+                    .iter()
+                    .flat_map(|write| write.audited(caller))
+                    .collect();
             }
             Command::Feature(command) => {
                 let changes = command.changes(&self.id).into_iter();

@@ -164,7 +164,9 @@ impl CounterCommand {
                 Ok(Reply::Counter(after))
             }
             Self::Read => change(writer, &|_, _| Ok(Vec::new())),
-            Self::Reset => change(writer, &|it, edit| Ok(it.reset(edit.dot, edit.time))),
+            Self::Reset => change(writer, &|counter, edit| {
+                Ok(counter.reset(edit.dot, edit.time))
+            }),
             Self::Expire(expires_ms) => change(writer, &|counter, edit| {
                 let cells = counter.expire(expires_ms.into(), edit.dot, edit.time);
                 counter.exists().then_some(cells).ok_or_else(no_counter)

@@ -72,11 +72,13 @@ impl MapCommand {
             preconditions.check_write(|| match &self {
                 Self::PutField(name, _) | Self::DeleteField(name) | Self::Add(name, _) => {
                     let value = write.get(name);
-                    value.map(|it| Tag::from_json(&it.to_json())).transpose()
+                    value
+                        .map(|value| Tag::from_json(&value.to_json()))
+                        .transpose()
                 }
                 Self::Put { .. } | Self::Patch { .. } | Self::PutFields(_) | Self::Delete => {
                     let map = Map::read(edit.entity, now_ms);
-                    map.map(|it| Tag::from_json(&it.to_json())).transpose()
+                    map.map(|map| Tag::from_json(&map.to_json())).transpose()
                 }
             })?;
             let is_new = !write.exists();
@@ -136,7 +138,8 @@ impl MapCommand {
                     // An earlier holder of the lease may have written a map that has not arrived
                     // here yet.
                     let holder = preconditions.lease.as_ref();
-                    let is_new_holder = holder.is_some_and(|it| !edit.entity.is_bound_to(it));
+                    let is_new_holder =
+                        holder.is_some_and(|holder| !edit.entity.is_bound_to(holder));
                     not_found = (is_new && !is_new_holder).then(no_map);
                     Ok((write.delete(), Reply::Deleted))
                 }

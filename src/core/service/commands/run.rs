@@ -51,7 +51,8 @@ pub fn run_all(
     {
         let outcome = write.and_then(|write| run(replies.len(), write, batch, &mut read_bytes));
         bytes = bytes.saturating_add(outcome.as_ref().map_or(0, |(reply, _)| reply.bytes()));
-        let is_unfinished = matches!(&outcome, Ok((Reply::Feature(it), _)) if it.is_unfinished());
+        let is_unfinished =
+            matches!(&outcome, Ok((Reply::Feature(reply), _)) if reply.is_unfinished());
         replies.push(outcome);
         full = if is_unfinished {
             Some(Full::Batch)

@@ -55,7 +55,11 @@ impl SetCommand {
         | Self::Remove(key, members)) = &self;
         let changed = match self {
             Self::Add(..) | Self::AddUntil(..) => add(key, members, writer)?,
-            Self::Remove(..) => remove(key, members.iter().map(|it| key.member_id(it)), writer)?,
+            Self::Remove(..) => remove(
+                key,
+                members.iter().map(|member| key.member_id(member)),
+                writer,
+            )?,
         };
         if let Self::AddUntil(.., expires_ms) = self {
             expire(key, Some(expires_ms), writer)?;

@@ -173,7 +173,9 @@ pub(super) fn message_draft(
 ) -> Result<MessageDraft, ServiceError> {
     let payload = match (message.encoding.as_deref(), &message.channel) {
         (None, None) => return Ok(MessageDraft::new(message.author, message.body)?),
-        (it @ (None | Some("base64")), _) => MessageDraft::payload(message.body, it.is_some()),
+        (encoding @ (None | Some("base64")), _) => {
+            MessageDraft::payload(message.body, encoding.is_some())
+        }
         _ => return Err(ServiceError::invalid("encoding", "encoding must be base64")),
     };
     let payload = payload.ok_or_else(|| ServiceError::invalid("body", "body must be base64"))?;

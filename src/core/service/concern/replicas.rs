@@ -76,7 +76,7 @@ impl ReplicaCache {
         let unknown = list
             .unreadable
             .iter()
-            .map(|it| Uuid::from_bytes(*it.as_bytes()));
+            .map(|replica| Uuid::from_bytes(*replica.as_bytes()));
         let stores = members.map(|member| member.store_id).chain(unknown);
         let stores = Arc::new(stores.chain([store.identity().store_id]).collect());
         *cached = Some((steps, Arc::clone(&stores)));

@@ -53,7 +53,10 @@ impl Service {
 
     /// Refuses a write whose concern the cluster cannot meet, even with all members up.
     pub fn check_concern(&self, caller: &Caller) -> Result<(), ServiceError> {
-        let Some(tracker) = caller.tracker().filter(|it| it.needs_confirmation()) else {
+        let Some(tracker) = caller
+            .tracker()
+            .filter(|tracker| tracker.needs_confirmation())
+        else {
             return Ok(());
         };
         if let Some(reason) = self.cluster.unmet() {
@@ -78,7 +81,7 @@ impl Service {
     pub(crate) fn refuse_unconfirmable(&self, caller: &Caller, writes: &mut WriteList) {
         let tracker = caller
             .tracker()
-            .filter(|it| it.is_explicit && it.needs_confirmation());
+            .filter(|tracker| tracker.is_explicit && tracker.needs_confirmation());
         let Some((tracker, map)) = tracker.zip(self.router.map()) else {
             return;
         };
@@ -86,13 +89,13 @@ impl Service {
             .concern()
             .required(map.layout.replication_factor.into());
         for write in writes {
-            let is_short = |it: &PartitionId| {
-                PartitionSet::USER.contains(*it) && map.confirming(*it) < required
+            let is_short = |partition: &PartitionId| {
+                PartitionSet::USER.contains(*partition) && map.confirming(*partition) < required
             };
             let short = write
                 .as_ref()
                 .ok()
-                .and_then(|it| it.partitions().find(is_short));
+                .and_then(|write| write.partitions().find(is_short));
             if let Some(partition) = short {
                 self.confirmations.refused.inc();
                 *write = Err(ServiceError::NoReplica(format!(
@@ -115,12 +118,12 @@ impl Service {
             Replicas::Members(stores) => {
                 let conditions = driver.conditions();
                 let live = stores.iter().filter_map(|store| conditions.get(store));
-                Some(live.filter(|it| it.can_commit()).count())
+                Some(live.filter(|condition| condition.can_commit()).count())
             }
             Replicas::Shards(map) => {
                 let partitions = writes.needs.partitions().union(writes.unread);
                 let partitions = partitions.intersection(PartitionSet::USER).iter();
-                partitions.map(|it| map.confirming(it)).min()
+                partitions.map(|partition| map.confirming(partition)).min()
             }
         }
     }
@@ -148,7 +151,10 @@ impl Service {
 
     /// Waits until the writes of `caller` since the last call meet its write concern.
     pub async fn confirm(&self, caller: &Caller) -> Result<(), ServiceError> {
-        match caller.tracker().filter(|it| it.needs_confirmation()) {
+        match caller
+            .tracker()
+            .filter(|tracker| tracker.needs_confirmation())
+        {
             Some(tracker) => Box::pin(self.confirm_recent(tracker)).await,
             None => Ok(()),
         }
@@ -196,7 +202,8 @@ impl Service {
             if let Some(stores) = tracker.confirmed() {
                 return Ok(stores);
             }
-            let nothing = PartitionId::user_partitions().map(|it| (it, VersionVector::default()));
+            let nothing = PartitionId::user_partitions()
+                .map(|partition| (partition, VersionVector::default()));
             writes.needs = RequiredWrites(nothing.collect());
         }
         let counted = Box::pin(self.count_stores(&mut writes, required, deadline));
@@ -248,7 +255,10 @@ impl Service {
                     return count.fewest();
                 }
                 let replicas = self.confirming_replicas();
-                for (store, partitions) in replicas.iter().flat_map(|it| it.by_store(lacking)) {
+                for (store, partitions) in replicas
+                    .iter()
+                    .flat_map(|replicas| replicas.by_store(lacking))
+                {
                     let partitions = partitions.difference(count.confirmed_by(store));
                     let is_paused = || self.confirmations.replicas.is_paused(store);
                     if !partitions.is_empty() && !is_paused() && called.insert(store) {
@@ -351,19 +361,24 @@ impl ConfirmationCount {
 
     fn stores(&self, partition: PartitionId) -> usize {
         let confirmed = self.confirmed.values();
-        confirmed.filter(|it| it.contains(partition)).count()
+        confirmed
+            .filter(|partitions| partitions.contains(partition))
+            .count()
     }
 
     /// Returns the partitions that fewer than `required` stores have confirmed.
     fn below(&self, required: usize) -> PartitionSet {
         let partitions = self.partitions.iter();
         partitions
-            .filter(|it| self.stores(*it) < required)
+            .filter(|partition| self.stores(*partition) < required)
             .collect()
     }
 
     fn fewest(&self) -> usize {
-        let stores = self.partitions.iter().map(|it| self.stores(it));
+        let stores = self
+            .partitions
+            .iter()
+            .map(|partition| self.stores(partition));
         stores.min().unwrap_or(0)
     }
 }

@@ -96,7 +96,7 @@ impl UnbindJob<'_> {
                 (service.begin_writing()?, body.clone(), service.now_ms());
             service.confirm_later(self.caller, PartitionId::checkpoints().into())?;
             let begin = move |batch: &mut BatchWriter<'_, '_>| {
-                batch.atomically(|it| begin_epoch(&body, now_ms, it))
+                batch.atomically(|batch| begin_epoch(&body, now_ms, batch))
             };
             self.epoch = Some(service.store.write_batch(begin).await??);
         }
@@ -121,12 +121,15 @@ impl UnbindJob<'_> {
                 .await?;
             entities.push((reader.entity(&id)?, id));
         }
-        if entities.iter().any(|(it, _)| it.binding().is_some()) {
-            entities.retain(|(it, _)| it.binding().is_some());
+        if entities
+            .iter()
+            .any(|(entity, _)| entity.binding().is_some())
+        {
+            entities.retain(|(entity, _)| entity.binding().is_some());
         }
         let keys = entities
             .into_iter()
-            .map(|(it, id)| (id, it.binding().cloned()));
+            .map(|(entity, id)| (id, entity.binding().cloned()));
         self.write(keys.collect()).await
     }
 
@@ -145,9 +148,12 @@ impl UnbindJob<'_> {
             let reader = self.service.read(self.caller, self.session).await?;
             let lease = body.reset.clone();
             let page = reader.list(collection, request.clone(), move |_, id, entity| {
-                let matches = |it: &&Fence| lease.as_ref().is_none_or(|lease| it.lease == *lease);
+                let matches =
+                    |fence: &&Fence| lease.as_ref().is_none_or(|lease| fence.lease == *lease);
                 let fence = entity.binding().filter(matches);
-                fence.map(|it| cbor::to_vec(&(id, Some(it)))).transpose()
+                fence
+                    .map(|fence| cbor::to_vec(&(id, Some(fence))))
+                    .transpose()
             });
             let page = page.await?;
             let keys = page.items.iter().map(|item| cbor::decode(item));
@@ -182,7 +188,10 @@ impl UnbindJob<'_> {
         let replies = self
             .service
             .write_all(self.caller, self.session, writes, &mut self.written);
-        replies.await?.into_iter().try_for_each(|it| it.map(drop))
+        replies
+            .await?
+            .into_iter()
+            .try_for_each(|reply| reply.map(drop))
     }
 }
 

@@ -57,14 +57,18 @@ pub(crate) async fn deliver_hints(service: &Service, stopping: &CancellationToke
 async fn keep_delivering(service: &Service) {
     let (mut totals, mut shards) = (service.hints.totals.subscribe(), service.router.changes());
     let mut pause = MIN_RETRY_AFTER;
-    while totals.wait_for(|it| it.range.is_some()).await.is_ok() {
+    while totals
+        .wait_for(|totals| totals.range.is_some())
+        .await
+        .is_ok()
+    {
         shards.mark_unchanged();
         let newest = totals.borrow().range.map(|(_, newest)| newest);
         if let Err(error) = Box::pin(deliver_all(service)).await {
             tracing::warn!(%error, "cannot deliver hints");
         }
         sleep(MIN_RETRY_AFTER).await;
-        let new_hint = totals.wait_for(|it| it.range.map(|(_, id)| id) != newest);
+        let new_hint = totals.wait_for(|totals| totals.range.map(|(_, id)| id) != newest);
         pause = tokio::select! {
             () = sleep(pause.saturating_sub(MIN_RETRY_AFTER)) => MAX_RETRY_AFTER.min(pause * 2),
             Ok(()) = shards.changed() => MIN_RETRY_AFTER,
@@ -80,7 +84,7 @@ async fn deliver_all(service: &Service) -> Result<(), ServiceError> {
     loop {
         let reachable = partitions
             .iter()
-            .filter(|it| !service.router.candidates(*it).is_empty());
+            .filter(|partition| !service.router.candidates(*partition).is_empty());
         partitions = reachable.collect();
         if partitions.is_empty() {
             return Ok(());
@@ -95,7 +99,7 @@ async fn deliver_all(service: &Service) -> Result<(), ServiceError> {
         after = Some(last.id);
         let refusals = hints
             .iter()
-            .filter_map(|it| Some((it.id, it.refusal.clone()?)));
+            .filter_map(|hint| Some((hint.id, hint.refusal.clone()?)));
         let refusals = refusals.collect();
         let results = deliver(service, hints).await?;
         record_deliveries(service, results, &refusals).await?;

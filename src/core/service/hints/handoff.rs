@@ -92,7 +92,7 @@ impl Service {
         let (began, clock_ms) = (Instant::now(), self.logical_now_ms());
         let insert = self
             .hints
-            .with_file(move |it| it.insert(&encoded, clock_ms, max_bytes));
+            .with_file(move |file| file.insert(&encoded, clock_ms, max_bytes));
         let ids = insert.await?;
         let stored = ids.iter().flatten().count() as u64;
         self.hints.stored.inc_by(stored);
@@ -147,7 +147,7 @@ impl Service {
         let dropped = async {
             let delete = self
                 .hints
-                .with_file(move |it| it.update(&[HintId(id)], &[]));
+                .with_file(move |file| file.update(&[HintId(id)], &[]));
             if self.hints.is_empty() || delete.await? == 0 {
                 let detail = "this node has no hint with this id".to_owned();
                 return Err(ServiceError::NotFound(detail));

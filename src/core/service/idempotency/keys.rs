@@ -68,7 +68,10 @@ impl IdempotencyKeys {
 
     /// Returns true if the last round has left no key.
     pub fn is_empty(&self) -> bool {
-        lock(&self.state).usage.values().all(|it| it.requests == 0)
+        lock(&self.state)
+            .usage
+            .values()
+            .all(|usage| usage.requests == 0)
     }
 
     /// Returns the number of corrections that this node has written since its start.
@@ -109,7 +112,7 @@ impl IdempotencyKeys {
         lock(&self.state).corrections += corrected;
         self.record(&plan);
         store.apply_all(deletions).await?;
-        let due_ms = plan.pools.values().filter_map(|it| it.due_ms).min();
+        let due_ms = plan.pools.values().filter_map(|pool| pool.due_ms).min();
         Ok((elapsed, due_ms))
     }
 
@@ -155,18 +158,25 @@ impl IdempotencyKeys {
         let total = |amount: fn(&PoolUsage) -> u64| {
             pools().map(|(labels, name)| {
                 let usage = state.usage.iter().filter(|(pool, _)| pool.name() == name);
-                (labels, to_f64(usage.map(|(_, it)| amount(it)).sum::<u64>()))
+                (
+                    labels,
+                    to_f64(usage.map(|(_, usage)| amount(usage)).sum::<u64>()),
+                )
             })
         };
         let help = "Writes that subtract requests which several nodes have counted";
         out.count("grapevine_counter_corrections", help, state.corrections);
         let help = "Idempotency keys of counters that this node remembers, to within a tenth";
-        out.gauges("grapevine_idempotency_keys", help, total(|it| it.requests));
+        out.gauges(
+            "grapevine_idempotency_keys",
+            help,
+            total(|usage| usage.requests),
+        );
         let help = "Their approximate size, which idempotency_keys_mib limits";
         out.gauges(
             "grapevine_idempotency_keys_bytes",
             help,
-            total(|it| it.bytes),
+            total(|usage| usage.bytes),
         );
         out.counts(
             "grapevine_idempotency_key_evictions",
@@ -187,9 +197,15 @@ impl KeysState {
     fn needs_recount(&self, now: &State) -> bool {
         let requests: u64 = self.usage.values().map(|usage| usage.requests).sum();
         let mut partitions = now.partitions();
-        let writes_left = partitions.try_fold(requests / RECOUNT_DIVISOR, |left, (id, it)| {
-            left.checked_sub(self.counted.partition(id).vector.lag_behind(&it.vector))
-        });
+        let writes_left =
+            partitions.try_fold(requests / RECOUNT_DIVISOR, |left, (id, partition)| {
+                left.checked_sub(
+                    self.counted
+                        .partition(id)
+                        .vector
+                        .lag_behind(&partition.vector),
+                )
+            });
         writes_left.is_none() || now.present() != self.counted.present()
     }
 }

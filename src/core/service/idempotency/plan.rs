@@ -56,7 +56,9 @@ struct Source<'a> {
 
 impl Source<'_> {
     fn is_stable(&self, partition: PartitionId, dot: Dot) -> bool {
-        self.stable.get(&partition).is_some_and(|it| it.covers(dot))
+        self.stable
+            .get(&partition)
+            .is_some_and(|vector| vector.covers(dot))
     }
 }
 
@@ -96,12 +98,15 @@ impl RecordPlan {
                 let unstable = row
                     .acceptances
                     .iter()
-                    .filter(|it| !source.is_stable(partition, it.dot));
-                let times = unstable.map(|it| it.time).chain(duplicates.unstable_from);
+                    .filter(|acceptance| !source.is_stable(partition, acceptance.dot));
+                let times = unstable
+                    .map(|acceptance| acceptance.time)
+                    .chain(duplicates.unstable_from);
                 duplicates.unstable_from = times.min();
                 // A record can arrive before its count.
                 let vector = &source.state.partition(partition).vector;
-                row.acceptances.retain(|it| vector.covers(it.dot));
+                row.acceptances
+                    .retain(|acceptance| vector.covers(acceptance.dot));
                 duplicates.requests.push(row.acceptances);
             }
             ControlFlow::Continue(())
@@ -165,8 +170,8 @@ impl RecordPlan {
         let counter =
             count.and_then(|count| EntityId::new(Collection::Counters, &count.counter).ok());
         let duplicates = counter.as_ref().and_then(|id| self.duplicates.get(id));
-        let can_settle =
-            duplicates.is_none_or(|it| it.unstable_from.is_none_or(|from| time < from));
+        let can_settle = duplicates
+            .is_none_or(|duplicates| duplicates.unstable_from.is_none_or(|from| time < from));
         let mut dots = entity.cells().map(|(_, cell)| cell.dot);
         Some(StoredRequest {
             time,
@@ -184,7 +189,8 @@ impl RecordPlan {
             let vector = &state.partition(id.partition()).vector;
             // A cell beyond the vector may correct counts that have not arrived.
             let entity = read_entity(rows, id).map(Option::unwrap_or_default).ok();
-            let entity = entity.filter(|it| it.cells().all(|(_, cell)| vector.covers(cell.dot)));
+            let entity =
+                entity.filter(|entity| entity.cells().all(|(_, cell)| vector.covers(cell.dot)));
             let (Some(entity), Some(any)) = (entity, requests.iter().flatten().next()) else {
                 self.deletions.remove(&id.partition());
                 continue;

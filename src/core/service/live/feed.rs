@@ -146,13 +146,16 @@ impl Feed {
     /// and it has listeners.
     pub(crate) fn remove_follower(&self, subject: &FeedSubject, if_unused: bool) -> bool {
         let mut channels = lock(&self.channels);
-        let Some(followers) = channels.as_mut().and_then(|it| it.followers.as_mut()) else {
+        let Some(followers) = channels
+            .as_mut()
+            .and_then(|channels| channels.followers.as_mut())
+        else {
             return true;
         };
         let stays = if_unused
             && followers
                 .get(subject)
-                .is_some_and(|it| it.receiver_count() > 0);
+                .is_some_and(|sender| sender.receiver_count() > 0);
         if !stays {
             followers.remove(subject);
         }

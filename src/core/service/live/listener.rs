@@ -87,7 +87,9 @@ impl SendCursor {
             return item.group > self.group;
         }
         let known = self.known.as_ref();
-        let vector = known.map_or(&self.vector, |it| &it.partition(item.id.partition()).vector);
+        let vector = known.map_or(&self.vector, |state| {
+            &state.partition(item.id.partition()).vector
+        });
         item.dots.iter().any(|dot| !vector.covers(*dot))
     }
 }
@@ -303,7 +305,7 @@ impl Listener {
             let (ours, positions) = (service.store.replica(), service.checkpoints.positions());
             let base = since
                 .base()
-                .and_then(|it| positions.cut(&read_view, it).ok())
+                .and_then(|moment| positions.cut(&read_view, moment).ok())
                 .unwrap_or_default();
             let items = page.entities.into_iter().filter_map(|(id, entity)| {
                 let is_local = is_changed_by(ours, &entity, base.vector(id.partition()));

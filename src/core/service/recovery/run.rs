@@ -208,13 +208,13 @@ fn plan_chunk(
     let view = &reader.view;
     view.read_ahead(chunk.len() + 1, || {
         let collections = Collection::ALL.into_iter();
-        for rules in collections.filter_map(|it| features.collection(it)) {
+        for rules in collections.filter_map(|collection| features.collection(collection)) {
             rules.read_ahead(view);
         }
         chunk
             .iter()
-            .filter(|it| with_lifetimes(view, &it.id, Entity::default()).is_ok())
-            .filter(|it| view.entity(&it.id).is_ok())
+            .filter(|entity| with_lifetimes(view, &entity.id, Entity::default()).is_ok())
+            .filter(|entity| view.entity(&entity.id).is_ok())
             .count()
     })?;
     let mut cutoffs = TopicCutoffs::new(&reader.view, retention, reader.now_ms);
@@ -227,7 +227,8 @@ fn plan_chunk(
             features.require(id.collection())?;
         }
         let rules = features.collection(id.collection());
-        let shows_same = |one: &_, other: &_| rules.is_some_and(|it| it.shows_same(one, other));
+        let shows_same =
+            |one: &_, other: &_| rules.is_some_and(|rules| rules.shows_same(one, other));
         let entities = [&backup, &current];
         let Some(mut outcome) = plan(&id, entities, reader.now_ms, overwrite, shows_same) else {
             continue;

@@ -38,7 +38,7 @@ impl<'a> TopicCutoffs<'a> {
         let (topic, message) = match read_topic_key(id.key()) {
             Some((topic, TopicEntity::Message(message))) => (topic, Some(message)),
             Some((topic, TopicEntity::Request)) => {
-                (topic, PostRecord::read(entity).map(|it| it.id))
+                (topic, PostRecord::read(entity).map(|record| record.id))
             }
             Some((_, TopicEntity::Settings)) | None => return Ok(false),
         };

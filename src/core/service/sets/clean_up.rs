@@ -66,7 +66,9 @@ impl SetCleanUp {
             }
         }
         let state = read_set(batch.rows(), &self.set, self.before_ms)?;
-        write(batch, &self.set.id(), |it| self.lifetime_cells(&state, it))?;
+        write(batch, &self.set.id(), |edit| {
+            self.lifetime_cells(&state, edit)
+        })?;
         Ok(true)
     }
 

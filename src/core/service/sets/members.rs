@@ -70,7 +70,9 @@ pub fn first_members(
         if row.is_hidden() {
             return ControlFlow::Continue(());
         }
-        match partly_expired.map_or(Ok(true), |state| row.read().map(|it| state.contains(&it))) {
+        match partly_expired.map_or(Ok(true), |state| {
+            row.read().map(|member| state.contains(&member))
+        }) {
             Ok(is_live) => members.extend(is_live.then_some(id)),
             Err(error) => result = Err(error),
         }

@@ -79,7 +79,9 @@ impl<'a> Attempts<'a> {
         let (mut routes, mut unreachable) = (Routes::new(), PartitionSet::EMPTY);
         for partition in partitions.iter() {
             let is_in = |routes: &Routes, store: &Uuid| {
-                routes.get(store).is_some_and(|it| it.contains(partition))
+                routes
+                    .get(store)
+                    .is_some_and(|partitions| partitions.contains(partition))
             };
             let candidates = self.router.candidates(partition).into_iter();
             let best = candidates

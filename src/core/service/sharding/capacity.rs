@@ -53,7 +53,8 @@ impl Call for CapacityCall {
 
     async fn run(self, service: &Service) -> Result<Capacity, ServiceError> {
         let members = service.cluster.members().await.into_iter();
-        let relayed = members.filter(|it| it.alive && matches!(it.route, Route::Relayed(_)));
+        let relayed =
+            members.filter(|member| member.alive && matches!(member.route, Route::Relayed(_)));
         let snapshot = service.store.snapshot();
         Ok(Capacity {
             present: snapshot.state().whole().intersection(PartitionSet::USER),

@@ -96,7 +96,9 @@ impl ChangeRange<'_> {
     /// Returns the partitions whose base lacks known writes.
     pub(super) fn changed(&self) -> PartitionSet {
         let partitions = PartitionId::user_partitions();
-        partitions.filter(|it| self.lag(*it) > 0).collect()
+        partitions
+            .filter(|partition| self.lag(*partition) > 0)
+            .collect()
     }
 
     pub(super) fn call(
@@ -164,7 +166,7 @@ impl ChangesCall {
             partition: start.partition,
             after: start
                 .after
-                .and_then(|it| it.dot(replicas.map(|(id, _)| id))),
+                .and_then(|cursor| cursor.dot(replicas.map(|(id, _)| id))),
             has_same_base: start.base_hash == Some(hash(start.partition)),
         };
         let budget = DeltaBudget {

@@ -101,8 +101,7 @@ impl Follower {
     async fn follow(&mut self) -> ServiceError {
         let service = Arc::clone(&self.service);
         let mut advances = service.router.known.advances(self.subject.partitions());
-        let counts_losses =
-            matches!(self.subject, FeedSubject::Changes(it) if it != Some(Collection::Topics));
+        let counts_losses = matches!(self.subject, FeedSubject::Changes(collection) if collection != Some(Collection::Topics));
         loop {
             advances.mark_unchanged();
             let _no_positions = service.checkpoints.begin().await;
@@ -219,7 +218,10 @@ impl Follower {
                 // An entity without such a write comes with the next round.
                 let is_due = |dot: &Dot| {
                     let is_known = range.known.partition(partition).vector.covers(*dot);
-                    let is_ahead = sent.0.get(&partition).is_some_and(|it| it.covers(*dot));
+                    let is_ahead = sent
+                        .0
+                        .get(&partition)
+                        .is_some_and(|vector| vector.covers(*dot));
                     (is_known || is_ahead) && !base.vector(partition).covers(*dot)
                 };
                 let dots: Box<[Dot]> = entity.dots().into_iter().filter(is_due).collect();

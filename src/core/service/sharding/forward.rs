@@ -118,13 +118,18 @@ impl Service {
         follow_ups: Vec<(usize, Write)>,
         outcomes: &mut [Option<Outcome>],
     ) {
-        let writes = follow_ups.iter().map(|(_, it)| Ok(it.clone())).collect();
+        let writes = follow_ups
+            .iter()
+            .map(|(_, write)| Ok(write.clone()))
+            .collect();
         let results = self.forward(caller, needs, writes, Commits::Many).await;
         for ((index, Write { command, .. }), result) in follow_ups.into_iter().zip(results) {
             match (&mut outcomes[index], result) {
                 (Some(Ok((_, receipts))), Some(Ok((_, more)))) => receipts.extend(more),
                 (outcome, Some(Err(error))) => {
-                    if let Some(error) = command.feature().and_then(|it| it.follow_up_failed(error))
+                    if let Some(error) = command
+                        .feature()
+                        .and_then(|command| command.follow_up_failed(error))
                     {
                         *outcome = Some(Err(error));
                     }
@@ -148,7 +153,10 @@ impl Forwarding<'_> {
                     "not tried, because the replies before it are too large; send it again";
                 let error = ServiceError::Overloaded(detail.to_owned());
                 self.ended.push((part, Some(Err(error))));
-            } else if let Some((store, _)) = routes.iter().find(|(_, it)| it.contains(partition)) {
+            } else if let Some((store, _)) = routes
+                .iter()
+                .find(|(_, partitions)| partitions.contains(partition))
+            {
                 groups.entry(*store).or_default().push(part);
             } else {
                 let error = part.refusal.take();
@@ -170,7 +178,7 @@ impl Forwarding<'_> {
                 }
                 Err(failure) => failure,
             };
-            let partitions = parts.iter().map(|it| it.write.id.partition()).collect();
+            let partitions = parts.iter().map(|part| part.write.id.partition()).collect();
             let may_repeat = match &failure {
                 CallFailure::NotRun(_) => true,
                 CallFailure::NoResponse(_) => self.commits == Commits::None,
@@ -183,7 +191,9 @@ impl Forwarding<'_> {
                 self.pending.extend(parts);
             } else {
                 let error = ServiceError::from(failure);
-                let failed = parts.into_iter().map(|it| (it, Some(Err(error.clone()))));
+                let failed = parts
+                    .into_iter()
+                    .map(|part| (part, Some(Err(error.clone()))));
                 self.ended.extend(failed);
             }
         }
@@ -257,7 +267,7 @@ impl Forwarding<'_> {
                 }
                 Ok((Reply::Feature(reply), _)) if reply.is_unfinished() => {
                     let command = part.write.command.feature();
-                    if let Some(command) = command.and_then(|it| it.resume(&*reply)) {
+                    if let Some(command) = command.and_then(|command| command.resume(&*reply)) {
                         part.write.command = Command::Feature(command);
                         self.pending.push(part);
                     } else {
@@ -276,7 +286,7 @@ impl Forwarding<'_> {
                     }
                     let index = part.index;
                     self.follow_ups
-                        .extend(follow_ups.into_iter().map(|it| (index, it)));
+                        .extend(follow_ups.into_iter().map(|write| (index, write)));
                     self.ended.push((part, Some(outcome)));
                 }
             }
@@ -292,7 +302,10 @@ fn split(index: usize, write: Write, parts: &mut Vec<Part>) -> Result<(), Servic
         write,
         refusal: None,
     };
-    if write.partitions().any(|it| it != write.id.partition()) {
+    if write
+        .partitions()
+        .any(|partition| partition != write.id.partition())
+    {
         let Command::Feature(whole) = &write.command else {
             return Err(ServiceError::CrossPartition);
         };

@@ -36,7 +36,7 @@ pub fn count_partitions(map: &ShardMap) -> ShardingStatus {
         }));
         let writable = map
             .live_replicas(partition)
-            .filter(|(_, it)| it.condition.is_writable());
+            .filter(|(_, node)| node.condition.is_writable());
         if map.live_replicas(partition).next().is_none() {
             status.unreachable += 1;
         } else if writable.count() < status.replication_factor.into() {
@@ -53,16 +53,18 @@ pub(crate) fn missing_copies(map: &ShardMap) -> Option<String> {
         let owners = map
             .layout
             .owners(partition)
-            .filter_map(|it| map.nodes.get(&it.store));
+            .filter_map(|owner| map.nodes.get(&owner.store));
         map.live_replicas(partition).count() + owners.filter(|node| !node.is_up).count()
     };
     let required = usize::from(map.layout.replication_factor);
     let lacking: PartitionSet = PartitionId::user_partitions()
-        .filter(|it| copies(*it) < required)
+        .filter(|partition| copies(*partition) < required)
         .collect();
-    let worst = lacking.iter().min_by_key(|it| copies(*it))?;
-    let mut owners = lacking.iter().flat_map(|it| map.layout.owners(it));
-    let advice = match owners.find(|it| !map.nodes.contains_key(&it.store)) {
+    let worst = lacking.iter().min_by_key(|partition| copies(*partition))?;
+    let mut owners = lacking
+        .iter()
+        .flat_map(|partition| map.layout.owners(partition));
+    let advice = match owners.find(|owner| !map.nodes.contains_key(&owner.store)) {
         _ if copies(worst) == 0 => {
             "restore a backup, or run `grapevine cluster rebalance --accept-loss`".to_owned()
         }

@@ -118,7 +118,9 @@ impl Coordinator<'_> {
             Err(_) => 1,
         };
         // The hashes in a checkpoint cover all partitions.
-        if partitions != PartitionSet::USER && !base.is_some_and(|it| positions.remembers(it)) {
+        if partitions != PartitionSet::USER
+            && !base.is_some_and(|moment| positions.remembers(moment))
+        {
             self.refresh(PartitionSet::USER).await;
         }
         let waited = self.wait_for_cut(caller, PartitionSet::USER, lacking).await;

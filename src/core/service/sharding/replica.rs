@@ -102,7 +102,11 @@ impl Call for WriteCall {
 
     async fn run(self, service: &Service) -> Result<WriteResponse, ServiceError> {
         let caller = service.forwarded_caller(&self.origin);
-        let partitions: PartitionSet = self.writes.iter().map(|it| it.id.partition()).collect();
+        let partitions: PartitionSet = self
+            .writes
+            .iter()
+            .map(|write| write.id.partition())
+            .collect();
         let needs = self.needs.within(partitions);
         wait_for_required(service, &caller, partitions, &needs).await?;
         if self.is_read {
@@ -124,7 +128,7 @@ impl Call for WriteCall {
         if writes.iter().any(has_references) {
             let shared = service.shared().ok_or_else(ServiceError::closing)?;
             let rows = ClusterRows::for_writes(shared, self.needs, self.routes);
-            for command in writes.iter().filter_map(|it| it.command.feature()) {
+            for command in writes.iter().filter_map(|write| write.command.feature()) {
                 command.read_ahead(&rows);
             }
             let access = Arc::new(RemoteAccess {
@@ -179,7 +183,8 @@ impl Service {
         caller: &Caller,
         writes: Vec<Write>,
     ) -> Result<Vec<Write>, ServiceError> {
-        let lacking = |snapshot: &Snapshot| writes.iter().map(|it| it.lacking(snapshot)).sum();
+        let lacking =
+            |snapshot: &Snapshot| writes.iter().map(|write| write.lacking(snapshot)).sum();
         let _not_here = self.wait_until(caller, lacking).await;
         let writes: Vec<_> = writes.into_iter().map(Ok).collect();
         self.prepare_fenced(caller, &writes).await?;
@@ -219,14 +224,16 @@ impl Service {
         for _ in 0..MAX_COMMITS {
             let indexes: Vec<usize> = pending.iter().map(|(index, _)| *index).collect();
             let committed = async {
-                if let Some(remote) = remote.as_ref().filter(|it| it.missed() > 0) {
+                if let Some(remote) = remote.as_ref().filter(|remote| remote.missed() > 0) {
                     remote.rows.fetch_missed().await?;
                 }
                 let writes = mem::take(&mut pending);
                 let (context, remote) = (context.clone(), remote.clone());
-                let commit = self.store.write_batch_on(CommitThread::Writer, move |it| {
-                    commit(writes, &context, remote.as_deref(), it)
-                });
+                let commit = self
+                    .store
+                    .write_batch_on(CommitThread::Writer, move |batch| {
+                        commit(writes, &context, remote.as_deref(), batch)
+                    });
                 Ok::<_, ServiceError>(commit.await?)
             };
             let pass = match committed.await {
@@ -271,8 +278,10 @@ fn commit(
     remote: Option<&RemoteAccess>,
     batch: &mut BatchWriter<'_, '_>,
 ) -> Pass {
-    let (indexes, writes): (Vec<usize>, _) =
-        writes.into_iter().map(|(at, it)| (at, Ok(it))).unzip();
+    let (indexes, writes): (Vec<usize>, _) = writes
+        .into_iter()
+        .map(|(at, write)| (at, Ok(write)))
+        .unzip();
     let (mut deferred, mut deferred_ids) = (Vec::new(), BTreeSet::new());
     let mut follow_ups = Vec::new();
     let result = run_all(

@@ -118,7 +118,7 @@ impl Coordinator<'_> {
         let mut left = token.clone();
         left.forget(vector);
         let positions = self.checkpoints.positions();
-        let holds = |it: &Moment| positions.holds(view, *it).unwrap_or(false);
+        let holds = |moment: &Moment| positions.holds(view, *moment).unwrap_or(false);
         for moment in token.moments().filter(holds) {
             left.forget_moment(moment.origin);
         }
@@ -152,5 +152,7 @@ pub(super) async fn wait_for_required(
     needs: &RequiredWrites,
 ) -> Result<(), ServiceError> {
     service.store.snapshot().require(partitions)?;
-    service.wait_until(caller, |it| needs.lacking(it)).await
+    service
+        .wait_until(caller, |snapshot| needs.lacking(snapshot))
+        .await
 }

@@ -267,9 +267,10 @@ impl Coordinator<'_> {
                     .zip(earlier)
                     .filter(|(id, _)| !absent.contains(*id))
                 {
-                    let resolve = |it: &PartitionReport| {
-                        it.resolve(known.partition(id))
-                            .or_else(|| it.resolve(&earlier))
+                    let resolve = |report: &PartitionReport| {
+                        report
+                            .resolve(known.partition(id))
+                            .or_else(|| report.resolve(&earlier))
                     };
                     match changed.get(&id).map(resolve) {
                         None => reports.push((id, earlier)),

@@ -249,7 +249,7 @@ fn walk(
         match reader.section()? {
             Section::Header(_) => return Err(damaged("it has a second header")),
             Section::Partition(head) => {
-                let before = current.replace(head.clone()).map(|it| it.partition);
+                let before = current.replace(head.clone()).map(|head| head.partition);
                 if before >= Some(head.partition) {
                     return Err(damaged("its partitions are not in order"));
                 }

@@ -64,11 +64,13 @@ impl PartitionImport {
 /// Returns what a peer would send of an entity to a node with the vector `ours`.
 fn state(entity: EntityCells, ours: &VersionVector) -> EntityState {
     let mut cells = entity.cells;
-    let names = cells.iter().map(|it| CellName::new(&it.field, &it.cell));
+    let names = cells
+        .iter()
+        .map(|change| CellName::new(&change.field, &change.cell));
     let mut names: Vec<CellName> = names.collect();
     names.sort_unstable();
     names.dedup();
-    cells.retain(|it| !ours.covers(it.cell.dot));
+    cells.retain(|change| !ours.covers(change.cell.dot));
     EntityState {
         id: entity.id,
         names,

@@ -71,7 +71,9 @@ impl Seal {
     /// Returns the key of the file, if one of `secrets` has sealed it. The key opens no other file.
     #[must_use]
     pub fn key(&self, secrets: &[SecretKeys]) -> Option<Key> {
-        let keys = secrets.iter().find(|it| it.fingerprint == self.fingerprint);
+        let keys = secrets
+            .iter()
+            .find(|keys| keys.fingerprint == self.fingerprint);
         keys.map(|keys| keys.files.derive(&self.salt))
     }
 
@@ -342,7 +344,11 @@ mod tests {
     fn a_sealed_file_hides_its_content_and_can_be_read_twice() {
         let long = vec![7; 3 * SEGMENT_BYTES + 1];
         let file = sealed(&[PIECES[0], &long]);
-        assert!(!file.windows(8).any(|it| it == b"first pi" || it == [7; 8]));
+        assert!(
+            !file
+                .windows(8)
+                .any(|window| window == b"first pi" || window == [7; 8])
+        );
         assert_ne!(
             file[PREAMBLE_BYTES..70],
             sealed(&PIECES)[PREAMBLE_BYTES..70]

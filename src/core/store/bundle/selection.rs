@@ -78,7 +78,7 @@ impl<R: Read + Seek> Selection<R> {
                     entity
                         .cells
                         .extend(lifetimes.into_iter().flatten().cloned());
-                    let sizes = entity.cells.iter().map(|it| it.cell.value.size());
+                    let sizes = entity.cells.iter().map(|change| change.cell.value.size());
                     bytes += sizes.sum::<usize>();
                     chunk.push(entity);
                 }
@@ -152,7 +152,7 @@ fn each_entity(
             if partition.replace(entity.id.partition()) != Some(entity.id.partition()) {
                 seen.clear();
             }
-            let mut replicas = entity.cells.iter().map(|it| it.cell.dot.replica);
+            let mut replicas = entity.cells.iter().map(|change| change.cell.dot.replica);
             let first = replicas.next();
             if replicas.all(|replica| Some(replica) == first) || seen.insert(entity.id.clone()) {
                 visit(pass, entity)?;

@@ -138,7 +138,9 @@ impl Replicas {
         let mut entries = Vec::with_capacity(stored.0.len());
         for (step, seq) in stored.0 {
             number = number.saturating_add(step);
-            let id = usize::try_from(number).ok().and_then(|it| self.ids.get(it));
+            let id = usize::try_from(number)
+                .ok()
+                .and_then(|index| self.ids.get(index));
             let id = id.ok_or(StoreError::Key(REPLICAS_NAME))?;
             entries.push((*id, Seq::new(seq)));
         }

@@ -26,7 +26,7 @@ impl EntityCache {
     ) -> Result<StoredEntity, StoreError> {
         let cached = lock(&self.0)
             .iter()
-            .find(|(it, ..)| it == key)
+            .find(|(cached, ..)| cached == key)
             .map(|(.., stored)| stored.clone());
         let stored = cached.map_or_else(read, Ok)?;
         if stored.entity.is_large() && length <= MAX_ROW_BYTES {

@@ -132,7 +132,9 @@ impl Generation {
             match &value {
                 Some(RowValue::Bytes(row)) => bytes += row.len(),
                 Some(RowValue::Large(large)) => {
-                    let earlier = shard.get(&key, group).and_then(|it| shard.owned_value(it));
+                    let earlier = shard
+                        .get(&key, group)
+                        .and_then(|value| shard.owned_value(value));
                     large_bytes +=
                         large.memory_bytes(earlier.as_ref().and_then(RowValue::as_large));
                 }

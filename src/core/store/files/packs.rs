@@ -195,7 +195,7 @@ pub(super) fn has_collection(first: &[u8], pack: &[u8], collection: u8) -> bool 
     let mut at = 0;
     let mut entries = iter::from_fn(|| Entry::read(pack, &mut at));
     first.get(1) == Some(&collection)
-        || entries.any(|it| it.shared == 1 && pack[it.suffix].first() == Some(&collection))
+        || entries.any(|entry| entry.shared == 1 && pack[entry.suffix].first() == Some(&collection))
 }
 
 /// Returns the pack that has the row `key`, and the value in it.

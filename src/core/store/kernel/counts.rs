@@ -75,7 +75,9 @@ impl WriteBatch<'_> {
 /// Returns the index in [`KEY_COLLECTIONS`] and the name of the key that an entity belongs to.
 fn key_name(id: &EntityId) -> Option<(usize, &str)> {
     let collection = id.collection();
-    let index = KEY_COLLECTIONS.iter().position(|it| *it == collection)?;
+    let index = KEY_COLLECTIONS
+        .iter()
+        .position(|other| *other == collection)?;
     let name = match collection.rules().partitioning {
         Partitioning::Groups { .. } => {
             layout::size_key(id.partition(), id)?;

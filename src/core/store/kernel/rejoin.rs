@@ -54,7 +54,11 @@ impl WriteBatch<'_> {
             changed = true;
         }
         let mut allocator = DotAllocator::new(issue.replica, state.vector.get(issue.replica));
-        let their_cells: BTreeMap<_, _> = rejoin.stored.iter().map(|it| (&it.0, &it.1)).collect();
+        let their_cells: BTreeMap<_, _> = rejoin
+            .stored
+            .iter()
+            .map(|stored| (&stored.0, &stored.1))
+            .collect();
         for id in self.ids(partition)? {
             // No deletion in such a collection was garbage-collected, so the usual merge is enough.
             let needs_rejoin = match id.collection().rules().deletions {

@@ -48,7 +48,9 @@ impl Rows for WriteBatch<'_> {
                 && let Some((new, row)) = changed.next_if(|(new, _)| new.as_slice() <= key)
             {
                 is_changed = new == key;
-                flow = row.clone().map_or(flow, |it| visit(new, &it.into_bytes()));
+                flow = row
+                    .clone()
+                    .map_or(flow, |value| visit(new, &value.into_bytes()));
             }
             if flow.is_continue() && !is_changed {
                 flow = visit(key, row);
@@ -58,7 +60,9 @@ impl Rows for WriteBatch<'_> {
         while flow.is_continue()
             && let Some((new, row)) = changed.next()
         {
-            flow = row.clone().map_or(flow, |it| visit(new, &it.into_bytes()));
+            flow = row
+                .clone()
+                .map_or(flow, |value| visit(new, &value.into_bytes()));
         }
         Ok(())
     }

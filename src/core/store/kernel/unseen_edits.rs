@@ -93,7 +93,8 @@ impl Side<'_> {
             cell.value == Value::Tombstone && (self.has_seen)(key, cell)
         };
         let hiding = entity.fields().filter(|(key, field)| {
-            let is_unseen_value = |it: &Cell| it.bytes().is_some() && !(self.has_seen)(key, it);
+            let is_unseen_value =
+                |cell: &Cell| cell.bytes().is_some() && !(self.has_seen)(key, cell);
             is_seen_tombstone(key, field.winner()) && field.cells().any(is_unseen_value)
         });
         let hiding: BTreeSet<FieldKey> = hiding.map(|(key, _)| key.clone()).collect();

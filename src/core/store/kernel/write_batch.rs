@@ -497,7 +497,7 @@ fn dependencies(
     replica: ReplicaId,
 ) -> CausalContext {
     let has_parts = || {
-        let new = cells.iter().map(|it| (&it.field, &it.cell));
+        let new = cells.iter().map(|change| (&change.field, &change.cell));
         let mut all = new.chain(stored.cells());
         all.any(|(key, cell)| key.attribute().is_some() && matches!(cell.value, Value::Part(_)))
     };
@@ -511,6 +511,6 @@ fn dependencies(
     let replaced = cells
         .iter()
         .filter(|_| is_count)
-        .flat_map(|it| it.cell.seen.iter());
+        .flat_map(|change| change.cell.seen.iter());
     replaced.chain(stored.last_dot(replica)).collect()
 }

@@ -199,7 +199,7 @@ impl<'a> UncoveredLog<'a> {
     /// Returns the position before the first row that `replica` or a later one can have.
     fn skip_covered(&self, mut replica: ReplicaId) -> Option<Dot> {
         if let Some(replicas) = &self.replicas {
-            replica = *replicas.get(replicas.partition_point(|it| *it < replica))?;
+            replica = *replicas.get(replicas.partition_point(|id| *id < replica))?;
         }
         Some(Dot::new(replica, self.base.get(replica)))
     }

@@ -333,7 +333,7 @@ pub(super) fn write_rows(
     let changes = changes.map(|(key, value)| {
         (
             (table, key),
-            value.map(|it| crate::RowValue::Bytes(it.into())),
+            value.map(|bytes| crate::RowValue::Bytes(bytes.into())),
         )
     });
     let rows = Generation::default();

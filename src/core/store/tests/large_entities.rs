@@ -76,7 +76,9 @@ async fn change(
     value: Option<&[u8]>,
 ) -> TestResult {
     let value = value.map(|bytes| FieldValue::Bytes(bytes.to_vec()));
-    let changes: FieldChanges = fields.map(|it| (it.to_string(), value.clone())).collect();
+    let changes: FieldChanges = fields
+        .map(|number| (number.to_string(), value.clone()))
+        .collect();
     let written = store.write(id.clone(), move |edit| {
         let cells = MapEdit::new(edit.entity, edit.dot, edit.time, 0).change(&changes);
         Ok::<_, String>((cells, ()))
@@ -172,7 +174,7 @@ proptest! {
         let (mut entity, mut earlier) = (Entity::default(), None);
         for (seq, (first, count, kind)) in (1..).zip(steps) {
             let (dot, time) = (Dot::new(REPLICA, Seq::new(seq)), Timestamp::from_unix_ms(seq));
-            for name in (first..first + count).map(|it| it.to_string()) {
+            for name in (first..first + count).map(|number| number.to_string()) {
                 let map = LwwMap::new(&entity);
                 let cells = match kind {
                     0 if count % 4 == 0 => map.remove(dot),

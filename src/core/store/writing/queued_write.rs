@@ -205,17 +205,18 @@ fn preserve_unbound_values(
     incarnation: &mut Incarnation,
     now_ms: u64,
 ) -> Result<(), StoreError> {
-    for incoming in op.entities.iter().filter(|it| it.fence.is_some()) {
+    for incoming in op.entities.iter().filter(|entity| entity.fence.is_some()) {
         let Some(rules) = read_entity(write_batch, &UnbindRules::entity_id())? else {
             break;
         };
-        let is_replaced =
-            |it: &Entity| it.binding().is_none() && it.fence() < incoming.fence.as_ref();
+        let is_replaced = |entity: &Entity| {
+            entity.binding().is_none() && entity.fence() < incoming.fence.as_ref()
+        };
         // A repair must still be able to replace a row that cannot be read.
         let stored = read_entity(write_batch, &incoming.id).ok().flatten();
         let state = write_batch.state();
         let Some(stored) =
-            stored.filter(|it| is_replaced(it) && state.whole().contains(op.partition))
+            stored.filter(|entity| is_replaced(entity) && state.whole().contains(op.partition))
         else {
             continue;
         };

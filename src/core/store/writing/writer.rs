@@ -291,7 +291,7 @@ impl Writer {
             };
             let _not_the_owner = log
                 .metadata()
-                .and_then(|it| log.set_modified(it.modified()?));
+                .and_then(|metadata| log.set_modified(metadata.modified()?));
             log.sync_all()
         });
         if let Err(error) = synced {

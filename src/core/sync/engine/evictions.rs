@@ -70,7 +70,11 @@ impl Engine {
             return false;
         }
         self.topology.reachable().all(|replica| {
-            let reported = self.reports.stored.get(&replica).map(|it| it.report.store);
+            let reported = self
+                .reports
+                .stored
+                .get(&replica)
+                .map(|stored| stored.report.store);
             let store = reported.or_else(|| self.peers.get(replica).map(|peer| peer.store));
             store.is_some_and(|store| {
                 self.evictions.is_evicted(store)

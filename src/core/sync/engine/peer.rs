@@ -216,7 +216,10 @@ impl ParkedPushes {
     pub(super) fn take(&mut self, partition: PartitionId) -> Vec<ReceivedPush> {
         let records = self.records.remove(&partition).unwrap_or_default();
         self.count -= records.len();
-        self.bytes -= records.iter().map(|it| it.record.weight()).sum::<usize>();
+        self.bytes -= records
+            .iter()
+            .map(|queued| queued.record.weight())
+            .sum::<usize>();
         records
     }
 }

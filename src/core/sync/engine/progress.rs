@@ -65,7 +65,7 @@ impl Engine {
             let mut status = self.status(view, now, replica);
             let present = self
                 .reported_status(replica)
-                .map_or(PartitionSet::EMPTY, |it| it.present);
+                .map_or(PartitionSet::EMPTY, |status| status.present);
             status.replicas_agree = disputed.intersection(present).is_empty();
             // A connection shows more than an older bundle.
             let is_newer = |liveness: &BundleLiveness| {
@@ -110,7 +110,7 @@ impl Engine {
             backlog,
             remaining_ms: active
                 .zip(backlog)
-                .and_then(|(it, left)| it.remaining_ms(left.total())),
+                .and_then(|(progress, left)| progress.remaining_ms(left.total())),
             is_stalled: active.is_some_and(|progress| progress.idle_ms >= STALLED_AFTER_MS),
             pending: connected.map_or(0, super::peer::Peer::transfers),
             last_heard_ms: match relays {

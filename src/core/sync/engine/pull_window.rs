@@ -41,7 +41,10 @@ impl PullWindow {
 
     /// Records how long the peer took to respond to any request.
     pub(super) fn record_response(&mut self, took_ms: u64) {
-        self.round_trip_ms = Some(self.round_trip_ms.map_or(took_ms, |it| it.min(took_ms)));
+        self.round_trip_ms = Some(
+            self.round_trip_ms
+                .map_or(took_ms, |before_ms| before_ms.min(took_ms)),
+        );
     }
 
     /// Records how long a page took. The window grows up to `max_pulls`.

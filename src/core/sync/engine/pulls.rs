@@ -78,7 +78,8 @@ impl Engine {
                 return false;
             }
             let next = self.pulls.next_pending(peer, self.config.store);
-            let Some((partition, reason)) = next.and_then(|it| peer.pending.remove_entry(&it))
+            let Some((partition, reason)) =
+                next.and_then(|partition| peer.pending.remove_entry(&partition))
             else {
                 return false;
             };
@@ -277,7 +278,9 @@ impl Engine {
     /// Returns false while a pull that takes over a GC frontier waits for the horizon of its peer.
     fn has_horizon(&mut self, step: &mut Step<'_>, id: u64) -> bool {
         let needs_horizon = |pull: &Pull| {
-            pull.fresh && (pull.frontier()).is_some_and(|it| self.needs_horizon(pull.partition, it))
+            pull.fresh
+                && (pull.frontier())
+                    .is_some_and(|frontier| self.needs_horizon(pull.partition, frontier))
         };
         let is_needed = self.pulls.in_flight.get(&id).is_some_and(needs_horizon);
         let Some(pull) = self.pulls.in_flight.get_mut(&id).filter(|_| is_needed) else {
@@ -390,11 +393,20 @@ impl Engine {
         let pulls = self.pulls.in_flight.values();
         let pulls = pulls.filter(|pull| waits(pull).is_some_and(is_stalled));
         let pulls: Vec<_> = pulls.map(|pull| (pull.peer, pull.partition)).collect();
-        let rejoin = self.rejoin.as_ref().filter(|it| it.is_request_in_flight);
-        let rejoin = rejoin.filter(|it| is_stalled((it.peer, it.requested_ms)));
-        let repair = self.repair.as_ref().filter(|it| it.waits_for_peer());
-        let repair = repair.filter(|it| is_stalled((it.peer, it.progress_ms)));
-        let (rejoin, repair) = (rejoin.map(|it| it.peer), repair.map(|it| it.peer));
+        let rejoin = self
+            .rejoin
+            .as_ref()
+            .filter(|rejoin| rejoin.is_request_in_flight);
+        let rejoin = rejoin.filter(|rejoin| is_stalled((rejoin.peer, rejoin.requested_ms)));
+        let repair = self
+            .repair
+            .as_ref()
+            .filter(|repair| repair.waits_for_peer());
+        let repair = repair.filter(|repair| is_stalled((repair.peer, repair.progress_ms)));
+        let (rejoin, repair) = (
+            rejoin.map(|rejoin| rejoin.peer),
+            repair.map(|repair| repair.peer),
+        );
         let mut stalled = BTreeSet::new();
         self.pulls
             .interrupt(|pull| pulls.contains(&(pull.peer, pull.partition)));

@@ -129,8 +129,9 @@ impl Engine {
                     continue;
                 }
                 self.pulls.forget_interrupted(partition);
-                let is_same = |it: &mut RejoinSession| {
-                    (it.peer, it.partition, it.builder.cause()) == (replica, partition, cause)
+                let is_same = |session: &mut RejoinSession| {
+                    (session.peer, session.partition, session.builder.cause())
+                        == (replica, partition, cause)
                 };
                 self.rejoin = self.interrupted_rejoin.take_if(is_same);
                 if self.rejoin.is_some() {
@@ -166,7 +167,8 @@ impl Engine {
             .up(replica)
             .filter(|peer| !peer.is_unresponsive)?;
         let interrupted = self.interrupted_rejoin.as_ref();
-        let interrupted = interrupted.and_then(|it| peer.rejoins.remove_entry(&it.partition));
+        let interrupted =
+            interrupted.and_then(|session| peer.rejoins.remove_entry(&session.partition));
         // With a layout, the other rejoins wait for the horizon.
         let checkpoints = self.shards.layout_id().map(|_| PartitionId::checkpoints());
         let next = interrupted
@@ -206,7 +208,11 @@ impl Engine {
         announced: Timestamp,
         compact: CompactState,
     ) -> Result<(), Violation> {
-        let Some(rejoin) = self.rejoin.as_mut().filter(|it| it.awaits(sender, page_id)) else {
+        let Some(rejoin) = self
+            .rejoin
+            .as_mut()
+            .filter(|session| session.awaits(sender, page_id))
+        else {
             return Ok(());
         };
         let partition = rejoin.partition;
@@ -256,7 +262,10 @@ impl Engine {
         {
             rejoin.pending_applies = rejoin.pending_applies.saturating_sub(1);
             self.advance_rejoin(step);
-        } else if let Some(interrupted) = self.interrupted_rejoin.as_mut().filter(|it| it.id == id)
+        } else if let Some(interrupted) = self
+            .interrupted_rejoin
+            .as_mut()
+            .filter(|session| session.id == id)
         {
             interrupted.pending_applies = interrupted.pending_applies.saturating_sub(1);
         }
@@ -292,7 +301,8 @@ impl Engine {
     /// be rejoined for that, it makes room for them, and begins again later.
     fn rejoin_has_horizon(&mut self, step: &mut Step<'_>) -> bool {
         let needs_horizon = |rejoin: &RejoinSession| {
-            (rejoin.frontier.as_ref()).is_some_and(|it| self.needs_horizon(rejoin.partition, it))
+            (rejoin.frontier.as_ref())
+                .is_some_and(|frontier| self.needs_horizon(rejoin.partition, frontier))
         };
         let is_needed = self.rejoin.as_ref().is_some_and(needs_horizon);
         let Some(rejoin) = self.rejoin.as_mut().filter(|_| is_needed) else {
@@ -329,7 +339,7 @@ impl Engine {
 
     /// Ends a rejoin after an error of the store.
     pub(super) fn fail_rejoin(&mut self, now: Now, id: u64) {
-        self.interrupted_rejoin.take_if(|it| it.id == id);
+        self.interrupted_rejoin.take_if(|session| session.id == id);
         let failed = self.rejoin.take_if(|rejoin| rejoin.id == id);
         if failed.is_some() {
             self.rejoin_not_before_ms = now.monotonic_ms.saturating_add(REJOIN_RETRY_MS);

@@ -126,7 +126,8 @@ impl Engine {
         listing: ListingPage,
     ) -> Result<(), Violation> {
         let repair = self.repair.as_mut();
-        let Some(repair) = repair.filter(|it| it.awaits(sender, page_id, RepairPhase::Listing))
+        let Some(repair) =
+            repair.filter(|repair| repair.awaits(sender, page_id, RepairPhase::Listing))
         else {
             return Ok(());
         };
@@ -165,7 +166,8 @@ impl Engine {
         (handled, entities): (u32, Vec<EntityCells>),
     ) -> Result<(), Violation> {
         let repair = self.repair.as_mut();
-        let Some(repair) = repair.filter(|it| it.awaits(sender, page_id, RepairPhase::Cells))
+        let Some(repair) =
+            repair.filter(|repair| repair.awaits(sender, page_id, RepairPhase::Cells))
         else {
             return Ok(());
         };

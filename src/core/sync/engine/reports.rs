@@ -198,7 +198,9 @@ impl Engine {
 
     /// Returns true if the report of a peer says that it is catching up.
     pub(super) fn is_catching_up(&self, peer: ReplicaId) -> bool {
-        self.reports.get(peer).is_some_and(|it| it.catching_up)
+        self.reports
+            .get(peer)
+            .is_some_and(|report| report.catching_up)
     }
 
     /// Handles a change of our own links.
@@ -286,7 +288,8 @@ impl Engine {
             || (self.open_polls()).any(|poll| !last.polls_seen.contains(&poll))
             || (last.catching_up && !self.is_fetching())
             || (!last.settled && self.is_settled(step.view))
-            || (self.gc.members().take(MAX_REPORTED)).any(|it| last.cut.entries(it).is_none())
+            || (self.gc.members().take(MAX_REPORTED))
+                .any(|member| last.cut.entries(member).is_none())
     }
 
     /// Returns true if our partitions have changed since the report `last`.
@@ -349,7 +352,10 @@ impl Engine {
         for (origin, stored) in &mut stored {
             if stored.vectors.is_none() && Some(*origin) != step.view.replica() {
                 let (report, cut) = (&stored.report, &stored.report.cut);
-                let unknown = self.gc.members().filter(|it| cut.entries(*it).is_none());
+                let unknown = self
+                    .gc
+                    .members()
+                    .filter(|member| cut.entries(*member).is_none());
                 let unknown: Vec<_> = unknown.collect();
                 let without_them =
                     || (!unknown.is_empty()).then(|| report.decode(step.view, &unknown))?;

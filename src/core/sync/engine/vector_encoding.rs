@@ -264,7 +264,11 @@ impl Engine {
             }
             pull.encoding.misunderstood(partition, table)?;
             self.request_page(step, page_id.pull);
-        } else if let Some(rejoin) = self.rejoin.as_mut().filter(|it| it.awaits(sender, page_id)) {
+        } else if let Some(rejoin) = self
+            .rejoin
+            .as_mut()
+            .filter(|rejoin| rejoin.awaits(sender, page_id))
+        {
             rejoin.encoding.misunderstood(partition, table)?;
             self.request_state(step);
         }

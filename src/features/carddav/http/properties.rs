@@ -64,7 +64,9 @@ pub(super) fn collection_properties(
         Resource::Card(_) => &OF_CARD,
     };
     let value = |name: &Name| {
-        known.iter().find(|it| multistatus::name(it) == *name)?;
+        known
+            .iter()
+            .find(|property| multistatus::name(property) == *name)?;
         value(resource, name, book, &selection.prefix)
     };
     multistatus::properties(&resource.path(), selection, known, value)
@@ -104,7 +106,7 @@ fn value(resource: &Resource, name: &Name, book: &AddressBook, prefix: &str) -> 
             let privileges = [read, write].concat();
             let privileges = privileges
                 .iter()
-                .map(|it| ["<privilege><", *it, "/></privilege>"]);
+                .map(|privilege| ["<privilege><", *privilege, "/></privilege>"]);
             privileges.flatten().collect()
         }
         "supported-report-set" => REPORTS

@@ -82,12 +82,14 @@ pub(super) async fn proppatch(resource: &Resource, request: &Request<'_>) -> Dav
     let detail = "PROPPATCH needs a body with the element propertyupdate";
     let body = body.ok_or_else(|| ServiceError::malformed("body", detail))?;
     let changes = body.children.iter();
-    let changes = changes.filter_map(|it| Some((&it.name, it.child(&Space::Dav, "prop")?)));
+    let changes =
+        changes.filter_map(|change| Some((&change.name, change.child(&Space::Dav, "prop")?)));
     let changes: Vec<(&Name, &Element)> = changes
-        .flat_map(|(change, prop)| prop.children.iter().map(move |it| (change, it)))
+        .flat_map(|(change, prop)| prop.children.iter().map(move |property| (change, property)))
         .collect();
     let title = multistatus::name("displayname");
-    let is_allowed = *resource == Resource::Book && changes.iter().all(|(_, it)| it.name == title);
+    let is_allowed =
+        *resource == Resource::Book && changes.iter().all(|(_, property)| property.name == title);
     if let (true, Some((change, name))) = (is_allowed, changes.last()) {
         let name = (change.local != "remove").then(|| name.text.trim().to_owned());
         request.client.name_card_book(name).await?;

@@ -25,8 +25,8 @@ pub(crate) struct Request<'a> {
 
 /// Returns the program that sent a request.
 pub(super) fn program(headers: &HeaderMap, caller: &Caller) -> Program {
-    let text = |name| headers.get(name).and_then(|it| it.to_str().ok());
-    let login = text(header::AUTHORIZATION).and_then(|it| it.split_once(' '));
+    let text = |name| headers.get(name).and_then(|value| value.to_str().ok());
+    let login = text(header::AUTHORIZATION).and_then(|value| value.split_once(' '));
     let login = login.and_then(|(_, encoded)| BASE64_STANDARD.decode(encoded).ok());
     let login = String::from_utf8_lossy(login.as_deref().unwrap_or_default()).into_owned();
     let user = login.split_once(':').map_or("", |(user, _password)| user);

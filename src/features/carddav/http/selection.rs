@@ -34,8 +34,11 @@ impl PropertySelection {
     pub(super) fn read(body: Option<&Element>, headers: &HeaderMap) -> Self {
         let child = |name| body.and_then(|body| body.child(&Space::Dav, name));
         let named = child("prop").map(|prop| prop.children.as_slice());
-        let mut cards = named.into_iter().flatten().filter(|it| is_card(&it.name));
-        let is_four = cards.any(|it| it.attribute("version") == Some("4.0"));
+        let mut cards = named
+            .into_iter()
+            .flatten()
+            .filter(|element| is_card(&element.name));
+        let is_four = cards.any(|element| element.attribute("version") == Some("4.0"));
         let has = |name: &str, text: &str| {
             let values = headers.get_all(name).iter();
             let mut values = values.filter_map(|value| value.to_str().ok());

@@ -52,7 +52,7 @@ pub enum ContactReply {
 impl FeatureReply for ContactReply {
     fn bytes(&self) -> usize {
         match self {
-            Self::Contact { contact, .. } => codec::encode(contact).map_or(0, |it| it.len()),
+            Self::Contact { contact, .. } => codec::encode(contact).map_or(0, |bytes| bytes.len()),
             Self::Card { .. } | Self::Imported(_) | Self::Restored { .. } | Self::Photo { .. } => 0,
         }
     }

@@ -37,6 +37,6 @@ pub(crate) fn assign_groups_at(
 pub fn hide_deleted_groups(edit: &Edit<'_>, cells: &mut [FieldCell]) -> Result<(), ServiceError> {
     membership::hide_deleted_groups(edit.entity, cells, |group| {
         let card = read_entity(edit.rows, &contact_id(group)?)?.unwrap_or_default();
-        Ok(Deletion::from_entity(&card).map(|it| it.at))
+        Ok(Deletion::from_entity(&card).map(|deletion| deletion.at))
     })
 }

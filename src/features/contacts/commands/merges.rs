@@ -44,7 +44,8 @@ pub(super) fn run_unmerge(
     let other_entity = writer.other_entity(other)?;
     // With a layout, an earlier attempt may have ended after its first half.
     let deletion = Deletion::from_entity(&other_entity).filter(|_| writer.context.others.is_some());
-    let mut was_merged = deletion.is_some_and(|it| it.merged_into.as_deref() == Some(id.key()));
+    let mut was_merged =
+        deletion.is_some_and(|deletion| deletion.merged_into.as_deref() == Some(id.key()));
     let reply = writer.edit(id, preconditions, |edit, _| {
         was_merged |= has_merged(edit.entity, other.key());
         Ok(unmerge(edit.entity, other.key(), stamp(edit, None)))

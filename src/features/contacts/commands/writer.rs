@@ -67,7 +67,7 @@ impl<'c, 'a, 'w> ContactWriter<'c, 'a, 'w> {
                 let deletion = Deletion::from_entity(edit.entity);
                 self.arrivals.push(Arrival {
                     id: id.clone(),
-                    was_merged: deletion.is_some_and(|it| it.merged_into.is_some()),
+                    was_merged: deletion.is_some_and(|deletion| deletion.merged_into.is_some()),
                 });
             }
             if let Some(grant) = grant {
@@ -189,7 +189,7 @@ fn waiting_groups(rows: &dyn Rows, uid: &str) -> Result<Vec<(String, String)>, S
     let uid = uid.strip_prefix("urn:uuid:").unwrap_or(uid);
     let spellings = BTreeSet::from([uid.to_owned(), uid.to_lowercase(), uid.to_uppercase()]);
     let (id, mut groups) = (id_of_uid(uid), Vec::new());
-    for spelling in spellings.iter().filter(|it| id_of_uid(it) == id) {
+    for spelling in spellings.iter().filter(|uid| id_of_uid(uid) == id) {
         let waiting = awaiting_groups(rows, spelling)?.into_iter();
         groups.extend(waiting.map(|group| (group, spelling.clone())));
     }

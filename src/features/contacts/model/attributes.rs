@@ -93,7 +93,9 @@ pub(super) fn encode_value(format: u8, value: &impl Serialize) -> Vec<u8> {
 /// the edit, because tombstones are garbage-collected.
 pub(super) fn with_edit_time(entity: &Entity, mut cells: Vec<FieldCell>) -> Vec<FieldCell> {
     if let Some(FieldCell { cell, .. }) = cells.first()
-        && cells.iter().all(|it| it.cell.value == Value::Tombstone)
+        && cells
+            .iter()
+            .all(|change| change.cell.value == Value::Tombstone)
     {
         let touched = LwwMap::new(entity).set(TOUCHED, &[], cell.dot, cell.rank.time());
         cells.extend(touched);

@@ -27,7 +27,11 @@ const MARKER_PREFIX: &str = "author/";
 pub fn add_author(entity: &Entity, cells: &mut Vec<FieldCell>, author: &str) {
     let kind = FieldKey::Attribute(KIND.to_owned());
     let is_contact = entity.field(&kind).is_none() && cells.iter().all(|cell| cell.field != kind);
-    let Some(dot) = cells.first().filter(|_| is_contact).map(|it| it.cell.dot) else {
+    let Some(dot) = cells
+        .first()
+        .filter(|_| is_contact)
+        .map(|change| change.cell.dot)
+    else {
         return;
     };
     let values = cells.iter().filter(|cell| cell.cell.bytes().is_some());

@@ -86,17 +86,19 @@ fn check(id: &str, data: &CardData) -> Result<(), InvalidField> {
     if !data.uid.iter().all(is_short) {
         return Err(InvalidField::new("uid", short));
     }
-    if !is_within_limits(data.properties.iter().map(|it| it.line.len())) {
+    if !is_within_limits(data.properties.iter().map(|property| property.line.len())) {
         let detail = format!("must be at most {MAX_RAW_PROPERTIES}, with {MAX_RAW_BYTES} bytes");
         return Err(InvalidField::new("properties", detail));
     }
-    for (index, it) in data.properties.iter().enumerate() {
-        let mut texts = [&it.id, &it.name, &it.version].into_iter().chain(&it.field);
+    for (index, property) in data.properties.iter().enumerate() {
+        let mut texts = [&property.id, &property.name, &property.version]
+            .into_iter()
+            .chain(&property.field);
         if !texts.all(is_short) {
             let detail = format!("has a text that {short}");
             return Err(InvalidField::new(format!("properties[{index}]"), detail));
         }
-        if !is_property(&it.line) {
+        if !is_property(&property.line) {
             let detail = format!(
                 "must be one vCard property of at most {MAX_RAW_PROPERTY_BYTES} bytes, such as \
                  X-SKILL:knots"

@@ -435,7 +435,13 @@ fn conflicts_show_names_and_addresses_in_the_same_shape_as_the_contact() {
     let found = conflicts(&merged(&here, &there));
     let lost: Vec<(&str, Option<&str>, &Json)> = found
         .iter()
-        .map(|it| (it.field.as_str(), it.element.as_deref(), &it.lost.value))
+        .map(|conflict| {
+            (
+                conflict.field.as_str(),
+                conflict.element.as_deref(),
+                &conflict.lost.value,
+            )
+        })
         .collect();
     let address = json!({"label": null, "po_box": null, "extended": null, "street": "2", "locality": null,
         "region": null, "postal_code": null, "country": null});

@@ -77,7 +77,10 @@ pub fn conflicts(entity: &Entity) -> Vec<Conflict> {
         return Vec::new();
     }
     let mut found = Vec::new();
-    for (key, field) in entity.fields().filter(|(_, it)| !it.conflicts().is_empty()) {
+    for (key, field) in entity
+        .fields()
+        .filter(|(_, field)| !field.conflicts().is_empty())
+    {
         let Some(name) = key.attribute().filter(|name| !is_bookkeeping(name)) else {
             continue;
         };
@@ -86,8 +89,11 @@ pub fn conflicts(entity: &Entity) -> Vec<Conflict> {
         for cell in field.conflicts() {
             let lost = Version::read(entity, name, cell);
             // A membership loses only to a removal, and only if somebody had added it.
-            let membership = cell.bytes().and_then(|it| Membership::decode(name, it));
-            let is_copy = membership.is_some_and(|it| it.former.is_some() || !winner.deleted);
+            let membership = cell
+                .bytes()
+                .and_then(|bytes| Membership::decode(name, bytes));
+            let is_copy =
+                membership.is_some_and(|membership| membership.former.is_some() || !winner.deleted);
             if lost.deleted || lost.value == winner.value || is_copy {
                 continue;
             }

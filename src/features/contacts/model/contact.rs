@@ -35,8 +35,9 @@ pub fn read_contact(id: &str, entity: &Entity) -> Option<Contact> {
     let draft = read_draft(entity)?;
     let updated = updated(entity);
     let updated_at = rfc3339(updated);
-    let created = stored_field(entity, CREATED).and_then(|it| decode_time(it.winner().bytes()?));
-    let created_at = created.filter(|it| *it != updated).map(rfc3339);
+    let created =
+        stored_field(entity, CREATED).and_then(|field| decode_time(field.winner().bytes()?));
+    let created_at = created.filter(|time| *time != updated).map(rfc3339);
     let raw = RawProperty::read_all(entity);
     Some(Contact {
         id: id.to_owned(),

@@ -23,12 +23,14 @@ pub fn duplicate_groups<'a>(
     reason: DuplicateReason,
     value: &str,
 ) -> Vec<Vec<&'a Contact>> {
-    let candidates = contacts.iter().map(|it| Candidate::new(it, reason, value));
+    let candidates = contacts
+        .iter()
+        .map(|contact| Candidate::new(contact, reason, value));
     let candidates: Vec<Candidate<'_>> = candidates.collect();
     let is_personal = match reason {
         DuplicateReason::Name => true,
-        DuplicateReason::Phone => candidates.iter().all(|it| it.owns_value),
-        DuplicateReason::Email => candidates.iter().any(|it| it.owns_value),
+        DuplicateReason::Phone => candidates.iter().all(|candidate| candidate.owns_value),
+        DuplicateReason::Email => candidates.iter().any(|candidate| candidate.owns_value),
     };
     let mut groups: Vec<Vec<&Candidate<'_>>> = Vec::new();
     for candidate in &candidates {
@@ -40,7 +42,12 @@ pub fn duplicate_groups<'a>(
     }
     let groups = groups.into_iter().filter(|group| group.len() > 1);
     groups
-        .map(|group| group.into_iter().map(|it| it.contact).collect())
+        .map(|group| {
+            group
+                .into_iter()
+                .map(|candidate| candidate.contact)
+                .collect()
+        })
         .collect()
 }
 
@@ -83,8 +90,9 @@ impl<'a> Candidate<'a> {
         names.sort_by_key(|words| words.len());
         let mut unmatched: Vec<&String> = names[1].iter().collect();
         names[0].iter().all(|word| {
-            let is_short_form = |it: &&String| is_initial(word, it) || is_initial(it, word);
-            let same = unmatched.iter().position(|it| *it == word);
+            let is_short_form =
+                |other: &&String| is_initial(word, other) || is_initial(other, word);
+            let same = unmatched.iter().position(|other| *other == word);
             let index = same.or_else(|| unmatched.iter().position(is_short_form));
             index.map(|index| unmatched.remove(index)).is_some()
         })

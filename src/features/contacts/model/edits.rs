@@ -148,16 +148,29 @@ pub(super) fn draft_attributes(
         target.insert(NameParts::FIELD.to_owned(), parts.encode());
     }
     let has_elements = |kind| !draft.elements(kind).is_empty();
-    for kind in Kind::ALL.into_iter().filter(|it| has_elements(*it)) {
+    for kind in Kind::ALL.into_iter().filter(|kind| has_elements(*kind)) {
         let stored = Element::read_all(entity, kind);
         let arranged = arrange(&stored, draft.elements(kind), kind, region);
         target.extend(arranged.into_iter().map(|element| element.encode(kind)));
     }
     // The memberships in deleted groups stay, because a group can be restored.
-    let stays = |it: &Membership| it.name.text.iter().all(|it| draft.groups.contains(it));
+    let stays = |membership: &Membership| {
+        membership
+            .name
+            .text
+            .iter()
+            .all(|name| draft.groups.contains(name))
+    };
     let stored = Membership::read_all(entity).filter(stays);
-    let requested = draft.groups.iter().map(|it| Membership::named(entity, it));
-    target.extend(stored.chain(requested).map(|it| it.encode()));
+    let requested = draft
+        .groups
+        .iter()
+        .map(|name| Membership::named(entity, name));
+    target.extend(
+        stored
+            .chain(requested)
+            .map(|membership| membership.encode()),
+    );
     target
 }
 

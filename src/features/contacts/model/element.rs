@@ -202,7 +202,7 @@ pub(super) fn arrange(
     region: Option<Region>,
 ) -> Vec<Element> {
     let ids = identify(stored, drafts, kind);
-    let old_order = |id: &str| Some(stored.iter().find(|it| it.id == id)?.order);
+    let old_order = |id: &str| Some(stored.iter().find(|element| element.id == id)?.order);
     let mut retained: Vec<Option<i64>> = Vec::with_capacity(ids.len());
     let mut highest = None;
     for id in &ids {

@@ -191,7 +191,9 @@ pub fn restore(
     // A restore does not edit the values. They keep their times, so that a concurrent edit wins.
     for FieldCell { field, cell } in &mut cells {
         let stored = entity.field(field).map(Field::winner);
-        if let Some(stored) = stored.filter(|it| it.bytes().is_some() && it.value == cell.value) {
+        if let Some(stored) =
+            stored.filter(|stored| stored.bytes().is_some() && stored.value == cell.value)
+        {
             cell.rank = stored.rank;
         }
     }

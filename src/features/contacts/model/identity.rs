@@ -216,9 +216,9 @@ fn normal(text: &str) -> String {
 /// may have a new name or a new number, but not both.
 #[must_use]
 pub fn is_same_person(current: &ContactDraft, card: &ContactDraft, in_one_file: bool) -> bool {
-    let names = |it: &ContactDraft| {
-        let parts = it.name_parts.iter().flat_map(NameParts::parts).flatten();
-        let texts = [it.name.as_str()].into_iter().chain(parts).map(fold);
+    let names = |draft: &ContactDraft| {
+        let parts = draft.name_parts.iter().flat_map(NameParts::parts).flatten();
+        let texts = [draft.name.as_str()].into_iter().chain(parts).map(fold);
         let words = texts.flat_map(|text| words(&text).map(str::to_owned).collect::<Vec<_>>());
         words.collect::<BTreeSet<String>>()
     };
@@ -229,9 +229,9 @@ pub fn is_same_person(current: &ContactDraft, card: &ContactDraft, in_one_file: 
     if in_one_file {
         return false;
     }
-    let addresses = |it: &ContactDraft| {
-        let phones = it.phones.iter().map(|phone| phone_key(&phone.content));
-        let emails = it.emails.iter().map(|email| fold(&email.content));
+    let addresses = |draft: &ContactDraft| {
+        let phones = draft.phones.iter().map(|phone| phone_key(&phone.content));
+        let emails = draft.emails.iter().map(|email| fold(&email.content));
         phones.chain(emails).collect::<BTreeSet<String>>()
     };
     let (current_addresses, card_addresses) = (addresses(current), addresses(card));
@@ -249,7 +249,7 @@ pub struct ImportedCards(Vec<[u8; SOURCE_BYTES]>);
 impl ImportedCards {
     /// Adds a card. A card that was added before changes nothing.
     pub fn add(&mut self, card: &CardIdentity) {
-        if self.0.iter().any(|it| it.ends_with(&card.text)) {
+        if self.0.iter().any(|source| source.ends_with(&card.text)) {
             return;
         }
         let mut hasher = blake3::Hasher::new();
@@ -267,7 +267,7 @@ impl ImportedCards {
     /// Whether there is any card other than `card`.
     #[must_use]
     pub fn has_others(&self, card: &CardIdentity) -> bool {
-        self.0.iter().any(|it| !it.ends_with(&card.text))
+        self.0.iter().any(|source| !source.ends_with(&card.text))
     }
 
     /// Returns the new value of the `source` attribute, of which `stored` is the old one; `None` if
@@ -288,5 +288,5 @@ pub(super) fn was_last(stored: &[u8], card: &CardIdentity) -> bool {
 /// Whether the text of `card` is among those in the `source` attribute `stored`.
 pub(super) fn is_among(stored: &[u8], card: &CardIdentity) -> bool {
     let (sources, _) = stored.as_chunks::<SOURCE_BYTES>();
-    sources.iter().any(|it| it.ends_with(&card.text))
+    sources.iter().any(|source| source.ends_with(&card.text))
 }

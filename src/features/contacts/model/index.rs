@@ -246,7 +246,7 @@ impl ContactTerms {
             // A number that was written in international form has all its readings already.
             let e164 = phone
                 .e164
-                .filter(|it| digits.match_key.as_ref() != Some(it));
+                .filter(|number| digits.match_key.as_ref() != Some(number));
             let read = e164.as_deref().map(PhoneDigits::new).unwrap_or_default();
             let same = read.match_key.or(digits.match_key);
             terms
@@ -358,7 +358,7 @@ fn element(attribute: &str, bytes: &[u8], kind: Kind) -> Option<Element> {
 #[must_use]
 pub(crate) fn contact_rows(id: &str, entity: &Entity) -> BTreeSet<Bytes> {
     if !entity.is_visible() {
-        let row = |it: Deletion| IndexList::Trash.row(&[&sort_key(it.at), id]);
+        let row = |deletion: Deletion| IndexList::Trash.row(&[&sort_key(deletion.at), id]);
         return Deletion::from_entity(entity).map(row).into_iter().collect();
     }
     let Some(terms) = ContactTerms::from_entity(entity) else {
@@ -378,7 +378,10 @@ pub(crate) fn contact_rows(id: &str, entity: &Entity) -> BTreeSet<Bytes> {
 /// Returns the index rows of the card `id` of a group; none if it is not one.
 fn group_rows(id: &str, entity: &Entity) -> BTreeSet<Bytes> {
     let name = group_of_card(entity);
-    let Some((name, text)) = name.as_ref().and_then(|it| Some((it, it.text.as_deref()?))) else {
+    let Some((name, text)) = name
+        .as_ref()
+        .and_then(|name| Some((name, name.text.as_deref()?)))
+    else {
         return BTreeSet::new();
     };
     let awaited = awaited_members(entity).map(|uid| (IndexList::AwaitedMembers, uid));

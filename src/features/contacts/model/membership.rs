@@ -102,7 +102,7 @@ impl Membership {
     /// Returns the membership in the group `name`: the stored one, else a new one. A new one may
     /// belong to another group with this name, which [`assign_groups`] finds.
     pub(crate) fn named(entity: &Entity, name: &str) -> Self {
-        if let Some(stored) = Self::read_all(entity).find(|it| it.has_name(name)) {
+        if let Some(stored) = Self::read_all(entity).find(|membership| membership.has_name(name)) {
             return stored;
         }
         let name_key = format!("{GROUP_PREFIX}{name}");
@@ -121,11 +121,11 @@ impl Membership {
     /// such group, the name may be the one before a rename.
     pub(crate) fn to_leave(entity: &Entity, name: &str) -> Vec<String> {
         let all: Vec<Self> = Self::read_all(entity).collect();
-        let is_current = all.iter().any(|it| it.has_name(name));
-        let found = all
-            .into_iter()
-            .filter(|it| it.has_name(name) || (!is_current && it.former.as_deref() == Some(name)));
-        let found: Vec<String> = found.map(|it| it.attribute).collect();
+        let is_current = all.iter().any(|membership| membership.has_name(name));
+        let found = all.into_iter().filter(|membership| {
+            membership.has_name(name) || (!is_current && membership.former.as_deref() == Some(name))
+        });
+        let found: Vec<String> = found.map(|membership| membership.attribute).collect();
         if found.is_empty() {
             return vec![Self::named(entity, name).attribute];
         }
@@ -144,7 +144,7 @@ impl Membership {
     fn in_group(entity: &Entity, group: &str, name: GroupName) -> Self {
         let mut used = entity.attributes(GROUP_PREFIX).map(|(key, _)| key);
         let used = used.find(|key| group_of(key) == group).map(str::to_owned);
-        let by_name = name.text.as_ref().filter(|it| group_id(it, 0) == group);
+        let by_name = name.text.as_ref().filter(|text| group_id(text, 0) == group);
         let by_name = by_name.map(|name| format!("{GROUP_PREFIX}{name}"));
         Self::new(used.or(by_name).unwrap_or_else(|| id_key(group)), name)
     }
@@ -152,7 +152,7 @@ impl Membership {
     /// Returns true if the change from `old` to `new` only updates the copy of the name of a group.
     pub(crate) fn is_rename(attribute: &str, old: Option<&[u8]>, new: Option<&[u8]>) -> bool {
         let new = new.and_then(|bytes| Self::decode(attribute, bytes));
-        old.is_some() && new.is_some_and(|it| it.former.is_some())
+        old.is_some() && new.is_some_and(|membership| membership.former.is_some())
     }
 
     pub(crate) fn has_name(&self, name: &str) -> bool {
@@ -244,16 +244,17 @@ pub fn hide_deleted_groups<E>(
     mut deleted_at: impl FnMut(String) -> Result<Option<Timestamp>, E>,
 ) -> Result<(), E> {
     for FieldCell { field, cell } in cells.iter_mut().filter(|_| !entity.is_visible()) {
-        let stored = entity.field(field).and_then(|it| it.winner().bytes());
+        let stored = entity.field(field).and_then(|field| field.winner().bytes());
         let stored = stored.filter(|bytes| cell.bytes() == Some(*bytes));
-        let Some(mut it) = stored.and_then(|bytes| Membership::decode(field.attribute()?, bytes))
+        let Some(mut membership) =
+            stored.and_then(|bytes| Membership::decode(field.attribute()?, bytes))
         else {
             continue;
         };
-        let name = deleted_at(it.group())?.map(|since| GroupName { text: None, since });
-        if let Some(name) = name.filter(|name| name.replaces(&it.name)) {
-            it.former = core::mem::replace(&mut it.name, name).text;
-            cell.value = Value::Bytes(it.encode().1);
+        let name = deleted_at(membership.group())?.map(|since| GroupName { text: None, since });
+        if let Some(name) = name.filter(|name| name.replaces(&membership.name)) {
+            membership.former = core::mem::replace(&mut membership.name, name).text;
+            cell.value = Value::Bytes(membership.encode().1);
         }
     }
     Ok(())
@@ -280,25 +281,30 @@ impl MembershipChange {
             let (attribute, bytes) = membership.encode();
             map.set(&attribute, &bytes, dot, time)
         };
-        let mut stored = Membership::read_all(entity).filter(|it| it.group() == group);
+        let mut stored =
+            Membership::read_all(entity).filter(|membership| membership.group() == group);
         match self {
             Self::Enter(_) if !entity.is_visible() => Vec::new(),
-            Self::Enter(_) if stored.any(|it| it.name.text.is_some()) => Vec::new(),
+            Self::Enter(_) if stored.any(|membership| membership.name.text.is_some()) => Vec::new(),
             Self::Enter(name) => set(Membership::in_group(entity, group, name.clone()), time),
             Self::Leave => {
-                let left = stored.flat_map(|it| map.unset(&it.attribute, dot, time));
+                let left =
+                    stored.flat_map(|membership| map.unset(&membership.attribute, dot, time));
                 with_edit_time(entity, left.collect())
             }
             Self::Rename(name) => {
-                let outdated = stored.filter(|it| name.replaces(&it.name));
-                let updated = outdated.flat_map(|it| {
-                    let field = stored_field(entity, &it.attribute);
+                let outdated = stored.filter(|membership| name.replaces(&membership.name));
+                let updated = outdated.flat_map(|old| {
+                    let field = stored_field(entity, &old.attribute);
                     let membership = Membership {
-                        attribute: it.attribute,
+                        attribute: old.attribute,
                         name: name.clone(),
-                        former: it.name.text.or(it.former),
+                        former: old.name.text.or(old.former),
                     };
-                    set(membership, field.map_or(time, |it| it.winner().rank.time()))
+                    set(
+                        membership,
+                        field.map_or(time, |field| field.winner().rank.time()),
+                    )
                 });
                 updated.collect()
             }

@@ -135,7 +135,7 @@ pub fn unmerge(entity: &Entity, other_id: &str, stamp: WriteStamp<'_>) -> Vec<Fi
         .flat_map(|name| Membership::to_leave(entity, name));
     let always: Vec<String> = groups.chain(own).collect();
     let removed = map.iter().filter(|(name, bytes)| {
-        always.iter().any(|it| it == name) || added.get(*name) == Some(&short_hash(bytes))
+        always.iter().any(|other| other == name) || added.get(*name) == Some(&short_hash(bytes))
     });
     let cells = removed.flat_map(|(name, _)| map.unset(name, stamp.dot, stamp.time));
     with_edit_time(entity, cells.collect())
@@ -186,7 +186,10 @@ fn merge_drafts(own: &ContactDraft, other: &ContactDraft) -> Result<ContactDraft
 
 /// Adds the elements of `others` whose content `stored` does not have yet.
 fn add_new(kind: Kind, stored: &mut Vec<ElementDraft>, others: &[ElementDraft]) {
-    let mut known: BTreeSet<String> = stored.iter().map(|it| comparison_key(kind, it)).collect();
+    let mut known: BTreeSet<String> = stored
+        .iter()
+        .map(|element| comparison_key(kind, element))
+        .collect();
     let new = |other: &&ElementDraft| known.insert(comparison_key(kind, other));
     stored.extend(others.iter().filter(new).map(|other| ElementDraft {
         id: None,

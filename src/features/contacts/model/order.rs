@@ -143,7 +143,9 @@ impl SortLocale {
             ("sr", Some(script)) if script.as_str() == "Latn" => "hr",
             (code, _) => code,
         };
-        let index = LANGUAGES.iter().position(|it| it.codes.contains(&code));
+        let index = LANGUAGES
+            .iter()
+            .position(|language| language.codes.contains(&code));
         let language = index.and_then(|index| u8::try_from(index).ok());
         Some(Self { language })
     }

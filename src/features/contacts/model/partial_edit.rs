@@ -107,7 +107,8 @@ mod tests {
     /// A client changes the street at `at_ms`. A colleague writes `addresses` at 2,000 ms.
     fn merge(addresses: &Value, at_ms: u64) -> Contact {
         let old = json!({"id": "h", "street": "Old 1", "locality": "Oslo"});
-        let contacts = [&json!([old]), addresses].map(|it| json!({"name": "A", "addresses": it}));
+        let contacts =
+            [&json!([old]), addresses].map(|list| json!({"name": "A", "addresses": list}));
         let patch = json!({"addresses": {"h": {"street": "New 2"}}});
         merge_patch(
             &contacts,

@@ -116,7 +116,11 @@ fn in_use(digits: &str) -> Option<String> {
 fn is_match(numbers: &'static Descriptor, national: &str) -> bool {
     static COMPILED: Mutex<BTreeMap<&str, Option<Regex>>> = Mutex::new(BTreeMap::new());
     let lengths = numbers.possible_length();
-    if !lengths.is_empty() && lengths.iter().all(|it| usize::from(*it) != national.len()) {
+    if !lengths.is_empty()
+        && lengths
+            .iter()
+            .all(|length| usize::from(*length) != national.len())
+    {
         return false;
     }
     let mut compiled = COMPILED.lock().unwrap_or_else(PoisonError::into_inner);

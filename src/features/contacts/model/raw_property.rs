@@ -72,7 +72,12 @@ impl RawProperty {
 
     /// Like [`Self::encode`], for a line that follows the lines `before` on its card.
     pub(super) fn encode_after(&self, before: &[Self]) -> (String, Vec<u8>) {
-        self.encode(before.iter().filter(|it| it.line == self.line).count() as u64)
+        self.encode(
+            before
+                .iter()
+                .filter(|property| property.line == self.line)
+                .count() as u64,
+        )
     }
 
     /// Returns the value of its attribute.

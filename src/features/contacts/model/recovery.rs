@@ -30,7 +30,7 @@ pub fn shows_same(one: &Entity, other: &Entity) -> bool {
 fn groups(entity: &Entity) -> (BTreeSet<String>, BTreeSet<String>) {
     let memberships = Membership::read_all(entity);
     memberships
-        .filter_map(|it| Some((it.group(), it.name.text?)))
+        .filter_map(|membership| Some((membership.group(), membership.name.text?)))
         .unzip()
 }
 
@@ -41,7 +41,7 @@ pub fn recover(entity: &Entity, backup: &Entity, stamp: WriteStamp<'_>) -> Vec<F
     // The values of later merges are gone now, so those contacts count as missing.
     for other in merged_into(entity).filter(|other| !has_merged(backup, other)) {
         let released = release_merged(entity, other, stamp);
-        cells.retain(|cell| released.iter().all(|it| it.field != cell.field));
+        cells.retain(|cell| released.iter().all(|other| other.field != cell.field));
         cells.extend(released);
     }
     cells

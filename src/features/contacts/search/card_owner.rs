@@ -93,5 +93,5 @@ pub(crate) fn merged_into(
 /// after a merge, and the other contact does not know of that.
 fn is_deleted_alone(rows: &dyn Rows, id: &str) -> Result<bool, StoreError> {
     let deletion = Deletion::from_entity(&stored_contact(rows, id)?);
-    Ok(deletion.is_some_and(|it| it.merged_into.is_none()))
+    Ok(deletion.is_some_and(|deletion| deletion.merged_into.is_none()))
 }

@@ -45,7 +45,10 @@ pub fn list_duplicates(
 ) -> Result<Option<DuplicateCursor>, StoreError> {
     let mut budget = Budget::new();
     let first = after.as_ref().map(|cursor| cursor.reason);
-    for reason in Reason::ALL.into_iter().filter(|it| Some(*it) >= first) {
+    for reason in Reason::ALL
+        .into_iter()
+        .filter(|reason| Some(*reason) >= first)
+    {
         let mut cursor = after.take().unwrap_or(DuplicateCursor {
             reason,
             value: String::new(),

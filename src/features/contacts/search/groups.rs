@@ -27,7 +27,7 @@ pub fn load_group(rows: &dyn Rows, id: &str, entity: &Entity) -> Result<Option<G
         Some((GroupName::from_index(row.name)?.text?, row.id.to_owned()))
     })?;
     let (mut names, members): (Vec<_>, _) = copies.into_iter().unzip();
-    let name = stored.and_then(|it| it.text).or(names.pop());
+    let name = stored.and_then(|name| name.text).or(names.pop());
     Ok(name.map(|name| Group { name, members }))
 }
 
@@ -57,7 +57,8 @@ pub(crate) fn find_group(
     if !has_members {
         for id in ids(rows, &IndexList::FormerGroupNames.start(name, false))? {
             let entity = stored_contact(rows, &id)?;
-            let is_meant = former_names(&entity).any(|it| it.0 == name && it.1 >= unknown_since);
+            let is_meant =
+                former_names(&entity).any(|former| former.0 == name && former.1 >= unknown_since);
             if let Some(current) = group_of_card(&entity).filter(|_| is_meant) {
                 return Ok((id, current));
             }

@@ -334,7 +334,7 @@ proptest! {
         let expected = expected.into_iter().flat_map(|(key, ids)| {
             let contacts: Vec<_> = ids.iter().filter_map(read).collect();
             let groups = duplicate_groups(&contacts, key.0, &key.1).into_iter();
-            let ids = groups.map(|group| group.iter().map(|it| it.id.clone()).collect());
+            let ids = groups.map(|group| group.iter().map(|contact| contact.id.clone()).collect());
             ids.map(|ids: BTreeSet<String>| (key.clone(), ids)).collect::<Vec<_>>()
         });
         let (mut found, mut after) = (Vec::new(), None);

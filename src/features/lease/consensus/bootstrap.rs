@@ -57,7 +57,8 @@ impl NodeState {
         let Some(current) = self.groups.current() else {
             return;
         };
-        self.proposal.take_if(|it| !is_later(it, current.id));
+        self.proposal
+            .take_if(|proposal| !is_later(proposal, current.id));
         let proposed = self.proposal.as_ref().and_then(Groups::current_id);
         self.seat = self.seat.filter(|seat| {
             let is_named = current.voter(&seat.id).is_some() || current.revision <= seat.since;
@@ -175,7 +176,7 @@ impl Quorum {
         let missing = self
             .possible_voters
             .iter()
-            .filter(|(it, _)| !agreeing.contains(it));
+            .filter(|(store, _)| !agreeing.contains(store));
         let mut missing: Vec<&str> = missing.map(|(_, name)| name.as_str()).collect();
         if !missing.is_empty() && !self.rules_out_other_voters(proposal, agreeing) {
             missing.sort_unstable();
@@ -231,8 +232,11 @@ pub(super) fn plan(request: &Request, survey: &Survey) -> Result<Plan, String> {
         known.merge(&state.groups);
     }
     let founded = known.current_id();
-    let proposals = survey.states.values().filter_map(|it| it.proposal.as_ref());
-    for proposal in proposals.filter(|it| founded.is_none_or(|id| is_later(it, id))) {
+    let proposals = survey
+        .states
+        .values()
+        .filter_map(|state| state.proposal.as_ref());
+    for proposal in proposals.filter(|proposal| founded.is_none_or(|id| is_later(proposal, id))) {
         known.merge(proposal);
     }
     let proposal = match known.current() {
@@ -241,7 +245,9 @@ pub(super) fn plan(request: &Request, survey: &Survey) -> Result<Plan, String> {
             let is_same = stores(&group.voters) == stores(&request.voters);
             let is_serving = survey.serving.contains(&group.id);
             let is_founded = Some(group.id) == founded;
-            let is_complete = known.former().all(|it| group.replaces.contains(&it.id));
+            let is_complete = known
+                .former()
+                .all(|former| group.replaces.contains(&former.id));
             if is_founded && (!request.anew || (is_serving && is_same)) {
                 return Ok(Plan::Reconfigure);
             } else if is_serving {
@@ -292,7 +298,7 @@ fn check_survivors(survey: &Survey, known: &Groups) -> Result<(), String> {
 
 /// Returns the token above which a group begins that replaces all in `known`.
 fn floor(request: &Request, survey: &Survey, known: &Groups) -> Result<Token, String> {
-    let fence = Some(survey.fences.greatest).filter(|it| *it > Token::default());
+    let fence = Some(survey.fences.greatest).filter(|token| *token > Token::default());
     // Tokens were given out that no fence shows.
     let floor = known
         .floor()
@@ -352,7 +358,7 @@ pub(super) fn found(proposal: &Groups) -> Groups {
 }
 
 fn check_voters(voters: &Voters, stores: &BTreeSet<Uuid>) -> Result<(), String> {
-    match voters.values().find(|it| !stores.contains(&it.store)) {
+    match voters.values().find(|voter| !stores.contains(&voter.store)) {
         Some(missing) => Err(format!("{} does not respond or agree", missing.name)),
         None => Ok(()),
     }

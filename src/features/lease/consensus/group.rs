@@ -101,7 +101,10 @@ impl VoterGroup {
     /// Returns true if `predicate` holds for more than half of each set of voters.
     pub(super) fn has_majority(&self, predicate: impl Fn(&VoterId, &Voter) -> bool) -> bool {
         self.sets().all(|voters| {
-            let count = voters.iter().filter(|(id, it)| predicate(id, it)).count();
+            let count = voters
+                .iter()
+                .filter(|(id, voter)| predicate(id, voter))
+                .count();
             count * 2 > voters.len()
         })
     }
@@ -146,7 +149,7 @@ impl Groups {
 
     /// Returns true if the bootstrap of another group has stopped this one, or found it to be lost.
     pub(super) fn is_replaced(&self, id: GroupId) -> bool {
-        self.0.values().any(|it| it.replaces.contains(&id))
+        self.0.values().any(|group| group.replaces.contains(&id))
     }
 
     /// Returns the voters of replaced groups that still have to hand over their leases, or had to.
@@ -169,7 +172,9 @@ impl Groups {
         let epoch = self.current_id().map_or(0, |id| id.epoch);
         let is_valid = group.id.epoch.saturating_sub(epoch) <= MAX_EPOCH_STEP
             && group.pending.len() <= MAX_PENDING
-            && group.sets().all(|it| VOTER_COUNTS.contains(&it.len()));
+            && group
+                .sets()
+                .all(|voters| VOTER_COUNTS.contains(&voters.len()));
         if !is_valid {
             return;
         }
@@ -239,7 +244,7 @@ mod tests {
         raised.above = Token::new(70);
         let all = [raised, group(0, 1, 3)];
         for groups in [merged(&all), merged(all.iter().rev())] {
-            let current = groups.current().map(|it| (it.revision, it.above));
+            let current = groups.current().map(|group| (group.revision, group.above));
             assert_eq!(current, Some((3, Token::new(70))));
         }
     }

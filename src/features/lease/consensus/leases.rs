@@ -200,7 +200,11 @@ impl Leases {
             }
             Change::Expire { leases, term: seen } => {
                 let expired = leases.iter().filter(|_| *seen == term);
-                Outcome::Ended(expired.filter(|(name, it)| self.end(name, *it)).count())
+                Outcome::Ended(
+                    expired
+                        .filter(|(name, token)| self.end(name, *token))
+                        .count(),
+                )
             }
             Change::Raise(above) => {
                 self.last = self.last.max(*above);

@@ -317,11 +317,13 @@ impl Leasing {
             Call::RecordFloor => Response::Accepted(self.record_floor().await.is_ok()),
             Call::Data(query) => Response::Data(data()?.respond(&query).await?),
             Call::Accept(proposal) => {
-                let accepted = participant.update(move |it| it.state.accept(store, &proposal));
+                let accepted =
+                    participant.update(move |record| record.state.accept(store, &proposal));
                 Response::Accepted(accepted.await.map_err(|error| error.to_string())?)
             }
             Call::Prepare(groups, voter) => {
-                let prepared = participant.update(move |it| it.state.prepare(&groups, voter));
+                let prepared =
+                    participant.update(move |record| record.state.prepare(&groups, voter));
                 Response::Accepted(prepared.await.map_err(|error| error.to_string())?)
             }
             Call::Join {

@@ -84,7 +84,7 @@ impl Leasing {
                 responses
                     .into_iter()
                     .flatten()
-                    .map(|it| (it, groups.clone())),
+                    .map(|store| (store, groups.clone())),
             );
             tokio::select! {
                 Ok(()) = record.changed() => pause = MIN_RETRY_PAUSE,

@@ -57,7 +57,10 @@ impl Leasing {
     pub(super) async fn listed(&self) -> Option<Vec<Member>> {
         let members = self.0.members.clone();
         let listed = spawn_blocking(move || members.read()).await;
-        let listed = listed.ok()?.ok().filter(|it| it.unreadable.is_empty())?;
+        let listed = listed
+            .ok()?
+            .ok()
+            .filter(|list| list.unreadable.is_empty())?;
         Some(listed.members.into_values().collect())
     }
 
@@ -91,7 +94,9 @@ impl Leasing {
             with_leases.contains_key(&member.store)
                 || connected.values().all(|peer| peer.store != member.store)
         });
-        possible.map(|it| (it.store, it.name.clone())).collect()
+        possible
+            .map(|member| (member.store, member.name.clone()))
+            .collect()
     }
 
     /// Returns the names of the unmetered members on the list of this node, by their stores.
@@ -101,7 +106,9 @@ impl Leasing {
             .await
             .ok_or("the member list cannot be read")?;
         let unmetered = listed.into_iter().filter(|member| !member.metered);
-        Ok(unmetered.map(|it| (it.store_id, it.name)).collect())
+        Ok(unmetered
+            .map(|member| (member.store_id, member.name))
+            .collect())
     }
 
     /// Returns the [`Self::listed_names`] of a member.
@@ -125,7 +132,8 @@ impl Leasing {
     ) -> Result<(), String> {
         let data = self.0.data.get().ok_or("the node is starting")?;
         let mut members = survey.possible_voters.iter();
-        let Some((_, silent)) = members.find(|(it, _)| !survey.states.contains_key(it)) else {
+        let Some((_, silent)) = members.find(|(store, _)| !survey.states.contains_key(store))
+        else {
             let mut known = survey.members.clone();
             for responder in responders {
                 let list = self.list_of(responder).await.unwrap_or_default();
@@ -280,8 +288,11 @@ impl Leasing {
 /// Returns the stores of the members that lack the feature `lease`.
 pub(super) fn stores_without_leases(listed: &[Member]) -> BTreeSet<Uuid> {
     // A later incarnation of a store replaces an earlier one.
-    let newest: BTreeMap<Uuid, &Member> = listed.iter().map(|it| (it.store_id, it)).collect();
+    let newest: BTreeMap<Uuid, &Member> = listed
+        .iter()
+        .map(|member| (member.store_id, member))
+        .collect();
     let members = newest.into_values();
-    let without_leases = members.filter(|it| !it.features().contains(FeatureName::Lease));
+    let without_leases = members.filter(|member| !member.features().contains(FeatureName::Lease));
     without_leases.map(|member| member.store_id).collect()
 }

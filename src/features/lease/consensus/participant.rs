@@ -118,7 +118,7 @@ impl Participant {
         let seat = record.state.active_seat();
         let voter = self
             .voter()
-            .filter(|it| Some(it.seat()) == seat && it.is_running());
+            .filter(|voter| Some(voter.seat()) == seat && voter.is_running());
         let voter = voter.as_ref();
         Report {
             state: record.state.clone(),
@@ -159,8 +159,11 @@ impl Participant {
     pub(super) async fn wait_for_handovers(&self, voter: &RunningVoter) {
         let expected = lock(&self.expected).clone();
         let mut changes = voter.board.changes();
-        for (id, deadline) in expected.into_iter().filter(|(_, it)| *it > Instant::now()) {
-            let taken = changes.wait_for(|_| voter.board.read(|it| it.has_taken_over(&id)));
+        for (id, deadline) in expected
+            .into_iter()
+            .filter(|(_, deadline)| *deadline > Instant::now())
+        {
+            let taken = changes.wait_for(|_| voter.board.read(|leases| leases.has_taken_over(&id)));
             let _late = timeout_at(deadline, taken).await;
         }
     }
@@ -218,7 +221,8 @@ impl Participant {
 
     /// Gives up the vote of a voter whose log went back.
     pub(super) async fn give_up(self: &Arc<Self>, seat: Seat) -> Result<(), LeaseFileError> {
-        let give_up = move |record: &mut Record| record.state.seat.take_if(|it| *it == seat);
+        let give_up =
+            move |record: &mut Record| record.state.seat.take_if(|stored| *stored == seat);
         self.update(give_up).await.map(drop)
     }
 
@@ -227,7 +231,7 @@ impl Participant {
         self: &Arc<Self>,
         voter: VoterId,
     ) -> Result<(), LeaseFileError> {
-        self.update(move |record| record.handovers.retain(|it| it.voter != voter))
+        self.update(move |record| record.handovers.retain(|handover| handover.voter != voter))
             .await
     }
 

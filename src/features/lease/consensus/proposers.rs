@@ -33,7 +33,7 @@ impl Leasing {
     ) -> Result<Vec<Voter>, LeaseError> {
         let starting = || LeaseError::Refused("the node is starting".to_owned());
         let data = &**self.0.data.get().ok_or_else(starting)?;
-        let responding = responders.iter().map(|it| it.store).collect();
+        let responding = responders.iter().map(|responder| responder.store).collect();
         let check = async || {
             let records = self.records(data, responders).await?;
             let proposers = unknown_proposers(&records, proposal, all_members);
@@ -41,7 +41,8 @@ impl Leasing {
         };
         let recorded = async {
             let proposers = check().await?;
-            let record = codec::encode(&proposal.current_id()).map_err(|it| it.to_string())?;
+            let record =
+                codec::encode(&proposal.current_id()).map_err(|error| error.to_string())?;
             data.record_proposal(record).await?;
             if !has_others {
                 return Ok(proposers);
@@ -79,7 +80,7 @@ impl Leasing {
         all_members: &BTreeMap<Uuid, Voter>,
     ) -> Result<(), String> {
         let connected = self.connected().await;
-        let reachable: BTreeSet<Uuid> = connected.values().map(|it| it.store).collect();
+        let reachable: BTreeSet<Uuid> = connected.values().map(|member| member.store).collect();
         let is_counted = |store: &&Uuid| **store == self.0.ours.store || reachable.contains(store);
         let (count, all) = (
             all_members.keys().filter(is_counted).count(),
@@ -94,7 +95,7 @@ impl Leasing {
         let has_converged = data.converge().await;
         // A member that was lost during the wait may lack the record.
         let still_connected = self.connected().await;
-        if !has_converged || connected.keys().any(|it| !still_connected.contains_key(it)) {
+        if !has_converged || connected.keys().any(|id| !still_connected.contains_key(id)) {
             return Err(
                 "the members do not have the same data yet; try again when `grapevine \
                         cluster wait` succeeds"
@@ -114,7 +115,7 @@ fn unknown_proposers(
     let is_known = |id: GroupId| {
         proposal
             .former()
-            .any(|it| it.id == id || it.id.epoch > id.epoch)
+            .any(|group| group.id == id || group.id.epoch > id.epoch)
     };
     let unknown = records.iter().filter(|(_, record)| {
         let id: Option<GroupId> = codec::decode(record).ok().flatten();
@@ -130,7 +131,10 @@ pub(super) fn check_proposers(
     proposers: &[Voter],
     agreeing: &BTreeSet<Uuid>,
 ) -> Result<(), String> {
-    match proposers.iter().find(|it| !agreeing.contains(&it.store)) {
+    match proposers
+        .iter()
+        .find(|proposer| !agreeing.contains(&proposer.store))
+    {
         Some(Voter { name, .. }) => Err(format!(
             "{name} may have named voters that the other members do not know; start it with the \
              feature `lease`, or remove it with `grapevine cluster forget`"

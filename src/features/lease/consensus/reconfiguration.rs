@@ -49,7 +49,7 @@ impl RunningVoter {
         let stored = self.metrics(|metrics| metrics.membership_config.clone());
         // They are left from a change that was interrupted.
         let learners: BTreeSet<VoterId> = stored.membership().non_write_voter_ids().collect();
-        let mut since = self.metrics(|metrics| metrics.last_log_index.map_or(0, |it| it + 1));
+        let mut since = self.metrics(|metrics| metrics.last_log_index.map_or(0, |index| index + 1));
         if !learners.is_empty() {
             let removed = self
                 .raft
@@ -68,7 +68,7 @@ impl RunningVoter {
             let report = report.ok_or_else(|| format!("{} does not respond", voter.name))?;
             let id = match report
                 .voter
-                .filter(|id| stored.voter_ids().any(|it| it == *id))
+                .filter(|id| stored.voter_ids().any(|voter| voter == *id))
             {
                 Some(id) => id,
                 None => self.add_learner(&voter, report.state.seat, since).await?,
@@ -175,7 +175,10 @@ impl RunningVoter {
         let caught_up = wait.metrics(
             |metrics| {
                 let replication = metrics.replication.as_ref();
-                replication.is_none_or(|all| all.get(&seat.id).is_some_and(|it| *it >= Some(added)))
+                replication.is_none_or(|all| {
+                    all.get(&seat.id)
+                        .is_some_and(|matched| *matched >= Some(added))
+                })
             },
             "the learner has the log",
         );

@@ -128,7 +128,8 @@ impl Leasing {
 
     fn known_route(&self) -> Option<Voter> {
         let Route { leader, via } = lock(&self.0.route).clone()?;
-        let is_open = |it: &Voter| it.store == self.0.ours.store || self.0.peers.is_open(it.store);
+        let is_open =
+            |voter: &Voter| voter.store == self.0.ours.store || self.0.peers.is_open(voter.store);
         if !is_open(&leader) {
             self.0.peers.connect(&leader);
         }

@@ -323,7 +323,8 @@ impl RunningVoter {
         if is_leading {
             self.note_contact(false);
         }
-        let (state, stored) = self.metrics(|it| (it.state, it.membership_config.clone()));
+        let (state, stored) =
+            self.metrics(|metrics| (metrics.state, metrics.membership_config.clone()));
         if state == ServerState::Leader {
             let _stopped = self.raft.trigger().heartbeat().await;
         }
@@ -345,7 +346,7 @@ async fn begin(voter: &Weak<RunningVoter>) {
     };
     let Some((voters, id)) = voter
         .upgrade()
-        .and_then(|it| Some((first_voters(&it)?, it.seat.id)))
+        .and_then(|voter| Some((first_voters(&voter)?, voter.seat.id)))
     else {
         return;
     };

@@ -22,13 +22,16 @@ impl Leasing {
             checks.push(self.identify_seed(seed, members));
         }
         let stores = join_all(checks).await;
-        let is_reached = stores.iter().flatten().any(|it| *it != self.0.ours.store);
+        let is_reached = stores
+            .iter()
+            .flatten()
+            .any(|store| *store != self.0.ours.store);
         let unreached = self
             .0
             .seeds
             .iter()
             .zip(&stores)
-            .find(|(_, it)| it.is_none());
+            .find(|(_, store)| store.is_none());
         match unreached.filter(|_| !is_reached) {
             Some((seed, _)) => Err(LeaseError::Refused(format!(
                 "this node has not reached its seed {seed}, whose cluster may have voters; \
@@ -47,11 +50,15 @@ impl Leasing {
         let resolved = resolved.ok().and_then(Result::ok).into_iter().flatten();
         let resolved: Vec<SocketAddr> = resolved.collect();
         let ours = &self.0.ours;
-        let at = |addr: &SocketAddr| members.values().find(|it| it.peer.parse() == Ok(*addr));
+        let at = |addr: &SocketAddr| {
+            members
+                .values()
+                .find(|member| member.peer.parse() == Ok(*addr))
+        };
         if let Some(other) = resolved
             .iter()
             .filter_map(at)
-            .find(|it| it.store != ours.store)
+            .find(|member| member.store != ours.store)
         {
             return Some(other.store);
         }

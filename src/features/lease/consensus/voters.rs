@@ -67,13 +67,13 @@ impl Leasing {
                 return GroupStatus::default();
             };
             let mut reports = self
-                .exchange_all(known.all_voters().map(|(_, it)| it))
+                .exchange_all(known.all_voters().map(|(_, voter)| voter))
                 .await;
             let groups = self.0.participant.groups();
             let group = groups.current().unwrap_or(&known);
             if *group != known {
                 reports = self
-                    .exchange_all(group.all_voters().map(|(_, it)| it))
+                    .exchange_all(group.all_voters().map(|(_, voter)| voter))
                     .await;
             }
             let voters = group.all_voters().map(|(id, voter)| {
@@ -97,7 +97,9 @@ impl Leasing {
             GroupStatus {
                 id: Some(group.id.uuid.0),
                 voters,
-                is_working: reports.values().any(|it| it.serving() == Some(group.id)),
+                is_working: reports
+                    .values()
+                    .any(|report| report.serving() == Some(group.id)),
                 rivals: rivals.collect(),
             }
         })
@@ -124,7 +126,7 @@ impl Leasing {
             let listed = self.listed().await.ok_or_else(unreadable)?;
             if let Some(member) = listed
                 .iter()
-                .find(|it| it.metered && names.contains(&it.name))
+                .find(|member| member.metered && names.contains(&member.name))
             {
                 return Err(LeaseError::Refused(format!(
                     "{:?} has a metered link and cannot vote, because voters need direct links \
@@ -133,28 +135,31 @@ impl Leasing {
                 )));
             }
             // A seed may have become metered since this node reached it.
-            let is_seed = |it: &Member| it.metered && self.0.seeds.contains(&it.peer);
+            let is_seed = |member: &Member| member.metered && self.0.seeds.contains(&member.peer);
             let has_metered_seed = listed.iter().any(is_seed);
             let without_leases = stores_without_leases(&listed);
             let all_members = self.members(listed).await;
             let voters = named(&all_members, names).map_err(LeaseError::Refused)?;
             check_features(&voters, &without_leases)?;
             let request = Request {
-                voters: voters.into_iter().map(|it| (Uuid::now_v7(), it)).collect(),
+                voters: voters
+                    .into_iter()
+                    .map(|voter| (Uuid::now_v7(), voter))
+                    .collect(),
                 uuid: Uuid::now_v7(),
                 anew,
                 min_token,
             };
             let with_leases = all_members
                 .values()
-                .filter(|it| !without_leases.contains(&it.store));
+                .filter(|member| !without_leases.contains(&member.store));
             let reports = self.exchange_all(with_leases.collect::<Vec<_>>()).await;
             // The reports may name voters that this node did not know.
             let mut members = all_members.clone();
             members.retain(|store, _| !without_leases.contains(store) || self.is_voter(*store));
             let responders = members
                 .values()
-                .filter(|it| reports.contains_key(&it.store));
+                .filter(|member| reports.contains_key(&member.store));
             let responders: Vec<&Voter> = responders.collect();
             let fences = self.fences(&responders).await?;
             let possible_voters = self.possible_voters(&all_members, &members).await;
@@ -174,7 +179,9 @@ impl Leasing {
                         self.check_seeds(&all_members).await?;
                     }
                     self.check_member_lists(&all_members, &responders).await?;
-                    let has_others = all_members.keys().any(|it| without_leases.contains(it));
+                    let has_others = all_members
+                        .keys()
+                        .any(|store| without_leases.contains(store));
                     let proposers = self
                         .record_proposal(&proposal, (&all_members, has_others), &responders)
                         .await?;
@@ -184,8 +191,13 @@ impl Leasing {
             }
             // The first voter begins, so it is told last.
             let groups = self.0.participant.groups();
-            let first = groups.current().and_then(|it| it.voters.values().next());
-            let others = responders.iter().copied().filter(|it| Some(*it) != first);
+            let first = groups
+                .current()
+                .and_then(|group| group.voters.values().next());
+            let others = responders
+                .iter()
+                .copied()
+                .filter(|responder| Some(*responder) != first);
             self.exchange_all(others.collect::<Vec<_>>()).await;
             self.exchange_all(first).await;
             self.wait_for_leader()
@@ -293,7 +305,10 @@ fn interrupted(error: &LeaseError) -> LeaseError {
 }
 
 fn check_features(voters: &[Voter], without_leases: &BTreeSet<Uuid>) -> Result<(), LeaseError> {
-    match voters.iter().find(|it| without_leases.contains(&it.store)) {
+    match voters
+        .iter()
+        .find(|voter| without_leases.contains(&voter.store))
+    {
         Some(voter) => Err(LeaseError::Refused(format!(
             "{:?} lacks the feature `lease` and cannot vote; name another member",
             voter.name
@@ -334,7 +349,9 @@ fn survey(
     fences: Fences,
     now_ms: u64,
 ) -> Survey {
-    let states = reports.iter().map(|(store, it)| (*store, it.state.clone()));
+    let states = reports
+        .iter()
+        .map(|(store, report)| (*store, report.state.clone()));
     let handovers = reports.values().flat_map(|report| &report.handovers);
     Survey {
         members: members.keys().copied().collect(),

@@ -40,7 +40,7 @@ impl FeatureReply for KeysReply {
     }
 
     fn confirms_shared_write(&self) -> bool {
-        matches!(self, Self::Keys(it) if matches!(it[..], [KeyReply::Done | KeyReply::Number(_)]))
+        matches!(self, Self::Keys(replies) if matches!(replies[..], [KeyReply::Done | KeyReply::Number(_)]))
     }
 
     fn is_unfinished(&self) -> bool {
@@ -252,8 +252,9 @@ impl KeysCommand {
     /// Returns true if the result for one key depends on another key.
     pub(super) fn is_indivisible(&self) -> bool {
         let mut operations = self.0.iter().map(|(_, operation)| operation);
-        operations
-            .any(|it| matches!(it, KeyOperation::RequireAbsent) || !it.other_keys().is_empty())
+        operations.any(|operation| {
+            matches!(operation, KeyOperation::RequireAbsent) || !operation.other_keys().is_empty()
+        })
     }
 
     /// Returns true if the command deletes a key.

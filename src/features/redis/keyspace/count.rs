@@ -35,7 +35,9 @@ impl Call for CountKeys {
         require_intact(&*snapshot, |id| {
             partitions.contains(id.partition()) && KEY_COLLECTIONS.contains(&id.collection())
         })?;
-        let stored = partitions.iter().map(|it| snapshot.state().partition(it));
+        let stored = partitions
+            .iter()
+            .map(|partition| snapshot.state().partition(partition));
         let stored: u64 = stored.map(|state| state.keys.distinct).sum();
         let now_ms = service.now_ms();
         let expired = long_read(move || count_expired(&snapshot, now_ms, partitions));

@@ -77,7 +77,7 @@ async fn list_items(
         }
         Ok(match collection {
             Collection::Sets => Member::read(id.key(), entity)
-                .and_then(|it| Some([it.set.as_bytes(), &[0], &it.bytes?].concat())),
+                .and_then(|member| Some([member.set.as_bytes(), &[0], &member.bytes?].concat())),
             _ => Some(id.key().as_bytes().to_vec()),
         })
     });

@@ -49,7 +49,9 @@ pub(crate) async fn can_be_set(reader: &Reader, set: &SetKey) -> Result<bool, Se
     let id = EntityId::new(Collection::Kv, set.text());
     let id = id.map_err(|error| ServiceError::key("key", error))?;
     let collection = reader.view.resolve(|| visible_collection(reader, &id));
-    Ok(collection.await?.is_none_or(|it| it == Collection::Sets))
+    Ok(collection
+        .await?
+        .is_none_or(|collection| collection == Collection::Sets))
 }
 
 /// Returns the collection that has what a key shows.

@@ -170,7 +170,7 @@ impl<'a> KeyEntities<'a> {
         needed: LookupScope,
     ) -> Result<Self, ServiceError> {
         let [sees_maps, sees_sets] =
-            [Collection::Maps, Collection::Sets].map(|it| may_find(id, it, source));
+            [Collection::Maps, Collection::Sets].map(|collection| may_find(id, collection, source));
         // A deleted value can still be bound to a lease.
         let sees_values = source.only().is_none_or(|only| only == Collection::Kv);
         let mut entities = Self {
@@ -190,7 +190,10 @@ impl<'a> KeyEntities<'a> {
         let size = sees_sets
             .then(|| group_size(source.rows(), id.partition(), Collection::Sets, id.key()));
         let size = size.transpose()?.filter(|size| !size.is_empty());
-        let has_counter = entities.counter.as_ref().is_some_and(|it| !it.is_empty());
+        let has_counter = entities
+            .counter
+            .as_ref()
+            .is_some_and(|entity| !entity.is_empty());
         let has_others = size.is_some() || !entities.map.is_empty() || has_counter;
         if sees_values && (has_others || needed != LookupScope::Others) {
             entities.value = source.entity(id)?;
@@ -226,16 +229,18 @@ impl<'a> KeyEntities<'a> {
             Some(entity) => entity,
             None => &counter(self.id, source)?,
         };
-        let counter = non_empty(entity).map(|it| PnCounter::new(it, self.now_ms));
+        let counter = non_empty(entity).map(|entity| PnCounter::new(entity, self.now_ms));
         Ok(match counter {
-            Some(it) if it.exists() => VisibleValue::Counter(it.value(), it.expires_ms()),
+            Some(counter) if counter.exists() => {
+                VisibleValue::Counter(counter.value(), counter.expires_ms())
+            }
             Some(_) | None => VisibleValue::Nothing,
         })
     }
 
     /// Returns the latest of the value, the map and the set.
     fn latest(&self) -> Option<VisibleValue<'_>> {
-        let value = non_empty(&self.value).and_then(|it| KeyValue::read(it, self.now_ms));
+        let value = non_empty(&self.value).and_then(|entity| KeyValue::read(entity, self.now_ms));
         let value = value.map(VisibleValue::Value);
         if self.map.is_empty() && self.set.is_none() {
             return value;
@@ -288,7 +293,7 @@ impl VisibleValue<'_> {
 
     /// Returns true if the key exists and does not have the type `expected`.
     pub(super) fn has_other_type(&self, expected: Option<KeyType>) -> bool {
-        expected.is_some() && self.key_type().is_some_and(|it| Some(it) != expected)
+        expected.is_some() && self.key_type().is_some_and(|found| Some(found) != expected)
     }
 
     /// Returns the collection that has what the key shows.

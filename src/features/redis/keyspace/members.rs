@@ -49,7 +49,7 @@ impl<S: KeyData> MemberReader<'_, S> {
     fn bytes_of(&mut self, members: &[EntityId]) -> Result<Vec<Vec<u8>>> {
         let read = members.iter().map(|id| {
             let member = Member::read(id.key(), &self.source.entity(id)?);
-            let bytes = member.and_then(|it| it.bytes).unwrap_or_default();
+            let bytes = member.and_then(|member| member.bytes).unwrap_or_default();
             self.count(bytes.len()).map(|()| bytes)
         });
         read.collect()

@@ -58,7 +58,9 @@ impl KeyOperation {
         if visible.has_other_type(self.expected_type()) {
             return Ok(KeyReply::WrongType);
         }
-        let is_refused = |exists: Option<bool>| exists.is_some_and(|it| it != key_type.is_some());
+        let is_refused = |exists: Option<bool>| {
+            exists.is_some_and(|must_exist| must_exist != key_type.is_some())
+        };
         let mut key = KeyEdit {
             id,
             entities: &entities,
@@ -133,7 +135,11 @@ impl KeyEdit<'_, '_, '_> {
             return Err(ServiceError::too_large(None, detail));
         }
         let members = random_members(self.visible.set(), count.cast_signed(), self.writer)?;
-        sets::remove(set, members.iter().map(|it| set.member_id(it)), self.writer)?;
+        sets::remove(
+            set,
+            members.iter().map(|member| set.member_id(member)),
+            self.writer,
+        )?;
         Ok(KeyReply::Members(members))
     }
 

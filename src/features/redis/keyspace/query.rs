@@ -168,7 +168,7 @@ fn random_fields(
     let sample = |count| {
         let fields = sample_items(fields, count).into_iter();
         Ok(fields
-            .map(|(name, it)| (name.to_owned(), it.into_bytes()))
+            .map(|(name, value)| (name.to_owned(), value.into_bytes()))
             .collect())
     };
     let bytes_of = |(name, value): &(String, Vec<u8>)| name.len() + value.len();

@@ -46,7 +46,8 @@ impl KeyEdit<'_, '_, '_> {
 
     /// Deletes what the collections hold under the key, but not what has the type `retained`.
     pub(super) fn clear(&mut self, retained: Option<KeyType>) -> Result<()> {
-        let has_data = |entity| non_empty(entity).is_some_and(|it| OrMap::new(it).has_data());
+        let has_data =
+            |entity| non_empty(entity).is_some_and(|entity| OrMap::new(entity).has_data());
         let entities = self.entities;
         // A deletion of the key also counts against a value that has not arrived yet.
         let deletes_unknown = retained.is_none()

@@ -69,14 +69,19 @@ impl FeatureCommand for KeysCommand {
             Some(_) | None => (&self.0[..], None),
         };
         let replies = run_once(operations, writer)?;
-        if !self.is_read() && operations.iter().any(|(_, it)| !it.other_keys().is_empty()) {
+        if !self.is_read()
+            && operations
+                .iter()
+                .any(|(_, operation)| !operation.other_keys().is_empty())
+        {
             // Making room could shrink a source, which the next run would then copy.
             sets::refuse_large_sets(true, writer).map_err(|_| sets_too_large())?;
         }
         let reply = match sets::make_room(cursor, self.deletes(), writer)? {
             Progress::Finished => KeysReply::Keys(replies),
             Progress::Unfinished(cursor) => {
-                let resume = cursor.map(|it| (operations[0].0.clone(), KeyOperation::Resume(it)));
+                let resume =
+                    cursor.map(|cursor| (operations[0].0.clone(), KeyOperation::Resume(cursor)));
                 KeysReply::Unfinished(Self(operations.iter().cloned().chain(resume).collect()))
             }
         };
@@ -137,7 +142,8 @@ impl FeatureCommand for KeysCommand {
         let KeysReply::Keys(last) = last_reply.as_feature()? else {
             return None;
         };
-        let pending = pending.and_then(|it| (it as &dyn Any).downcast_ref::<Self>()?.0.first());
+        let pending =
+            pending.and_then(|command| (command as &dyn Any).downcast_ref::<Self>()?.0.first());
         let sum = match pending {
             Some((_, KeyOperation::Add(sum))) => *sum,
             _ => 0,
@@ -159,7 +165,7 @@ impl FeatureCommand for KeysCommand {
         let keys = self
             .0
             .iter()
-            .flat_map(|(id, it)| [id].into_iter().chain(it.other_keys()));
+            .flat_map(|(id, operation)| [id].into_iter().chain(operation.other_keys()));
         // The first key is that of the write.
         keys.skip(1).map(EntityId::partition).collect()
     }

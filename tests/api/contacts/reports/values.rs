@@ -218,7 +218,7 @@ async fn birthdays_are_read_in_every_form_and_exported_as_each_version_writes_th
         let people = list(server, "").await;
         let days = people
             .iter()
-            .map(|it| it["birthday"].as_str().unwrap_or("?").to_owned());
+            .map(|person| person["birthday"].as_str().unwrap_or("?").to_owned());
         days.collect()
     };
     let expected = [
@@ -284,7 +284,7 @@ async fn csv_files_of_mail_programs_and_spreadsheets_are_imported() {
         .as_array()
         .expect("phones")
         .iter()
-        .map(|it| &it["label"])
+        .map(|phone| &phone["label"])
         .collect();
     assert_eq!(labels, ["work", "home", "cell"]);
     assert_eq!(lea["birthday"], "1988-04-02");

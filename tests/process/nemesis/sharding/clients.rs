@@ -184,7 +184,11 @@ impl Clients {
     /// Reads changes until there are no more, or a request fails.
     async fn follow_feed(&self) -> Option<()> {
         loop {
-            let since = self.state().position.clone().map(|it| ("since", it));
+            let since = self
+                .state()
+                .position
+                .clone()
+                .map(|position| ("since", position));
             let request = self.request(Method::GET, "/v1/changes?collection=kv&prefix=live/");
             let response = request.query(since.as_slice()).send().await.ok()?;
             if response.status() == StatusCode::GONE {

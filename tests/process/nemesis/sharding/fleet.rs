@@ -120,7 +120,9 @@ impl Fleet {
         let command = self.spawn_command(node, &["cluster", "leave", "--for", "60"]);
         until("a layout without the node", async || {
             let members = self.layout(node).await.members;
-            let is_owner = members.iter().any(|it| it.local && !it.owns.is_empty());
+            let is_owner = members
+                .iter()
+                .any(|member| member.local && !member.owns.is_empty());
             (!is_owner).then_some(()).ok_or("it still owns partitions")
         })
         .await;
@@ -157,9 +159,13 @@ impl Fleet {
     pub(super) async fn forget(&self, node: usize) {
         let name = format!("node{node}");
         until("a member that is not alive", async || {
-            let status = self.client(0).get("/v1/cluster").await.map_err(|it| it.0)?;
+            let status = self
+                .client(0)
+                .get("/v1/cluster")
+                .await
+                .map_err(|error| error.0)?;
             let mut members = status["members"].as_array().into_iter().flatten();
-            let is_alive = members.any(|it| it["name"] == *name && it["alive"] == true);
+            let is_alive = members.any(|member| member["name"] == *name && member["alive"] == true);
             (!is_alive).then_some(()).ok_or(status.to_string())
         })
         .await;
@@ -194,7 +200,10 @@ impl Fleet {
 
     fn spawn_command(&self, node: usize, arguments: &[&str]) -> JoinHandle<()> {
         let url = self.urls()[node].clone();
-        let arguments: Vec<String> = arguments.iter().map(|it| (*it).to_owned()).collect();
+        let arguments: Vec<String> = arguments
+            .iter()
+            .map(|argument| (*argument).to_owned())
+            .collect();
         spawn_blocking(move || {
             let arguments: Vec<&str> = arguments.iter().map(String::as_str).collect();
             print!("{}", text_of(&url, &arguments));
@@ -212,7 +221,7 @@ impl Fleet {
             let members = self.layout(0).await.members;
             let is_up = members
                 .iter()
-                .any(|it| it.alive && it.name == format!("node{node}"));
+                .any(|member| member.alive && member.name == format!("node{node}"));
             (!is_up).then_some(()).ok_or("it is alive")
         })
         .await;

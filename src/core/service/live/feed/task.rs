@@ -141,7 +141,11 @@ impl FeedTask {
         heartbeat: Duration,
         closing: CancellationToken,
     ) {
-        let Some(mut shards) = self.service.upgrade().map(|it| it.router.changes()) else {
+        let Some(mut shards) = self
+            .service
+            .upgrade()
+            .map(|service| service.router.changes())
+        else {
             return;
         };
         let mut is_local = true;
@@ -193,7 +197,7 @@ impl FeedTask {
         let watchers = std::mem::replace(&mut channels.watchers, Sender::new(1));
         let topics = std::mem::take(&mut channels.topics).into_iter();
         let mut followers: BTreeMap<_, _> = topics
-            .map(|(topic, it)| (FeedSubject::Messages(topic), it))
+            .map(|(topic, sender)| (FeedSubject::Messages(topic), sender))
             .collect();
         followers.insert(FeedSubject::Changes(None), watchers);
         followers.retain(|_, sender| sender.receiver_count() > 0);
@@ -210,7 +214,10 @@ impl FeedTask {
 
     fn take(&mut self, commit: &Commit) {
         let before = std::mem::replace(&mut self.reached, commit.snapshot.state().clone());
-        let ours = self.service.upgrade().and_then(|it| it.store.replica());
+        let ours = self
+            .service
+            .upgrade()
+            .and_then(|service| service.store.replica());
         let mut channels = lock(&self.channels);
         let Some(channels) = channels.as_mut() else {
             return;
@@ -228,7 +235,7 @@ impl FeedTask {
                 topics.entry(topic).or_default().push(message);
             }
             let is_local =
-                |it: &_| is_changed_by(ours, it, &before.partition(id.partition()).vector);
+                |entity: &_| is_changed_by(ours, entity, &before.partition(id.partition()).vector);
             if is_watched
                 && let Some(change) = change_item(&self.features, snapshot, id, is_local, now_ms)
             {

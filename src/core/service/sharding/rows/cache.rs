@@ -24,7 +24,10 @@ impl Segment {
     /// Merges the pages of different partitions. Rows after the earliest stop are dropped, because
     /// the replica that stopped there may have rows between them.
     fn merge(pages: Vec<RowPage>, to: Bytes, limit: usize) -> Self {
-        let stop = pages.iter().filter_map(|it| it.stopped_at.clone()).min();
+        let stop = pages
+            .iter()
+            .filter_map(|page| page.stopped_at.clone())
+            .min();
         let mut rows: Vec<Row> = pages.into_iter().flat_map(|page| page.rows).collect();
         rows.retain(|(key, _)| stop.as_ref().is_none_or(|stop| key < stop));
         rows.sort_by(|(left, _), (right, _)| left.cmp(right));
@@ -93,11 +96,13 @@ impl RowCache {
     pub(super) fn coverage(&self, source: &RowSource, key: &[u8]) -> Coverage {
         let segments = self.segments.get(source);
         let until_key = (Bound::Unbounded, Bound::Included(key));
-        match segments.and_then(|it| it.range::<[u8], _>(until_key).next_back()) {
-            Some((_, it)) if it.end.is_empty() || key < &it.end[..] => {
-                Coverage::Covered(Arc::clone(it))
+        match segments.and_then(|segments| segments.range::<[u8], _>(until_key).next_back()) {
+            Some((_, segment)) if segment.end.is_empty() || key < &segment.end[..] => {
+                Coverage::Covered(Arc::clone(segment))
             }
-            Some((_, it)) if it.end == key && !it.rows.is_empty() => Coverage::Adjacent(it.limit),
+            Some((_, segment)) if segment.end == key && !segment.rows.is_empty() => {
+                Coverage::Adjacent(segment.limit)
+            }
             Some(_) | None => Coverage::Missing,
         }
     }

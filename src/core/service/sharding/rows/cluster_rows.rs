@@ -347,11 +347,12 @@ impl ClusterRows {
         attempts: &mut Attempts<'_>,
     ) -> Result<Option<Vec<Option<Vec<RowPage>>>>, ServiceError> {
         let calls = routes.into_iter().map(|(store, partitions)| async move {
-            let is_relevant =
-                |(_, it): &(usize, &RowQuery)| !it.partitions().intersection(partitions).is_empty();
+            let is_relevant = |(_, query): &(usize, &RowQuery)| {
+                !query.partitions().intersection(partitions).is_empty()
+            };
             let own = queries.iter().enumerate().filter(is_relevant);
             let (indexes, queries): (Vec<_>, _) =
-                own.map(|(index, it)| (index, it.clone())).unzip();
+                own.map(|(index, query)| (index, query.clone())).unzip();
             let call = RowsCall {
                 partitions,
                 needs: self.needs.within(partitions),

@@ -192,7 +192,7 @@ impl RowPageBuilder {
                     return Ok(());
                 };
                 let after = resume_after(from);
-                let after = after.as_deref().and_then(|it| it.strip_suffix(separator));
+                let after = after.as_deref().and_then(|key| key.strip_suffix(separator));
                 list_groups(snapshot, *collection, prefix, after, &mut |name, id| {
                     let key = format!("{name}{separator}");
                     self.add_and_stop_after(id, key.as_bytes(), &[id.get()])
@@ -213,7 +213,7 @@ impl RowPageBuilder {
         let mut visit = |id: EntityId, entity: Entity| {
             let (partition, key) = (id.partition(), id.key().as_bytes());
             let flow =
-                codec::encode(&entity).map(|it| self.add_and_stop_after(partition, key, &it));
+                codec::encode(&entity).map(|bytes| self.add_and_stop_after(partition, key, &bytes));
             break_on_error(flow, &mut encoded)
         };
         if only_conflicting {

@@ -19,7 +19,7 @@ impl Engine {
         let completed = self
             .peers
             .get(replica)
-            .and_then(|it| it.completed.get(&partition));
+            .and_then(|peer| peer.completed.get(&partition));
         completed.is_some_and(|id| *id >= barrier)
     }
 

@@ -150,8 +150,12 @@ impl Engine {
         let lost = layout
             .accepted_loss
             .difference(stored.unwrap_or(PartitionSet::ALL));
-        let is_primary =
-            |id: &PartitionId| layout.owners(*id).next().is_some_and(|it| it.store == us);
+        let is_primary = |id: &PartitionId| {
+            layout
+                .owners(*id)
+                .next()
+                .is_some_and(|owner| owner.store == us)
+        };
         lost.iter().filter(is_primary).collect()
     }
 
@@ -182,7 +186,7 @@ impl Engine {
         }
         let mut sources = sources
             .iter()
-            .filter(|it| it.partitions.contains(partition));
+            .filter(|source| source.partitions.contains(partition));
         let source = if let Some(pull) = self.pulls.interrupted.get(&partition) {
             let source = sources.find(|source| source.replica == pull.peer);
             if source.is_none() && step.now.monotonic_ms < pull.requested_ms + RESUMED_WITHIN_MS {
@@ -190,9 +194,9 @@ impl Engine {
             }
             source
         } else if self.holds_nothing(step.view, partition) {
-            let load = |it: &BootstrapSource| {
+            let load = |source: &BootstrapSource| {
                 self.peers
-                    .get(it.replica)
+                    .get(source.replica)
                     .map(|peer| (peer.is_unresponsive, peer.transfers()))
             };
             sources.min_by_key(|source| (source.empty.contains(partition), load(source)))

@@ -33,7 +33,7 @@ impl Engine {
                 .shards
                 .confirmations
                 .get(&key)
-                .is_none_or(|it| it.release != release)
+                .is_none_or(|confirmation| confirmation.release != release)
         {
             let barrier = self.pulls.next_id();
             self.shards

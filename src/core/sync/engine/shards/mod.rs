@@ -38,11 +38,17 @@ impl Engine {
     /// Returns the last reported status of each other store, also of those that are down.
     #[must_use]
     pub fn shard_statuses(&self) -> BTreeMap<Uuid, ShardStatus> {
-        let mut reports: Vec<_> = self.reports.stored.values().map(|it| &it.report).collect();
+        let mut reports: Vec<_> = self
+            .reports
+            .stored
+            .values()
+            .map(|stored| &stored.report)
+            .collect();
         reports.retain(|report| report.store != self.config.store);
         reports.sort_by_key(|report| (self.peers.is_up(report.origin), report.serial));
         let statuses = reports.into_iter();
-        let statuses = statuses.filter_map(|it| Some((it.store, it.shards.as_ref()?.status)));
+        let statuses =
+            statuses.filter_map(|report| Some((report.store, report.shards.as_ref()?.status)));
         statuses.collect()
     }
 
@@ -72,10 +78,12 @@ impl Engine {
         for peer in &peers {
             self.change_scope(*peer, true);
         }
-        let is_outside = layout.is_some_and(|it| it.member(self.config.store).is_none());
+        let is_outside = layout.is_some_and(|layout| layout.member(self.config.store).is_none());
         // A new node may have stopped after it stored the layout, and before it dropped anything.
         let is_new = self.shards.inventory.present.includes(PartitionSet::USER)
-            && PartitionSet::USER.iter().all(|it| is_blank(step.view, it));
+            && PartitionSet::USER
+                .iter()
+                .all(|partition| is_blank(step.view, partition));
         if (self.shards.was_unsharded || is_new) && is_outside {
             self.release_empty(step);
         }

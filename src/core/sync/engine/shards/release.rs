@@ -90,7 +90,9 @@ impl Engine {
         }
         let (mut owned, mut lacking) = (PartitionSet::EMPTY, PartitionSet::EMPTY);
         for (store, theirs) in &self.shards.owned {
-            let status = owners.get(store).and_then(|it| self.matching_status(*it));
+            let status = owners
+                .get(store)
+                .and_then(|replica| self.matching_status(*replica));
             let present = status.map_or(PartitionSet::EMPTY, |status| status.whole());
             owned = owned.union(*theirs);
             lacking = lacking.union(theirs.difference(present));
@@ -128,7 +130,12 @@ impl Engine {
 
     fn advance_release(&mut self, step: &mut Step<'_>, partition: PartitionId, owners: &Owners) {
         let now_ms = step.now.monotonic_ms;
-        let Some(began_ms) = self.shards.releases.get(&partition).map(|it| it.began_ms) else {
+        let Some(began_ms) = self
+            .shards
+            .releases
+            .get(&partition)
+            .map(|release| release.began_ms)
+        else {
             return;
         };
         if now_ms >= began_ms.saturating_add(CONFIRMED_WITHIN_MS) {
@@ -147,12 +154,18 @@ impl Engine {
             return;
         };
         let state = step.view.partition(partition);
-        release.request.take_if(|it| it.steps != state.steps);
+        release
+            .request
+            .take_if(|request| request.steps != state.steps);
         let request = release.request.get_or_insert_with(|| ConfirmationRequest {
             id: self.pulls.next_id(),
             steps: state.steps,
             due_ms: now_ms,
-            awaited: stored.layout.owners(partition).map(|it| it.store).collect(),
+            awaited: stored
+                .layout
+                .owners(partition)
+                .map(|owner| owner.store)
+                .collect(),
         });
         if request.awaited.is_empty() || !self.config.rules.waits_for_confirmations {
             return self.commit_release(step, partition);
@@ -165,7 +178,7 @@ impl Engine {
                 partition,
                 summary: state.summary(),
             };
-            for owner in request.awaited.iter().filter_map(|it| owners.get(it)) {
+            for owner in request.awaited.iter().filter_map(|store| owners.get(store)) {
                 step.send(*owner, message.clone());
             }
         }
@@ -205,7 +218,7 @@ impl Engine {
         let release = self.shards.releases.get_mut(&partition);
         let request = release.and_then(|release| release.request.as_mut());
         let (Some(request), Some(peer)) = (
-            request.filter(|it| it.id == id && is_current),
+            request.filter(|request| request.id == id && is_current),
             self.peers.up(sender),
         ) else {
             return;

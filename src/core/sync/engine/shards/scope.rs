@@ -56,8 +56,8 @@ impl Engine {
         let mut receivers: BTreeMap<PartitionSet, Vec<ReplicaId>> = BTreeMap::new();
         for peer in peers {
             let status = self.matching_status(peer);
-            let theirs = status.map_or(PartitionSet::EMPTY, |it| {
-                it.present.difference(it.releasing)
+            let theirs = status.map_or(PartitionSet::EMPTY, |status| {
+                status.present.difference(status.releasing)
             });
             let partitions = theirs.union(PartitionSet::SYSTEM).intersection(written);
             if !partitions.is_empty() {
@@ -70,7 +70,7 @@ impl Engine {
             } else {
                 let selected = records
                     .iter()
-                    .filter(|it| partitions.contains(it.partition));
+                    .filter(|record| partitions.contains(record.partition));
                 selected.cloned().collect()
             };
             step.commands.push(EngineCommand::Push(peers, records));
@@ -107,16 +107,20 @@ impl Engine {
             self.abandon(id);
         }
         self.rejoin
-            .take_if(|it| it.peer == replica && !scope.contains(it.partition));
+            .take_if(|rejoin| rejoin.peer == replica && !scope.contains(rejoin.partition));
         self.repair
-            .take_if(|it| it.peer == replica && !scope.contains(it.partition));
+            .take_if(|repair| repair.peer == replica && !scope.contains(repair.partition));
         self.divergences.retain(replica, scope);
     }
 
     /// Begins to compare partitions that have become present with their other replicas.
     pub(in crate::engine) fn share(&mut self, step: &Step<'_>, gained: PartitionSet) {
         for (origin, stored) in &mut self.reports.stored {
-            let theirs = stored.report.shards.as_ref().map(|it| it.status.present);
+            let theirs = stored
+                .report
+                .shards
+                .as_ref()
+                .map(|shards| shards.status.present);
             if theirs.is_some_and(|theirs| !theirs.intersection(gained).is_empty()) {
                 stored.vectors = stored.report.decode(step.view, &[]).map(Arc::from);
                 if let Some(peer) = self.peers.up(*origin) {
@@ -137,7 +141,7 @@ impl Engine {
             first[partition.index()] = Some(view.summary(partition).into());
         }
         let reachable = self.topology.reachable();
-        let reports = reachable.filter_map(|it| self.reports.get(it)?.shards.as_ref());
+        let reports = reachable.filter_map(|replica| self.reports.get(replica)?.shards.as_ref());
         for (partition, summary) in reports.flat_map(crate::ShardReport::summaries) {
             if *first[partition.index()].get_or_insert(summary) != summary {
                 disputed.insert(partition);
@@ -164,9 +168,13 @@ impl Engine {
             return;
         }
         let is_source = |node: &ReplicaId| {
-            let store = self.reports.stored.get(node).map(|it| it.report.store);
+            let store = self
+                .reports
+                .stored
+                .get(node)
+                .map(|stored| stored.report.store);
             Some(*node) != step.view.replica()
-                && !store.is_some_and(|it| self.evictions.is_evicted(it))
+                && !store.is_some_and(|store| self.evictions.is_evicted(store))
         };
         let others = self.gc.members().chain(self.topology.reachable());
         let elsewhere = self.stored_by(others.filter(is_source));

@@ -44,7 +44,7 @@ impl Backoff {
         // The first failure of a partition causes no pause.
         let pause = self.partitions.entry(partition);
         pause
-            .and_modify(|it| it.double(now_ms, PAUSE_MS))
+            .and_modify(|pause| pause.double(now_ms, PAUSE_MS))
             .or_default();
     }
 

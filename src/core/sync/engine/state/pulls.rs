@@ -55,7 +55,7 @@ impl Pulls {
         let waiting = self
             .in_flight
             .values()
-            .filter(|it| it.horizon_barrier.is_some());
+            .filter(|pull| pull.horizon_barrier.is_some());
         waiting.map(|pull| pull.id).collect()
     }
 
@@ -98,7 +98,10 @@ impl Pulls {
             is_pulled[pull.partition.index()] = true;
         }
         let [.., factor, offset] = *store.as_bytes();
-        let free = peer.pending.keys().filter(|it| !is_pulled[it.index()]);
+        let free = peer
+            .pending
+            .keys()
+            .filter(|partition| !is_pulled[partition.index()]);
         free.copied().min_by_key(|partition| {
             // An interrupted pull goes first: the peer may not have to send all of its page again.
             let is_new = !self.interrupted.contains_key(partition);

@@ -82,7 +82,10 @@ fn an_older_report_does_not_replace_a_newer_one() {
     for report in [new, old] {
         bench.receive(ANN, Message::Reports(vec![report]));
     }
-    assert_eq!(bench.statuses()[1].backlog.map(|it| it.incoming), Some(3));
+    assert_eq!(
+        bench.statuses()[1].backlog.map(|backlog| backlog.incoming),
+        Some(3)
+    );
 }
 
 #[test]

@@ -53,9 +53,12 @@ impl<'a> CardChanges<'a> {
     /// Returns the deleted facts that `attribute` had when the program read the card.
     fn deleted_from(&self, attribute: &str) -> impl Iterator<Item = Fact> {
         let slot = slot(attribute);
-        let seen = self.seen.iter().filter(move |(_, it)| **it == slot);
+        let seen = self
+            .seen
+            .iter()
+            .filter(move |(_, seen_slot)| **seen_slot == slot);
         seen.map(|(fact, _)| *fact)
-            .filter(|it| self.is_deleted(*it))
+            .filter(|fact| self.is_deleted(*fact))
     }
 
     /// Returns true if the program may have edited `attribute`, which now has the fact `stored`.
@@ -77,7 +80,7 @@ impl<'a> CardChanges<'a> {
         let is_element = |name: &str| Kind::from_attribute(name).is_some();
         let stored_facts = facts(stored);
         new.retain(|name, bytes| {
-            let is_new = |it| !self.seen.contains_key(&it) && !stored_facts.contains_key(&it);
+            let is_new = |fact| !self.seen.contains_key(&fact) && !stored_facts.contains_key(&fact);
             !is_element(name) && fact(name, bytes).is_some_and(is_new)
         });
         let mut target = stored.clone();
@@ -94,7 +97,9 @@ impl<'a> CardChanges<'a> {
         leave_out_replaced(&mut target, &new);
         let mut replaceable = self.replaceable_lines(stored);
         for (mut name, mut bytes) in new {
-            if let Some(group) = Membership::decode(&name, &bytes).and_then(|it| it.name.text) {
+            if let Some(group) =
+                Membership::decode(&name, &bytes).and_then(|membership| membership.name.text)
+            {
                 (name, bytes) = Membership::named(entity, &group).encode();
             } else if let Some(raw) = typed_line(&name, &bytes) {
                 let is_same = |(_, old): &(&String, RawProperty)| {
@@ -106,7 +111,7 @@ impl<'a> CardChanges<'a> {
                     // An edit has put another line under this name.
                     let mut names = (1..u64::MAX).map(|repetition| raw.encode(repetition).0);
                     let is_free =
-                        |it: &String| !stored.contains_key(it) && !target.contains_key(it);
+                        |name: &String| !stored.contains_key(name) && !target.contains_key(name);
                     name = names.find(is_free).unwrap_or(name);
                 }
             }
@@ -143,12 +148,13 @@ impl<'a> CardChanges<'a> {
     }
 
     fn list(&self, kind: Kind, stored: &[Element], sent: &[ElementDraft]) -> Vec<ElementDraft> {
-        let fact_of = |it: &Element| element_fact(kind, it.label.as_deref(), &it.content);
-        let attribute = |it: &Element| kind.attribute(&it.id);
+        let fact_of =
+            |element: &Element| element_fact(kind, element.label.as_deref(), &element.content);
+        let attribute = |element: &Element| kind.attribute(&element.id);
         let stored_facts: BTreeSet<Fact> = stored.iter().map(fact_of).collect();
         // The stored elements that are not on the card.
         let mut others: Vec<&Element> = stored.iter().collect();
-        others.retain(|it| !self.sent.contains_key(&fact_of(it)));
+        others.retain(|element| !self.sent.contains_key(&fact_of(element)));
         let (mut list, mut added) = (Vec::new(), Vec::new());
         for draft in sent {
             let fact = element_fact(kind, draft.label.as_deref(), &draft.content);
@@ -156,7 +162,9 @@ impl<'a> CardChanges<'a> {
                 _ if stored_facts.contains(&fact) => list.push(draft.clone()),
                 // Somebody else has edited or deleted it.
                 Some(seen) => {
-                    let edited = others.iter().position(|it| slot(&attribute(it)) == *seen);
+                    let edited = others
+                        .iter()
+                        .position(|element| slot(&attribute(element)) == *seen);
                     list.extend(edited.map(|index| others.remove(index).clone().into()));
                 }
                 None => {
@@ -186,7 +194,7 @@ impl<'a> CardChanges<'a> {
                 edited.is_none()
             });
         }
-        others.retain(|it| !self.is_deleted(fact_of(it)));
+        others.retain(|element| !self.is_deleted(fact_of(element)));
         list.extend(others.into_iter().cloned().map(ElementDraft::from));
         list
     }
@@ -201,7 +209,7 @@ pub(super) fn link_lines(stored: &Attributes, target: &mut Attributes) {
         let draft = reread(&raw, &[])?;
         let content = &draft.elements(kind).first()?.content;
         let mut elements = read_elements(target, kind).into_iter();
-        let element = elements.find(|it| it.content == *content)?;
+        let element = elements.find(|element| element.content == *content)?;
         let is_edited = !began_as(&element.id, kind, content);
         is_edited.then(|| (name.clone(), line_of_element(kind, &element.id)))
     };
@@ -218,7 +226,12 @@ pub(super) fn link_lines(stored: &Attributes, target: &mut Attributes) {
 
 /// Returns the elements of one kind, in order.
 fn read_elements(attributes: &Attributes, kind: Kind) -> Vec<Element> {
-    Element::from_attributes(attributes.iter().map(|it| (&it.0[..], &it.1[..])), kind)
+    Element::from_attributes(
+        attributes
+            .iter()
+            .map(|attribute| (&attribute.0[..], &attribute.1[..])),
+        kind,
+    )
 }
 
 /// Returns true if the line has no conflicts of its own: it is generated, or a field has its value.
@@ -241,6 +254,8 @@ fn leave_out_replaced(target: &mut Attributes, new: &Attributes) {
     };
     let replaced: BTreeSet<String> = new.iter().filter_map(once).collect();
     if !replaced.is_empty() {
-        target.retain(|name, bytes| !once((name, bytes)).is_some_and(|it| replaced.contains(&it)));
+        target.retain(|name, bytes| {
+            !once((name, bytes)).is_some_and(|property| replaced.contains(&property))
+        });
     }
 }

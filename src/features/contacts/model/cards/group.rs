@@ -60,7 +60,7 @@ impl SentGroup {
     /// Reads a card; `None` if it is not that of a group.
     #[must_use]
     pub fn read(bytes: &[u8]) -> Option<Self> {
-        let card = only_card(bytes).ok().filter(|it| is_group(&it.lines))?;
+        let card = only_card(bytes).ok().filter(|card| is_group(&card.lines))?;
         let lines = repaired(card).lines;
         let (mut members, mut tag, mut raw) = (BTreeSet::new(), None, Vec::new());
         let mut named_lines = lines.iter().filter_map(named);
@@ -177,7 +177,10 @@ impl GroupWrite {
         {
             target.insert(CARD_NAME.to_owned(), name.as_bytes().to_vec());
         }
-        if let Some(former) = stored.get(NAME).filter(|it| target.get(NAME) != Some(it)) {
+        if let Some(former) = stored
+            .get(NAME)
+            .filter(|name| target.get(NAME) != Some(name))
+        {
             remember_name(entity, &mut target, &String::from_utf8_lossy(former));
         }
         let (mut cells, change) = diff(entity, target, stamp);
@@ -190,7 +193,9 @@ impl GroupWrite {
 /// Adds `former` to the former names in `target`.
 fn remember_name(entity: &Entity, target: &mut Attributes, former: &str) {
     let stored = entity.attributes(FORMER_PREFIX);
-    let stored: BTreeSet<_> = stored.map(|(name, it)| (it.winner().rank, name)).collect();
+    let stored: BTreeSet<_> = stored
+        .map(|(name, field)| (field.winner().rank, name))
+        .collect();
     for (_, oldest) in stored.iter().rev().skip(MAX_FORMER_NAMES - 1) {
         target.remove(*oldest);
     }

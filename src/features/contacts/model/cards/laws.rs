@@ -86,7 +86,7 @@ fn sorted(text: &str) -> Vec<String> {
     ];
     let lines = text
         .lines()
-        .filter(|line| !frame.iter().any(|it| line.starts_with(it)));
+        .filter(|line| !frame.iter().any(|prefix| line.starts_with(prefix)));
     let mut lines: Vec<String> = lines.map(str::to_owned).collect();
     lines.sort();
     lines
@@ -124,11 +124,11 @@ proptest! {
             merged.merge(&entity);
         }
         let lines = served(&merged);
-        prop_assert!(lines.iter().filter(|it| it.starts_with("REV:")).count() <= 1);
-        for line in lines.iter().filter(|it| it.starts_with("item")) {
+        prop_assert!(lines.iter().filter(|line| line.starts_with("REV:")).count() <= 1);
+        for line in lines.iter().filter(|line| line.starts_with("item")) {
             let label = format!("{}.X-ABLabel:", &line[.."item1".len()]);
-            let labels = lines.iter().filter(|it| it.starts_with(&label));
-            let digits: Vec<_> = labels.map(|it| it.chars().last()).collect();
+            let labels = lines.iter().filter(|line| line.starts_with(&label));
+            let digits: Vec<_> = labels.map(|line| line.chars().last()).collect();
             prop_assert_eq!(digits, [line.chars().last()], "{:?}", lines);
         }
     }

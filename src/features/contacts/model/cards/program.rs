@@ -76,14 +76,14 @@ impl Program {
         // A change of a membership writes these too.
         let mut hidden = vec![AUTHORS.to_owned(), TOUCHED.to_owned()];
         for membership in Membership::read_all(entity) {
-            if group_card(membership.group())?.is_some_and(|it| it.field(&receipt).is_some()) {
+            if group_card(membership.group())?.is_some_and(|card| card.field(&receipt).is_some()) {
                 hidden.push(membership.attribute);
             }
         }
         let mut view = entity.clone();
         view.retain(|key, _| {
             key.attribute()
-                .is_none_or(|name| hidden.iter().all(|it| it != name))
+                .is_none_or(|name| hidden.iter().all(|other| other != name))
         });
         Ok(if view.is_visible() {
             Cow::Owned(view)
@@ -159,7 +159,7 @@ impl CardSender {
             let known = [now, tag.unchanged_part(entity)]
                 .into_iter()
                 .chain(self.returned.clone());
-            tag.expand(known.chain(receipts.map(|it| it.sent)));
+            tag.expand(known.chain(receipts.map(|receipt| receipt.sent)));
         }
     }
 
@@ -181,7 +181,8 @@ impl CardSender {
         if let Some((receipt, _)) = receipt.take_if(is_last_copy) {
             return CardRead::Version(receipt.sent);
         }
-        let receipt = receipt.filter(|(it, _)| is_traceable && it.returned == self.returned_hash());
+        let receipt =
+            receipt.filter(|(receipt, _)| is_traceable && receipt.returned == self.returned_hash());
         let tag = match (&self.condition, &self.returned, receipt) {
             (CardCondition::Replaces(tag), Some(returned), _) if returned == tag => {
                 returned.clone()
@@ -221,10 +222,13 @@ impl CardSender {
             // edit of the first. But no program sends a card without edits, unless it undoes one.
             CardCondition::Replaces(tag) if !tag.version.covers(dot) => {
                 let [sent, typed] = facts();
-                let mut retained = tag.facts.keys().filter(|it| last.facts.contains_key(*it));
+                let mut retained = tag
+                    .facts
+                    .keys()
+                    .filter(|fact| last.facts.contains_key(*fact));
                 (self.returned.is_some() || last.version == tag.version)
-                    && typed.keys().all(|it| tag.facts.contains_key(it))
-                    && retained.all(|it| sent.contains_key(it))
+                    && typed.keys().all(|fact| tag.facts.contains_key(fact))
+                    && retained.all(|fact| sent.contains_key(fact))
             }
             CardCondition::Replaces(_) | CardCondition::Missing => false,
         };
@@ -257,7 +261,7 @@ impl CardSender {
     /// Returns the card that the program sent last; an empty one if there is no receipt.
     pub(super) fn last_sent(&self, entity: &Entity) -> CardTag {
         let receipt = self.receipt(entity);
-        receipt.map(|(it, _)| it.sent).unwrap_or_default()
+        receipt.map(|(receipt, _)| receipt.sent).unwrap_or_default()
     }
 
     /// Adds the receipt for the card `sent` to the `cells` of a write.
@@ -276,7 +280,9 @@ impl CardSender {
         }
         let returned = self.returned_hash();
         let receipt = Receipt { returned, sent };
-        let is_stored = self.receipt(entity).is_some_and(|(it, _)| it == receipt);
+        let is_stored = self
+            .receipt(entity)
+            .is_some_and(|(stored, _)| stored == receipt);
         let is_useless =
             matches!(self.condition, CardCondition::Missing) && self.program.is_anonymous();
         if is_useless || (cells.is_empty() && is_stored) {
@@ -293,7 +299,7 @@ impl CardSender {
         for (_, oldest) in others.iter().rev().skip(MAX_RECEIPTS - 1) {
             new.extend(map.unset(oldest, stamp.dot, stamp.time));
         }
-        cells.retain(|cell| new.iter().all(|it| it.field != cell.field));
+        cells.retain(|cell| new.iter().all(|other| other.field != cell.field));
         cells.extend(new);
     }
 

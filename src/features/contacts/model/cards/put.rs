@@ -174,7 +174,8 @@ impl CardWrite {
     /// Returns the attributes of an address that is only a `LABEL`, if the program drops that.
     fn unknown_address<'a>(&self, stored: &'a Attributes) -> Vec<&'a str> {
         let is_label = |(name, bytes): &(&String, &Vec<u8>)| {
-            RawProperty::from_attribute(name, bytes).is_some_and(|it| address_label::is_source(&it))
+            RawProperty::from_attribute(name, bytes)
+                .is_some_and(|property| address_label::is_source(&property))
         };
         let labels = stored.iter().filter(is_label);
         let mut names: Vec<&str> = labels.map(|(name, _)| name.as_str()).collect();
@@ -225,12 +226,17 @@ impl CardWrite {
             };
             let raw = RawProperty::from_attribute(attribute, bytes);
             let is_typed = !is_bookkeeping(attribute) && !raw.as_ref().is_some_and(is_derived);
-            let is_moved =
-                || new.cell.bytes().and_then(|it| fact(attribute, it)) == fact(attribute, bytes);
+            let is_moved = || {
+                new.cell.bytes().and_then(|bytes| fact(attribute, bytes)) == fact(attribute, bytes)
+            };
             let is_dropped = || is_deletion && self.may_have_dropped(attribute, bytes, last_sent);
             is_typed && !is_moved() && (!is_seen || is_dropped())
         };
-        let unseen: Vec<_> = field.cells().filter(is_unseen).map(|it| it.dot).collect();
+        let unseen: Vec<_> = field
+            .cells()
+            .filter(is_unseen)
+            .map(|cell| cell.dot)
+            .collect();
         if !unseen.is_empty() {
             new.cell.seen = field.seen_except(unseen);
         }

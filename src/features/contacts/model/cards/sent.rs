@@ -102,7 +102,7 @@ impl SentCard {
     /// Returns true if the card may describe the same person as `contact`.
     #[must_use]
     pub fn describes(&self, contact: &Entity) -> bool {
-        read_draft(contact).is_some_and(|it| is_same_person(&it, &self.card.draft, false))
+        read_draft(contact).is_some_and(|draft| is_same_person(&draft, &self.card.draft, false))
     }
 
     /// Removes the `UID`, because another person has it.
@@ -125,7 +125,12 @@ impl SentCard {
 
     fn omit(&mut self, property: String, problem: &str) {
         // One line is enough, and a card may have a million invalid ones.
-        if self.card.raw.last().is_none_or(|it| it.property != OMITTED) {
+        if self
+            .card
+            .raw
+            .last()
+            .is_none_or(|raw| raw.property != OMITTED)
+        {
             self.card.raw.push(RawProperty {
                 order: u32::MAX,
                 property: OMITTED.to_owned(),

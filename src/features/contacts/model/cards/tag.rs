@@ -88,7 +88,7 @@ impl CardTag {
     /// Reverses [`Self::compact`] if one of the `known` cards has the same content.
     pub(super) fn expand(&mut self, mut known: impl Iterator<Item = Self>) {
         if let Some((content, _)) = self.digests
-            && let Some(mut found) = known.find(|it| it.content_digest() == content)
+            && let Some(mut found) = known.find(|tag| tag.content_digest() == content)
         {
             if found.compact() != *self {
                 found.version = self.version.clone();
@@ -130,7 +130,7 @@ impl CardTag {
     /// Returns true if the card had this value of an attribute.
     pub(super) fn has(&self, attribute: &str, bytes: &[u8]) -> bool {
         !self.facts.is_empty()
-            && fact(attribute, bytes).is_some_and(|it| self.facts.contains_key(&it))
+            && fact(attribute, bytes).is_some_and(|fact| self.facts.contains_key(&fact))
     }
 
     /// Gives each fact the attribute that it has in `stored`, else the one that it had in `read`.
@@ -194,7 +194,7 @@ pub(super) fn member_fact(id: &str) -> Fact {
 /// The version of the card, the order of its lines, and how a photo is written do not matter.
 pub(super) fn fact(attribute: &str, bytes: &[u8]) -> Option<Fact> {
     let of_groups = [KIND, AWAITED_PREFIX, FORMER_PREFIX];
-    if is_bookkeeping(attribute) || of_groups.iter().any(|it| attribute.starts_with(it)) {
+    if is_bookkeeping(attribute) || of_groups.iter().any(|prefix| attribute.starts_with(prefix)) {
         return None;
     }
     if let Some((kind, id)) = Kind::from_attribute(attribute) {

@@ -160,7 +160,7 @@ proptest! {
                 (Edit::Delete, _) | (Edit::Leave, Edit::Delete) => None,
             };
             prop_assert_eq!(draft.scalar(field), expected, "{}", field);
-            let lost = conflicts.iter().any(|it| it.field == field && it.lost.value == "other");
+            let lost = conflicts.iter().any(|conflict| conflict.field == field && conflict.lost.value == "other");
             prop_assert_eq!(lost, (phone[index], others[index]) == (Edit::Set, Edit::Set));
         }
     }
@@ -181,7 +181,7 @@ fn without_unknown(card: &str) -> String {
     let unknown = [TAG_PROPERTY, "X-SOCIALPROFILE", "CATEGORIES"];
     let known = card
         .lines()
-        .filter(|line| !unknown.iter().any(|it| line.starts_with(it)));
+        .filter(|line| !unknown.iter().any(|prefix| line.starts_with(prefix)));
     known.flat_map(|line| [line, "\r\n"]).collect()
 }
 
@@ -233,7 +233,7 @@ fn edits_of_different_fields_by_a_phone_and_by_somebody_else_both_stay() {
     let emails: Vec<_> = contact
         .emails
         .iter()
-        .map(|it| it.address.as_str())
+        .map(|email| email.address.as_str())
         .collect();
     assert_eq!(emails, ["ada@new.example"]);
     assert_eq!(contact.conflicts, 0);
@@ -303,7 +303,7 @@ fn a_card_of_an_unknown_version_deletes_nothing_and_what_it_replaces_becomes_a_c
     );
     let lost: Vec<_> = conflicts(&fixture.entity)
         .into_iter()
-        .map(|it| it.lost.value)
+        .map(|conflict| conflict.lost.value)
         .collect();
     assert_eq!(lost, ["Ada Lovelace"]);
 }

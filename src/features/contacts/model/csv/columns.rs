@@ -108,7 +108,7 @@ fn own(field: &str) -> Option<Column> {
         "middle" => Column::NamePart(2),
         "prefix" => Column::NamePart(PREFIX),
         "suffix" => Column::NamePart(4),
-        _ => Column::Scalar(SCALARS.into_iter().find(|it| *it == field)?),
+        _ => Column::Scalar(SCALARS.into_iter().find(|name| *name == field)?),
     })
 }
 

@@ -117,7 +117,10 @@ impl Row {
     }
 
     fn address(&mut self, column: &str, slot: &str, part: Option<usize>, text: &str) {
-        let known = self.addresses.iter().position(|it| it.slot == slot);
+        let known = self
+            .addresses
+            .iter()
+            .position(|address| address.slot == slot);
         let index = known.unwrap_or_else(|| {
             self.addresses.push(Address {
                 slot: slot.to_owned(),
@@ -223,7 +226,8 @@ impl Row {
 
     fn put_addresses(&mut self) {
         for address in std::mem::take(&mut self.addresses) {
-            let count_of = |part: &Option<String>| part.as_ref().map_or(0, |it| pieces(it).count());
+            let count_of =
+                |part: &Option<String>| part.as_ref().map_or(0, |text| pieces(text).count());
             let count = address.parts.iter().map(count_of).max().unwrap_or_default();
             if count == 0 {
                 self.whole_address(&address);

@@ -117,7 +117,7 @@ fn the_columns_of_google_are_known() {
         .draft
         .phones
         .iter()
-        .map(|it| it.content.as_str())
+        .map(|phone| phone.content.as_str())
         .collect();
     assert_eq!(numbers, ["1", "2"]);
     let url = &card.draft.urls[0];
@@ -149,8 +149,9 @@ fn the_columns_of_outlook_are_known_and_an_unclear_date_is_reported() {
     assert_eq!(parts.suffix.as_deref(), Some("Jr."));
     assert_eq!(card.draft.title.as_deref(), Some("Manager"));
     let addresses = card.draft.addresses.iter();
-    let addresses =
-        addresses.map(|it| Value::Object(Kind::Address.to_json(it.label.as_deref(), &it.content)));
+    let addresses = addresses.map(|address| {
+        Value::Object(Kind::Address.to_json(address.label.as_deref(), &address.content))
+    });
     let addresses: Vec<Value> = addresses.collect();
     assert_eq!(
         (
@@ -174,7 +175,7 @@ fn the_columns_of_outlook_are_known_and_an_unclear_date_is_reported() {
     let rejected: Vec<&str> = card
         .rejected
         .iter()
-        .map(|it| it.property.as_str())
+        .map(|rejected| rejected.property.as_str())
         .collect();
     assert_eq!(rejected, ["Birthday"]);
 }

@@ -24,7 +24,7 @@ pub(crate) fn is_source(raw: &RawProperty) -> bool {
 pub(crate) fn is_shadowed(raw: &RawProperty, addresses: &[ElementDraft]) -> bool {
     let property = is_source(raw).then(|| Property::read(&raw.line));
     let property = property.flatten();
-    property.is_some_and(|it| repeats(label(&it, &[]).0.as_deref(), addresses))
+    property.is_some_and(|property| repeats(label(&property, &[]).0.as_deref(), addresses))
 }
 
 /// Returns true if a text with this label, such as `home`, is the formatted form of one of
@@ -35,7 +35,7 @@ pub(crate) fn repeats(label: Option<&str>, addresses: &[ElementDraft]) -> bool {
             return true;
         };
         own.split(' ')
-            .any(|word| other.split(' ').any(|it| it == word))
+            .any(|word| other.split(' ').any(|other_word| other_word == word))
     })
 }
 
@@ -62,8 +62,8 @@ pub(crate) fn converted(line: &str, version: CardVersion) -> Option<String> {
     let mut parts = split_unquoted(head, ';');
     let name = parts.next()?;
     let (group, name) = name.split_at(name.rfind('.').map_or(0, |dot| dot + 1));
-    let others = parts.filter(|it| parameter_value(it).is_none());
-    let others: String = others.flat_map(|it| [";", it]).collect();
+    let others = parts.filter(|part| parameter_value(part).is_none());
+    let others: String = others.flat_map(|part| [";", part]).collect();
     let line = match (version, name.trim().eq_ignore_ascii_case(LABEL)) {
         (CardVersion::V3, false) => {
             format!("{group}{LABEL}{others}:{}", escaped(&parameter_text(line)?))

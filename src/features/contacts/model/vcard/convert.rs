@@ -55,14 +55,14 @@ fn preferred(head: &str, version: CardVersion) -> String {
             is_preferred = true;
             continue;
         }
-        let is_pref = |it: &&str| it.eq_ignore_ascii_case("pref");
+        let is_pref = |word: &&str| word.eq_ignore_ascii_case("pref");
         let types = || value.trim_matches('"').split(',');
         if version == CardVersion::V4
             && name.eq_ignore_ascii_case("TYPE")
-            && types().any(|it| is_pref(&it))
+            && types().any(|word| is_pref(&word))
         {
             is_preferred = true;
-            let rest: Vec<&str> = types().filter(|it| !is_pref(it)).collect();
+            let rest: Vec<&str> = types().filter(|word| !is_pref(word)).collect();
             if !rest.is_empty() {
                 let quote = if rest.len() > 1 && value.starts_with('"') {
                     "\""
@@ -158,7 +158,7 @@ fn text_in(raw: &RawProperty, version: CardVersion) -> String {
     }
     let mut written = name.to_owned();
     let mut media_type = None;
-    for parameter in parts.filter_map(|it| convert_parameter(it.trim(), is_old)) {
+    for parameter in parts.filter_map(|part| convert_parameter(part.trim(), is_old)) {
         if to_data && let Some(found) = media_type_of(&parameter) {
             media_type = Some(found);
             continue;
@@ -200,7 +200,7 @@ fn reads_as(line: &str) -> Option<Vec<String>> {
 
 /// Returns the media type and the base64 data of a `data:` URI.
 pub(crate) fn data(value: &str) -> Option<(&str, &str)> {
-    let rest = Some(value.trim()).filter(|it| begins(it, "data:"))?;
+    let rest = Some(value.trim()).filter(|text| begins(text, "data:"))?;
     let (media_type, data) = rest[5..].split_once(";base64")?;
     let data = data.strip_prefix("\\,").or(data.strip_prefix(','))?;
     let plain = |text: &str| !text.contains([':', ';', ',', '"', '\\']);

@@ -48,7 +48,9 @@ fn utf16_without_mark(start: &[u8]) -> Option<&'static Encoding> {
     let (units, _) = start.as_chunks::<2>();
     let units = &units[..units.len().min(SNIFFED_CHARS)];
     let is_ascii = |high: usize| {
-        let ascii = units.iter().filter(|it| it[high] == 0 && it[1 - high] != 0);
+        let ascii = units
+            .iter()
+            .filter(|unit| unit[high] == 0 && unit[1 - high] != 0);
         ascii.count() > units.len() / 2
     };
     let found = [(0, encoding_rs::UTF_16BE), (1, encoding_rs::UTF_16LE)];

@@ -130,7 +130,7 @@ fn merge_raw(entity: &Entity, card: &Card, target: &mut Attributes) {
     let mut lines = card.raw.len();
     for (name, raw) in RawProperty::read_all(entity) {
         let replaced = SINGLE.contains(&raw.property.as_str())
-            && card.raw.iter().any(|it| it.property == raw.property);
+            && card.raw.iter().any(|other| other.property == raw.property);
         bytes += size(&raw);
         lines += 1;
         if !replaced && bytes <= MAX_RAW_BYTES && lines <= MAX_RAW_PROPERTIES {

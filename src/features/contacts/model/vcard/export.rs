@@ -146,7 +146,10 @@ impl<'a> Export<'a> {
     fn find_edited_element(&mut self, index: usize, name: &str) -> Option<()> {
         let raw = &self.raw[index];
         let field = raw.field.as_deref()?;
-        let list = self.lists.iter_mut().find(|it| it.kind.list() == field)?;
+        let list = self
+            .lists
+            .iter_mut()
+            .find(|list| list.kind.list() == field)?;
         let draft = reread(raw, &self.labels)?;
         let old = draft.elements(list.kind).first()?;
         let position = (0..list.items.len()).find(|position| {
@@ -165,8 +168,8 @@ impl<'a> Export<'a> {
             let fields = self
                 .raw
                 .iter()
-                .filter(|it| !["X-ABLABEL", "X-ABADR"].contains(&it.property.as_str()));
-            if fields.filter(|it| is_in_group(it)).count() > 1 {
+                .filter(|raw| !["X-ABLABEL", "X-ABADR"].contains(&raw.property.as_str()));
+            if fields.filter(|raw| is_in_group(raw)).count() > 1 {
                 // The label of the group is also that of another line.
                 origin.group = None;
             } else {
@@ -196,7 +199,7 @@ impl<'a> Export<'a> {
             None | Some("id") => return self.role_of_id(raw),
             Some(field) => field,
         };
-        let is_shadowed = |it| address_label::is_shadowed(it, &self.contact.addresses);
+        let is_shadowed = |raw| address_label::is_shadowed(raw, &self.contact.addresses);
         if address_label::is_source(raw) && self.raw.iter().any(is_shadowed) {
             return LineRole::Outdated;
         }

@@ -120,7 +120,7 @@ fn kept_lines_of_sample_cards_are_exported_unchanged_in_the_same_version() {
                     name.eq_ignore_ascii_case(&start)
                 };
                 let count = |lines: &[String]| lines.iter().filter(|line| named(line)).count();
-                let had = card.raw.iter().filter(|it| it.property == start).count();
+                let had = card.raw.iter().filter(|raw| raw.property == start).count();
                 assert!(count(&written) >= had, "{start} in {text}");
                 if from == version.name() && !raw.line.contains("QUOTED-PRINTABLE") {
                     let same = |other: &&crate::RawProperty| other.line == raw.line;
@@ -230,12 +230,11 @@ fn an_edited_entry_keeps_its_group_and_its_parameters() {
         ),
         (apple, json!({"label": null}), "item1.TEL;type=pref:1"),
     ] {
-        let patch = |it: &crate::Contact| json!({"phones": {&it.phones[0].id: change}});
+        let patch = |contact: &crate::Contact| json!({"phones": {&contact.phones[0].id: change}});
         assert_eq!(lines_after(card, patch).join(" "), expected);
     }
     let card = "item1.ADR;TYPE=home;LABEL=Old 1:;;Old 1;Oslo;;;\nitem1.X-ABADR:no";
-    let patch =
-        |it: &crate::Contact| json!({"addresses": {&it.addresses[0].id: {"street": "New 2"}}});
+    let patch = |contact: &crate::Contact| json!({"addresses": {&contact.addresses[0].id: {"street": "New 2"}}});
     assert_eq!(
         lines_after(card, patch),
         ["item1.ADR;TYPE=home:;;New 2;Oslo;;;", "item1.X-ABADR:no"]
@@ -301,7 +300,9 @@ fn an_unedited_address_from_an_older_version_is_exported_in_parts() {
     let addresses = |entity: &Entity| {
         let text = export_card("ada", entity, CardVersion::V3).expect("the contact is visible");
         let lines = lines(&text).into_iter();
-        lines.filter(|it| it.starts_with("ADR")).collect::<Vec<_>>()
+        lines
+            .filter(|line| line.starts_with("ADR"))
+            .collect::<Vec<_>>()
     };
     assert_eq!(addresses(&entity), [raw.line]);
     let current = read_contact("ada", &entity).expect("the contact is visible");

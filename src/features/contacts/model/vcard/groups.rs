@@ -88,7 +88,10 @@ impl Groups {
     /// Returns the groups of the person with this `UID`.
     pub(crate) fn groups_of(&self, uid: &str) -> impl Iterator<Item = &String> {
         let member = (!self.members.is_empty()).then(|| self.members.get(&id_of_uid(uid)));
-        member.flatten().into_iter().flat_map(|it| &it.groups)
+        member
+            .flatten()
+            .into_iter()
+            .flat_map(|member| &member.groups)
     }
 
     /// Returns the report on a card if it is a group.
@@ -106,7 +109,7 @@ impl Groups {
         for (name, value) in lines.iter().filter_map(named) {
             let problem = if name == MEMBER {
                 let member = self.members.get(&id_of_uid(value));
-                let is_missing = !member.is_some_and(|it| it.is_there);
+                let is_missing = !member.is_some_and(|member| member.is_there);
                 is_missing.then_some("no other card in the file has this UID")
             } else {
                 let is_known = OF_GROUPS.contains(&name.as_str());

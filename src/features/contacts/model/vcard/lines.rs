@@ -77,7 +77,8 @@ impl<'a> RawCards<'a> {
         let declared = charset.map(read_charset).transpose()?;
         // Lines are decoded one by one later. Only charsets that are not compatible with ASCII must
         // be decoded first, because their line breaks cannot be found otherwise.
-        let (reader, is_decoded) = decoded(reader, declared, |it| !it.is_ascii_compatible());
+        let (reader, is_decoded) =
+            decoded(reader, declared, |encoding| !encoding.is_ascii_compatible());
         Ok(Self {
             lines: LineUnfolder {
                 reader,

@@ -101,9 +101,9 @@ impl CardParser {
             return;
         }
         let mut read = core::mem::take(&mut self.read);
-        for (index, name, mapped) in read.iter_mut().filter(|it| it.2.is_none()) {
+        for (index, name, mapped) in read.iter_mut().filter(|entry| entry.2.is_none()) {
             let property = properties[*index].as_ref();
-            *mapped = property.and_then(|it| self.address_label(it));
+            *mapped = property.and_then(|property| self.address_label(property));
             self.taken_names
                 .extend(mapped.as_ref().map(|_| name.clone()));
         }
@@ -143,8 +143,8 @@ impl CardParser {
     /// Keeps the lines that have no field, or whose field does not hold all of their information.
     pub(crate) fn keep_all(&mut self, lines: &[Line]) {
         for (index, name, mapped) in core::mem::take(&mut self.read) {
-            let field = mapped.as_ref().map(|it| it.field);
-            if mapped.is_none_or(|it| !it.complete || self.joined.contains(it.field)) {
+            let field = mapped.as_ref().map(|mapped| mapped.field);
+            if mapped.is_none_or(|mapped| !mapped.complete || self.joined.contains(mapped.field)) {
                 self.keep(index, name, &lines[index], field);
             }
         }

@@ -86,10 +86,10 @@ impl<'a> Property<'a> {
         let split = |separator| split_escaped(self.encoded_value(), separator);
         let texts = match self.name.as_str() {
             _ if self.head.base64 => vec![self.text(self.encoded_value())],
-            "NICKNAME" | "CATEGORIES" => split(',').map(|it| self.text(it)).collect(),
-            "ORG" => split(';').map(|it| self.text(it)).collect(),
+            "NICKNAME" | "CATEGORIES" => split(',').map(|piece| self.text(piece)).collect(),
+            "ORG" => split(';').map(|piece| self.text(piece)).collect(),
             "N" | "ADR" => split(';')
-                .map(|part| split_escaped(part, ',').map(|it| self.text(it)))
+                .map(|part| split_escaped(part, ',').map(|piece| self.text(piece)))
                 .map(|values| values.collect::<Vec<_>>().join(", "))
                 .collect(),
             _ => vec![self.text(self.encoded_value())],
@@ -120,13 +120,13 @@ impl<'a> Property<'a> {
     pub(crate) fn types(&self) -> (Vec<String>, bool) {
         // Some programs escape the commas between types.
         let parameters = self.parameters.to_lowercase().replace("\\,", ",");
-        let is_standard = |word: &&str| STANDARD_TYPES.split(' ').any(|it| it == *word);
+        let is_standard = |word: &&str| STANDARD_TYPES.split(' ').any(|standard| standard == *word);
         let mut types = Vec::new();
         let mut all =
             self.group.is_none() && !parameters.contains('"') && self.head == Head::default();
         for parameter in split_unquoted(&parameters, ';') {
             let (name, values) = parameter.split_once('=').unwrap_or((parameter, ""));
-            let values = split_unquoted(values, ',').map(|it| it.trim().trim_matches('"'));
+            let values = split_unquoted(values, ',').map(|value| value.trim().trim_matches('"'));
             match (name.trim(), &values.collect::<Vec<_>>()[..]) {
                 ("" | "encoding", _) => {}
                 // vCard 2.1 writes `TEL;HOME`.
@@ -147,7 +147,7 @@ impl<'a> Property<'a> {
         let types = types.iter().map(|word| word.trim_start_matches("type="));
         let types = types.map(|word| {
             let mut spellings = self.parameters.split([';', ',', '=', '"']).map(str::trim);
-            let original = spellings.find(|it| it.to_lowercase() == word);
+            let original = spellings.find(|spelling| spelling.to_lowercase() == word);
             let is_custom = !is_standard(&word) && !NOT_LABELS.contains(&word);
             let original = original.filter(|_| is_custom).unwrap_or(word);
             all &= original == word && word.chars().all(|c| c.is_ascii_alphanumeric() || c == '-');

@@ -23,7 +23,7 @@ fn check_account(bytes: &[u8]) -> usize {
         let Ok(card) = card else { continue };
         let is_version = |line: &&Line| {
             let property = Property::read(&line.text);
-            line.problem.is_none() && property.is_some_and(|it| it.name == "VERSION")
+            line.problem.is_none() && property.is_some_and(|property| property.name == "VERSION")
         };
         let versions = raw_card.lines.iter().filter(is_version).count();
         let only_raw = card.raw.iter().filter(|raw| raw.field.is_none());

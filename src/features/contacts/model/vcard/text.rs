@@ -162,7 +162,9 @@ pub(crate) fn readable(value: &str, charset: Option<&str>) -> String {
         }
     }
     let bytes = match String::from_utf8(bytes) {
-        Ok(text) if text.is_ascii() || declared.is_none_or(|it| it == UTF_8) => return text,
+        Ok(text) if text.is_ascii() || declared.is_none_or(|encoding| encoding == UTF_8) => {
+            return text;
+        }
         Ok(text) => text.into_bytes(),
         Err(error) => error.into_bytes(),
     };
@@ -179,7 +181,7 @@ pub(crate) fn begins(text: &str, start: &str) -> bool {
 
 /// Returns true if `name` is among `names`, in any case.
 pub(crate) fn is_one_of(name: &str, names: &[&str]) -> bool {
-    names.iter().any(|it| it.eq_ignore_ascii_case(name))
+    names.iter().any(|other| other.eq_ignore_ascii_case(name))
 }
 
 #[cfg(test)]

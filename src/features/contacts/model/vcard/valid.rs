@@ -51,8 +51,8 @@ impl ValidLines {
 
     /// Notes that the card has `property`. Returns false if that is once too often.
     pub(super) fn insert(&mut self, property: &str) -> bool {
-        let single = ONCE.into_iter().find(|it| *it == property);
-        single.is_none_or(|it| self.present.insert(it))
+        let single = ONCE.into_iter().find(|name| *name == property);
+        single.is_none_or(|name| self.present.insert(name))
     }
 
     /// Returns the line of `raw`. One that the card must not have becomes an extension, or is left
@@ -60,9 +60,9 @@ impl ValidLines {
     pub(crate) fn line(&mut self, raw: &RawProperty) -> Option<String> {
         let mut line = line_in(raw, self.version);
         let name = &line[..line.find([':', ';'])?];
-        let is_token = |it: &str| {
-            !it.is_empty()
-                && it
+        let is_token = |text: &str| {
+            !text.is_empty()
+                && text
                     .chars()
                     .all(|c| c.is_ascii_alphanumeric() || "-_".contains(c))
         };
@@ -107,12 +107,15 @@ pub(super) fn with_unique_labels(
     contact: &ContactDraft,
 ) -> Vec<(String, RawProperty)> {
     let mut lines = RawProperty::read_all(entity);
-    let mut prefixes: BTreeSet<_> = lines.iter().filter_map(|(_, it)| line_group(it)).collect();
+    let mut prefixes: BTreeSet<_> = lines
+        .iter()
+        .filter_map(|(_, line)| line_group(line))
+        .collect();
     for prefix in prefixes.clone() {
         let group =
-            (0..lines.len()).filter(|it| line_group(&lines[*it].1).as_ref() == Some(&prefix));
+            (0..lines.len()).filter(|index| line_group(&lines[*index].1).as_ref() == Some(&prefix));
         let (labels, others): (Vec<_>, Vec<_>) =
-            group.partition(|it| lines[*it].1.property == LABEL);
+            group.partition(|index| lines[*index].1.property == LABEL);
         if labels.len() < 2 {
             continue;
         }
@@ -122,7 +125,10 @@ pub(super) fn with_unique_labels(
                 .copied()
                 .max_by_key(|label| affinity(entity, contact, &lines[line], &lines[*label]))
         };
-        let owners: Vec<_> = others.into_iter().map(|it| (best_label(it), it)).collect();
+        let owners: Vec<_> = others
+            .into_iter()
+            .map(|index| (best_label(index), index))
+            .collect();
         for label in labels {
             let new = free_group(&mut prefixes);
             let owned = owners.iter().filter(|(owner, _)| *owner == Some(label));
@@ -134,7 +140,7 @@ pub(super) fn with_unique_labels(
             }
         }
         // These labels have lost against a concurrent edit.
-        lines.retain(|(_, it)| line_group(it).as_ref() != Some(&prefix));
+        lines.retain(|(_, line)| line_group(line).as_ref() != Some(&prefix));
     }
     lines
 }
@@ -153,12 +159,12 @@ fn affinity(
             contact
                 .elements(kind)
                 .iter()
-                .any(|it| it.content == new.content && it.label == new.label)
+                .any(|element| element.content == new.content && element.label == new.label)
         })
     });
     let [line_write, label_write] = [line_name, label_name].map(|name| {
         let field = stored_field(entity, name);
-        field.map(|it| (it.winner().rank, it.winner().dot))
+        field.map(|field| (field.winner().rank, field.winner().dot))
     });
     let distance = label.order.abs_diff(line.order.saturating_add(1));
     let is_same_write = line_write == label_write;

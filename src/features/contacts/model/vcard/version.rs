@@ -16,7 +16,7 @@ impl CardVersion {
     pub(crate) fn from_name(name: &str) -> Option<Self> {
         [Self::V3, Self::V4]
             .into_iter()
-            .find(|it| it.name() == name)
+            .find(|version| version.name() == name)
     }
 
     /// The value of the `VERSION` property.

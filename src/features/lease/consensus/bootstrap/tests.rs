@@ -141,7 +141,10 @@ impl World {
             .map(|node| (store(node), self.nodes[node].clone()));
         let members = self.members.clone().map(store);
         Survey {
-            possible_voters: members.clone().map(|it| (it, String::new())).collect(),
+            possible_voters: members
+                .clone()
+                .map(|member| (member, String::new()))
+                .collect(),
             members: members.collect(),
             states: states.collect(),
             handovers: nodes
@@ -177,12 +180,14 @@ impl World {
     /// `None` unless the voters are in charge, and no other change has begun.
     fn pending(&self, voters: &Voters) -> Option<Groups> {
         let mut groups = Groups::default();
-        self.nodes.iter().for_each(|it| groups.merge(&it.groups));
+        self.nodes
+            .iter()
+            .for_each(|node| groups.merge(&node.groups));
         let group = self.working().remove(&groups.current_id()?)?;
-        let is_changing = |it: &Progress| matches!(it, Progress::Preparing(..));
+        let is_changing = |progress: &Progress| matches!(progress, Progress::Preparing(..));
         (group.revision == 1 && !self.commands.iter().any(is_changing)).then_some(())?;
         let keep_id = |(id, voter): (&VoterId, &Voter)| {
-            let seated = group.voters.iter().find(|(_, it)| *it == voter);
+            let seated = group.voters.iter().find(|(_, other)| *other == voter);
             (*seated.map_or(id, |(id, _)| id), voter.clone())
         };
         groups.insert(&VoterGroup {
@@ -206,7 +211,7 @@ impl World {
         let all_accept = self
             .members
             .clone()
-            .all(|it| self.nodes[it].accept(store(it), &proposal));
+            .all(|index| self.nodes[index].accept(store(index), &proposal));
         for node in &mut self.nodes[self.members.clone()] {
             node.learn(&found(&proposal));
         }
@@ -221,12 +226,16 @@ impl Bootstrap {
         let request = request(command, self.commands[command]);
         let mut survey = world.survey(responders);
         if self.fault == Some(Fault::CountsLostVoters) {
-            let is_gone = |it| survey.states.contains_key(&it) || !survey.members.contains(&it);
-            let mut groups = survey.states.values().filter_map(|it| it.groups.current());
-            if groups.all(|group| group.has_majority(|_, it| is_gone(it.store))) {
+            let is_gone =
+                |store| survey.states.contains_key(&store) || !survey.members.contains(&store);
+            let mut groups = survey
+                .states
+                .values()
+                .filter_map(|state| state.groups.current());
+            if groups.all(|group| group.has_majority(|_, voter| is_gone(voter.store))) {
                 survey
                     .possible_voters
-                    .retain(|it, _| survey.states.contains_key(it));
+                    .retain(|store, _| survey.states.contains_key(store));
             }
         }
         Some(match plan(&request, &survey).ok()? {
@@ -335,7 +344,9 @@ impl Model for Bootstrap {
             }
             (Action::Accept(_, node), Progress::Preparing(groups, prepared)) => {
                 let (state, group) = (&mut world.nodes[node], groups.current()?);
-                let (id, _) = group.all_voters().find(|(_, it)| it.store == store(node))?;
+                let (id, _) = group
+                    .all_voters()
+                    .find(|(_, voter)| voter.store == store(node))?;
                 if !group.voters.contains_key(id) {
                     state.learn(groups);
                     let seat = Seat {
@@ -371,7 +382,9 @@ impl Model for Bootstrap {
             }),
             Property::always("an interrupted command can be repeated", |model, world| {
                 let (Self { commands, .. }, World { commands: all, .. }) = (model, world);
-                let is_alone = all[1..].iter().all(|it| *it == Progress::NotStarted);
+                let is_alone = all[1..]
+                    .iter()
+                    .all(|progress| *progress == Progress::NotStarted);
                 let is_interrupted = matches!(all[0], Progress::Proposing(..));
                 !(is_alone && is_interrupted) || world.succeeds(commands[0])
             }),

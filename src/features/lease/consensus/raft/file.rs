@@ -61,7 +61,7 @@ impl Record {
     pub(crate) fn handing_over(&self) -> BTreeMap<VoterId, GroupId> {
         self.handovers
             .iter()
-            .map(|it| (it.voter, it.group))
+            .map(|handover| (handover.voter, handover.group))
             .collect()
     }
 }
