@@ -106,7 +106,8 @@ async fn visibility(seal: Seal) -> Anyhow<()> {
     const WRITES: usize = 2_000;
     let directory = TempDir::new()?;
     let nodes = joined(directory.path(), &["a", "b", "c"], seal).await?;
-    let (writer, reader) = (Client::new(), Client::new());
+    let writer = Client::new();
+    let reader = Client::new();
     let mut delays = Vec::with_capacity(WRITES);
     let mut acknowledgements = Vec::with_capacity(WRITES);
     for number in 0..WRITES {

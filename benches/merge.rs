@@ -42,7 +42,8 @@ fn counted(replicas: u128) -> Entity {
 
 fn contacts(criterion: &mut Criterion) {
     let base = edited(Entity::default(), 1, 10);
-    let (here, there) = (edited(base.clone(), 2, 10), edited(base, 3, 10));
+    let here = edited(base.clone(), 2, 10);
+    let there = edited(base, 3, 10);
     let mut group = criterion.benchmark_group("merge/contact");
     group.bench_function("edited on both sides", |bencher| {
         bencher.iter_batched(
@@ -74,7 +75,8 @@ fn contacts(criterion: &mut Criterion) {
 fn counters(criterion: &mut Criterion) {
     let mut group = criterion.benchmark_group("merge/counter");
     for slots in [1, 10, 1_000] {
-        let (ours, theirs) = (counted(slots), counted(slots + 1));
+        let ours = counted(slots);
+        let theirs = counted(slots + 1);
         group.bench_with_input(BenchmarkId::new("slots", slots), &slots, |bencher, _| {
             bencher.iter_batched(
                 || (ours.clone(), theirs.clone()),

@@ -45,7 +45,8 @@ fn word(seed: u64, kinds: u64) -> String {
 }
 
 fn draft(number: u64) -> ContactDraft {
-    let (given, family) = (word(number, 2_000), word(number + 1_000_003, 100_000));
+    let given = word(number, 2_000);
+    let family = word(number + 1_000_003, 100_000);
     let json = json!({
         "name": format!("{given} {family}"),
         "organization": format!("{} works", word(number / 7, 20_000)),

@@ -72,7 +72,8 @@ impl NodeData {
 
     fn page(&self, request: &PullRequest) -> Message {
         let state = self.state.partition(request.id.partition);
-        let (base, cursor) = (&request.base, request.cursor);
+        let base = &request.base;
+        let cursor = request.cursor;
         let delta = read_delta(&self.rows, request.id.partition, state, base, cursor, PAGE);
         let delta = delta.expect("rows in memory can be read");
         request.response(self.state.clock(), state, delta)
@@ -237,7 +238,8 @@ fn sync_round(criterion: &mut Criterion) {
         pair.round();
         let roots = pair.nodes.each_ref().map(|node| node.data.state.root());
         assert_eq!(roots[0], roots[1], "one round makes the nodes equal");
-        let (bytes, messages) = (pair.bytes, pair.messages);
+        let bytes = pair.bytes;
+        let messages = pair.messages;
         println!("n = {ENTITIES}, d = {differing}: {bytes} bytes in {messages} messages");
         group.throughput(Throughput::Bytes(
             u64::try_from(bytes).expect("the size fits into 64 bits"),

@@ -51,7 +51,8 @@ impl Node {
 impl NodeBuilder {
     /// Keeps the data in this directory, and creates it if needed.
     pub fn data(mut self, directory: impl Into<PathBuf>) -> Self {
-        (self.config.data, self.is_temporary) = (directory.into(), false);
+        self.config.data = directory.into();
+        self.is_temporary = false;
         self
     }
 
@@ -94,7 +95,8 @@ impl NodeBuilder {
 
     /// Sets the cluster secret, which all nodes must share: see [`new_secret`].
     pub fn secret(mut self, secret: &str) -> Self {
-        (self.secrets, self.config.cluster_secret_file) = (Secrets::parse(secret), None);
+        self.secrets = Secrets::parse(secret);
+        self.config.cluster_secret_file = None;
         self
     }
 
@@ -113,7 +115,8 @@ impl NodeBuilder {
 
     /// Also serves the HTTP API at this address, so that other programs can use the node.
     pub const fn http(mut self, address: SocketAddr) -> Self {
-        (self.config.http, self.serves_http) = (address, true);
+        self.config.http = address;
+        self.serves_http = true;
         self
     }
 

@@ -88,7 +88,8 @@ impl Node {
         directory: Option<TempDir>,
     ) -> Result<Self, SetupError> {
         let runtime = RUNTIME.as_ref().map_err(SetupError::new)?;
-        let ((started, parts), (running, ended)) = (oneshot::channel(), mpsc::channel());
+        let (started, parts) = oneshot::channel();
+        let (running, ended) = mpsc::channel();
         let stop = CancellationToken::new();
         let run = run(config, serves_http, started, stop.clone());
         let handle = runtime.spawn(async {
@@ -153,7 +154,8 @@ impl Node {
     /// # Errors
     /// If the address is not `host:port`, or if there are too many seeds.
     pub fn add_seed(&self, address: impl fmt::Display) -> Result<(), SetupError> {
-        let (address, mut result) = (address.to_string(), Ok(()));
+        let address = address.to_string();
+        let mut result = Ok(());
         self.parts.seeds.send_modify(|seeds| {
             let mut config = NodeConfig {
                 name: "any".into(),
@@ -186,12 +188,11 @@ impl Node {
 
     /// Asks the other nodes until `timeout`. They have at least `response_time` to confirm.
     async fn check_synced(&self, timeout: Duration, response_time: Duration) -> bool {
-        let (service, synced) = (
-            Arc::clone(&self.parts.service),
-            Arc::clone(&self.synced_commit),
-        );
+        let service = Arc::clone(&self.parts.service);
+        let synced = Arc::clone(&self.synced_commit);
         self.on_runtime(async move {
-            let (began, commit) = (Instant::now(), service.store().snapshot().changed());
+            let began = Instant::now();
+            let commit = service.store().snapshot().changed();
             // With a layout, a write through this node need not change its own store.
             while synced.load(Ordering::Relaxed) <= commit || service.is_sharded() {
                 let within = timeout

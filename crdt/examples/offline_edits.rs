@@ -3,7 +3,8 @@ use grapevine_crdt::{Crdt, LwwMap, Replica};
 
 fn main() {
     // A real program reads the time of day here, in milliseconds.
-    let (mut ann, mut bob) = (Replica::new(|| 1_000), Replica::new(|| 2_000));
+    let mut ann = Replica::new(|| 1_000);
+    let mut bob = Replica::new(|| 2_000);
     let mut laptop = LwwMap::new();
     laptop.insert(&mut ann, "name", "Ada");
     let mut phone = laptop.clone();

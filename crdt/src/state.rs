@@ -49,7 +49,8 @@ impl<K: Ord, V> State<K, V> {
         value: Option<V>,
         edit: impl FnOnce(&Entity, Dot, Timestamp) -> Vec<FieldCell>,
     ) {
-        let (entity, dot) = (self.entity(&key), replica.next_dot(&self.version));
+        let entity = self.entity(&key);
+        let dot = replica.next_dot(&self.version);
         let seen = entity.cells().map(|(_, cell)| cell.rank.time()).max();
         let cells = edit(&entity, dot, replica.next_time(seen.unwrap_or_default()));
         self.version.advance(dot);

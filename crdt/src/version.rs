@@ -28,7 +28,9 @@ impl Version {
 
     /// Adds a write, and all that its writer made before.
     pub(crate) fn advance(&mut self, dot: Dot) {
-        let (writer, after, last) = (dot.replica, Seq::ZERO, dot.seq);
+        let writer = dot.replica;
+        let after = Seq::ZERO;
+        let last = dot.seq;
         self.join(&Self(vec![Span {
             writer,
             after,

@@ -63,7 +63,8 @@ proptest! {
         edit_ms in 0_u64..2 * LATEST_MS,
         mark in any::<u16>(),
     ) {
-        let (entity, seen) = (entity(&writes), first(seen));
+        let entity = entity(&writes);
+        let seen = first(seen);
         let latest = Timestamp::from_unix_ms(LATEST_MS + 1);
         let frontier = Rank::at(Timestamp::from_unix_ms(frontier_ms));
         let edit = OfflineWrite {
@@ -120,7 +121,8 @@ proptest! {
         apart_ms in 0_u64..1_000,
         mark in any::<u16>(),
     ) {
-        let (entity, seen) = (entity(&writes), first(seen));
+        let entity = entity(&writes);
+        let seen = first(seen);
         let edit = |entity, edit_ms| OfflineWrite {
             entity,
             seen: &seen,
@@ -129,7 +131,8 @@ proptest! {
             latest: Timestamp::from_unix_ms(LATEST_MS + 1_000),
             mark,
         };
-        let (here, there) = (Dot::new(replica(8), Seq::new(1)), Dot::new(replica(9), Seq::new(1)));
+        let here = Dot::new(replica(8), Seq::new(1));
+        let there = Dot::new(replica(9), Seq::new(1));
         if let FieldOutcome::Written(cell) = edit(&entity, edit_ms).decide(field(), bytes("mine"), here) {
             let mut once = entity.clone();
             once.merge_cell(cell);

@@ -81,7 +81,8 @@ fn take(act: &Operation, number: usize, vectors: &mut [VersionVector], plains: &
             vectors[number].extend(pairs(entries));
         }
         Operation::Join(other) => {
-            let (vector, plain) = (vectors[*other].clone(), plains[*other].clone());
+            let vector = vectors[*other].clone();
+            let plain = plains[*other].clone();
             vectors[number].join(&vector);
             for (replica, seq) in plain {
                 raise(&mut plains[number], replica, seq);

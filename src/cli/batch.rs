@@ -37,7 +37,8 @@ impl Batch {
         let writes = writes(&input::read(&self.file).await?)
             .with_context(|| format!("{} does not contain valid writes", self.file.display()))?;
         let bar = progress::items("writing", writes.len() as u64);
-        let (mut done, mut failed) = (0_u64, 0_u64);
+        let mut done = 0_u64;
+        let mut failed = 0_u64;
         for chunk in writes.chunks(MAX_BATCH) {
             let results = client.batch(chunk).await.with_context(|| {
                 let first = done + failed;

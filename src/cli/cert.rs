@@ -46,7 +46,8 @@ impl Cert {
         let mut params =
             CertificateParams::new(hosts).context("a host must be a DNS name or an IP address")?;
         let now = OffsetDateTime::now_utc();
-        (params.not_before, params.not_after) = (now - Duration::DAY, now + VALID_FOR);
+        params.not_before = now - Duration::DAY;
+        params.not_after = now + VALID_FOR;
         params.extended_key_usages = vec![ExtendedKeyUsagePurpose::ServerAuth];
         let name = &mut params.distinguished_name;
         name.push(DnType::CommonName, "Grapevine test certificate");

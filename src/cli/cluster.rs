@@ -298,7 +298,8 @@ impl Wait {
         }
         loop {
             let left = deadline.saturating_duration_since(Instant::now());
-            let (cluster, wait) = (client.cluster(), left.min(MAX_WAIT));
+            let cluster = client.cluster();
+            let wait = left.min(MAX_WAIT);
             let convergence = if self.live {
                 cluster.live_converged(wait).await?
             } else {
@@ -323,7 +324,8 @@ impl Wait {
 }
 
 fn convergence_text(convergence: &Convergence) -> String {
-    let (disagreeing, uncompared) = (&convergence.disagreeing, &convergence.uncompared);
+    let disagreeing = &convergence.disagreeing;
+    let uncompared = &convergence.uncompared;
     let live = if uncompared.is_empty() { "" } else { "live " };
     let mut parts = Vec::new();
     if convergence.converged {

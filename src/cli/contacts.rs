@@ -167,7 +167,8 @@ impl Action {
                 limit,
             } => {
                 let locale = locale.or_else(locale_of_reader);
-                let (group, sort) = (group.as_deref(), sort.as_deref());
+                let group = group.as_deref();
+                let sort = sort.as_deref();
                 let found = contacts.sorted(group, sort, locale.as_deref());
                 limit.print(output, found, CONTACT_COLUMNS).await?;
             }
@@ -185,7 +186,8 @@ impl Action {
                 limit.print(output, list, DUPLICATE_COLUMNS).await?;
             }
             Self::Merge { id, other } => {
-                let (id, other) = (id_of(client, &id).await?, id_of(client, &other).await?);
+                let id = id_of(client, &id).await?;
+                let other = id_of(client, &other).await?;
                 output.emit(&contacts.merge(&id, &other).await?, described)?;
             }
             Self::Show(Id { id }) => {

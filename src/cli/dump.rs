@@ -223,7 +223,8 @@ impl Dumper<'_> {
                 }
                 line
             };
-            let (mut some, mut bytes) = (Vec::new(), 0);
+            let mut some = Vec::new();
+            let mut bytes = 0;
             while let Some(member) = members.next().await? {
                 bytes += member.to_string().len();
                 some.push(member);

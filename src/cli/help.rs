@@ -22,7 +22,8 @@ const GROUPS: [(&str, &str); 8] = [
 /// Lists the subcommands in groups, which clap cannot do.
 pub(super) fn with_groups(command: Command) -> Command {
     let styles = command.get_styles();
-    let (header, literal) = (styles.get_header(), styles.get_literal());
+    let header = styles.get_header();
+    let literal = styles.get_literal();
     let mut list = String::new();
     for subcommand in command.get_subcommands() {
         let name = subcommand.get_name();

@@ -177,7 +177,8 @@ async fn delete_prefix(client: &Client, output: &mut Output, prefix: &str) -> an
         let writes: Vec<_> = entries.iter().map(|entry| deletion(&entry.key)).collect();
         for (entry, result) in entries.iter().zip(client.batch(&writes).await?) {
             if let Some(problem) = result.problem {
-                let (key, detail) = (&entry.key, &problem["detail"]);
+                let key = &entry.key;
+                let detail = &problem["detail"];
                 bail!("cannot delete {key:?}: {detail}; other keys may be deleted already");
             }
             output.deleted("key", &entry.key)?;

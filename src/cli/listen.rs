@@ -21,7 +21,8 @@ pub(super) fn check(address: SocketAddr, udp: bool, what: &str, flag: &str) -> a
         return Ok(());
     };
     if error.kind() == io::ErrorKind::AddrInUse {
-        let (port, ip) = (address.port(), address.ip());
+        let port = address.port();
+        let ip = address.ip();
         anyhow::bail!(
             "{protocol} port {port} on {ip} is already in use (needed for {what}); stop the program that uses it, or choose another port with {flag}"
         );

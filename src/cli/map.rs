@@ -146,7 +146,8 @@ impl Action {
                     ("LOST VALUE", |lost| lost.value.to_string()),
                     ("AT", |lost| lost.at.clone()),
                 ];
-                let (list, limit) = (maps.conflicts(&key), ListLimit::default());
+                let list = maps.conflicts(&key);
+                let limit = ListLimit::default();
                 limit.print(output, list, columns).await?;
             }
         }

@@ -200,7 +200,8 @@ impl<A: Subcommand> FencedCommand<A> {
         self,
         run: impl AsyncFnOnce(A, &Client, &mut Output) -> anyhow::Result<()>,
     ) -> anyhow::Result<()> {
-        let (mut client, mut output) = (self.nodes.client()?, self.nodes.output());
+        let mut client = self.nodes.client()?;
+        let mut output = self.nodes.output();
         if let Some(lease) = &self.lease {
             let token = self.fencing_token;
             let token = token.context("--lease needs the fencing token: add --fencing-token")?;

@@ -93,7 +93,8 @@ impl Recover {
             foreign: self.foreign || matches!(access, FileAccess::Key(_)),
         };
         let filter = RecoveryFilter::new(&options.collections, &options.prefix)?;
-        let (path, mut output) = (self.file, Output::new(self.json));
+        let path = self.file;
+        let mut output = Output::new(self.json);
         let mut keys = FileKeys::default();
         match access {
             FileAccess::Unsealed => {}
@@ -136,7 +137,8 @@ fn print_keys(report: &RecoveryReport, dry_run: bool, output: &mut Output) -> an
 }
 
 fn line(key: &RecoveryKey) -> String {
-    let (outcome, name) = (unquoted(&json!(key.outcome)), printable(&key.key));
+    let outcome = unquoted(&json!(key.outcome));
+    let name = printable(&key.key);
     format!("{outcome:<11}  {:<8}  {name}", key.collection)
 }
 

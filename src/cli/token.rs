@@ -194,7 +194,8 @@ impl Token {
             }
             Action::New(new) if new.data.is_some() => return new.create_offline(output).await,
             Action::New(new) => {
-                let (client, draft) = (self.nodes.client()?, new.draft());
+                let client = self.nodes.client()?;
+                let draft = new.draft();
                 new.out
                     .save(&mut output, online(client.tokens().create(&draft)))
                     .await?;
@@ -245,7 +246,9 @@ impl Token {
 /// Prints the rights of a token to standard error, and returns the token.
 async fn show_rights(client: &Client, id: &str) -> anyhow::Result<TokenInfo> {
     let token = client.tokens().get(id).await?;
-    let (id, name, role) = (&token.id, printable(&token.name), &token.role);
+    let id = &token.id;
+    let name = printable(&token.name);
+    let role = &token.role;
     let data = printable(scope(&token).as_deref().unwrap_or("all data"));
     let expiry = token.expires_at.as_deref().unwrap_or("never");
     eprintln!("token {id} \"{name}\": role {role}, for {data}, expires {expiry}");
@@ -380,7 +383,8 @@ async fn create_offline(
         .map_err(cannot_open)?;
     let created = async {
         let (grant, bearer) = create(Grants::new(store.clone())).await?;
-        let (id, role) = (grant.id().to_string(), grant.role().name());
+        let id = grant.id().to_string();
+        let role = grant.role().name();
         let info = json!({ "id": id, "name": grant.name(), "role": role });
         Ok((info, bearer.to_text()))
     };

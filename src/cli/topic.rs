@@ -97,7 +97,8 @@ impl Action {
                 loop {
                     let message: Message = following::next(&mut feed).await?;
                     output.emit(&message, |message| {
-                        let (author, body) = (printable(&message.author), printable(&message.body));
+                        let author = printable(&message.author);
+                        let body = printable(&message.body);
                         format!("{}  {author}: {body}", message.at)
                     })?;
                     output.flush()?;

@@ -29,7 +29,8 @@ impl Watch {
     pub(super) async fn run(self) -> anyhow::Result<()> {
         let client = self.nodes.client()?;
         let mut output = self.nodes.output();
-        let (collection, prefix) = (self.collection.as_deref(), self.prefix.as_deref());
+        let collection = self.collection.as_deref();
+        let prefix = self.prefix.as_deref();
         let mut feed = client.watch(collection, prefix, None).await?;
         loop {
             let change: Change = following::next(&mut feed).await?;
@@ -39,7 +40,8 @@ impl Watch {
                     Some(value) => value.to_string(),
                     None => "too large to show".to_owned(),
                 };
-                let (collection, key) = (&change.collection, printable(&change.key));
+                let collection = &change.collection;
+                let key = printable(&change.key);
                 format!("{collection} {key}  {what}")
             })?;
             output.flush()?;

@@ -94,7 +94,8 @@ impl AbsenceTracker {
             let (Some(sighting), Some(heard)) = (sighting, self.heard.get_mut(&member)) else {
                 continue;
             };
-            let (exported, count) = ((store, sighting.exported_unix_ms), sighting.acknowledged);
+            let exported = (store, sighting.exported_unix_ms);
+            let count = sighting.acknowledged;
             // A bundle counts once, so one from the future does not keep its writer alive.
             if sighted.get(&member) != Some(&exported) {
                 let age = Duration::from_millis(now.unix_ms.saturating_sub(exported.1));

@@ -62,7 +62,8 @@ impl CatchUp {
 
     /// Logs each time that this node has caught up after it had lost all its links.
     async fn log_reconnections(&self) {
-        let (mut links, mut alone_since) = (self.node.driver.up_changes(), None);
+        let mut links = self.node.driver.up_changes();
+        let mut alone_since = None;
         loop {
             let peers = self.node.driver.peers().await;
             let linked: Vec<_> = peers.iter().filter(|peer| peer.status.up).collect();
@@ -139,7 +140,8 @@ impl CatchUp {
 
 /// Counts the writes to user data that this incarnation did not make.
 pub(super) fn received_writes(store: &Store) -> u64 {
-    let (snapshot, ours) = (store.snapshot(), store.replica());
+    let snapshot = store.snapshot();
+    let ours = store.replica();
     let partitions = snapshot
         .state()
         .partitions()

@@ -214,7 +214,8 @@ impl Expiry {
         state: &mut ExpiryState,
         is_ours: IsOurs<'_>,
     ) -> Result<(), StoreError> {
-        let (stable, mut passed) = (self.stable.borrow().clone(), BTreeMap::new());
+        let stable = self.stable.borrow().clone();
+        let mut passed = BTreeMap::new();
         state.barriers.retain(|partition, (dot, before_ms)| {
             let stable = stable.get(partition).filter(|stable| stable.covers(*dot));
             passed.extend(stable.map(|stable| (*partition, (stable.clone(), *before_ms))));
@@ -223,7 +224,8 @@ impl Expiry {
         let Some(latest_ms) = passed.values().map(|(_, before_ms)| *before_ms).max() else {
             return Ok(());
         };
-        let (passed, mut scan) = (Arc::new(passed), self.scan(latest_ms));
+        let passed = Arc::new(passed);
+        let mut scan = self.scan(latest_ms);
         while let Some(mut rows) = scan.next(&self.store).await? {
             rows.retain(|row| passed.contains_key(&row.id.partition()) && is_ours(row));
             let mut rows = self.without_delayed(state, rows).await?;
@@ -238,7 +240,8 @@ impl Expiry {
                 SetCleanUp::new(set, stable.clone(), *before_ms)
             });
             self.clean_up_sets(sets.collect()).await?;
-            let (passed, remember_ms) = (Arc::clone(&passed), self.remember_deletions_ms);
+            let passed = Arc::clone(&passed);
+            let remember_ms = self.remember_deletions_ms;
             let removed = self.write(rows, move |row, edit| {
                 let (stable, before_ms) = &passed[&row.id.partition()];
                 clean_up_entity(row, edit, stable, *before_ms, remember_ms)
@@ -276,12 +279,14 @@ impl Expiry {
         before_ms: u64,
         is_ours: IsOurs<'_>,
     ) -> Result<u64, StoreError> {
-        let (mut retained, mut scan) = (0, self.scan(before_ms));
+        let mut retained = 0;
+        let mut scan = self.scan(before_ms);
         while let Some(mut rows) = scan.next(&self.store).await? {
             retained += rows.iter().map(|row| row.bytes).sum::<u64>();
             rows.retain(|row| !state.barriers.contains_key(&row.id.partition()) && is_ours(row));
             let rows = self.without_delayed(state, rows).await?;
-            let (mut done, remember_ms) = (BTreeSet::new(), self.remember_deletions_ms);
+            let mut done = BTreeSet::new();
+            let remember_ms = self.remember_deletions_ms;
             let written = self.write(rows, move |row, edit| {
                 let map = OrMap::new(edit.entity);
                 let is_useless = || match SetKey::from_id(&row.id) {
@@ -313,7 +318,8 @@ impl Expiry {
         before_ms: u64,
         is_ours: IsOurs<'_>,
     ) -> Result<(), StoreError> {
-        let (mut keys, mut scan) = (0, self.scan(before_ms));
+        let mut keys = 0;
+        let mut scan = self.scan(before_ms);
         while excess > 0
             && let Some(mut rows) = scan.next(&self.store).await?
         {
@@ -408,7 +414,8 @@ impl DueRowScan {
         };
         let snapshot = store.snapshot();
         let page = blocking(move || {
-            let (mut rows, mut cursor) = (Vec::new(), None);
+            let mut rows = Vec::new();
+            let mut cursor = None;
             snapshot.scan(Table::Search.range_after(&after, &end), &mut |row, _| {
                 rows.extend(ExpiryRow::read(row));
                 if rows.len() < ROWS_PER_STEP {

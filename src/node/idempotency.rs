@@ -71,8 +71,10 @@ impl Worker for IdempotencyWorker {
     async fn round(&self) -> Result<(), StoreError> {
         let mut schedule = self.schedule.lock().await;
         // A round that fails is repeated after this pause.
-        (schedule.pause, schedule.due_ms) = (self.period() * PAUSE_FACTOR, Some(0));
-        let (stable, now_ms) = (schedule.stable.borrow().clone(), self.service.now_ms());
+        schedule.pause = self.period() * PAUSE_FACTOR;
+        schedule.due_ms = Some(0);
+        let stable = schedule.stable.borrow().clone();
+        let now_ms = self.service.now_ms();
         let keys: &Arc<IdempotencyKeys> = self.service.idempotency_keys();
         let (elapsed, due_ms) = keys.round(self.service.store(), stable, now_ms).await?;
         let is_behind = due_ms.is_some_and(|due_ms| due_ms <= now_ms);

@@ -60,12 +60,14 @@ struct LastRead {
 impl Membership {
     /// Runs until the node stops. It finishes the current round.
     pub(super) async fn run(mut self) {
-        let (stopping, mut seeds) = (self.node.stopping.clone(), self.node.seeds.subscribe());
+        let stopping = self.node.stopping.clone();
+        let mut seeds = self.node.seeds.subscribe();
         let started = Instant::now();
         let mut ticks = interval(ROUND_PERIOD);
         ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
         let mut last_read: Option<LastRead> = None;
-        let (mut commits, mut links) = (self.node.store.changes(), self.node.driver.up_changes());
+        let mut commits = self.node.store.changes();
+        let mut links = self.node.driver.up_changes();
         loop {
             if self.is_alone()
                 && last_read
@@ -205,7 +207,8 @@ impl Membership {
         if !peer.is_empty() && peer != self.ourselves.peer {
             tracing::info!(peer, "this node has a new network address");
             self.node.driver.advertise(http.clone(), peer.clone());
-            (self.ourselves.http, self.ourselves.peer) = (http, peer);
+            self.ourselves.http = http;
+            self.ourselves.peer = peer;
         }
     }
 
@@ -294,7 +297,8 @@ impl Membership {
         });
         let namesakes: BTreeSet<ReplicaId> = others.map(|(replica, _)| *replica).collect();
         for replica in namesakes.difference(&self.namesakes) {
-            let (name, peer) = (&self.ourselves.name, &known.member_list[replica].peer);
+            let name = &self.ourselves.name;
+            let peer = &known.member_list[replica].peer;
             tracing::warn!(name, %replica, peer, "another node has the same name as this node; rename one of them, or evict the other if it no longer exists");
         }
         self.namesakes = namesakes;

@@ -38,7 +38,8 @@ pub(super) async fn export(
             .partitions()
             .map(|(_, partition)| partition.vector.len())
     };
-    let (longest, entries) = (lengths().max().unwrap_or(0), lengths().sum::<usize>());
+    let longest = lengths().max().unwrap_or(0);
+    let entries = lengths().sum::<usize>();
     let help = "Replica ids in the longest version vector; each start of a member adds one";
     out.gauge("grapevine_replica_ids", help, to_f64(longest));
     let help = "Entries in the version vectors of all partitions";

@@ -166,7 +166,8 @@ impl AuditedCollection {
     }
 
     fn log_changes(&self, last: &Self, own: Option<ReplicaId>) {
-        let (before, now) = (&last.state.vector, &self.state.vector);
+        let before = &last.state.vector;
+        let now = &self.state.vector;
         let own_writes = own.map_or(0, |own| {
             let [before, now] = [before, now].map(|vector| vector.get(own).get());
             now.saturating_sub(before)

@@ -84,7 +84,8 @@ impl Worker for TopicRetention {
         let Some(share) = WorkShare::new(&self.store, &*self.cluster).await else {
             return Ok(());
         };
-        let (now, mut schedule) = (self.clock.unix_ms(), self.schedule.lock().await);
+        let now = self.clock.unix_ms();
+        let mut schedule = self.schedule.lock().await;
         self.remove_transient(&share, now).await?;
         let last_round = schedule
             .last_round
@@ -103,7 +104,8 @@ impl Worker for TopicRetention {
         }
         for topic in topics {
             schedule.due_ms.remove(&topic);
-            let (snapshot, partition) = (self.store.snapshot(), topic.settings_id().partition());
+            let snapshot = self.store.snapshot();
+            let partition = topic.settings_id().partition();
             if !snapshot.state().present().contains(partition)
                 || !share.includes(partition, topic.name())
             {
@@ -203,7 +205,8 @@ impl TopicScan {
         let oldest = max_age_ms.map_or(0, |ms| self.now.saturating_sub(ms));
         let oldest = MessageId::first_at(Timestamp::from_unix_ms(oldest));
         let mut retained_from = oldest;
-        let (mut gone, mut due_ms) = (Vec::new(), None);
+        let mut gone = Vec::new();
+        let mut due_ms = None;
         self.visible(snapshot, MESSAGES, &mut |id, row| {
             let Some((_, TopicEntity::Message(message))) = read_topic_key(id.key()) else {
                 return Ok(ControlFlow::Continue(()));
@@ -312,7 +315,8 @@ mod tests {
 
     /// Returns the times of the stored messages, and the number of idempotency records.
     fn stored(store: &Store, topic: &Topic) -> (Vec<u64>, usize) {
-        let (mut times, mut requests) = (Vec::new(), 0);
+        let mut times = Vec::new();
+        let mut requests = 0;
         let scan = TopicScan {
             topic: topic.clone(),
             partition: topic.settings_id().partition(),

@@ -86,7 +86,8 @@ impl NodeCore {
         http: Option<SocketAddr>,
         clock: Arc<dyn WallClock>,
     ) -> Result<Self, NodeError> {
-        let (options, store_clock) = (store_options(config), Arc::clone(&clock));
+        let options = store_options(config);
+        let store_clock = Arc::clone(&clock);
         // Replaying the write-ahead log may take seconds.
         let store = blocking(move || Store::open(options, store_clock)).await?;
         let advertiser = Advertiser::new(config, addresses.peer_addr, http);
@@ -306,7 +307,8 @@ fn start_workers(node: &Arc<NodeContext>, cluster: &Arc<dyn ClusterView>, metric
 }
 
 async fn open_hints(config: &NodeConfig) -> Result<Hints, NodeError> {
-    let (directory, max_bytes) = (config.data.clone(), config.hints_max_mib * 1024 * 1024);
+    let directory = config.data.clone();
+    let max_bytes = config.hints_max_mib * 1024 * 1024;
     let opened = run_blocking(move || Hints::open(&directory, max_bytes)).await;
     Ok(opened.map_err(|_panicked| StoreError::Closed)??)
 }

@@ -28,7 +28,8 @@ pub(super) fn watch(node: &NodeContext, keys: KeyringWriter) {
         return;
     };
     warn_if_shared(&path);
-    let (secrets, cluster) = (config.cluster_secrets.clone(), config.cluster.clone());
+    let secrets = config.cluster_secrets.clone();
+    let cluster = config.cluster.clone();
     node.spawn(reload(path, secrets, cluster, keys));
 }
 
@@ -39,7 +40,8 @@ async fn reload(path: PathBuf, mut current: Secrets, cluster: String, keys: Keyr
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
     loop {
         ticks.tick().await;
-        let (file, allows_anybody) = (path.clone(), current.accept_anybody());
+        let file = path.clone();
+        let allows_anybody = current.accept_anybody();
         let Ok(result) = run_blocking(move || read(&file, allows_anybody)).await else {
             continue;
         };

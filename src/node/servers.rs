@@ -64,13 +64,15 @@ impl Node {
         let tls = tls(&config)?;
         let mut bound = Addresses::bind(&config).await?;
         bound.peers.switch = switch;
-        let (http_addr, redis_addr) = (bound.http_addr, bound.redis_addr);
+        let http_addr = bound.http_addr;
+        let redis_addr = bound.redis_addr;
         let core = NodeCore::start(&config, bound.peers, Some(http_addr), clock).await?;
 
         let stopping = CancellationToken::new();
         let mut servers = Vec::new();
         if let Some(listener) = bound.redis {
-            let (tls, stopping) = (tls.clone(), stopping.clone());
+            let tls = tls.clone();
+            let stopping = stopping.clone();
             servers.extend(core.features.serve_redis(listener, tls, stopping));
         }
         let (state, routes) = core.http_parts();

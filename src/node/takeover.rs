@@ -53,7 +53,8 @@ impl Takeover {
 
     /// Follows the shard map until the driver stops.
     pub(super) async fn run(self: Arc<Self>, service: Arc<Service>) {
-        let (mut maps, mut delay) = (service.shard_maps(), MIN_RETRY_DELAY);
+        let mut maps = service.shard_maps();
+        let mut delay = MIN_RETRY_DELAY;
         loop {
             let map = maps.borrow_and_update().clone();
             if let Some(name) = map.and_then(|map| self.follow(&map)) {

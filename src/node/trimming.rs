@@ -75,7 +75,8 @@ impl Worker for TrimWorker {
             let Some(share) = share else {
                 continue;
             };
-            let (commit, now_ms) = (self.store.snapshot().changed(), self.clock.unix_ms());
+            let commit = self.store.snapshot().changed();
+            let now_ms = self.clock.unix_ms();
             let is_current = |scan: &Scan| {
                 scan.commit == commit && scan.share.is_same(&share) && now_ms < scan.due_ms
             };
@@ -118,7 +119,8 @@ fn due_times_ms(entity: &Entity, now: Timestamp) -> impl Iterator<Item = u64> {
 impl TrimWorker {
     /// Trims a collection. Returns the time at which its next conflict becomes too old.
     async fn scan(&self, collection: Collection, share: &WorkShare) -> Result<u64, StoreError> {
-        let (mut after, mut due_ms) = (None, u64::MAX);
+        let mut after = None;
+        let mut due_ms = u64::MAX;
         loop {
             let found = self.step(collection, after, share.clone()).await?;
             for id in found.to_trim {

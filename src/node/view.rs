@@ -155,7 +155,8 @@ impl ClusterView for NodeView {
         loop {
             changes.borrow_and_update();
             commits.borrow_and_update();
-            let (has_met, is_late) = (self.unmet().is_none(), began.elapsed() >= wait);
+            let has_met = self.unmet().is_none();
+            let is_late = began.elapsed() >= wait;
             // Directly after a start, running members are not alive here yet.
             let is_connecting =
                 self.catching_up().is_some() && self.node.driver.reachable().await.is_empty();

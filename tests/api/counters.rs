@@ -136,7 +136,8 @@ async fn keyed(server: &TestServer, path: &str, key: &str, body: &Value) -> reqw
 #[tokio::test]
 async fn a_count_that_is_retried_with_its_key_counts_once() {
     let server = TestServer::start().await;
-    let (up, down) = ("/v1/counters/k/increment", "/v1/counters/k/decrement");
+    let up = "/v1/counters/k/increment";
+    let down = "/v1/counters/k/decrement";
     let five = json!({"by": 5});
     for _ in 0..3 {
         let counter = expect(keyed(&server, up, "first", &five).await, 200).await;
@@ -185,7 +186,8 @@ async fn a_count_that_is_retried_with_its_key_counts_once() {
 #[tokio::test]
 async fn a_counter_keeps_its_lifetime_until_a_request_changes_it() {
     let server = TestServer::start().await;
-    let (at, nothing) = ("/v1/counters/day", json!({}));
+    let at = "/v1/counters/day";
+    let nothing = json!({});
     let patch = async |query| send(server.request("PATCH", &format!("{at}{query}"))).await;
     expect_problem(patch("?ttl=5").await, 404, None).await;
     let first = count(&server, "/v1/counters/day/increment?ttl=900", &nothing).await;

@@ -159,7 +159,8 @@ async fn visible(server: &TestServer) -> Vec<String> {
 async fn deleted_data_comes_back_once_with_its_deadlines() {
     let server = TestServer::start().await;
     let message = fill(&server).await;
-    let (before, file) = (visible(&server).await, backup(&server).await);
+    let before = visible(&server).await;
+    let file = backup(&server).await;
     for path in [
         "kv/a",
         "maps/a",
@@ -186,7 +187,8 @@ async fn deleted_data_comes_back_once_with_its_deadlines() {
 
 #[tokio::test]
 async fn an_empty_cluster_gets_the_data_but_not_the_access_tokens() {
-    let (source, target) = (TestServer::start().await, TestServer::start().await);
+    let source = TestServer::start().await;
+    let target = TestServer::start().await;
     fill(&source).await;
     let before = visible(&source).await;
     let id = EntityId::new(Collection::Tokens, "other").expect("a valid key");
@@ -221,7 +223,8 @@ async fn an_empty_cluster_gets_the_data_but_not_the_access_tokens() {
 async fn changed_data_stays_unless_it_is_to_be_overwritten() {
     let server = TestServer::start().await;
     fill(&server).await;
-    let (before, file) = (visible(&server).await, backup(&server).await);
+    let before = visible(&server).await;
+    let file = backup(&server).await;
     for (method, path, body) in [
         ("PUT", "/v1/kv/a", json!("newer")),
         ("PUT", "/v1/kv/later", json!("stays")),
@@ -260,7 +263,8 @@ async fn changed_data_stays_unless_it_is_to_be_overwritten() {
 
 #[tokio::test]
 async fn only_the_selected_collections_and_prefix_are_recovered() {
-    let (source, target) = (TestServer::start().await, TestServer::start().await);
+    let source = TestServer::start().await;
+    let target = TestServer::start().await;
     for path in ["kv/in-1", "kv/out", "maps/in-2"] {
         call(&source, "PUT", &format!("/v1/{path}"), json!({"x": 1})).await;
     }
@@ -300,7 +304,8 @@ async fn write_directly(server: &TestServer, id: EntityId, fence: Option<Fence>)
 
 #[tokio::test]
 async fn expired_and_fenced_keys_are_skipped_and_listed() {
-    let (source, target) = (TestServer::start().await, TestServer::start().await);
+    let source = TestServer::start().await;
+    let target = TestServer::start().await;
     for path in [
         "kv/brief?ttl=100",
         "maps/short?ttl=100",
@@ -455,7 +460,8 @@ async fn a_contact_that_was_merged_into_a_recovered_one_is_recovered_too() {
 
 #[tokio::test]
 async fn two_nodes_that_recover_a_counter_at_the_same_time_count_once() {
-    let (one, two) = (TestServer::start().await, TestServer::start().await);
+    let one = TestServer::start().await;
+    let two = TestServer::start().await;
     let copy = async |from: &TestServer, to: &TestServer| {
         let request = to
             .request("POST", "/v1/bundle")
@@ -491,7 +497,8 @@ async fn a_recovered_set_has_the_deadline_of_the_backup() {
         )
         .await;
     }
-    let (long, backup) = (get(&server, "/v1/sets/long").await, backup(&server).await);
+    let long = get(&server, "/v1/sets/long").await;
+    let backup = backup(&server).await;
     delete(&server, "/v1/sets/long").await;
     call(&server, "POST", "/v1/sets/always/add?ttl=10", members).await;
     server.clock.advance(Duration::from_secs(11));

@@ -174,11 +174,13 @@ async fn commands_that_arrive_together_share_a_commit_and_are_answered_in_order(
 #[tokio::test]
 async fn a_scan_goes_on_over_another_connection() {
     let world = world().await;
-    let (mut client, mut other) = (connect(&world).await, connect(&world).await);
+    let mut client = connect(&world).await;
+    let mut other = connect(&world).await;
     for number in 0..25 {
         client.request(&format!("SET key:{number:02} x")).await;
     }
-    let (mut cursor, mut found) = ("0".to_owned(), Vec::new());
+    let mut cursor = "0".to_owned();
+    let mut found = Vec::new();
     loop {
         let page = client
             .request(&format!("SCAN {cursor} MATCH key:* COUNT 10"))
@@ -245,7 +247,8 @@ async fn a_setting_accepts_set_with_nx_and_a_ttl() {
 #[tokio::test]
 async fn info_reports_keys_memory_clients_and_commands() {
     let world = world().await;
-    let (mut client, mut other) = (connect(&world).await, connect(&world).await);
+    let mut client = connect(&world).await;
+    let mut other = connect(&world).await;
     assert!(!client.request("INFO keyspace").await.contains("db0"));
     for command in ["SET a 1", "HSET b a 1", "SADD c a b", "NONSENSE"] {
         other.request(command).await;

@@ -177,7 +177,8 @@ async fn a_session_token_grows_with_every_write_and_keeps_the_earlier_ones() {
 async fn conditional_reads_work_with_a_session_token() {
     let server = TestServer::start().await;
     let put = send(server.request("PUT", "/v1/kv/a").body("1")).await;
-    let (tag, token) = (etag(&put), token(&put));
+    let tag = etag(&put);
+    let token = token(&put);
     let read = |tag: &str, token: &str| {
         let read = server.request("GET", "/v1/kv/a");
         send(read.header("if-none-match", tag).header(HEADER, token))

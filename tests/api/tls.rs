@@ -86,13 +86,12 @@ struct TlsNode {
 impl TlsNode {
     async fn by(authority: &Authority) -> Self {
         let directory = tempfile::tempdir().expect("a temporary directory");
-        let (cert, key) = (
-            directory.path().join("cert.pem"),
-            directory.path().join("key.pem"),
-        );
+        let cert = directory.path().join("cert.pem");
+        let key = directory.path().join("key.pem");
         write(&authority.issue(), &cert, &key);
         let mut config = nodes::config(directory.path(), "alone", &[]);
-        (config.tls_cert, config.tls_key) = (Some(cert.clone()), Some(key.clone()));
+        config.tls_cert = Some(cert.clone());
+        config.tls_key = Some(key.clone());
         config.cluster_secrets = nodes::secrets();
         config.redis = Some(config.http);
         let node = nodes::start(config).await;
@@ -256,7 +255,8 @@ async fn live_streams_and_requests_share_an_http2_connection() {
 async fn a_stranger_that_reads_no_responses_is_disconnected_before_others_lack_memory() {
     let authority = Authority::new("ours");
     let served = TlsNode::by(&authority).await;
-    let (mut connections, mut unread) = (tokio::task::JoinSet::new(), Vec::new());
+    let mut connections = tokio::task::JoinSet::new();
+    let mut unread = Vec::new();
     for _ in 0..4 {
         let stream = served.connect(&authority, &[&TLS13], b"h2").await;
         let stream = TokioIo::new(stream.expect("the node supports HTTP/2"));
@@ -380,7 +380,8 @@ async fn redis_clients_use_the_same_certificate() {
 
 #[tokio::test]
 async fn a_new_certificate_needs_no_restart_and_a_broken_one_changes_nothing() {
-    let (old, new) = (Authority::new("old"), Authority::new("new"));
+    let old = Authority::new("old");
+    let new = Authority::new("new");
     let served = TlsNode::by(&old).await;
     let versions = [&TLS13];
     served
@@ -425,7 +426,8 @@ async fn a_node_does_not_start_with_an_unusable_certificate_or_key() {
     let directory = tempfile::tempdir().expect("a temporary directory");
     let path = |name: &str| directory.path().join(name);
     let ours = Authority::new("ours");
-    let (good, other) = (ours.issue(), ours.issue());
+    let good = ours.issue();
+    let other = ours.issue();
     fs::write(path("cert"), &good.0).expect("the file can be written");
     fs::write(path("key"), &good.1).expect("the file can be written");
     fs::write(path("other"), &other.1).expect("the file can be written");
@@ -488,7 +490,8 @@ async fn a_client_trusts_a_test_certificate_that_it_is_given() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_client_trusts_only_the_authority_that_it_is_given() {
-    let (ours, other) = (Authority::new("ours"), Authority::new("other"));
+    let ours = Authority::new("ours");
+    let other = Authority::new("other");
     let served = TlsNode::by(&ours).await;
     let client = |authority: Option<&Authority>| {
         let mut options = ClientOptions::default()
@@ -518,10 +521,8 @@ async fn a_client_trusts_only_the_authority_that_it_is_given() {
             "{refused}"
         );
     }
-    let (ca, token) = (
-        served.directory.path().join("ca.pem"),
-        served.directory.path().join("token"),
-    );
+    let ca = served.directory.path().join("ca.pem");
+    let token = served.directory.path().join("token");
     fs::write(&ca, ours.pem()).expect("the file can be written");
     let call = |arguments: &[&str]| {
         let mut command = grapevine();

@@ -72,7 +72,8 @@ async fn a_list_with_the_newest_first_has_every_message_once() {
     let all: Vec<String> = left.map(|number| number.to_string()).collect();
     let path = "/v1/topics/news/messages?order=newest";
     assert_eq!(bodies(&server, path).await, all);
-    let (mut at, mut paged) = (format!("{path}&limit=7"), Vec::new());
+    let mut at = format!("{path}&limit=7");
+    let mut paged = Vec::new();
     loop {
         let page = expect(server.get(&at).await, 200).await;
         let items = page["items"].as_array().expect("items").iter();

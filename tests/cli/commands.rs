@@ -212,7 +212,8 @@ async fn cluster_shows_the_members_waits_for_them_and_refuses_to_forget_a_live_o
 async fn a_command_skips_a_node_that_is_down() {
     let directory = tempfile::tempdir().expect("a temporary directory can be made");
     let node = node(directory.path(), "one", &[]).await;
-    let (up, down) = (url(&node), nobody());
+    let up = url(&node);
+    let down = nobody();
     let counted = run(&mut command_for(
         &[&down, &up],
         &["counter", "incr", "visits"],

@@ -120,10 +120,8 @@ async fn loading_a_dump_twice_gives_the_same_data_as_loading_it_once() {
     let mut elsewhere = Start::new("elsewhere", directory.path(), &[]);
     elsewhere.cluster = "elsewhere".to_owned();
     let elsewhere = NodeProcess::start(elsewhere);
-    let (at_home, there) = (
-        NodeClient::new(home.url()),
-        NodeClient::new(elsewhere.url()),
-    );
+    let at_home = NodeClient::new(home.url());
+    let there = NodeClient::new(elsewhere.url());
     fill(&at_home).await;
     let file = directory.path().join("dump");
     let counts = dump(&home, &file);
@@ -273,7 +271,8 @@ async fn counters_beyond_63_bits_and_maps_beyond_one_request_are_loaded_and_dump
     maps.patch("m", &part("b"), &Condition::None)
         .await
         .expect("a part fits");
-    let (node, object) = (NodeClient::new(from.url()), json!({"inner": null}));
+    let node = NodeClient::new(from.url());
+    let object = json!({"inner": null});
     let put = node.json(Method::PUT, "/v1/maps/m/fields/c%2F", Some(object.clone()));
     put.await.expect("the write is acknowledged");
     let [first, second] = ["first", "second"].map(|name| directory.path().join(name));

@@ -43,7 +43,8 @@ async fn the_log_explains_a_wrong_seed_and_counts_the_fetched_writes() {
 fn a_node_on_localhost_lists_values_and_deletes_by_prefix() {
     let directory = tempfile::tempdir().expect("a directory");
     let mut start = Start::new("ann", directory.path(), &[]);
-    (start.http, start.peer) = ("localhost:0".to_owned(), "localhost:0".to_owned());
+    start.http = "localhost:0".to_owned();
+    start.peer = "localhost:0".to_owned();
     let node = NodeProcess::start(start);
     let url = node.url();
     for (key, value) in [("a/1", b"x"), ("a/2", b"\xff"), ("b", b"y")] {

@@ -16,7 +16,9 @@ fn the_list_of_settings_is_current() {
         }
         let help = arg.get_long_help().expect("a help text").to_string();
         let (help, _) = help.split_once(" [env:").expect("a variable");
-        let (key, flag, variable) = (setting.key(), setting.flag(), setting.variable());
+        let key = setting.key();
+        let flag = setting.flag();
+        let variable = setting.variable();
         lines.push(format!(
             "- **`{key}`** (`{flag}`, `{variable}`)\\\n  {help}."
         ));

@@ -17,7 +17,8 @@ fn a_node_prints_its_addresses_and_exits_with_zero_after_sigterm() {
     let directory = tempfile::tempdir().expect("a temporary directory can be made");
     let mut start = Start::new("one", directory.path(), &[]);
     start.more = ["--log-format", "json"].map(Into::into).to_vec();
-    (start.http, start.peer) = ("127.0.0.1:0".to_owned(), "127.0.0.1:0".to_owned());
+    start.http = "127.0.0.1:0".to_owned();
+    start.peer = "127.0.0.1:0".to_owned();
     let node = NodeProcess::start(start);
     assert!(!node.url().ends_with(":0"));
     assert!(!node.seed().ends_with(":0"));

@@ -135,17 +135,20 @@ impl Sample {
         } = self;
         let object = fields.as_object().context("no object")?;
         let writes = |way| {
-            let ([map, kv], base64) = (self.keys(way), STANDARD.encode(bytes));
+            let [map, kv] = self.keys(way);
+            let base64 = STANDARD.encode(bytes);
             [
                 json!({"collection": "maps", "op": "patch", "key": map, "patch": fields}),
                 json!({"collection": "kv", "op": "put", "key": kv, "base64": base64}),
             ]
         };
         let edits = writes("offline").map(|mut edit| {
-            (edit["id"], edit["at"]) = (json!(Uuid::now_v7()), json!(1));
+            edit["id"] = json!(Uuid::now_v7());
+            edit["at"] = json!(1);
             edit
         });
-        let ([map, kv], [hash, string]) = (self.keys("http"), self.keys("redis"));
+        let [map, kv] = self.keys("http");
+        let [hash, string] = self.keys("redis");
         for (method, path, body) in [
             (Method::PUT, &*format!("/v1/maps/{map}"), fields),
             // Redis cannot write JSON, so its key is free for a merge patch.
@@ -171,14 +174,16 @@ impl Sample {
         redis(node, &[b"SADD", name.as_bytes(), bytes]).await;
         redis(node, &[b"PUBLISH", b"a/b", bytes]).await;
 
-        let ([map, kv], handle) = (self.keys("embedded"), node.handle());
+        let [map, kv] = self.keys("embedded");
+        let handle = node.handle();
         handle.maps().patch(&map, object, &Condition::None).await?;
         handle
             .kv()
             .put(&kv, "application/json", bytes.clone())
             .await?;
 
-        let ([map, kv], url) = (self.keys("cli"), url(node));
+        let [map, kv] = self.keys("cli");
+        let url = url(node);
         text_of(&url, &["map", "put", &map, &fields.to_string()]);
         let file = tempfile::NamedTempFile::new()?;
         fs::write(&file, bytes)?;
@@ -192,7 +197,9 @@ impl Sample {
             fields,
             bytes,
         } = self;
-        let (handle, json, reply) = (node.handle(), fields.to_string(), bulk_reply(bytes));
+        let handle = node.handle();
+        let json = fields.to_string();
+        let reply = bulk_reply(bytes);
         for [map, kv] in WAYS.map(|way| self.keys(way)) {
             let stored = get(node, &format!("/v1/maps/{map}")).await?;
             assert_eq!(String::from_utf8(stored)?, json, "{map}");
@@ -237,7 +244,8 @@ impl Sample {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn generated_json_and_bytes_come_back_through_every_way_in_and_out() -> Result<()> {
-    let (site, samples) = (Site::new(), samples());
+    let site = Site::new();
+    let samples = samples();
     let replica = node(&site, "replica", &[]).await;
     let gateway = node(&site, "gateway", &[&replica]).await;
     apply(&[&replica], &[&gateway], 1).await;
@@ -248,7 +256,8 @@ async fn generated_json_and_bytes_come_back_through_every_way_in_and_out() -> Re
     }
     drop(feed);
 
-    let (dump, bundle) = (site.data("dump"), site.data("bundle"));
+    let dump = site.data("dump");
+    let bundle = site.data("bundle");
     let loaded = node(&site, "loaded", &[]).await;
     text_of(&url(&gateway), &["dump", "-o", text(&dump)]);
     text_of(&url(&loaded), &["load", text(&dump)]);
@@ -275,7 +284,8 @@ async fn generated_json_and_bytes_come_back_through_every_way_in_and_out() -> Re
 async fn json_that_would_change_is_refused_on_every_way_in() -> Result<()> {
     let site = Site::new();
     let node = node(&site, "ann", &[]).await;
-    let (url, file) = (url(&node), site.data("input"));
+    let url = url(&node);
+    let file = site.data("input");
     let escaped = format!(r#"{{"\u0024{}" : "1"}}"#, &RESERVED[1..]);
     for (value, inner) in [
         ("18446744073709551616", ""),
@@ -288,7 +298,8 @@ async fn json_that_would_change_is_refused_on_every_way_in() -> Result<()> {
     ] {
         let fields = format!(r#"{{"f": {value}}}"#);
         let write = format!(r#""collection":"maps","op":"patch","key":"m","patch":{fields}"#);
-        let (batch, id) = (format!(r#"{{"writes": [{{{write}}}]}}"#), Uuid::now_v7());
+        let batch = format!(r#"{{"writes": [{{{write}}}]}}"#);
+        let id = Uuid::now_v7();
         let merge = format!(r#"{{"now": 1, "edits": [{{"id": "{id}", "at": 1, {write}}}]}}"#);
         for (method, path, body, field) in [
             (Method::PUT, "/v1/maps/m", &fields, "f"),
@@ -302,7 +313,8 @@ async fn json_that_would_change_is_refused_on_every_way_in() -> Result<()> {
         let response = request(&node, Method::PUT, "/v1/maps/m/fields/f", value).await;
         expect(response, 422).await;
 
-        let (head, end) = (r#"{"grapevine_dump":1,"id":"x"}"#, r#"{"end":{"map":1}}"#);
+        let head = r#"{"grapevine_dump":1,"id":"x"}"#;
+        let end = r#"{"end":{"map":1}}"#;
         let line = format!(r#"{{"map": {{"key": "m", "fields": {fields}}}}}"#);
         fs::write(&file, format!("{head}\n{line}\n{end}\n"))?;
         for output in [

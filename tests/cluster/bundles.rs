@@ -138,7 +138,8 @@ async fn sites_that_swap_bundles_evict_nobody_and_collect_tombstones() {
     let ids = [create(&office, "Ada").await, create(&galley, "Bo").await];
     delete(&office, &ids[0]).await;
     delete(&galley, &ids[1]).await;
-    let (began, mut tokens) = (Instant::now(), [None, None]);
+    let began = Instant::now();
+    let mut tokens = [None, None];
     let mut days = tokio::time::interval(DAY);
     let is_collected = || all.iter().all(|node| ids.iter().all(|id| !holds(node, id)));
     while began.elapsed() < MAX_OFFLINE * 3 / 2 || !is_collected() {
@@ -188,7 +189,8 @@ async fn a_site_that_imports_nothing_is_evicted_and_rejoins_with_its_edits() {
     let site = Site::new();
     let home = start(impatient(site.config("home", &[]))).await;
     let ship = start(forgetful(site.config("ship", &[]))).await;
-    let (edited, deleted) = (create(&home, "Ada").await, create(&home, "Bo").await);
+    let edited = create(&home, "Ada").await;
+    let deleted = create(&home, "Bo").await;
     carry(&home, &ship).await.expect("the bundle is accepted");
     let old = export(&ship, None).await;
     import(&home, &old).await.expect("the bundle is accepted");
@@ -277,7 +279,8 @@ async fn two_sites_that_evicted_each_other_rejoin_and_bring_nothing_back() {
     let [first, second] = if at_home.is_ok() { [0, 1] } else { [1, 0] }.map(|at| sites[at][0]);
     carry(first, second).await.expect("the other site rejoins");
     let all = [&home, &office, &bridge, &galley];
-    let (began, mut days) = (Instant::now(), tokio::time::interval(DAY));
+    let began = Instant::now();
+    let mut days = tokio::time::interval(DAY);
     while all.iter().any(|node| root(node) != root(&home)) {
         assert!(began.elapsed() < MAX_OFFLINE * 6, "the sites do not agree");
         days.tick().await;

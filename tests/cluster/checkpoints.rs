@@ -151,7 +151,8 @@ async fn a_session_goes_on_after_the_checkpoints_of_its_moment_are_deleted() {
 
     // A new node knows that the checkpoints are deleted, but it lacks the data.
     let other = ManualCluster::start(1).await;
-    let (new, old) = (&other.nodes[0], &cluster.nodes[1]);
+    let new = &other.nodes[0];
+    let old = &cluster.nodes[1];
     new.pull_partitions(old, |id| PartitionSet::SYSTEM.contains(id))
         .await;
     assert_eq!(read(new).await.status(), 503);

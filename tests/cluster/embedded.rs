@@ -50,7 +50,8 @@ fn block_on<F: Future>(future: F) -> F::Output {
             self.0.unpark();
         }
     }
-    let (mut future, waker) = (pin!(future), Arc::new(Unpark(thread::current())).into());
+    let mut future = pin!(future);
+    let waker = Arc::new(Unpark(thread::current())).into();
     loop {
         match future.as_mut().poll(&mut Context::from_waker(&waker)) {
             Poll::Ready(output) => return output,
@@ -62,7 +63,8 @@ fn block_on<F: Future>(future: F) -> F::Output {
 #[test]
 fn a_node_does_what_http_does_on_any_executor_and_without_an_access_token() -> Result<()> {
     block_on(async {
-        let (site, secret) = (Site::new(), new_secret());
+        let site = Site::new();
+        let secret = new_secret();
         let node = builder(&site, "office").secret(&secret).start().await?;
         node.tokens().create_first().await?;
         let mut changes = node.watch(Some("kv"), None, None).await?;
@@ -89,7 +91,8 @@ fn a_node_does_what_http_does_on_any_executor_and_without_an_access_token() -> R
             .resign()
             .await?;
 
-        let (mut bundle, file) = (Vec::new(), site.data("bundle"));
+        let mut bundle = Vec::new();
+        let file = site.data("bundle");
         node.bundles().export(None, &mut bundle, drop).await?;
         fs::write(&file, bundle)?;
         assert!(!node.shutdown().await);
@@ -126,7 +129,8 @@ async fn a_node_is_small_and_frees_everything_wherever_its_start_or_shutdown_is_
     for point in 0.. {
         drop(cancel_at(point, builder(&site, "kiosk").start()).await);
         let node = builder(&site, "kiosk").start().await?;
-        let (client, address) = (node.client(), node.peer_addr());
+        let client = node.client();
+        let address = node.peer_addr();
         let _unread = client.watch(None, None, None).await?;
         let counter = client.counters().increment("visits", 1).await?;
         assert_eq!(counter.value, i128::from(point) + 1);
@@ -172,12 +176,11 @@ async fn a_node_is_synced_only_when_another_has_its_writes() -> Result<()> {
 #[tokio::test]
 async fn a_shutdown_hands_over_the_writes_of_other_tasks_too() -> Result<()> {
     let site = Site::new();
-    let (office, kiosk) = (
-        builder(&site, "office").start().await?,
-        builder(&site, "kiosk").start().await?,
-    );
+    let office = builder(&site, "office").start().await?;
+    let kiosk = builder(&site, "kiosk").start().await?;
     connect(&kiosk, &office).await?;
-    let (client, mut counted) = (kiosk.client(), 0);
+    let client = kiosk.client();
+    let mut counted = 0;
     let count = async {
         while let Ok(counter) = client.counters().increment("visits", 1).await {
             counted = counter.value;

@@ -141,7 +141,8 @@ async fn a_node_refuses_the_requests_of_a_feature_that_it_lacks() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_node_with_contacts_checks_their_settings() {
     let site = Site::new();
-    let (mut region, mut locale) = (site.config("ann", &[]), site.config("ann", &[]));
+    let mut region = site.config("ann", &[]);
+    let mut locale = site.config("ann", &[]);
     region.default_region = Some("XX".to_owned());
     locale.locale = Some("no language".to_owned());
     for (config, expected) in [(region, "`default_region` = `XX`"), (locale, "`locale` = ")] {

@@ -47,10 +47,8 @@ impl User<'_> {
             .await
             .text()
             .await;
-        let (text, series) = (
-            text.expect("a text"),
-            format!("grapevine_idempotency_{name}{{pool=\"{pool}\"}} "),
-        );
+        let text = text.expect("a text");
+        let series = format!("grapevine_idempotency_{name}{{pool=\"{pool}\"}} ");
         let value = text.lines().find_map(|line| line.strip_prefix(&series));
         value.map_or(0.0, |value| value.parse().expect("a number"))
     }
@@ -115,7 +113,8 @@ async fn a_key_counts_again_after_its_time_and_stays_counted_when_a_member_retur
 async fn a_public_token_neither_takes_the_key_of_another_nor_pushes_it_out() {
     let site = Site::new();
     let mut config = site.config("ann", &[]);
-    (config.idempotency_keys_mib, config.cluster_secrets) = (1, secrets());
+    config.idempotency_keys_mib = 1;
+    config.cluster_secrets = secrets();
     let ann = start(config).await;
     let create = async |by: &User<'_>, grant: Value| {
         let request = by.request(reqwest::Method::POST, "/v1/tokens").json(&grant);
@@ -128,10 +127,8 @@ async fn a_public_token_neither_takes_the_key_of_another_nor_pushes_it_out() {
     };
     let shop = create(&User(&ann, None), json!({"name": "shop", "role": "admin"})).await;
     let public = json!({"name": "page", "role": "add", "collection": "counters"});
-    let (page, other_page) = (
-        create(&shop, public.clone()).await,
-        create(&shop, public).await,
-    );
+    let page = create(&shop, public.clone()).await;
+    let other_page = create(&shop, public).await;
     for (user, value) in [(&page, 1), (&shop, 2), (&other_page, 3)] {
         assert_eq!(user.count("order-1018", 1).await, value);
     }

@@ -42,7 +42,8 @@ async fn the_last_writes_of_a_node_that_leaves_are_on_the_others() {
     for node in [&ann, &bob] {
         sees_alive(node, &["ann", "bob"]).await;
     }
-    let (at_ann, at_bob) = (client(&ann), client(&bob));
+    let at_ann = client(&ann);
+    let at_bob = client(&bob);
     for number in 0..200 {
         let key = format!("k{number}");
         at_bob

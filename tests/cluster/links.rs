@@ -55,7 +55,8 @@ async fn start(site: &Site, network: &MemoryNetwork, name: &str) -> (Peer, Cutta
 #[tokio::test(flavor = "multi_thread")]
 async fn links_that_are_cut_are_dialled_again_and_no_write_is_missing() {
     const ROUNDS: usize = 20;
-    let (site, network) = (Site::new(), MemoryNetwork::default());
+    let site = Site::new();
+    let network = MemoryNetwork::default();
     let (ann, links) = start(&site, &network, "ann").await;
     let (bob, _) = start(&site, &network, "bob").await;
     ann.knows(&["bob"]);
@@ -81,7 +82,8 @@ async fn links_that_are_cut_are_dialled_again_and_no_write_is_missing() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn two_nodes_that_dial_each_other_count_as_one_peer() {
-    let (site, network) = (Site::new(), MemoryNetwork::default());
+    let site = Site::new();
+    let network = MemoryNetwork::default();
     let (ann, _) = start(&site, &network, "ann").await;
     let (bob, _) = start(&site, &network, "bob").await;
     ann.knows(&["bob"]);
@@ -97,7 +99,8 @@ async fn two_nodes_that_dial_each_other_count_as_one_peer() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_node_that_finds_itself_is_not_its_own_peer() {
-    let (site, network) = (Site::new(), MemoryNetwork::default());
+    let site = Site::new();
+    let network = MemoryNetwork::default();
     let (ann, _) = start(&site, &network, "ann").await;
     let (bob, _) = start(&site, &network, "bob").await;
     ann.knows(&["ann", "bob"]);
@@ -112,7 +115,8 @@ async fn a_node_that_finds_itself_is_not_its_own_peer() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn an_address_that_is_removed_is_not_dialled_again() {
-    let (site, network) = (Site::new(), MemoryNetwork::default());
+    let site = Site::new();
+    let network = MemoryNetwork::default();
     let (ann, links) = start(&site, &network, "ann").await;
     let (bob, _) = start(&site, &network, "bob").await;
     ann.knows(&["bob"]);

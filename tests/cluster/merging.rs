@@ -26,7 +26,9 @@ struct Pair {
 
 impl Pair {
     async fn start() -> Self {
-        let (site, clock, mut nodes) = (Site::new(), Arc::new(ShiftedClock::default()), Vec::new());
+        let site = Site::new();
+        let clock = Arc::new(ShiftedClock::default());
+        let mut nodes = Vec::new();
         let mut replicas = Vec::new();
         for name in ["a", "b"] {
             let mut config = site.config(name, &[]);

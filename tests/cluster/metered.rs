@@ -176,7 +176,8 @@ async fn ships_with_the_private_address_of_their_seed_and_one_name_stay_members(
         peer: ann.peer_addr(),
         ..metered(site.config(directory, &[&ann]))
     };
-    let (one, other) = (start(ship("one")).await, start(ship("other")).await);
+    let one = start(ship("one")).await;
+    let other = start(ship("other")).await;
     all_equal(&[&ann, &bob, &one, &other]).await;
     other.shutdown().await;
     // A node that replaces another evicts it after 5 s.

@@ -53,7 +53,8 @@ pub(crate) async fn write_randomly(
     may_be_refused: bool,
 ) {
     let contact = contacts[rng.random_range(0..contacts.len())].clone();
-    let (key, text) = (rng.random_range(0..4), rng.random::<u32>().to_string());
+    let key = rng.random_range(0..4);
+    let text = rng.random::<u32>().to_string();
     let members = json!({ "members": [key.to_string()] });
     let (method, path, body) = match rng.random_range(0..14) {
         0..3 => ("PUT", contact, json!({ "name": text })),
@@ -157,7 +158,8 @@ async fn assert_restarts_after_a_collected_deletion(restarts_node: bool) {
 async fn a_position_is_valid_after_29_days() {
     for protocol in PROTOCOLS {
         let cluster = ManualCluster::start(1).await;
-        let (node, mut mirror) = (&cluster.nodes[0], Mirror::new(protocol));
+        let node = &cluster.nodes[0];
+        let mut mirror = Mirror::new(protocol);
         node.write("PUT", "/v1/contacts/ada", ADA).await;
         mirror.read_all(&cluster.nodes, 10).await;
         node.write("DELETE", "/v1/contacts/ada", "").await;
@@ -180,7 +182,8 @@ async fn a_position_before_a_collected_deletion_is_refused_after_a_restart() {
 #[tokio::test]
 async fn a_position_without_writes_in_a_partition_is_refused_after_a_collection_there() {
     let cluster = ManualCluster::start(1).await;
-    let (node, mut mirror) = (&cluster.nodes[0], Mirror::new(Protocol::Changes));
+    let node = &cluster.nodes[0];
+    let mut mirror = Mirror::new(Protocol::Changes);
     for path in contacts_in::<2>(10) {
         node.write("PUT", &path, ADA).await;
     }
@@ -219,7 +222,8 @@ async fn a_value_that_a_short_lived_one_replaced_is_reported_as_deleted() {
     // The first node wins, also if it has not seen the value of the second.
     for first_writer in [0, 1] {
         let cluster = ManualCluster::start(2).await;
-        let (node, mut mirror) = (&cluster.nodes[first_writer], Mirror::new(Protocol::Changes));
+        let node = &cluster.nodes[first_writer];
+        let mut mirror = Mirror::new(Protocol::Changes);
         node.write("PUT", "/v1/kv/k?ttl=2592000", "long").await;
         mirror.read_page(node, 10).await;
         cluster.nodes[0]
@@ -235,7 +239,8 @@ async fn a_value_that_a_short_lived_one_replaced_is_reported_as_deleted() {
 #[tokio::test]
 async fn a_change_is_sent_although_the_node_forgets_the_moment_between_two_pages() {
     let cluster = ManualCluster::start(1).await;
-    let (node, mut mirror) = (&cluster.nodes[0], Mirror::new(Protocol::Changes));
+    let node = &cluster.nodes[0];
+    let mut mirror = Mirror::new(Protocol::Changes);
     let [edited, other] = contacts_in(10);
     node.write("PUT", &edited, ADA).await;
     mirror.read_all(&cluster.nodes, 10).await;
@@ -256,7 +261,9 @@ async fn an_old_value_from_a_lagging_node_is_corrected() {
     for has_checkpoint in [false, true] {
         let cluster = ManualCluster::start(3).await;
         let [ann, bob, cid] = [0, 1, 2].map(|index| &cluster.nodes[index]);
-        let ([first], [edited], [last]) = (contacts_in(10), contacts_in(20), contacts_in(30));
+        let [first] = contacts_in(10);
+        let [edited] = contacts_in(20);
+        let [last] = contacts_in(30);
         let mut mirror = Mirror::new(Protocol::Changes);
         for path in [&first, &edited, &last] {
             ann.write("PUT", path, ADA).await;
@@ -265,7 +272,8 @@ async fn an_old_value_from_a_lagging_node_is_corrected() {
         cid.write("PATCH", &edited, r#"{"note": "new"}"#).await;
         // The cells arrive before the vector covers them, as in a delta of several pages.
         let partition = PartitionId::new(20);
-        let (snapshot, nothing) = (cid.store.snapshot(), VersionVector::default());
+        let snapshot = cid.store.snapshot();
+        let nothing = VersionVector::default();
         let budget = DeltaBudget {
             entities: 10,
             bytes: usize::MAX,
@@ -320,7 +328,8 @@ async fn a_client_begins_again_if_the_node_of_a_later_page_is_lost_with_its_writ
 #[tokio::test]
 async fn an_entity_is_sent_although_only_the_node_of_the_first_page_has_collected_its_garbage() {
     let cluster = ManualCluster::start(2).await;
-    let (ann, bob) = (&cluster.nodes[0], &cluster.nodes[1]);
+    let ann = &cluster.nodes[0];
+    let bob = &cluster.nodes[1];
     // The hash tag puts both entities into one partition.
     for (method, path) in [
         ("PUT", "/v1/maps/{t}m/fields/old"),
@@ -333,7 +342,8 @@ async fn an_entity_is_sent_although_only_the_node_of_the_first_page_has_collecte
     }
     ann.checkpoint().await;
     cluster.sync().await;
-    let (map, snapshot) = (id(Collection::Maps, "{t}m"), ann.store.snapshot());
+    let map = id(Collection::Maps, "{t}m");
+    let snapshot = ann.store.snapshot();
     let partition = map.partition();
     let claim = Claim::Collect {
         stable: snapshot.state().partition(partition).vector.clone(),

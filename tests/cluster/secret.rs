@@ -82,8 +82,10 @@ async fn nodes_with_a_secret_find_each_other_and_send_nothing_readable() {
     let mut anns = TcpStream::connect(ann.peer_addr())
         .await
         .expect("the node listens");
-    let (mut seen, mut buffer) = (Vec::new(), vec![0; 65_536]);
-    let (mut other, mut written) = (vec![0; 65_536], false);
+    let mut seen = Vec::new();
+    let mut buffer = vec![0; 65_536];
+    let mut other = vec![0; 65_536];
+    let mut written = false;
     while !String::from_utf8_lossy(&seen).contains("marker of the test") {
         tokio::select! {
             read = bobs.read(&mut buffer) => {
@@ -225,7 +227,8 @@ async fn raw_member(node: &Node) -> io::Result<TcpStream> {
     let connection = TcpConnector.connect(&address).await?;
     let (mut near, _) = ours.accept().await?;
     let mut far = TcpStream::connect(node.peer_addr()).await?;
-    let (keyring, cluster) = (keyring(&[7], node), cluster_of(node));
+    let keyring = keyring(&[7], node);
+    let cluster = cluster_of(node);
     let admitting = tokio::spawn(async move {
         admit(
             connection,

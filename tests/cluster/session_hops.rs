@@ -52,9 +52,12 @@ async fn a_client_that_moves_between_nodes_reads_no_older_data_than_it_wrote() {
     let archipelago = Archipelago::start(&["ann", "bob", "cid"]).await;
     let islands = &archipelago.islands;
     let mut client = Client::default();
-    let (mut read, mut refused) = (0, 0);
+    let mut read = 0;
+    let mut refused = 0;
     for round in 0..ROUNDS {
-        let (here, there, third) = (round % 3, (round + 1) % 3, (round + 2) % 3);
+        let here = round % 3;
+        let there = (round + 1) % 3;
+        let third = (round + 2) % 3;
         match round % 4 {
             0 => archipelago.isolate(here),
             1 => archipelago.cut(here, there),

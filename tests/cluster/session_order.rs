@@ -18,7 +18,8 @@ type Request<'a> = (&'a str, &'a str, &'a str);
 /// Sends `earlier` to one node and `last` to the other. Returns what both show at `path`.
 async fn result(earlier: &[Request<'_>], last: Request<'_>, path: &str) -> Value {
     let cluster = ManualCluster::with_token_wait(2, DEADLINE).await;
-    let (ann, bob) = (&cluster.nodes[0], &cluster.nodes[1]);
+    let ann = &cluster.nodes[0];
+    let bob = &cluster.nodes[1];
     let mut token = String::new();
     for (method, path, body) in earlier {
         cluster.sync().await;

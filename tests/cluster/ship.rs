@@ -53,7 +53,8 @@ async fn ship_with(mut config: NodeConfig, shore: &Node, shape: Shape) -> (Node,
 async fn fill(node: &Node, prefix: &str, keys: usize, bytes: usize) {
     let mut writers = JoinSet::new();
     for number in 0..keys {
-        let (store, key) = (node.store().clone(), format!("{prefix}{number}"));
+        let store = node.store().clone();
+        let key = format!("{prefix}{number}");
         let mut value = vec![0; bytes];
         rand::fill(&mut value[..]);
         writers.spawn(async move { put(&store, &key, &value).await });
@@ -138,7 +139,8 @@ async fn writes_of_all_members_reach_a_ship_by_pushes_alone() {
         agrees(node).await;
     }
     let summaries = || nodes.map(|node| node.sync_totals().summaries);
-    let (summaries_before, bytes_before) = (summaries(), link.bytes());
+    let summaries_before = summaries();
+    let bytes_before = link.bytes();
     for (number, writer) in (0..WRITES).zip(nodes.iter().cycle()) {
         fill(writer, &format!("{number}/"), 1, 100).await;
         all_equal(&nodes).await;
@@ -212,10 +214,8 @@ async fn an_invented_session_soon_costs_a_metered_link_nothing() {
     let (ship, _link) = ship_with(config, &shore, CABLE).await;
     all_equal(&[&ship, &shore]).await;
     eventually("a request that costs no byte", async || {
-        let (before, read) = (
-            sent_bytes(&ship).await,
-            http_client().get(url(&ship) + "/v1/kv/a"),
-        );
+        let before = sent_bytes(&ship).await;
+        let read = http_client().get(url(&ship) + "/v1/kv/a");
         let read = read.header("grapevine-token", invented_session(shore.store(), "a"));
         assert_eq!(send(read).await.status(), 503);
         (sent_bytes(&ship).await == before).then_some(())

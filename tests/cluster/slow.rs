@@ -93,7 +93,8 @@ async fn waiting_bytes(peer: &Peer) -> usize {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_peer_that_stops_reading_takes_bounded_memory_and_slows_nobody_down() {
-    let (site, network) = (Site::new(), MemoryNetwork::default());
+    let site = Site::new();
+    let network = MemoryNetwork::default();
     let (flow, flows) = watch::channel(true);
     let holding = StallingConnector {
         inner: network.clone(),

@@ -86,7 +86,8 @@ async fn a_message_reaches_listeners_on_every_node_in_one_order() {
     // All nodes post at once, and all list the messages in the same order.
     let mut posts = tokio::task::JoinSet::new();
     for node in nodes {
-        let (client, address) = (client.clone(), url(node, "/v1/topics/news/messages"));
+        let client = client.clone();
+        let address = url(node, "/v1/topics/news/messages");
         posts.spawn(async move {
             for number in 0..30 {
                 let message = json!({"author": "all", "body": number.to_string()});

@@ -50,10 +50,8 @@ async fn sealed((left, right): (Connection, Connection)) -> (Connection, Connect
             VersionRange::SUPPORTED
         ),
     );
-    let (left, right) = (
-        left.expect("both sides have the secret"),
-        right.expect("both sides have the secret"),
-    );
+    let left = left.expect("both sides have the secret");
+    let right = right.expect("both sides have the secret");
     assert!(left.sealed_with.is_some());
     (left.connection, right.connection)
 }
@@ -136,7 +134,8 @@ async fn next(link: &mut Link) -> Result<Option<Message>, FrameError> {
 }
 
 async fn frames_keep_their_order_in_both_directions((left, right): (Connection, Connection)) {
-    let (mut left, mut right) = (open(left), open(right));
+    let mut left = open(left);
+    let mut right = open(right);
     for number in 0..1_000 {
         assert!(left.sender.send_control(frame(&probe(number))));
         assert!(right.sender.send_control(frame(&probe(number + 1_000))));
@@ -152,7 +151,8 @@ async fn frames_keep_their_order_in_both_directions((left, right): (Connection, 
 }
 
 async fn a_push_overtakes_a_long_page((left, right): (Connection, Connection)) {
-    let (mut left, mut right) = (open(left), open(right));
+    let mut left = open(left);
+    let mut right = open(right);
     let sender = left.sender.clone();
     assert!(sender.send_page(frame(&probe(1))) && sender.send_page(noise(2_000_000)));
     let receiving = async {
@@ -322,7 +322,8 @@ async fn an_idle_link_stays_open((left, right): (Connection, Connection)) {
 }
 
 async fn one_side_can_finish_while_the_other_goes_on((left, right): (Connection, Connection)) {
-    let (mut left, mut right) = (open(left), open(right));
+    let mut left = open(left);
+    let mut right = open(right);
     assert!(left.sender.send_control(frame(&probe(1))));
     left.sender.finish();
     assert!(!left.sender.send_control(frame(&probe(2))));
@@ -339,7 +340,8 @@ async fn one_side_can_finish_while_the_other_goes_on((left, right): (Connection,
 }
 
 async fn an_abort_closes_both_sides((left, right): (Connection, Connection)) {
-    let (mut left, mut right) = (open(left), open(right));
+    let mut left = open(left);
+    let mut right = open(right);
     left.sender.abort();
     assert_eq!(
         next(&mut left).await.expect("our side closed the link"),
@@ -350,7 +352,8 @@ async fn an_abort_closes_both_sides((left, right): (Connection, Connection)) {
 }
 
 async fn a_frame_of_several_megabytes_arrives_complete((left, right): (Connection, Connection)) {
-    let (mut left, mut right) = (open(left), open(right));
+    let mut left = open(left);
+    let mut right = open(right);
     let large = long_summaries(300_000);
     assert!(left.sender.send_control(frame(&large)));
     let received = sending(&mut left, next(&mut right)).await;
@@ -415,7 +418,8 @@ async fn an_address_in_memory_has_only_one_listener() {
 #[tokio::test]
 async fn a_page_goes_on_where_its_connection_broke() {
     const BYTES: usize = 1_000_000;
-    let (page, traffic) = (noise(BYTES), Arc::new(Traffic::default()));
+    let page = noise(BYTES);
+    let traffic = Arc::new(Traffic::default());
     let mut partial = None;
     for connections in 1..=20 {
         let (left, right) = memory().await;

@@ -97,7 +97,8 @@ async fn nobody_on_the_network_path_can_force_an_older_version() {
         admitted.map(|admitted| admitted.version)
     };
     let attack = async |forward, back| {
-        let ((caller, mut near), (listener, mut far)) = (duplex(1_024), duplex(1_024));
+        let (caller, mut near) = duplex(1_024);
+        let (listener, mut far) = duplex(1_024);
         let (dialled, accepted, ()) = tokio::join!(
             side(caller, Role::Dialled { attempt: 0 }),
             side(listener, Role::Accepted),

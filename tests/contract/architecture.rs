@@ -56,7 +56,8 @@ fn drawn_graph() -> Graph {
 
 /// Returns the crates that `from` uses, directly or not.
 fn reachable(graph: &Graph, from: &str) -> BTreeSet<String> {
-    let (mut found, mut next) = (BTreeSet::new(), vec![from]);
+    let mut found = BTreeSet::new();
+    let mut next = vec![from];
     while let Some(name) = next.pop() {
         for used in &graph[name] {
             if found.insert(used.clone()) {
@@ -74,7 +75,8 @@ fn quoted(text: &str) -> impl Iterator<Item = &str> {
 
 #[test]
 fn the_picture_has_the_dependencies_that_cargo_has() {
-    let (real, drawn) = (cargo_graph(), drawn_graph());
+    let real = cargo_graph();
+    let drawn = drawn_graph();
     assert!(drawn.contains_key("crdt") && drawn.contains_key("cli"));
     for (name, arrows) in &drawn {
         assert!(real.contains_key(name), "there is no crate {name}");

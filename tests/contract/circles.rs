@@ -100,7 +100,8 @@ fn circles(read: ReadFile<'_>) -> Vec<String> {
         .map(|path| (path, modules.imports(path)))
         .collect();
     let reachable_from = |start: &Names| {
-        let (mut reached, mut open) = (BTreeSet::new(), vec![&imports[start]]);
+        let mut reached = BTreeSet::new();
+        let mut open = vec![&imports[start]];
         while let Some(next) = open.pop() {
             let new = next.iter().filter(|path| reached.insert(*path));
             open.extend(new.map(|path| &imports[path]));
@@ -212,7 +213,8 @@ impl Module {
             file,
             ..Self::default()
         };
-        let (mut depth, mut previous) = (0, "");
+        let mut depth = 0;
+        let mut previous = "";
         while let [first, tail @ ..] = rest {
             rest = tail;
             match (*first, tail) {

@@ -19,7 +19,8 @@ fn each_invariant_names_tests_that_exist() {
             let item = item.split("\n\n").next().unwrap_or(item);
             let quoted: Vec<&str> = item.split('`').skip(1).step_by(2).collect();
             assert!(quoted.len() > 1, "invariant {number}: {item} names no test");
-            let (file, tests) = (quoted[0], &quoted[1..]);
+            let file = quoted[0];
+            let tests = &quoted[1..];
             let code = fs::read_to_string(root.join(file)).unwrap_or_default();
             for test in tests {
                 let exists = code.contains(&format!("fn {test}()"));

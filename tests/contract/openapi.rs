@@ -53,7 +53,8 @@ impl Operation<'_> {
         with_optional: bool,
     ) -> reqwest::RequestBuilder {
         let mut path = self.path.to_owned();
-        let (mut query, mut headers) = (Vec::new(), Vec::new());
+        let mut query = Vec::new();
+        let mut headers = Vec::new();
         for parameter in self.parameters() {
             let name = parameter["name"].as_str().expect("the value has a name");
             let example = known.get(name).cloned().or_else(|| example(parameter));
@@ -377,7 +378,8 @@ async fn every_example_in_the_api_description_works() {
     logging::start(&LogConfig::default(), "error");
     let directory = tempfile::tempdir().expect("a directory");
     let here = node(directory.path(), "here", &[]).await;
-    let (client, http) = (http_client(), url(&here));
+    let client = http_client();
+    let http = url(&here);
     let description = described(&client, &http).await;
     let voters = client.put(format!("{http}/v1/cluster/voters"));
     let voters = voters.json(&json!({"voters": ["here"]})).send().await;
@@ -478,7 +480,8 @@ async fn every_example_in_the_api_description_works() {
 async fn exactly_the_documented_operations_exist() {
     let directory = tempfile::tempdir().expect("a directory");
     let here = node(directory.path(), "here", &[]).await;
-    let (client, http) = (http_client(), url(&here));
+    let client = http_client();
+    let http = url(&here);
     let description = described(&client, &http).await;
     assert_eq!(
         description["openapi"].as_str().map(|version| &version[..4]),
@@ -541,7 +544,8 @@ async fn every_example_of_a_response_matches_its_schema() {
 async fn the_documentation_page_works_without_a_network() {
     let directory = tempfile::tempdir().expect("a directory");
     let here = node(directory.path(), "here", &[]).await;
-    let (client, http) = (http_client(), url(&here));
+    let client = http_client();
+    let http = url(&here);
     let page = get(&client, &http, "/docs").await;
     let policy = page.headers()["content-security-policy"].to_str();
     let policy = policy.expect("ASCII").to_owned();
@@ -618,13 +622,15 @@ async fn every_wrong_json_body_gets_a_valid_example() {
     const FORM: &str = "application/x-www-form-urlencoded";
     let directory = tempfile::tempdir().expect("a directory");
     let here = node(directory.path(), "here", &[]).await;
-    let (client, http) = (http_client(), url(&here));
+    let client = http_client();
+    let http = url(&here);
     let description = described(&client, &http).await;
     let known = BTreeMap::from(
         ["id", "conflict"].map(|name| (name.to_owned(), "0123456789abcdef".to_owned())),
     );
     for operation in operations(&description) {
-        let (name, request_body) = (operation.name(), &operation.documented["requestBody"]);
+        let name = operation.name();
+        let request_body = &operation.documented["requestBody"];
         let Some(content) = request_body["content"].get(JSON) else {
             continue;
         };

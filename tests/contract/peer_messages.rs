@@ -31,10 +31,15 @@ fn from_fields<T: DeserializeOwned>(fields: &impl Serialize) -> T {
 /// Returns one message of each kind. Neighbouring fields differ, so a new order changes the bytes.
 #[expect(clippy::too_many_lines, reason = "a value for each message")]
 fn messages() -> Vec<Message> {
-    let (replica, store) = (ReplicaId::from_bytes([0xA1; 16]), Uuid::from_u128(0xB2));
-    let (dot, clock) = (Dot::new(replica, Seq::new(3)), Timestamp::from_u64(4));
+    let replica = ReplicaId::from_bytes([0xA1; 16]);
+    let store = Uuid::from_u128(0xB2);
+    let dot = Dot::new(replica, Seq::new(3));
+    let clock = Timestamp::from_u64(4);
     let id = EntityId::new(Collection::Kv, "k").expect("the key is valid");
-    let (pull, page, partition, root) = (5, 6, id.partition(), Root(7));
+    let pull = 5;
+    let page = 6;
+    let partition = id.partition();
+    let root = Root(7);
     let whole: VersionVector = [(replica, dot.seq)].into_iter().collect();
     let vector = CompactVector::whole(&whole);
     let frontier = CompactFrontier {

@@ -150,7 +150,8 @@ impl Fixture {
     /// Runs the checks in their order. Each waits, because leases and replicas need a moment.
     async fn check(&self, node: &Node, has_directory: bool) {
         let client = Client::builder().no_proxy().build().expect("a client");
-        let (base, token) = (url(node), &self.recording.admin_token);
+        let base = url(node);
+        let token = &self.recording.admin_token;
         let checks = self.recording.checks.iter();
         for check in checks.filter(|check| has_directory || !check.needs_directory) {
             let what = format!(
@@ -235,7 +236,8 @@ async fn the_sharded_cluster_of_every_release_starts_and_delivers_its_hint() {
 #[tokio::test(flavor = "multi_thread")]
 async fn the_backup_of_every_release_is_restored() {
     for fixture in Fixture::all("replicated") {
-        let (file, data) = (fixture.folder.join("backup"), fixture.site.data("new"));
+        let file = fixture.folder.join("backup");
+        let data = fixture.site.data("new");
         let keys = FileKeys {
             secrets: fixture.secrets.keys(""),
             file_key: None,

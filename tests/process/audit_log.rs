@@ -179,12 +179,10 @@ async fn the_audit_log_shows_who_changed_what_from_where() {
     let created = logged
         .json_of(&admin, "POST", "/v1/tokens", json!({"role": "write"}))
         .await;
-    let (till, id) = (
-        created["token"]
-            .as_str()
-            .expect("the response has the token"),
-        created["id"].as_str().expect("the response has the id"),
-    );
+    let till = created["token"]
+        .as_str()
+        .expect("the response has the token");
+    let id = created["id"].as_str().expect("the response has the id");
     logged.request(till, "PUT", "/v1/kv/a/b", json!("x")).await;
     logged.request(till, "GET", "/v1/kv/a/b", Value::Null).await;
     let batch = json!({"writes": [{"collection": "kv", "op": "put", "key": "c", "text": "x"}]});

@@ -126,7 +126,8 @@ async fn a_restored_node_catches_up_without_lost_repeated_or_revived_data() {
     let directory = tempfile::tempdir().expect("a temporary directory can be made");
     let mut nodes = joined(directory.path(), &["ann", "bob", "cyd"]).await;
     let mut of_nodes = clients(&nodes);
-    let (ann, cyd) = (of_nodes[0].clone(), of_nodes[2].clone());
+    let ann = of_nodes[0].clone();
+    let cyd = of_nodes[2].clone();
     let mut ids = Vec::new();
     for number in 0..60 {
         let contact = json!({ "name": format!("Contact {number}") });
@@ -232,10 +233,8 @@ async fn a_damaged_backup_is_refused_and_a_directory_in_use_is_kept() {
     let mut bytes = fs::read(&file).expect("a file");
     let middle = bytes.len() / 2;
     bytes[middle] ^= 4;
-    let (wrong, data) = (
-        directory.path().join("wrong"),
-        directory.path().join("data"),
-    );
+    let wrong = directory.path().join("wrong");
+    let data = directory.path().join("data");
     fs::write(&wrong, bytes).expect("the file can be written");
     let refused = restore(&wrong, &data);
     assert_eq!(refused.status.code(), Some(1));
@@ -293,7 +292,8 @@ async fn the_speed_of_a_backup_under_load_is_measured() {
     let alone = written_for(&client, std::time::Duration::from_secs(10)).await;
     println!("without a backup: {:.0} writes/s", rate(alone, 10.0));
     let file = directory.path().join("backup");
-    let (url, output) = (node.url(), file.clone());
+    let url = node.url();
+    let output = file.clone();
     let began = Instant::now();
     let backing_up = tokio::task::spawn_blocking(move || {
         run(grapevine().args(["backup", "--node", &url, "-o", text(&output), "--json"]))

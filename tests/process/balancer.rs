@@ -73,10 +73,8 @@ async fn a_node_that_dies_fails_only_the_requests_in_flight_on_it() {
     let nodes = clients(&nodes);
     all_see_all(&nodes).await;
     all_agree(&nodes).await;
-    let (acknowledged, doubtful) = (
-        load.counted.load(Ordering::Relaxed),
-        load.doubtful.load(Ordering::Relaxed),
-    );
+    let acknowledged = load.counted.load(Ordering::Relaxed);
+    let doubtful = load.doubtful.load(Ordering::Relaxed);
     println!(
         "{} requests answered, {doubtful} increments without a key cut off",
         load.completed.load(Ordering::Relaxed)
@@ -122,7 +120,8 @@ async fn client(
         .build()
         .expect("the client can be built");
     let key = format!("balanced/{number}");
-    let (mut round, mut keyed) = (0_u64, BTreeMap::new());
+    let mut round = 0_u64;
+    let mut keyed = BTreeMap::new();
     loop {
         round += 1;
         let value = round.to_string();

@@ -72,7 +72,9 @@ async fn nodes_without_a_network_agree_through_bundles() {
             .expect("the write is acknowledged");
     }
     let file = |name: &str| directory.path().join(name);
-    let (first, back, second) = (file("first"), file("back"), file("second"));
+    let first = file("first");
+    let back = file("back");
+    let second = file("second");
     export(&home, &token(&ship), &first);
     assert!(!file("first.partial").exists());
     let report = import_report(&ship, &first);
@@ -126,7 +128,8 @@ async fn a_damaged_bundle_is_refused_by_the_command_and_by_the_node() {
     let directory = tempfile::tempdir().expect("a temporary directory can be made");
     let home = NodeProcess::start(Start::new("home", directory.path(), &[]));
     let ship = NodeProcess::start(Start::new("ship", directory.path(), &[]));
-    let (at_home, at_sea) = (NodeClient::new(home.url()), NodeClient::new(ship.url()));
+    let at_home = NodeClient::new(home.url());
+    let at_sea = NodeClient::new(ship.url());
     for key in 0..200 {
         at_home
             .put_kv(&key.to_string(), "x")

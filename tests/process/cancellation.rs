@@ -46,7 +46,8 @@ async fn requests_and_feeds_leave_a_failed_node_however_short_the_timeout_around
     let mut changes = client(&nodes)?.watch(None, None, None).await?;
 
     first.signal("STOP");
-    let (began, impatient) = (Instant::now(), client(&nodes)?);
+    let began = Instant::now();
+    let impatient = client(&nodes)?;
     // The client's own timeout is 35 s.
     timeout(Duration::from_secs(20), client(&nodes)?.kv().get("k")).await??;
     println!("the failover took {:?}", began.elapsed());
@@ -77,12 +78,11 @@ async fn a_slow_link_is_not_taken_for_a_frozen_node() -> Result<()> {
         delay: Duration::from_millis(1_500),
         bytes_per_second: u64::MAX,
     };
-    let ((first, one), (_second, other)) = (node_with_http("a").await?, node_with_http("b").await?);
+    let (first, one) = node_with_http("a").await?;
+    let (_second, other) = node_with_http("b").await?;
     first.kv().put("k", "text/plain", "only here").await?;
-    let (one, other) = (
-        ShapedProxy::start(one, shape).await,
-        ShapedProxy::start(other, shape).await,
-    );
+    let one = ShapedProxy::start(one, shape).await;
+    let other = ShapedProxy::start(other, shape).await;
     assert!(
         client(&[one.address(), other.address()])?
             .kv()
@@ -160,7 +160,8 @@ async fn lists_and_feeds_lose_nothing_when_their_calls_are_dropped() -> Result<(
             .map(|key| json!({"collection": "counters", "op": "increment", "key": key, "by": 1}));
         client.batch(&writes.collect::<Vec<_>>()).await?;
     }
-    let (mut list, mut unseen) = (client.counters().list(""), keys.clone());
+    let mut list = client.counters().list("");
+    let mut unseen = keys.clone();
     for point in 0.. {
         if let Some(counters) = cancel_at(point, list.take(usize::MAX)).await {
             assert!(counters?.iter().map(|counter| &counter.name).eq(&keys));

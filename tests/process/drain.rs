@@ -34,7 +34,8 @@ const TIMEOUT: Duration = Duration::from_secs(4);
 
 fn start(name: &str, directory: &Path, seeds: &[String]) -> NodeProcess {
     let mut start = Start::new(name, directory, seeds);
-    let (notice, timeout) = (NOTICE.as_millis(), TIMEOUT.as_millis());
+    let notice = NOTICE.as_millis();
+    let timeout = TIMEOUT.as_millis();
     for (flag, value) in [
         ("--drain-notice-ms", notice),
         ("--drain-timeout-ms", timeout),
@@ -155,7 +156,8 @@ async fn clients_that_follow_readiness_see_no_failure_when_a_node_stops() {
 /// Counts with POST requests, which must not be repeated, at any node that accepts them, until
 /// `end` is set. Returns the number of acknowledged requests.
 async fn count_until(client: Client, nodes: [String; 2], end: Arc<AtomicBool>) -> i64 {
-    let (mut counted, mut at) = (0, 0);
+    let mut counted = 0;
+    let mut at = 0;
     while !end.load(Ordering::Relaxed) {
         let url = format!("{}/v1/counters/visits/increment", nodes[at]);
         let result = client.post(url).json(&json!({"by": 1})).send().await;

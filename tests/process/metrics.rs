@@ -110,7 +110,8 @@ fn three_nodes(directory: &Path) -> Vec<NodeProcess> {
     let ann = NodeProcess::start(first);
     let seeds = [ann.seed()];
     let start = |name| NodeProcess::start(Start::new(name, directory, &seeds));
-    let (bob, cyd) = (start("bob"), start("cyd"));
+    let bob = start("bob");
+    let cyd = start("cyd");
     vec![ann, bob, cyd]
 }
 

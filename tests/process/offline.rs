@@ -29,17 +29,15 @@ async fn edits_on_separated_sites_all_survive_and_every_node_answers_alike() {
     let directory = tempfile::tempdir().expect("a temporary directory can be made");
     let (home, ship, known) = know_each_other(directory.path()).await;
     // The sites separate: each goes on alone, on another port than the other remembers.
-    let (home, ship) = (home.terminate(), ship.terminate());
-    let (home, ship) = (
-        NodeProcess::start(home.alone()),
-        NodeProcess::start(ship.alone()),
-    );
-    let (at_home, at_sea) = (NodeClient::new(home.url()), NodeClient::new(ship.url()));
+    let home = home.terminate();
+    let ship = ship.terminate();
+    let home = NodeProcess::start(home.alone());
+    let ship = NodeProcess::start(ship.alone());
+    let at_home = NodeClient::new(home.url());
+    let at_sea = NodeClient::new(ship.url());
     edit_apart(&at_home, &at_sea, &known).await;
-    let (new_at_home, new_at_sea) = (
-        create(&at_home, json!({ "name": "Hired at home" })).await,
-        create(&at_sea, json!({ "name": "Met at sea" })).await,
-    );
+    let new_at_home = create(&at_home, json!({ "name": "Hired at home" })).await;
+    let new_at_sea = create(&at_sea, json!({ "name": "Met at sea" })).await;
 
     // The sites meet through a third node that knows both and was empty.
     let seeds = [home.seed(), ship.seed()];

@@ -268,7 +268,8 @@ async fn the_length_of_positions_and_session_tokens_is_measured() {
             }
             let clients = clients(&nodes);
             all_see_all(&clients).await;
-            let (mut session, mut longest) = (String::new(), 0);
+            let mut session = String::new();
+            let mut longest = 0;
             for number in 0..300 {
                 let path = format!("{}/v1/kv/{target}/{number}", nodes[number % count].url());
                 let mut put = http.put(path).body("x");

@@ -104,7 +104,8 @@ async fn lost_partitions_begin_empty_only_after_the_operator_has_confirmed_the_l
     let directory = tempfile::tempdir().expect("a temporary directory");
     let mut nodes = sharded(directory.path(), &["ann", "bob"], "1").await;
     nodes.truncate(1);
-    let (ann, url) = (&nodes[0], nodes[0].url());
+    let ann = &nodes[0];
+    let url = nodes[0].url();
     succeed(ann, &["cluster", "forget", "bob"]).await;
     let refused = error_message(&run_on(&url, &["cluster", "rebalance"]));
     assert!(
@@ -192,7 +193,8 @@ async fn a_layout_that_needs_more_disk_space_than_a_member_has_is_refused() {
 /// of the partitions. The node `new` has joined after it has written to the partitions of all keys.
 async fn joined_with_own_writes(directory: &Path, had_seeds: bool) -> ([NodeProcess; 2], Start) {
     let mut nodes = sharded(directory, &["ann", "bob"], "1").await;
-    let (bob, ann) = (nodes.remove(1).kill_nine(), nodes.remove(0));
+    let bob = nodes.remove(1).kill_nine();
+    let ann = nodes.remove(0);
     let seeds = Vec::from_iter(had_seeds.then(|| bob.peer.clone()));
     let new = NodeProcess::start(Start::new("new", directory, &seeds));
     let client = NodeClient::new(new.url());
@@ -249,12 +251,11 @@ async fn a_node_that_has_run_alone_hands_its_writes_to_the_owners_when_they_retu
 async fn a_node_that_learns_of_the_layout_from_a_bundle_can_still_export_its_writes() {
     let directory = tempfile::tempdir().expect("a temporary directory");
     let home = sharded(directory.path(), &["home"], "1").await.remove(0);
-    let (ship, file) = (
-        Start::new("ship", directory.path(), &[]),
-        directory.path().join("bundle"),
-    );
+    let ship = Start::new("ship", directory.path(), &[]);
+    let file = directory.path().join("bundle");
     text_of(&home.url(), &["bundle", "export", "-o", text(&file)]);
-    let (home, ship) = (home.terminate().alone(), NodeProcess::start(ship));
+    let home = home.terminate().alone();
+    let ship = NodeProcess::start(ship);
     text_of(&ship.url(), &["kv", "put", "log", "calm"]);
     text_of(&ship.url(), &["bundle", "import", text(&file)]);
     text_of(&ship.url(), &["bundle", "export", "-o", text(&file)]);

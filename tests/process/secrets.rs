@@ -85,7 +85,8 @@ async fn write(node: NodeClient, name: &'static str, stop: Arc<AtomicBool>) -> V
 /// Checks again and again whether a node sees all members alive, until `stop` is set. Returns the
 /// number of checks and every other state that it saw.
 async fn watch(node: NodeClient, stop: Arc<AtomicBool>) -> (usize, Vec<String>) {
-    let (mut polls, mut missed) = (0, Vec::new());
+    let mut polls = 0;
+    let mut missed = Vec::new();
     while !stop.load(Ordering::Relaxed) {
         let cluster = node.get("/v1/cluster").await.expect("the node answers");
         let members = cluster["members"].as_array().expect("a list");
@@ -126,7 +127,8 @@ async fn until_there(node: &NodeClient, key: &str) {
 async fn changing_the_secrets_of_one_node_after_another_loses_no_write_and_no_member() {
     let directory = tempfile::tempdir().expect("a temporary directory can be made");
     let directory = directory.path();
-    let (old, new) = (new_secret(), new_secret());
+    let old = new_secret();
+    let new = new_secret();
     let mut nodes: Vec<NodeProcess> = Vec::new();
     for name in NAMES {
         write_secrets(directory, name, &[&old]);
@@ -136,7 +138,8 @@ async fn changing_the_secrets_of_one_node_after_another_loses_no_write_and_no_me
     let to = clients(&nodes);
     all_see_all(&to).await;
     let stop = Arc::new(AtomicBool::new(false));
-    let (mut writers, mut watchers) = (JoinSet::new(), JoinSet::new());
+    let mut writers = JoinSet::new();
+    let mut watchers = JoinSet::new();
     for (node, name) in to.iter().zip(NAMES) {
         writers.spawn(write(node.clone(), name, stop.clone()));
         watchers.spawn(watch(node.clone(), stop.clone()));
@@ -239,7 +242,8 @@ async fn assert_the_old_secret_is_refused(
 #[tokio::test]
 async fn the_word_none_opens_neither_a_running_node_nor_one_with_tokens() {
     let directory = tempfile::tempdir().expect("a temporary directory can be made");
-    let (directory, secret) = (directory.path(), new_secret());
+    let directory = directory.path();
+    let secret = new_secret();
     write_secrets(directory, "one", &[&secret]);
     let node = NodeProcess::start(sealed(directory, "one", &[], "info"));
     write_secrets(directory, "one", &[&secret, "none"]);
@@ -310,7 +314,9 @@ fn base64_bytes(text: &str) -> Vec<u8> {
 async fn no_log_answer_or_error_contains_a_secret() {
     let directory = tempfile::tempdir().expect("a temporary directory can be made");
     let directory = directory.path();
-    let (secret, other, mistaken) = (new_secret(), new_secret(), new_secret());
+    let secret = new_secret();
+    let other = new_secret();
+    let mistaken = new_secret();
     write_secrets(directory, "one", &[&secret, &other]);
     write_secrets(directory, "two", &[&secret]);
     write_secrets(directory, "three", &[&mistaken]);

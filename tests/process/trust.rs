@@ -61,7 +61,8 @@ impl Operator {
     /// Replaces the secrets of the node `name` by those in the files `secrets`.
     fn give_secrets(&self, name: &str, secrets: &[&str]) {
         let text: String = secrets.iter().map(|secret| self.read(secret)).collect();
-        let (new, path) = (self.path("next"), self.path(&format!("{name}.secret")));
+        let new = self.path("next");
+        let path = self.path(&format!("{name}.secret"));
         fs::write(&new, text).expect("the file can be written");
         fs::rename(new, path).expect("the file can be renamed");
     }

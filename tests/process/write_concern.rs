@@ -53,7 +53,8 @@ async fn behind_proxy(name: &str, parent: &Path, seeds: &[String]) -> (NodeProce
 
 /// Writes until the node is gone. Returns the keys and the counters whose writes were acknowledged.
 async fn write(client: Client, writer: usize, progress: Arc<[AtomicUsize; 2]>) -> Vec<String> {
-    let (hasty, mut acknowledged) = (client.with_write_concern(WriteConcern::ONE), Vec::new());
+    let hasty = client.with_write_concern(WriteConcern::ONE);
+    let mut acknowledged = Vec::new();
     for number in 0.. {
         let kind = ["value", "counter"][writer % 2];
         let key = format!("{kind}-{writer}-{number}");
@@ -96,7 +97,8 @@ async fn lose_a_disk_under_load(replication_factor: Option<&str>) {
         );
     }
 
-    let (progress, mut writers) = (Arc::<[AtomicUsize; 2]>::default(), JoinSet::new());
+    let progress = Arc::<[AtomicUsize; 2]>::default();
+    let mut writers = JoinSet::new();
     for writer in 0..WRITERS {
         writers.spawn(write(client(&eve, "2"), writer, Arc::clone(&progress)));
     }
@@ -105,7 +107,8 @@ async fn lose_a_disk_under_load(replication_factor: Option<&str>) {
         (count(0) >= WRITES_BEFORE_THE_CUT).then_some(())
     })
     .await;
-    let (proxies, before) = ([ann_proxy, bob_proxy, eve_proxy], count(0) + count(1));
+    let proxies = [ann_proxy, bob_proxy, eve_proxy];
+    let before = count(0) + count(1);
     for proxy in &proxies {
         proxy.set_up(false);
     }

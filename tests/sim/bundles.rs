@@ -96,7 +96,8 @@ impl World {
 
     /// Exports what a node holds beyond the token.
     pub(crate) fn export(&mut self, number: usize, since: &Cut) -> Bundle {
-        let (now, evictions) = (self.now(number), self.known_evictions(number));
+        let now = self.now(number);
+        let evictions = self.known_evictions(number);
         let node = &mut self.nodes[number];
         let view = NodeView(
             &node.state,
@@ -114,7 +115,8 @@ impl World {
             let Some(head) = PartitionHead::new(&node.state, id, since.vector(id)) else {
                 continue;
             };
-            let (mut entities, mut cursor) = (Vec::new(), None);
+            let mut entities = Vec::new();
+            let mut cursor = None;
             loop {
                 let state = node.state.partition(id);
                 let budget = self.settings.budget;
@@ -150,7 +152,8 @@ impl World {
 
     fn import_jobs(&self, number: usize, bundle: &Bundle) -> Option<Vec<Job>> {
         let node = Some(&self.nodes[number]).filter(|node| node.up && !node.is_importing())?;
-        let (ours, theirs) = (self.known_evictions(number), &bundle.membership.evictions);
+        let ours = self.known_evictions(number);
+        let theirs = &bundle.membership.evictions;
         let returned = match ours.relation(store_id(node.store), theirs, store_id(bundle.store)) {
             _ if self.fault == Some(Fault::ImportsFromTheEvicted) => BTreeSet::new(),
             BundleRelation::Normal => BTreeSet::new(),
@@ -193,7 +196,8 @@ impl World {
 
     /// A node finishes its return, if it has rejoined, and takes the reports of the bundle.
     pub(crate) fn end_import(&mut self, number: usize, end: ImportEnd) {
-        let (incarnation, store) = (self.nodes[number].incarnation, self.nodes[number].store);
+        let incarnation = self.nodes[number].incarnation;
+        let store = self.nodes[number].store;
         let members = self.members(number).into_iter();
         let members: BTreeSet<_> = members.map(|(member, _)| member).collect();
         if !end.returned.is_empty() && !members.contains(&incarnation) {

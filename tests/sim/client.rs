@@ -275,7 +275,8 @@ fn settled(edit: &Edit<'_>, index: usize, settlement: Settlement) -> Vec<FieldCe
     let Some(conflict) = listed.get(index % listed.len().max(1)) else {
         return Vec::new();
     };
-    let (dot, time) = (edit.dot, edit.time);
+    let dot = edit.dot;
+    let time = edit.time;
     let cells = conflicts::settle(edit.entity, &conflict.id, settlement, dot, time);
     cells.expect("the conflict is listed")
 }

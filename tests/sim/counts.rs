@@ -64,7 +64,8 @@ fn expected_state(counted: &[CounterWrite]) -> CounterState {
         value: 0,
         visible: false,
     };
-    let (mut requests, mut writers) = (BTreeSet::new(), BTreeSet::new());
+    let mut requests = BTreeSet::new();
+    let mut writers = BTreeSet::new();
     for write in counted {
         match &write.count {
             Count::Up(by) => {

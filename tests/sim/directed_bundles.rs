@@ -106,10 +106,8 @@ fn run(seed: u64) {
     let mut bundles = Vec::new();
     for step in 0..24 {
         let site = rng.random_range(0..2);
-        let (number, id) = (
-            SITES[site][rng.random_range(0..2)],
-            &ids[rng.random_range(0..3)],
-        );
+        let number = SITES[site][rng.random_range(0..2)];
+        let id = &ids[rng.random_range(0..3)];
         match rng.random_range(0..12) {
             0 | 1 => world.write_durably(number, id, Change::Set("note", step)),
             2 | 3 => world.write_durably(number, id, Change::Remove),

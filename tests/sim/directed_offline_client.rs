@@ -114,7 +114,8 @@ fn a_deletion_that_brings_a_contact_back_writes_each_field_once() {
     for (name, value) in [("name", 1), ("note", 2), ("title", 3)] {
         world.write_durably(0, &id, Change::Set(name, value));
     }
-    let (seen, at_ms) = (world.read(0, &id), world.true_ms());
+    let seen = world.read(0, &id);
+    let at_ms = world.true_ms();
     // The deletion of a field is recorded in another field.
     let patch = json!({ "op": "patch", "patch": { "note": null } });
     world.bring_in(0, &id, &patch, (&seen, at_ms));

@@ -126,7 +126,8 @@ fn writes_at_once(fault: Option<Fault>) -> (World, [EntityId; 3]) {
     world.gather();
     let counter = ids_in_one_partition(Collection::Counters, 1).remove(0);
     let mut contacts = ids_in_one_partition(Collection::Contacts, 2);
-    let (before, after) = (contacts.remove(0), contacts.remove(0));
+    let before = contacts.remove(0);
+    let after = contacts.remove(0);
     world.write_durably(2, &counter, Change::Increment(3));
     world.agree();
     let snapshot = world.snapshot(2);

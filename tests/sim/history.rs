@@ -142,7 +142,8 @@ impl History {
     /// else it had received, may be on no disk any more.
     pub(crate) fn lose(&mut self, now: &State, then: &State) {
         for (partition, writes) in &self.partitions {
-            let (had, has) = (now.partition(*partition), then.partition(*partition));
+            let had = now.partition(*partition);
+            let has = then.partition(*partition);
             let gone = writes
                 .dots
                 .keys()

@@ -54,7 +54,8 @@ fn a_page_that_takes_minutes_arrives_once() {
     let ids = ids_in_one_partition(Collection::Kv, 200);
     let mut fast = apart(1_000_000, &ids, None);
     assert!(catches_up(&mut fast, 10_000));
-    let (bytes, bandwidth) = (fast.network.bytes, 100);
+    let bytes = fast.network.bytes;
+    let bandwidth = 100;
     let limit_ms = bytes * 1_300 / bandwidth;
     assert!(limit_ms > 120_000);
     let mut slow = apart(bandwidth, &ids, None);

@@ -176,7 +176,8 @@ impl World {
             .iter()
             .map(|(incarnation, _)| *incarnation)
             .collect();
-        let (incarnation, store) = (self.nodes[number].incarnation, self.nodes[number].store);
+        let incarnation = self.nodes[number].incarnation;
+        let store = self.nodes[number].store;
         let entered = incarnations.contains(&incarnation);
         let alone = self.nodes.len() == 1;
         let member_list = PartitionId::member_list();
@@ -238,7 +239,8 @@ impl World {
             .iter()
             .any(|(member, _)| *member == incarnation)
         {
-            let (store, by) = (self.nodes[victim].store, self.nodes[number].store);
+            let store = self.nodes[victim].store;
+            let by = self.nodes[number].store;
             self.has_evicted = true;
             if store != by {
                 let id = eviction_id(store, by, self.now_ms);
@@ -257,7 +259,8 @@ fn a_member_stays_listed_if_its_removal_arrives_before_its_next_entry() {
     for fault in [None, Some(Fault::ShowsPushesTooEarly)] {
         let mut world = crate::directed::world(2, fault);
         world.gather();
-        let (earlier, store) = (world.nodes[1].incarnation, world.nodes[1].store);
+        let earlier = world.nodes[1].incarnation;
+        let store = world.nodes[1].store;
         world.crash(1);
         world.disconnect(0, earlier);
         world.restart(1);

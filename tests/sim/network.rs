@@ -211,14 +211,16 @@ impl World {
     /// Connects two nodes, unless they are connected already, do not reach each other, or refuse
     /// each other.
     pub(crate) fn connect(&mut self, one: usize, other: usize) {
-        let (here, there) = (&self.nodes[one], &self.nodes[other]);
+        let here = &self.nodes[one];
+        let there = &self.nodes[other];
         let connected = here.sees.contains_key(&there.incarnation)
             && there.sees.contains_key(&here.incarnation);
         let reaches = self.has_link(one, other) && self.network.reach(one, other);
         if connected || !here.up || !there.up || !reaches {
             return;
         }
-        let (mut ours, mut theirs) = (self.hello(one), self.hello(other));
+        let mut ours = self.hello(one);
+        let mut theirs = self.hello(other);
         // The engines of all nodes have the same settings, so both ends learn it from the other.
         ours.metered = self.is_metered(one) || self.is_metered(other);
         theirs.metered = ours.metered;

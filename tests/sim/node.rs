@@ -310,7 +310,8 @@ impl Node {
                 Job::Write(id, change) => {
                     let vector = write_batch.state().partition(id.partition()).vector.clone();
                     let mut seen = WriterContext::default();
-                    let (fence, state) = (change.fence(), write_batch.state().clone());
+                    let fence = change.fence();
+                    let state = write_batch.state().clone();
                     let written = write_batch
                         .write_under(fence.as_ref(), &id, self.incarnation, wall_ms, |edit| {
                             seen = WriterContext::new(vector, edit.entity);
@@ -340,7 +341,8 @@ impl Node {
                     let id = incoming.edit.target.clone();
                     let vector = write_batch.state().partition(id.partition()).vector.clone();
                     let seen = WriterContext::covering(incoming.read.seen.clone());
-                    let (mut decided, forgotten) = (None, self.checkpointed.known_horizon().time);
+                    let mut decided = None;
+                    let forgotten = self.checkpointed.known_horizon().time;
                     let written = write_batch
                         .write(&id, self.incarnation, wall_ms, |edit| {
                             let met = incoming.bring(&edit, vector, forgotten, fault);
@@ -352,7 +354,8 @@ impl Node {
                     let decided = decided.expect("the edit was decided");
                     let edit = decided.incoming.edit.id;
                     let count = decided.incoming.count.clone();
-                    let (client, fate) = (decided.incoming.client, decided.fate.clone());
+                    let client = decided.incoming.client;
+                    let fate = decided.fate.clone();
                     completions.push(Completion::DecidedEdit(client, edit, fate));
                     self.decided.push(decided);
                     if let Ok(Some(dot)) = written {
@@ -497,7 +500,8 @@ impl Node {
         if fault == Some(Fault::ReusesIncarnation)
             && let Some((disk, incarnation)) = self.copy.take()
         {
-            (self.disk, self.incarnation) = (disk, incarnation);
+            self.disk = disk;
+            self.incarnation = incarnation;
         }
         self.read_disk(fault);
     }
@@ -510,7 +514,8 @@ impl Node {
         }
         let (rows, replayed) = self.disk.replay();
         self.rows = rows;
-        let (mut state, has_layout) = (State::default(), replayed.layout().is_some());
+        let mut state = State::default();
+        let has_layout = replayed.layout().is_some();
         if fault != Some(Fault::ForgetsClock) {
             state.observe(replayed.clock());
         }

@@ -76,8 +76,10 @@ impl World {
     pub(crate) fn differences(&self) -> String {
         let mut report = String::new();
         for (number, node) in self.nodes.iter().enumerate() {
-            let (jobs, sees) = (node.jobs.len(), node.sees.len());
-            let (up, staged) = (node.up, node.staged.is_some());
+            let jobs = node.jobs.len();
+            let sees = node.sees.len();
+            let up = node.up;
+            let staged = node.staged.is_some();
             let _infallible = write!(
                 report,
                 "node {number}: up {up}, staged {staged}, {jobs} jobs, sees {sees}"
@@ -88,8 +90,9 @@ impl World {
                 let ours = node.state.partition(partition);
                 let first = self.nodes[0].state.partition(partition);
                 if ours.summary() != first.summary() {
-                    let (vector, unclaimed, frontier) =
-                        (&ours.vector, ours.unclaimed, &ours.frontier);
+                    let vector = &ours.vector;
+                    let unclaimed = ours.unclaimed;
+                    let frontier = &ours.frontier;
                     let _infallible = write!(
                         report,
                         "; {partition}: {vector:?}, {unclaimed} unclaimed, GC frontier {:?} instead of {:?}, {} unclaimed, GC frontier {:?}",
@@ -143,10 +146,8 @@ impl World {
             let stored = PartitionContents::from_rows(&node.rows, partition);
             let ids: BTreeSet<&EntityId> = expected.keys().chain(stored.entities.keys()).collect();
             for id in ids {
-                let (is, should) = (
-                    visible_cells(stored.entities.get(id)),
-                    visible_cells(expected.get(id)),
-                );
+                let is = visible_cells(stored.entities.get(id));
+                let should = visible_cells(expected.get(id));
                 let removed = |cell: &FieldCell| {
                     let written = writes.entities.get(id);
                     written.is_some_and(|written| was_removed(written, cell.cell.dot))

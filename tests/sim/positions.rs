@@ -87,10 +87,8 @@ impl World {
             .map(|(incarnation, _)| Origin::from(incarnation))
             .collect();
         let now_ms = self.true_ms();
-        let (writes, before) = (
-            StoredWrites::from_cut(&node.state.cut()),
-            self.horizon(number),
-        );
+        let writes = StoredWrites::from_cut(&node.state.cut());
+        let before = self.horizon(number);
         let due = PrunePlan::due(&node.rows, (&writes, &before), KEEPING, &members, now_ms);
         let due = due.expect("rows in memory can be read");
         let ours = node.incarnation;
@@ -111,20 +109,23 @@ impl World {
     /// With a layout, no client has a position. So a node raises the horizon to what it has. It
     /// also replaces a checkpoint, so that this partition has garbage too.
     fn raise_horizon(&mut self, number: usize) {
-        let (mut horizon, unix_ms) = (self.horizon(number), self.true_ms());
+        let mut horizon = self.horizon(number);
+        let unix_ms = self.true_ms();
         let node = &mut self.nodes[number];
         let has_risen = horizon != node.checkpointed.horizon;
         node.checkpointed.horizon = horizon.clone();
         let vectors =
             PartitionId::user_partitions().map(|id| (id, &node.state.partition(id).vector));
-        let (ours, origin) = (Cut::from_vectors(vectors), Origin::from(node.incarnation));
+        let ours = Cut::from_vectors(vectors);
+        let origin = Origin::from(node.incarnation);
         if node.layout_id().is_some() && !horizon.cut.includes(&ours) {
             horizon.cut.join(&ours);
             let id = Checkpoint::id(origin, CheckpointKey { group: 0, unix_ms });
             if let Some(last) = node.checkpointed.last.replace(id.clone()) {
                 self.write(number, last, Change::Forget);
             }
-            let (checkpoint, writer) = (Checkpoint::default(), self.nodes[number].incarnation);
+            let checkpoint = Checkpoint::default();
+            let writer = self.nodes[number].incarnation;
             self.write(number, id, Change::Checkpoint(Arc::new(checkpoint)));
             self.write(
                 number,

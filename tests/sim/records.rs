@@ -77,7 +77,8 @@ pub(crate) fn correction(
         .into_iter()
         .filter(|(id, _)| id == counter)
         .map(|(_, mut correction)| {
-            (correction.cell.dot, correction.cell.rank) = (dot, Rank::at(time));
+            correction.cell.dot = dot;
+            correction.cell.rank = Rank::at(time);
             correction
         });
     cells.collect()

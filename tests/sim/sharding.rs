@@ -159,10 +159,8 @@ impl World {
 
     /// Schedules a rebalance at a random time of the faults.
     pub(crate) fn plan_rebalance(&mut self) {
-        let (number, after) = (
-            self.rng.random_range(0..self.nodes.len()),
-            self.rng.random_range(1..self.settings.chaos_ms),
-        );
+        let number = self.rng.random_range(0..self.nodes.len());
+        let after = self.rng.random_range(1..self.settings.chaos_ms);
         self.after(after, SimEvent::Rebalance(number));
     }
 
@@ -205,10 +203,8 @@ impl World {
             let Some(stored) = node.state.layout() else {
                 return false;
             };
-            let (owned, inventory) = (
-                stored.layout.partitions_of(store_id(node.store)),
-                node.state.inventory(),
-            );
+            let owned = stored.layout.partitions_of(store_id(node.store));
+            let inventory = node.state.inventory();
             inventory.present == owned.union(PartitionSet::SYSTEM)
                 && inventory.absent() == PartitionSet::USER.difference(owned)
         };
@@ -248,7 +244,8 @@ impl World {
                 .iter()
                 .map(|eviction| eviction.1)
                 .collect();
-            let (store, layout) = (node.store, node.layout_id().map(|id| id.time));
+            let store = node.store;
+            let layout = node.layout_id().map(|id| id.time);
             format!(
                 "\nnode {number}, store {store}, layout {layout:?}, owns {owned:?}, evicted {evicted:?}: {:?}",
                 states.collect::<Vec<_>>()

@@ -146,7 +146,8 @@ impl World {
             self.disconnect(other, incarnation);
             self.disconnect(number, peer);
         }
-        let (now_ms, engine) = (self.now_ms, self.engine(store));
+        let now_ms = self.now_ms;
+        let engine = self.engine(store);
         let node = &mut self.nodes[number];
         node.staged = None;
         node.jobs.clear();

@@ -115,7 +115,8 @@ pub(crate) fn fence(token: u64) -> Option<Fence> {
 impl ValueChange {
     /// Returns the cells of this edit under a lease, or none if the node knows of a later holder.
     pub(crate) fn decide_under(self, token: u64, edit: &Edit<'_>) -> Vec<FieldCell> {
-        let (fence, current) = (fence(token), edit.entity.fence());
+        let fence = fence(token);
+        let current = edit.entity.fence();
         if fence.as_ref() < current {
             return Vec::new();
         }
@@ -133,7 +134,9 @@ impl ValueChange {
 
     /// Returns the cells of this edit, or none if there is nothing to do.
     pub(crate) fn decide(self, edit: &Edit<'_>) -> Vec<FieldCell> {
-        let (entity, dot, time) = (edit.entity, edit.dot, edit.time);
+        let entity = edit.entity;
+        let dot = edit.dot;
+        let time = edit.time;
         let now_ms = time.unix_ms();
         let write = map_edit(edit);
         match self {

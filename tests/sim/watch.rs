@@ -45,7 +45,9 @@ impl World {
                     needs,
                 } => {
                     let needs: Vec<String> = needs.iter().map(dot).collect();
-                    let (replica, after, upto) = (short(*replica), after.get(), upto.get());
+                    let replica = short(*replica);
+                    let after = after.get();
+                    let upto = upto.get();
                     format!("advance {replica} {after}..{upto} beside {needs:?}")
                 }
                 Claim::Absorb { vector, frontier } => {

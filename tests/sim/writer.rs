@@ -303,7 +303,8 @@ impl World {
             }
             if let (Claim::Collect { ids, .. }, 1) = (&op.claim, group.ops.len()) {
                 for id in ids {
-                    let (mut gone, after) = (before.entities[id].dots(), self.entity(number, id));
+                    let mut gone = before.entities[id].dots();
+                    let after = self.entity(number, id);
                     gone.retain(|dot| !after.has_dot(*dot));
                     (self.history.collected)
                         .extend(gone.into_iter().map(|dot| (op.partition, dot)));

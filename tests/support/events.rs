@@ -89,7 +89,8 @@ impl Events {
             let chunk = chunk.ok().flatten()?;
             self.bytes.extend_from_slice(&chunk);
         };
-        let (mut name, mut data) = ("message".to_owned(), None);
+        let mut name = "message".to_owned();
+        let mut data = None;
         for line in block.lines() {
             match line.split_once(": ").unwrap_or((line, "")) {
                 ("event", text) => text.clone_into(&mut name),

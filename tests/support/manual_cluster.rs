@@ -222,7 +222,8 @@ pub(crate) async fn pull(
     includes: impl Fn(PartitionId) -> bool,
 ) -> usize {
     let mut bytes = Vec::new();
-    let (ours, theirs) = (store.snapshot(), peer.snapshot());
+    let ours = store.snapshot();
+    let theirs = peer.snapshot();
     let budget = DeltaBudget {
         entities: usize::MAX,
         bytes: usize::MAX,

@@ -173,7 +173,8 @@ pub(crate) async fn put_many(store: &Store, keys: impl Iterator<Item = String>, 
                 .expect("there are some")
                 .expect("the node has written");
         }
-        let (store, value) = (store.clone(), value.to_vec());
+        let store = store.clone();
+        let value = value.to_vec();
         writers.spawn(async move { put(&store, &key, &value).await });
     }
     writers.join_all().await;

@@ -45,7 +45,9 @@ impl TearingProxy {
         accepting.spawn(async move {
             let mut connections = JoinSet::new();
             while let Ok((client, _)) = listener.accept().await {
-                let (target, cuts, torn) = (target.clone(), cuts.clone(), counter.clone());
+                let target = target.clone();
+                let cuts = cuts.clone();
+                let torn = counter.clone();
                 connections.spawn(async move { forward(client, &target, &cuts, &torn).await });
             }
         });
@@ -148,7 +150,9 @@ impl ShapedProxy {
         accepting.spawn(async move {
             let mut connections = JoinSet::new();
             while let Ok((client, _)) = listener.accept().await {
-                let (target, shared, mut is_up) = (target.clone(), shared.clone(), is_up.clone());
+                let target = target.clone();
+                let shared = shared.clone();
+                let mut is_up = is_up.clone();
                 connections.spawn(async move {
                     tokio::select! {
                         biased;

@@ -42,7 +42,8 @@ impl RedisClient {
     }
 
     async fn read(&mut self) -> String {
-        let (mut text, mut missing) = (String::new(), 1);
+        let mut text = String::new();
+        let mut missing = 1;
         while missing > 0 {
             missing -= 1;
             let mut line = String::new();

@@ -4,7 +4,8 @@ use std::{env, fs};
 
 /// Fails if the page is stale. With `GRAPEVINE_BLESS=1`, writes it.
 pub(crate) fn check_page(title: &str, lines: &[String]) {
-    let (root, name) = (env!("CARGO_MANIFEST_DIR"), title.to_lowercase());
+    let root = env!("CARGO_MANIFEST_DIR");
+    let name = title.to_lowercase();
     let path = format!("{root}/docs/reference/{name}.md");
     let advice = "To update it, run `GRAPEVINE_BLESS=1 cargo test reference`.";
     let body = lines.join("\n");

@@ -241,7 +241,8 @@ impl TestServer {
     /// Writes `cells` as if a peer had sent them. They must be the first write of their replica to
     /// the partition.
     pub(crate) async fn arrives(&self, id: EntityId, cells: Vec<FieldCell>, announced: Timestamp) {
-        let (dot, store) = (cells[0].cell.dot, self.store_of(&id));
+        let dot = cells[0].cell.dot;
+        let store = self.store_of(&id);
         let op = Op {
             partition: id.partition(),
             entities: vec![EntityCells {

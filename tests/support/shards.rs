@@ -64,7 +64,8 @@ pub(crate) async fn start_behind(
     let mut replicas = Vec::new();
     for name in ["shard0", "shard1", "shard2"] {
         let mut config = config.clone();
-        (config.name, config.data) = (name.to_owned(), directory.join(name));
+        config.name = name.to_owned();
+        config.data = directory.join(name);
         config.seeds = vec![gateway.peer_addr().to_string()];
         let node = Node::start_with_clock(config, clock.clone()).await;
         replicas.push(node.expect("the node starts"));

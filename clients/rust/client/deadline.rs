@@ -44,7 +44,8 @@ impl Uploads {
         }
         let mut sharing = self.0.fetch_add(1, Ordering::Relaxed) + 1;
         let _counted = UploadGuard(self);
-        let (began, mut request) = (Instant::now(), pin!(request));
+        let began = Instant::now();
+        let mut request = pin!(request);
         loop {
             let sending = Duration::from_millis(bytes / SLOW_BYTES_PER_MS) * sharing;
             if let Ok(output) = timeout_at(began + sending + limit, request.as_mut()).await {

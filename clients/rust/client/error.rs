@@ -92,12 +92,14 @@ pub enum ClientError {
 
 impl ClientError {
     pub(crate) fn unexpected(node: &str, why: impl Display) -> Self {
-        let (node, why) = (node.to_owned(), why.to_string());
+        let node = node.to_owned();
+        let why = why.to_string();
         Self::Unexpected { node, why }
     }
 
     pub(crate) fn no_response(node: &str, why: impl Display, write: bool) -> Self {
-        let (node, why) = (node.to_owned(), why.to_string());
+        let node = node.to_owned();
+        let why = why.to_string();
         Self::NoResponse { node, why, write }
     }
 

@@ -93,10 +93,8 @@ impl Failover {
     async fn is_frozen(&self, node: usize) -> bool {
         let faster = timeout(MAX_CHECK_TIME, async {
             sleep(HEAD_START).await;
-            let (began, others) = (
-                Instant::now(),
-                (0..self.nodes.len()).filter(|other| *other != node),
-            );
+            let began = Instant::now();
+            let others = (0..self.nodes.len()).filter(|other| *other != node);
             let (fastest, ..) = select_all(others.map(|other| Box::pin(self.ping(other)))).await;
             sleep(began.elapsed() * PATIENCE).await;
             fastest

@@ -69,7 +69,8 @@ impl ContactsFile {
             .optional("map", self.map.as_deref());
         call.timeout = Some(REPORT_TIMEOUT);
         let (node, response) = client.stream(&call).await?;
-        let (mut body, mut buffer) = (response.into_body(), BytesMut::new());
+        let mut body = response.into_body();
+        let mut buffer = BytesMut::new();
         loop {
             let line = next_line(&node, &mut body, &mut buffer);
             let line = serde_json::from_slice(&client.in_runtime(line).await?);

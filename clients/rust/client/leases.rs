@@ -295,13 +295,16 @@ fn seconds(lease: &Lease) -> Duration {
 /// it asks further nodes too. A slow node may hang, but it may also wait for a new leader, so no
 /// request is given up. The caller sets the deadline.
 async fn renew_once(client: &Client, lease: &Lease) -> Result<(Lease, Instant)> {
-    let (mut attempts, mut skip) = (JoinSet::new(), 0);
+    let mut attempts = JoinSet::new();
+    let mut skip = 0;
     let mut next = interval((seconds(lease) / 15).max(RETRY_PAUSE));
     next.set_missed_tick_behavior(MissedTickBehavior::Delay);
     loop {
         tokio::select! {
             _ = next.tick() => {
-                let (client, name, token) = (client.clone(), lease.name.clone(), lease.token);
+                let client = client.clone();
+                let name = lease.name.clone();
+                let token = lease.token;
                 attempts.spawn(async move {
                     let sent = Instant::now();
                     Ok((client.leases().renew_through(&name, token, skip).await?, sent))

@@ -70,7 +70,8 @@ impl<T: Serialize + DeserializeOwned + 'static> Table<T> {
     ///
     /// If cancelled, the change may still happen.
     pub async fn put(&self, key: &str, record: &T) -> Result<()> {
-        let (maps, fields) = (self.client.maps(), fields_of(record)?);
+        let maps = self.client.maps();
+        let fields = fields_of(record)?;
         maps.put(&self.map_key(key), &fields, None, &Condition::None)
             .await
             .map(drop)
@@ -83,7 +84,9 @@ impl<T: Serialize + DeserializeOwned + 'static> Table<T> {
     ///
     /// If cancelled, the change may still happen.
     pub async fn update(&self, key: &str, mut change: impl FnMut(&mut T)) -> Result<Option<T>> {
-        let (maps, key, mut attempts) = (self.client.maps(), self.map_key(key), 0);
+        let maps = self.client.maps();
+        let key = self.map_key(key);
+        let mut attempts = 0;
         while let Some(stored) = maps.get(&key).await? {
             let unchanged = stored.unchanged();
             let Record::Whole(mut record) = stored.value.clone().into() else {
@@ -122,7 +125,8 @@ impl<T: Serialize + DeserializeOwned + 'static> Table<T> {
 
     /// Lists all records with their keys, sorted by key.
     pub fn list(&self) -> impl Stream<Item = Result<(String, Record<T>)>> + Unpin + use<T> {
-        let (table, maps) = (self.clone(), self.client.maps().list(&self.prefix));
+        let table = self.clone();
+        let maps = self.client.maps().list(&self.prefix);
         maps.into_stream()
             .map_ok(move |map| (table.record_key(&map.key), map.fields.into()))
     }
@@ -148,7 +152,8 @@ impl<T: Serialize + DeserializeOwned + 'static> Table<T> {
     }
 
     async fn read_change(self, change: Change) -> Result<RecordChange<T>> {
-        let (key, local) = (self.record_key(&change.key), change.local);
+        let key = self.record_key(&change.key);
+        let local = change.local;
         let record = match change
             .value
             .and_then(|value| serde_json::from_value::<MapEntry>(value).ok())

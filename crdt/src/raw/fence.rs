@@ -45,7 +45,8 @@ impl Fence {
     /// The fence of a holder, in the first epoch.
     #[must_use]
     pub fn new(lease: impl Into<String>, token: u64) -> Self {
-        let (epoch, lease) = (0, lease.into());
+        let epoch = 0;
+        let lease = lease.into();
         Self {
             epoch,
             token,

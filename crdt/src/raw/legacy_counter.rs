@@ -130,7 +130,8 @@ impl Entity {
     pub fn has_forgotten_requests(&self) -> bool {
         self.field(&FieldKey::ForgottenRequests)
             .is_some_and(|forgotten| {
-                let (until, needed) = (forgotten.winner().rank.time(), self.needed_records());
+                let until = forgotten.winner().rank.time();
+                let needed = self.needed_records();
                 self.accepted()
                     .any(|record| record.count.until <= until && !needed.contains(record.field))
             })

@@ -154,7 +154,8 @@ impl VersionVector {
         if Arc::ptr_eq(&self.recent, &other.recent) && self.shares_settled(other) {
             entries.recent = &[];
         }
-        let (mut recent, mut settled) = (&*other.recent, &*other.settled);
+        let mut recent = &*other.recent;
+        let mut settled = &*other.settled;
         entries.filter(move |(replica, seq)| {
             Some(*seq) > seek(&mut recent, *replica).or_else(|| seek(&mut settled, *replica))
         })

@@ -24,8 +24,10 @@ fn check(entity: &Entity) {
 
 /// Returns the cells of one `kind` of write to a map or a counter.
 fn write(entity: &Entity, kind: u8, dot: Dot, now_ms: u64) -> Vec<FieldCell> {
-    let (time, deadline) = (Timestamp::from_unix_ms(now_ms), Deadline::At(now_ms + 3));
-    let (map, counter) = (OrMap::new(entity), PnCounter::new(entity, now_ms));
+    let time = Timestamp::from_unix_ms(now_ms);
+    let deadline = Deadline::At(now_ms + 3);
+    let map = OrMap::new(entity);
+    let counter = PnCounter::new(entity, now_ms);
     let mut write = map.write(dot, time, now_ms);
     match kind {
         0 => write.set("name", vec![1]).finish(),

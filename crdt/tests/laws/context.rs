@@ -30,7 +30,9 @@ proptest! {
 
     #[test]
     fn merging_is_commutative_associative_and_idempotent(a in dots(), b in dots(), c in dots()) {
-        let (a, b, c) = (context(&a), context(&b), context(&c));
+        let a = context(&a);
+        let b = context(&b);
+        let c = context(&c);
         prop_assert_eq!(merged(&a, &b), merged(&b, &a));
         prop_assert_eq!(merged(&merged(&a, &b), &c), merged(&a, &merged(&b, &c)));
         prop_assert_eq!(merged(&a, &a), a);

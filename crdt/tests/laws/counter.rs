@@ -183,7 +183,8 @@ impl Node {
 
 #[test]
 fn a_sum_that_would_leave_its_range_is_refused_and_one_that_merged_beyond_it_is_told_exactly() {
-    let ([mut here, mut there], max) = ([1, 2].map(Node::new), i128::from(u64::MAX));
+    let [mut here, mut there] = [1, 2].map(Node::new);
+    let max = i128::from(u64::MAX);
     here.add(-max);
     assert_eq!(here.try_add(-1), Err(CounterError::OutOfRange));
     here.add(max);

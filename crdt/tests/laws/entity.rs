@@ -45,7 +45,8 @@ proptest! {
         let world = World::run(&steps, |_, _| ());
         for from in &world.replicas {
             for (to, entity) in world.replicas.iter().flat_map(|to| (0..ENTITIES).map(move |e| (to, e))) {
-                let (theirs, ours) = (&from.entities[entity], &to.entities[entity]);
+                let theirs = &from.entities[entity];
+                let ours = &to.entities[entity];
                 let delta = theirs.delta(&to.vector);
                 prop_assert_eq!(with_cells(ours, &delta), merged(ours, theirs));
                 prop_assert!(delta.iter().all(|cell| !to.vector.covers(cell.cell.dot)));
@@ -98,7 +99,8 @@ proptest! {
         for replica in &world.replicas {
             prop_assert_eq!(&replica.vector, &first.vector);
             for entity in 0..ENTITIES {
-                let (theirs, ours) = (&replica.entities[entity], &first.entities[entity]);
+                let theirs = &replica.entities[entity];
+                let ours = &first.entities[entity];
                 prop_assert_eq!(theirs, ours);
                 prop_assert!(theirs.digested().eq(ours.digested()));
                 prop_assert_eq!(theirs.dots(), ours.dots());

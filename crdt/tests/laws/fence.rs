@@ -56,8 +56,10 @@ proptest! {
             prop_assert_eq!(&merged(order.iter().copied()), &expected);
             // Two halves that were merged on different replicas.
             let (one, other) = order.split_at(split.index(order.len() + 1));
-            let (one, other) = (merged(one.iter().copied()), merged(other.iter().copied()));
-            let (mut left, mut right) = (one.clone(), other.clone());
+            let one = merged(one.iter().copied());
+            let other = merged(other.iter().copied());
+            let mut left = one.clone();
+            let mut right = other.clone();
             left.merge(&other);
             right.merge(&one);
             prop_assert_eq!(&left, &expected);
@@ -73,7 +75,8 @@ proptest! {
         for stored in &world.replicas[0].entities {
             let cells = stored.delta(&VersionVector::default());
             let mut entity = merged([&(fence(2), cells)]);
-            let (was_visible, had_cells) = (entity.is_visible(), !entity.is_empty());
+            let was_visible = entity.is_visible();
+            let had_cells = !entity.is_empty();
             entity.collect(&stable);
             prop_assert_eq!(entity.is_visible(), was_visible);
             prop_assert_eq!(!entity.is_empty(), had_cells);

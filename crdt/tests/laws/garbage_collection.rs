@@ -36,9 +36,12 @@ fn in_possible_order<'a>(writes: &[&'a Write], keys: &[u32]) -> Vec<&'a FieldCel
                 let depth = before.iter().map(|(depth, ..)| depth + 1).max();
                 let earliest = before.iter().map(|(.., last)| *last).max();
                 let mut key = || *keys.next().expect("there are keys");
-                let (one, other) = (key(), key());
-                let (depth, earliest) = (depth.unwrap_or_default(), earliest.unwrap_or_default());
-                let (first, last) = (one.min(other).max(earliest), one.max(other).max(earliest));
+                let one = key();
+                let other = key();
+                let depth = depth.unwrap_or_default();
+                let earliest = earliest.unwrap_or_default();
+                let first = one.min(other).max(earliest);
+                let last = one.max(other).max(earliest);
                 positions.insert(write.dot, (depth, first, last));
             }
         }

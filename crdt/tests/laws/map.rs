@@ -70,7 +70,8 @@ fn take(entity: &mut Entity, cells: Vec<FieldCell>) {
 #[test]
 fn an_edit_that_has_seen_both_values_resolves_the_conflict() {
     let at = Timestamp::from_unix_ms;
-    let (mut here, mut there) = (Entity::default(), Entity::default());
+    let mut here = Entity::default();
+    let mut there = Entity::default();
     let cells = LwwMap::new(&here).set("name", b"Ada", dot(1, 1), at(1));
     take(&mut here, cells);
     let cells = LwwMap::new(&there).set("name", b"Eva", dot(2, 1), at(2));
@@ -99,7 +100,8 @@ fn an_edit_replaces_a_write_that_it_had_seen_even_with_a_lower_rank() {
 #[test]
 fn an_unseen_edit_is_shown_once_the_winner_is_replaced_by_a_lower_rank() {
     let at = Timestamp::from_unix_ms;
-    let (mut here, mut there) = (Entity::default(), Entity::default());
+    let mut here = Entity::default();
+    let mut there = Entity::default();
     let cells = LwwMap::new(&here).set("name", b"greatest", dot(1, 1), at(9));
     take(&mut here, cells);
     let cells = LwwMap::new(&there).set("name", b"unseen", dot(2, 1), at(5));

@@ -168,7 +168,8 @@ impl World {
             .difference(&forgotten)
             .map(|dot| self.writes[dot].deed.counts_each())
             .sum();
-        let (reported, reset) = (self.reported(had), self.reported(&forgotten));
+        let reported = self.reported(had);
+        let reset = self.reported(&forgotten);
         let reported = reported
             .iter()
             .map(|(writer, max)| i128::from(max.saturating_sub(*reset.get(writer).unwrap_or(&0))));

@@ -44,7 +44,8 @@ fn merged<T: Crdt + Clone>(one: &T, other: &T) -> T {
 }
 
 fn assert_round_trips<T: Serialize + DeserializeOwned + PartialEq + Debug>(value: &T) {
-    let (mut cbor, standard) = (Vec::new(), bincode::config::standard());
+    let mut cbor = Vec::new();
+    let standard = bincode::config::standard();
     ciborium::into_writer(value, &mut cbor).expect("CBOR");
     let json = serde_json::to_string(value).expect("JSON");
     let bytes = bincode::serde::encode_to_vec(value, standard).expect("bincode");
@@ -110,7 +111,8 @@ proptest! {
                 counter.reset(replica);
                 return assert_eq!(counter.value(), 0);
             }
-            let (before, by) = (counter.value(), i128::from(input) - 160);
+            let before = counter.value();
+            let by = i128::from(input) - 160;
             assert!(counter.add(replica, i128::MAX).is_err());
             counter.add(replica, by).expect("it is small");
             assert_eq!(counter.value(), before + by);
@@ -131,7 +133,8 @@ proptest! {
 
     #[test]
     fn a_map_keeps_each_value_until_a_writer_has_seen_it(history in histories()) {
-        let (mut live, mut next) = (Vec::new(), 0_u32);
+        let mut live = Vec::new();
+        let mut next = 0_u32;
         let values = |map: &LwwMap<_, u32>, key: (bool, u8)| -> Vec<u32> {
             map.get(&key).into_iter().chain(map.conflicts(&key)).copied().collect()
         };

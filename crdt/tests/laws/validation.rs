@@ -68,10 +68,8 @@ fn cell(id: u8, seq: u64, rank: u64, value: Value) -> Cell {
 
 #[test]
 fn a_field_with_unsorted_cells_is_refused() {
-    let (low, high) = (
-        cell(1, 1, 1, Value::Tombstone),
-        cell(1, 2, 2, Value::Tombstone),
-    );
+    let low = cell(1, 1, 1, Value::Tombstone);
+    let high = cell(1, 2, 2, Value::Tombstone);
     let field =
         |winner: &Cell, conflicts: &[&Cell]| decoded::<Field>(&encoded((winner, conflicts)));
     assert!(field(&high, &[&low]).is_some());
@@ -87,10 +85,8 @@ fn cells_that_no_honest_writer_makes_are_refused() {
         FieldCell { field, cell }.check()
     };
     let dots = |seq| Value::Dots([dot(1, seq)].into_iter().collect());
-    let (register, attribute) = (
-        FieldKey::Register("a".into()),
-        FieldKey::Attribute("a".into()),
-    );
+    let register = FieldKey::Register("a".into());
+    let attribute = FieldKey::Attribute("a".into());
     let removal = FieldKey::Removal(owner);
     let slot = FieldKey::Increments(owner);
     let having_seen = |seq| Cell {
@@ -109,7 +105,8 @@ fn cells_that_no_honest_writer_makes_are_refused() {
     assert_eq!(check(&slot, cell(1, 5, 9, Value::Counted)), Ok(()));
     // In a register, only a tombstone has a causal context: the one value that it cancels.
     assert_eq!(check(&register, having_seen(4)), Ok(()));
-    let (mut value, mut two) = (having_seen(4), having_seen(4));
+    let mut value = having_seen(4);
+    let mut two = having_seen(4);
     value.value = Value::Bytes(Vec::new());
     two.seen.insert(dot(2, 1));
     for cell in [value, two] {

@@ -352,7 +352,8 @@ impl Replica {
     ) -> Vec<FieldCell> {
         let time = self.clock.tick(now_ms).expect("far from the end of time");
         let entity = &self.entities[deed.entity()];
-        let (map, counter) = (LwwMap::new(entity), PnCounter::new(entity, 0));
+        let map = LwwMap::new(entity);
+        let counter = PnCounter::new(entity, 0);
         let add = |direction: Direction, by| {
             if self.is_upgraded {
                 counter

@@ -79,7 +79,8 @@ impl Rebalance {
     }
 
     async fn confirm_copies(&self, client: &Client, copies: u8) -> anyhow::Result<()> {
-        let (layout, confirmation) = (client.cluster().layout().await?, self.change.confirmation);
+        let layout = client.cluster().layout().await?;
+        let confirmation = self.change.confirmation;
         match layout.sharding.map(|sharding| sharding.replication_factor) {
             None => {
                 let members = layout.members.len();
@@ -216,7 +217,9 @@ async fn follow(
 ) -> anyhow::Result<ClusterLayout> {
     let mut named = String::new();
     let bar = progress::items("moving partitions", 0);
-    let (mut total, mut previous, mut changed_at) = (0, 0, Instant::now());
+    let mut total = 0;
+    let mut previous = 0;
+    let mut changed_at = Instant::now();
     loop {
         let layout = client.cluster().layout().await?;
         if layout.sharding.is_some() && is_done(&layout) {
@@ -225,7 +228,8 @@ async fn follow(
         }
         let remaining: u64 = layout.members.iter().map(remaining_moves).sum();
         if remaining != previous {
-            (previous, changed_at) = (remaining, Instant::now());
+            previous = remaining;
+            changed_at = Instant::now();
         }
         total = remaining.max(total);
         bar.set_length(total);

@@ -28,7 +28,8 @@ pub(super) const COLUMNS: &[Column<ContactChange>] = &[
 
 fn change_text(change: &FieldChange) -> String {
     let name = field_name(&change.field, change.element.as_deref());
-    let (before, after) = (text(&change.before), text(&change.after));
+    let before = text(&change.before);
+    let after = text(&change.after);
     format!("{name}: {before} -> {after}")
 }
 

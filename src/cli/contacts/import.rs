@@ -54,7 +54,8 @@ impl Import {
             file = file.with_map(map);
         }
         let bar = progress::counting("importing");
-        let (is_json, mut named) = (output.is_json(), 0);
+        let is_json = output.is_json();
+        let mut named = 0;
         let mut report = ImportReport::default();
         let imported = client
             .contacts()
@@ -103,11 +104,13 @@ impl Import {
                 eprintln!("grapevine: card {}: {}", card.index, printable(why));
             }
             for value in &card.rejected {
-                let (property, why) = (printable(&value.property), printable(&value.problem));
+                let property = printable(&value.property);
+                let why = printable(&value.problem);
                 eprintln!("grapevine: card {} ({name}): {property}: {why}", card.index);
             }
         }
-        let (cards, values) = (report.counts.rejected, report.counts.rejected_values);
+        let cards = report.counts.rejected;
+        let values = report.counts.rejected_values;
         let rejected_cards = counted(cards, "card", "cards");
         let rejected_values = counted(values, "value", "values");
         match (cards, values) {

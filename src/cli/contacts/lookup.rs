@@ -80,7 +80,8 @@ async fn find(
                 format!("\n  {}  {}", printable(&contact.id), details.join(", "))
             });
             let listed: String = listed.collect();
-            let (count, name) = (several.len(), printable(named));
+            let count = several.len();
+            let name = printable(named);
             bail!("{count} contacts are called {name}; use the id of one:{listed}")
         }
     }
@@ -104,7 +105,8 @@ pub(super) async fn find_deleted(client: &Client, name: &str) -> anyhow::Result<
             let details = [&entry.id, &entry.deleted_at, &note(entry)];
             format!("\n  {}", details.map(|text| printable(text)).join("  "))
         });
-        let (count, listed) = (found.len(), listed.collect::<String>());
+        let count = found.len();
+        let listed = listed.collect::<String>();
         let name = printable(name);
         bail!("{count} deleted contacts are called {name}; use the id of one:{listed}");
     }

@@ -124,7 +124,8 @@ impl DevCluster {
             replication_factor,
             ..RebalanceBody::default()
         };
-        let (handle, deadline) = (node.handle(), Instant::now() + JOIN_WAIT);
+        let handle = node.handle();
+        let deadline = Instant::now() + JOIN_WAIT;
         // The last links between the nodes may still be opening.
         while let Err(error) = handle.cluster().rebalance(&body).await {
             ensure!(Instant::now() < deadline, "cannot spread the data: {error}");
@@ -169,13 +170,12 @@ impl DevCluster {
 impl DevNode {
     pub(super) async fn start(&mut self) -> anyhow::Result<()> {
         if self.running.is_none() {
-            let (config, switch) = (
-                &mut self.config,
-                NetworkSwitch::new(self.is_cut.subscribe()),
-            );
+            let config = &mut self.config;
+            let switch = NetworkSwitch::new(self.is_cut.subscribe());
             let node = Node::start_with_switch(config.clone(), switch).await;
             let node = node.with_context(|| format!("cannot start {}", config.name))?;
-            (config.http, config.peer) = (node.http_addr(), node.peer_addr());
+            config.http = node.http_addr();
+            config.peer = node.peer_addr();
             config.redis = node.redis_addr();
             self.running = Some(node);
         }

@@ -44,7 +44,8 @@ pub(crate) struct Dev {
 impl Dev {
     /// Runs the nodes until a signal stops them, or sends one control.
     pub(crate) async fn run(self) -> anyhow::Result<()> {
-        let (options, url_file) = (&self.options, self.options.data.join(URL_FILE));
+        let options = &self.options;
+        let url_file = self.options.data.join(URL_FILE);
         if let Some(control) = self.control {
             let url = match fs::read_to_string(url_file) {
                 Ok(url) => url,
@@ -66,7 +67,8 @@ impl Dev {
             Err(_in_use) => TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).await?,
         };
         let url = format!("http://{}", listener.local_addr()?);
-        let (options, nodes) = (self.options, Vec::new());
+        let options = self.options;
+        let nodes = Vec::new();
         let cluster = Arc::new(Mutex::new(DevCluster { options, nodes }));
         let serving = async {
             let text = start(&mut *cluster.lock().await, &url).await?;
@@ -102,7 +104,8 @@ fn check(options: &DevOptions) -> anyhow::Result<()> {
 
 /// Starts all nodes, and returns the text for the user.
 async fn start(cluster: &mut DevCluster, playground: &str) -> anyhow::Result<String> {
-    let (stored, size) = (cluster.options.stored_size(), cluster.options.size());
+    let stored = cluster.options.stored_size();
+    let size = cluster.options.size();
     for _ in 0..size {
         cluster.add().await?;
     }

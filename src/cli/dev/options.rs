@@ -97,7 +97,8 @@ impl DevOptions {
     /// Gives a node the secret in the file `secret`, unless it has one. Creates a missing file.
     pub(super) fn add_secret(&self, config: &mut NodeConfig) -> anyhow::Result<()> {
         if config.cluster_secrets.is_empty() {
-            let (data, path) = (&self.data, self.data.join("secret"));
+            let data = &self.data;
+            let path = self.data.join("secret");
             if !path.exists() {
                 fs::create_dir_all(data)
                     .with_context(|| format!("cannot create {}", data.display()))?;

@@ -33,7 +33,8 @@ pub(super) async fn welcome(
     }
     let mut parts = vec![table.to_string()];
     if let Some(stored) = first.store().snapshot().state().layout() {
-        let (copies, size) = (stored.layout.replication_factor, cluster.nodes.len());
+        let copies = stored.layout.replication_factor;
+        let size = cluster.nodes.len();
         parts.push(format!("Each partition is on {copies} of {size} nodes."));
     }
     if cfg!(debug_assertions) {

@@ -259,7 +259,8 @@ async fn write(
             }
         }
         Kind::Topic => {
-            let (count, seconds) = (&item["retain_count"], &item["retain_seconds"]);
+            let count = &item["retain_count"];
+            let seconds = &item["retain_seconds"];
             raw_data.put_topic(name, count, seconds).await?;
         }
         Kind::Message => {
@@ -359,7 +360,8 @@ async fn put_map(
     fields: &Map<String, Value>,
     ttl_s: Option<u64>,
 ) -> Result<(), ClientError> {
-    let (maps, always) = (client.maps(), &Condition::None);
+    let maps = client.maps();
+    let always = &Condition::None;
     match maps.put(key, fields, ttl_s, always).await {
         Err(error) if error.problem().is_some_and(|problem| problem.status == 413) => {}
         whole => return whole.map(drop),

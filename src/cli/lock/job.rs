@@ -47,8 +47,11 @@ pub(super) async fn watch(
     signals: &mut Stop,
     mut ends_at: impl FnMut() -> Instant,
 ) -> io::Result<Ending> {
-    let (mut status, mut exited_at) = (None, None);
-    let (mut is_lost, mut is_stopping, mut has_terminated) = (false, false, false);
+    let mut status = None;
+    let mut exited_at = None;
+    let mut is_lost = false;
+    let mut is_stopping = false;
+    let mut has_terminated = false;
     let mut ends = ends_at();
     loop {
         let has_ended = descendants::reap(&mut child, &mut status)?;

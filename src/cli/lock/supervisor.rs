@@ -69,7 +69,8 @@ pub(super) async fn supervise(lock: &Lock, pipe: &str) -> anyhow::Result<Ending>
     let flags = OFlags::RDONLY | OFlags::NONBLOCK | OFlags::CLOEXEC;
     let pipe = rustix::fs::open(pipe, flags, Mode::empty());
     let mut pipe = File::from(pipe.context("cannot reach `grapevine lock`")?);
-    let (mut ends, mut is_orphan) = (Instant::now(), false);
+    let mut ends = Instant::now();
+    let mut is_orphan = false;
     let mut ends_at = move || {
         let mut bytes = [0; 8];
         loop {

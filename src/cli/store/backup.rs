@@ -131,7 +131,9 @@ impl Restore {
         let access = SecretFile::default().access(&self.file);
         let is_unsealed = matches!(access, Ok(FileAccess::Unsealed));
         let refuses_tokens = is_unsealed && !self.insecure;
-        let (file, data, copy) = (self.file, self.data, self.copy);
+        let file = self.file;
+        let data = self.data;
+        let copy = self.copy;
         let restoring = move || {
             let mut new_cluster = None;
             let finish = |store: &Store| {
@@ -142,7 +144,8 @@ impl Restore {
                 new_cluster = cluster.transpose().map_err(io::Error::other)?;
                 Ok(())
             };
-            let (clock, schema) = (Arc::new(SystemClock), schema(BUILT_FEATURES));
+            let clock = Arc::new(SystemClock);
+            let schema = schema(BUILT_FEATURES);
             let restored = restore(&file, &keys, &data, clock, schema, finish)
                 .with_context(|| format!("cannot restore {}", file.display()))?;
             anyhow::Ok((restored, new_cluster))

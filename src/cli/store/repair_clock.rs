@@ -48,7 +48,8 @@ impl RepairClock {
             now_is_sane,
             "the clock of this machine is outside the valid range; set the clock first"
         );
-        let (data, schema) = (&self.store.data, schema(BUILT_FEATURES));
+        let data = &self.store.data;
+        let schema = schema(BUILT_FEATURES);
         let repair =
             store::repair_clock(data, earliest, latest, now, schema).map_err(cannot_open)?;
         println!(

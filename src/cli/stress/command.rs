@@ -84,8 +84,10 @@ impl Stress {
         if !self.keep {
             remove(&client, names, &ledger).await?;
         }
-        let (wrong, verified) = (verdict.wrong, verdict.verified);
-        let (mix, connections) = (&self.mix, self.connections);
+        let wrong = verdict.wrong;
+        let verified = verdict.verified;
+        let mix = &self.mix;
+        let connections = self.connections;
         let report = Report::new(mix, connections, nodes.len(), lasted, &ledger, verdict);
         let mut output = self.nodes.output();
         output.emit(&report, Report::text)?;

@@ -33,7 +33,8 @@ impl Names {
     }
 
     pub(super) fn value(&self, target: &Target) -> String {
-        let (connection, slot) = (target.connection, target.slot);
+        let connection = target.connection;
+        let slot = target.slot;
         match target.kind {
             Kind::Counter | Kind::Kv => format!("stress/{}/{connection}/{slot}", self.run),
             Kind::Contacts | Kind::Topic => format!("stress-{}-{connection}-{slot}", self.run),
@@ -104,7 +105,8 @@ impl Connection {
 
     async fn post(&self, number: u64) -> Result<(), ClientError> {
         let topic = self.names.topic(self.number);
-        let (topics, text) = (self.node.topics(), number.to_string());
+        let topics = self.node.topics();
+        let text = number.to_string();
         topics.post(&topic, "stress", &text).await.map(drop)
     }
 

@@ -73,8 +73,10 @@ impl Report {
     }
 
     pub(super) fn text(&self) -> String {
-        let (mix, seconds) = (self.mix.join(", "), self.seconds);
-        let (latency, verdict) = (&self.latency_ms, &self.verdict);
+        let mix = self.mix.join(", ");
+        let seconds = self.seconds;
+        let latency = &self.latency_ms;
+        let verdict = &self.verdict;
         let connections = counted(self.connections, "connection", "connections");
         let nodes = counted(self.nodes, "node", "nodes");
         let mut lines = vec![

@@ -71,7 +71,8 @@ mod tests {
 
     #[test]
     fn an_address_with_too_many_failures_waits_before_the_next_attempt() {
-        let (mut attempts, now) = (Attempts::default(), Instant::now());
+        let mut attempts = Attempts::default();
+        let now = Instant::now();
         for _ in 0..ATTEMPTS_BURST {
             assert_eq!(attempts.wait(v4(1), now), None);
             attempts.failed(v4(1), now);
@@ -87,7 +88,8 @@ mod tests {
 
     #[test]
     fn addresses_of_the_same_network_share_their_failures() {
-        let (mut attempts, now) = (Attempts::default(), Instant::now());
+        let mut attempts = Attempts::default();
+        let now = Instant::now();
         for number in 0..ATTEMPTS_BURST {
             let address: Ipv6Addr = format!("2001:db8::{number:x}").parse().expect("an address");
             attempts.failed(address.into(), now);
@@ -105,7 +107,8 @@ mod tests {
 
     #[test]
     fn the_number_of_remembered_addresses_is_bounded() {
-        let (mut attempts, now) = (Attempts::default(), Instant::now());
+        let mut attempts = Attempts::default();
+        let now = Instant::now();
         for number in 0..MAX_ADDRESSES + 100 {
             let number = u32::try_from(number).expect("it is small");
             attempts.failed(v4(number), now + Duration::from_micros(number.into()));

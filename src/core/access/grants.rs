@@ -163,7 +163,8 @@ impl Grants {
         now_ms: u64,
     ) -> Result<(Grant, Bearer), GrantError> {
         let draft = GrantDraft::admin(REPLACEMENT_NAME);
-        let (bearer, name) = (draft.bearer(random()?), u128::from_be_bytes(random()?));
+        let bearer = draft.bearer(random()?);
+        let name = u128::from_be_bytes(random()?);
         let grant = Grant::new(&bearer, draft, now_ms)?;
         let grant = self.write(move |writer, is_guarded| {
             writer.write(&TokenEpoch::entity_id(), |edit| {
@@ -196,7 +197,8 @@ impl Grants {
         T: Send + 'static,
         F: FnOnce(&mut BatchWriter<'_, '_>, bool) -> Result<T, GrantError> + Send + 'static,
     {
-        let (peers, requester) = (self.peers.clone(), self.requester.clone());
+        let peers = self.peers.clone();
+        let requester = self.requester.clone();
         let write = move |writer: &mut BatchWriter<'_, '_>| {
             if let Some(requester) = requester {
                 let id = requester.id();
@@ -214,7 +216,8 @@ impl Grants {
     /// Returns the grants that are not suspended, in the order of their ids. Blocks while it reads.
     pub(crate) fn list(&self) -> Result<Vec<Grant>, StoreError> {
         let listing = Listing::new(Collection::Tokens, "", None);
-        let (mut grants, snapshot) = (Vec::new(), self.store.snapshot());
+        let mut grants = Vec::new();
+        let snapshot = self.store.snapshot();
         let epoch = epoch(&snapshot)?;
         snapshot.list(&listing, &mut |id, entity| {
             let id = GrantId::parse(id.key());

@@ -413,7 +413,8 @@ mod tests {
             let created = grants.create(draft(Role::Read, None), 0).await;
             created.expect("the token is created").1.to_text()
         };
-        let (known, new) = (make().await, make().await);
+        let known = make().await;
+        let new = make().await;
         assert!(guard.admit(Some(&known), ELSEWHERE, 0).is_ok());
         let mut guess = known.clone().into_bytes();
         guess[30] ^= 1;

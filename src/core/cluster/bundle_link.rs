@@ -128,7 +128,8 @@ impl BundleLink {
     /// Adds this node to the member list, and only then clears its evictions. So a member that
     /// accepts its data also waits for its reports.
     fn finish_return(&self, evictions: &BTreeSet<EvictionId>) -> Result<(), MemberListError> {
-        let (member_list, runtime) = (self.member_list(), Handle::current());
+        let member_list = self.member_list();
+        let runtime = Handle::current();
         let us = self.store.identity().store_id;
         if let Some(driver) = &self.driver {
             runtime.block_on(member_list.enter(&Member::new(&driver.local(), us)))?;

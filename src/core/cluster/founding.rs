@@ -22,7 +22,8 @@ const FORMAT: u8 = 1;
 
 /// Prepares the store of a node with seeds, before its first write at each start.
 pub async fn expect_cluster(store: &Store) -> Result<(), StoreError> {
-    let (state, member_list) = (store.snapshot().state().clone(), PartitionId::member_list());
+    let state = store.snapshot().state().clone();
+    let member_list = PartitionId::member_list();
     if state.partition(member_list).vector.is_empty() {
         store
             .apply_all(vec![ClusterMark::New.to_op(member_list)])
@@ -98,7 +99,8 @@ type SeedRecords = BTreeMap<ReplicaId, BTreeSet<ReplicaId>>;
 
 /// Returns true if `seeds`, their seeds and so on all have a record.
 fn all_have_records(seeds: &BTreeSet<ReplicaId>, records: &SeedRecords) -> bool {
-    let (mut pending, mut visited) = (Vec::from_iter(seeds), BTreeSet::new());
+    let mut pending = Vec::from_iter(seeds);
+    let mut visited = BTreeSet::new();
     while let Some(replica) = pending.pop() {
         match records.get(replica) {
             None => return false,

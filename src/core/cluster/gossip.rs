@@ -140,7 +140,9 @@ impl Gossip {
         tcp_fallback: Option<Driver>,
     ) -> Self {
         let gossip = Self::off(config, clock);
-        let (shared, stopping, tasks) = (&gossip.shared, &gossip.stopping, &gossip.tasks);
+        let shared = &gossip.shared;
+        let stopping = &gossip.stopping;
+        let tasks = &gossip.tasks;
         let random = RandomValues {
             process: rand::random(),
             token_key: rand::random(),
@@ -160,7 +162,8 @@ impl Gossip {
         let (resolved, address) = watch::channel(None);
         let resolving = resolve_own(shared.advertised.subscribe(), is_ipv4, resolved);
         tasks.spawn(stopping.clone().run_until_cancelled_owned(resolving));
-        let (shared, stopping) = (Arc::clone(shared), stopping.clone());
+        let shared = Arc::clone(shared);
+        let stopping = stopping.clone();
         tasks.spawn(supervise(shared, transport, address, seeds, stopping));
         gossip
     }

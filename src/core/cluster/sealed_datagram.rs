@@ -173,7 +173,8 @@ impl DatagramId {
 
 impl SealedDatagram {
     fn encode(&self) -> Vec<u8> {
-        let (kind, sent_to) = ([self.kind as u8], address_bytes(self.sent_to));
+        let kind = [self.kind as u8];
+        let sent_to = address_bytes(self.sent_to);
         [&kind[..], &self.proof, &self.offer, &sent_to, &self.body].concat()
     }
 
@@ -262,7 +263,8 @@ mod tests {
 
     #[test]
     fn only_the_same_secret_and_cluster_open_a_sealed_datagram() {
-        let (ours, other) = (seal(7, "grapevine"), seal(8, "grapevine"));
+        let ours = seal(7, "grapevine");
+        let other = seal(8, "grapevine");
         let sealed = ours.close(ID, &sealed_datagram(b"gossip"));
         assert_eq!(
             open([&other, &ours], &sealed),

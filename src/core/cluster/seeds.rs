@@ -36,7 +36,8 @@ impl Seeds {
     ) -> Self {
         let (sender, resolved) = watch::channel(SeedAddresses::new());
         for name in names {
-            let (sender, stopping) = (sender.clone(), stopping.clone());
+            let sender = sender.clone();
+            let stopping = stopping.clone();
             tasks.spawn(async move {
                 let resolving = keep_resolving(&name, |addresses| {
                     sender.send_modify(|resolved| {

@@ -66,7 +66,9 @@ mod tests {
     proptest! {
         #[test]
         fn no_number_is_accepted_twice_in_any_order(numbers in proptest::collection::vec(0_u64..400, 0..400)) {
-            let (mut window, mut taken, mut greatest) = (Window::default(), BTreeSet::new(), 0);
+            let mut window = Window::default();
+            let mut taken = BTreeSet::new();
+            let mut greatest = 0;
             for number in numbers {
                 let is_near = number + WINDOW_NUMBERS > greatest;
                 let expected = is_near && !taken.contains(&number);

@@ -22,7 +22,9 @@ impl Setting {
     /// one place, whether it comes from a flag, a variable or the file.
     #[must_use]
     pub fn to_arg(&self) -> Arg {
-        let (about, allowed, variable) = (self.about(), self.allowed(), self.variable());
+        let about = self.about();
+        let allowed = self.allowed();
+        let variable = self.variable();
         let default = self.default().map(|default| format!("; default {default}"));
         let default = default.unwrap_or_default();
         let short = SHORT_HELP.iter().find(|(key, _)| *key == self.key);

@@ -141,7 +141,8 @@ impl Layers {
 
     /// Checks each value.
     fn parse(&self) -> Result<(NodeConfig, LogConfig), ConfigError> {
-        let (mut node, mut log) = (NodeConfig::default(), LogConfig::default());
+        let mut node = NodeConfig::default();
+        let mut log = LogConfig::default();
         for (key, SourcedValue { values, origin }) in &self.given {
             let setting = Setting::find(key).expect("only settings are given");
             let set = |text: &str| node.set(key, text).or_else(|| log.set(key, text));

@@ -166,10 +166,8 @@ fn read_write(
     mut body: WriteBody,
     key: Option<&str>,
 ) -> Result<Write, ServiceError> {
-    let (collection, op) = (
-        std::mem::take(&mut body.collection),
-        std::mem::take(&mut body.op),
-    );
+    let collection = std::mem::take(&mut body.collection);
+    let op = std::mem::take(&mut body.op);
     let (id, command) = match (&*collection, &*op) {
         ("counters", "increment" | "decrement" | "reset" | "delete") => {
             let id = counter_id(required("key", body.key.take())?)?;

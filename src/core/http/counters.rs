@@ -84,7 +84,8 @@ pub(super) async fn get(Path(name): Path<String>, request: ApiRequest<CounterQue
         return Err(Problem::malformed("wait", detail));
     }
     let preconditions = request.preconditions()?;
-    let (state, caller) = (&request.state, &request.caller);
+    let state = &request.state;
+    let caller = &request.caller;
     let mut counter = state.counter(caller, &request.session, &id).await?;
     if let Some(least) = least {
         let wait = wait.unwrap_or_default();
@@ -178,7 +179,8 @@ pub(super) async fn expire(
     Path(name): Path<String>,
     mut request: ApiRequest<TtlQuery>,
 ) -> ApiResult {
-    let (id, preconditions) = (counter_id(name)?, request.preconditions()?);
+    let id = counter_id(name)?;
+    let preconditions = request.preconditions()?;
     let command = CounterCommand::Expire(request.state.expires_ms(request.query.seconds()?)?);
     let Nothing {} = request.json_or_default().await?;
     request.write(id, command, preconditions).await
@@ -231,7 +233,8 @@ pub(super) async fn delete(Path(name): Path<String>, request: ApiRequest) -> Api
     responses((status = 204, description = "The counter is like one that was never used"))
 )]
 pub(super) async fn purge(Path(name): Path<String>, request: ApiRequest) -> ApiResult {
-    let (id, preconditions) = (counter_id(name)?, request.preconditions()?);
+    let id = counter_id(name)?;
+    let preconditions = request.preconditions()?;
     request
         .write(id, CounterCommand::Purge, preconditions)
         .await

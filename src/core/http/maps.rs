@@ -123,7 +123,8 @@ pub(super) async fn patch(Path(key): Path<String>, mut request: ApiRequest<TtlQu
     )
 )]
 pub(super) async fn put_fields(Path(key): Path<String>, mut request: ApiRequest) -> ApiResult {
-    let (id, preconditions) = (map_id(key)?, request.preconditions()?);
+    let id = map_id(key)?;
+    let preconditions = request.preconditions()?;
     let fields = object(request.any_json().await?)?;
     request
         .write(id, MapCommand::PutFields(fields), preconditions)

@@ -304,7 +304,8 @@ fn complete(path: &str, method: &str, operation: &mut Value, policy: Policy) {
     let has_key = has_parameter("Idempotency-Key");
     let fenced = has_parameter("Grapevine-Lease");
     let body = &operation["requestBody"]["content"];
-    let (has_body, has_json) = (body.is_object(), body["application/json"].is_object());
+    let has_body = body.is_object();
+    let has_json = body["application/json"].is_object();
     if has_body {
         let body = &mut operation["requestBody"];
         describe_bytes(body);

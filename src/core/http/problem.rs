@@ -122,7 +122,8 @@ impl Problem {
     /// Returns the status and the JSON.
     #[must_use]
     pub fn into_parts(self) -> (StatusCode, Value) {
-        let (status, title) = (self.kind.status(), self.kind.title());
+        let status = self.kind.status();
+        let title = self.kind.title();
         let request_id = request_id::current();
         tracing::debug!(request_id, %status, detail = self.detail, field = self.field, "a problem is answered");
         let mut body = json!({

@@ -52,7 +52,8 @@ pub(super) struct RecoveryQuery {
 )]
 pub(super) async fn post(mut request: ApiRequest<RecoveryQuery>) -> ApiResult {
     let body = request.take_body();
-    let (state, query) = (&request.state, request.query);
+    let state = &request.state;
+    let query = request.query;
     let collections = query.collection.iter().flat_map(|names| names.split(','));
     let options = RecoveryOptions {
         collections: collections.map(str::to_owned).collect(),

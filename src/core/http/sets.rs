@@ -81,7 +81,8 @@ pub(super) async fn members(Path(key): Path<String>, request: ApiRequest<PageQue
     let key = SetKey::new(key).map_err(ServiceError::from)?;
     let page_request = request.query.page(kind)?;
     let reader = request.read_near(&key.id()).await?;
-    let (after, limit) = (page_request.after, page_request.limit);
+    let after = page_request.after;
+    let limit = page_request.limit;
     let members = reader.members(key, after, limit, |member| to_json(&member.to_json()));
     page(kind, members.await?)
 }

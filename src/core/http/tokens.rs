@@ -198,7 +198,8 @@ pub(super) async fn revoke_all(mut request: ApiRequest) -> ApiResult {
     )
 )]
 pub(super) async fn confirm(Path(id): Path<String>, mut request: ApiRequest) -> ApiResult {
-    let (id, rights) = (token_id(&id)?, request.json_or_default().await?);
+    let id = token_id(&id)?;
+    let rights = request.json_or_default().await?;
     let token = request
         .state
         .confirm_token(&request.caller, id, rights)

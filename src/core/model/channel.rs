@@ -117,7 +117,8 @@ mod tests {
             let channel = Channel::new(&name).expect("a short name");
             prop_assert!(channel.topic().name().starts_with(&Channel::topic_prefix(&prefix)));
             let draft = MessageDraft::published("ada".to_owned(), channel, &payload);
-            let (message, topic) = (draft.expect("a short message"), channel.topic());
+            let message = draft.expect("a short message");
+            let topic = channel.topic();
             prop_assert!(message.channel.is_none() || Channel::may_differ_from(topic.name()));
             prop_assert_eq!(Channel::name_in(topic.name(), message.channel.as_deref()), name);
             prop_assert_eq!(MessageDraft::payload(message.body, message.is_base64), Some(payload));

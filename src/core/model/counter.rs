@@ -34,7 +34,8 @@ pub(crate) fn read_operation(
     let by = edit.get("by").map_or(Some(1), Value::as_u64);
     let by = by.filter(|by| *by > 0);
     let by = by.ok_or_else(|| format!("by must be a whole number from 1 to {}", u64::MAX))?;
-    let (operation, key) = (OfflineCount(direction.signed(by)), text(edit, "key")?);
+    let operation = OfflineCount(direction.signed(by));
+    let key = text(edit, "key")?;
     Ok(Some(ReadOperation::new(operation, key, &["by"])))
 }
 

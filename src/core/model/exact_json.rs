@@ -24,7 +24,9 @@ enum Segment<'a> {
 
 /// Checks a text that `serde_json` has accepted, so its syntax is valid and its depth is bounded.
 pub fn check_exact_json(text: &[u8]) -> Result<(), InexactJson> {
-    let (mut path, mut last_string, mut rest) = (Vec::new(), text, text);
+    let mut path = Vec::new();
+    let mut last_string = text;
+    let mut rest = text;
     while let Some(token) = rest.split_off(..token_len(rest)) {
         match (token[0], path.last_mut()) {
             (b'[' | b'{', _) => path.push(Segment::Index(0)),

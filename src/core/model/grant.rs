@@ -243,7 +243,9 @@ impl Grant {
     /// Creates the grant of `bearer` from `draft`, at the time `created_ms` (milliseconds since
     /// 1970-01-01T00:00:00Z).
     pub fn new(bearer: &Bearer, draft: GrantDraft, created_ms: u64) -> Result<Self, InvalidGrant> {
-        let (name, role, limit) = (draft.name, draft.role, draft.limit);
+        let name = draft.name;
+        let role = draft.role;
+        let limit = draft.limit;
         if name.chars().count() > MAX_GRANT_NAME_CHARS || name.chars().any(char::is_control) {
             return Err(InvalidGrant::Name);
         }
@@ -477,7 +479,8 @@ mod tests {
 
     #[test]
     fn a_confirmation_covers_one_grant_in_one_epoch_and_undoes_no_revocation() {
-        let (epoch, time) = (TokenEpoch(Some([1; 32])), Timestamp::from_u64);
+        let epoch = TokenEpoch(Some([1; 32]));
+        let time = Timestamp::from_u64;
         let created = grant(Role::Read, None).expect("the draft is valid");
         assert!(created.is_suspended(epoch) && !created.is_suspended(TokenEpoch::default()));
         let is_suspended = |entity: &Entity, epoch| {

@@ -356,7 +356,8 @@ impl<'a> MapEdit<'a> {
     /// There is always at least one, so that a deletion has its fence too.
     #[must_use]
     pub fn whole(&self, cells: &[FieldCell]) -> Vec<FieldCell> {
-        let (after, empty) = (merged(self.entity, cells), Entity::default());
+        let after = merged(self.entity, cells);
+        let empty = Entity::default();
         let edit = MapEdit::new(&empty, self.dot, self.time, self.now_ms);
         let Some(map) = Map::read(&after, self.now_ms) else {
             return edit.write().touch().finish();

@@ -18,7 +18,8 @@ impl MessageId {
     #[must_use]
     pub fn new(time: Timestamp, chance: u64) -> Self {
         let raw = time.as_u64();
-        let (millis, counter) = (raw >> 16, raw & 0xffff);
+        let millis = raw >> 16;
+        let counter = raw & 0xffff;
         let high = (millis << 16) | 0x7000 | (counter >> 4);
         let low = (0b10 << 62) | ((counter & 0xf) << 58) | (chance >> 6);
         Self(*Uuid::from_u64_pair(high, low).as_bytes())

@@ -279,7 +279,8 @@ impl OfflineEdit {
         context: MergeContext<'_>,
         change: impl FnOnce(&mut OrMapWrite<'_>) -> T,
     ) -> (Vec<FieldCell>, T) {
-        let (map, observation) = (OrMap::new(context.entity), self.observation(context.own));
+        let map = OrMap::new(context.entity);
+        let observation = self.observation(context.own);
         let is_behind = self.version.lacking(context.vector) > 0;
         let write = map.write(context.dot, context.time, context.time.unix_ms());
         let mut write = write.offline(&observation, *offline, is_behind);

@@ -291,7 +291,8 @@ impl EntityCells {
     /// Returns the cells of `entity` that `base` does not cover.
     #[must_use]
     pub fn delta(id: EntityId, entity: &Entity, base: &VersionVector) -> Self {
-        let (fence, cells) = (entity.fence().cloned(), entity.delta(base));
+        let fence = entity.fence().cloned();
+        let cells = entity.delta(base);
         Self { id, fence, cells }
     }
 
@@ -349,14 +350,10 @@ mod tests {
     #[test]
     fn a_peer_cannot_hide_the_epoch_of_the_tokens() {
         let dot = Dot::new(ReplicaId::from_bytes([1; 16]), Seq::new(1));
-        let (empty, now) = (
-            grapevine_crdt::raw::Entity::default(),
-            Timestamp::from_unix_ms(9),
-        );
-        let (id, epoch) = (
-            TokenEpoch::entity_id(),
-            TokenEpoch::begin(&empty, 1, dot, now),
-        );
+        let empty = grapevine_crdt::raw::Entity::default();
+        let now = Timestamp::from_unix_ms(9);
+        let id = TokenEpoch::entity_id();
+        let epoch = TokenEpoch::begin(&empty, 1, dot, now);
         assert_eq!(EntityCells::check_cells(&id, None, &epoch, now), Ok(()));
         let entity = crate::merged(&empty, &epoch);
         let removal =

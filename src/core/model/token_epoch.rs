@@ -72,7 +72,8 @@ mod tests {
     fn concurrent_epochs_merge_into_a_third_and_the_next_replaces_both() {
         let first = Entity::default();
         assert_eq!(TokenEpoch::read(&first), TokenEpoch::default());
-        let (ours, theirs) = (after(&first, 1), after(&first, 2));
+        let ours = after(&first, 1);
+        let theirs = after(&first, 2);
         let mut both = ours.clone();
         both.merge(&theirs);
         let mut next = after(&both, 3);

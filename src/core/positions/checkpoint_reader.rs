@@ -49,10 +49,8 @@ impl CheckpointReader {
             return Ok(None);
         };
         let ours = self.writes(state);
-        let (cut, is_exact) = (
-            Arc::new(checkpoint.cut(&ours)),
-            checkpoint.is_explained_by(&ours),
-        );
+        let cut = Arc::new(checkpoint.cut(&ours));
+        let is_exact = checkpoint.is_explained_by(&ours);
         if is_exact {
             cuts().push_front((id.clone(), Arc::clone(&cut)));
             cuts().truncate(MAX_CUTS);

@@ -35,7 +35,8 @@ pub fn retains_deletions_in(
     horizon: &Horizon,
     cut: &Cut,
 ) -> bool {
-    let (seen, horizon) = (cut.vector(id), horizon.cut.vector(id));
+    let seen = cut.vector(id);
+    let horizon = horizon.cut.vector(id);
     partition.frontier.is_empty()
         || partition.vector.raised_above(seen).all(|(replica, _)| {
             seen.get(replica)

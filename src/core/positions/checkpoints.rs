@@ -178,7 +178,8 @@ impl Checkpoints {
     /// Like [`Self::publish`], but only if a client needs the checkpoint or a regular one is due.
     /// Call it once in each period.
     pub async fn publish_if_due(&self) -> Result<(), StoreError> {
-        let (view, known) = (self.positions.view(), self.positions.known());
+        let view = self.positions.view();
+        let known = self.positions.known();
         let mut regular_ms = self.good_for_ms() / REGULAR_AFTER_DIVISOR;
         if view.is_sharded() {
             // This node may not count the writes of the others, so only time makes it look.

@@ -256,7 +256,8 @@ impl KnownCut {
     }
 
     fn count_followers(&self, partitions: PartitionSet, more: isize) {
-        let (mut inner, mut has_changed) = (self.inner(), false);
+        let mut inner = self.inner();
+        let mut has_changed = false;
         for partition in partitions.iter() {
             let followers = &mut inner.entries[partition.index()].followers;
             has_changed |= *followers == 0;

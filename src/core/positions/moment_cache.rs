@@ -73,7 +73,8 @@ impl MomentCache {
             if earlier.0 > later.0 {
                 std::mem::swap(&mut earlier, &mut later);
             }
-            let (base, entries) = (later.0, differing_entries(&earlier.1, &later.1));
+            let base = later.0;
+            let entries = differing_entries(&earlier.1, &later.1);
             self.entries += entries.len();
             self.older.insert(earlier.0, Difference { base, entries });
         }
@@ -91,7 +92,8 @@ fn differing_entries(state: &State, base: &State) -> Box<[(PartitionId, ReplicaI
     let mut entries = Vec::new();
     for (id, partition) in state.partitions() {
         if !Arc::ptr_eq(partition, base.partition(id)) {
-            let (ours, theirs) = (&partition.vector, &base.partition(id).vector);
+            let ours = &partition.vector;
+            let theirs = &base.partition(id).vector;
             let differing = theirs.raised_above(ours).chain(ours.raised_above(theirs));
             entries.extend(differing.map(|(replica, _)| (id, replica, ours.get(replica))));
         }
@@ -117,7 +119,8 @@ mod tests {
 
     /// Returns the number of moments that are remembered, if each one changes `changed` partitions.
     fn remembered(moments: u64, changed: usize, incarnations: u8) -> usize {
-        let (mut cache, mut state) = (MomentCache::default(), State::default());
+        let mut cache = MomentCache::default();
+        let mut state = State::default();
         for id in PartitionId::all().take(changed) {
             (0..incarnations).for_each(|replica| set_entry(&mut state, id, replica, 1));
         }
@@ -149,7 +152,8 @@ mod tests {
         fn a_moment_has_the_vectors_with_which_it_was_first_added(
             moments in vec((0..20_u64, vec((0..3_u8, 0..3_u8, 0..5_u64), 0..4)), 1..20),
         ) {
-            let (mut cache, mut state) = (MomentCache::default(), State::default());
+            let mut cache = MomentCache::default();
+            let mut state = State::default();
             let mut model = BTreeMap::new();
             for (group, changes) in moments {
                 for (partition, replica, seq) in changes {

@@ -85,7 +85,8 @@ impl Positions {
         }
         // The known cut must include all moments from before the layout (invariant 23).
         self.seeded.call_once(|| {
-            let (snapshot, moments) = (self.store.snapshot(), self.moments());
+            let snapshot = self.store.snapshot();
+            let moments = self.moments();
             let given = moments.states.newest().map(|(_, state)| state);
             for state in [snapshot.state(), &moments.checkpointed]
                 .into_iter()
@@ -230,7 +231,8 @@ impl Positions {
 
     /// Returns what was held at a moment, or a little earlier. Blocks while it reads.
     pub fn cut(&self, view: &CutView, moment: Moment) -> Result<Cut, PositionError> {
-        let (snapshot, state) = (&*view.snapshot, &view.state);
+        let snapshot = &*view.snapshot;
+        let state = &view.state;
         let horizon = self.horizon(snapshot)?;
         let cut = match self.remembered(moment, PartitionSet::ALL) {
             Some(then) => Some(then).filter(|cut| retains_deletions(state, &horizon, cut)),

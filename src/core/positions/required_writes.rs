@@ -187,7 +187,8 @@ mod tests {
             (1..5_000).map(|number| entry(number, 3)).collect(),
         );
         let state = |entries: &[_]| {
-            let (mut state, mut partition) = (State::default(), PartitionState::default());
+            let mut state = State::default();
+            let mut partition = PartitionState::default();
             partition.join(&old.with(entries.iter().copied()));
             state.set(id, partition);
             state
@@ -198,7 +199,8 @@ mod tests {
         assert!(bytes.len() < 100);
         let receive =
             |entries| RequiredWrites::beside(state(entries), || codec::decode(&bytes).ok()).0;
-        let (ahead, behind) = ([entry(9_000, 9), entry(9_001, 1)], [entry(17, 2)]);
+        let ahead = [entry(9_000, 9), entry(9_001, 1)];
+        let behind = [entry(17, 2)];
         assert_eq!(
             [receive(&[]), receive(&ahead), receive(&behind)],
             [Some(sent.clone()), Some(sent), None]

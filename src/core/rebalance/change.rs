@@ -185,7 +185,8 @@ async fn store_layout(
     layout: Layout,
 ) -> Result<bool, ServiceError> {
     let _writing = service.begin_writing()?;
-    let (copies, lost) = (layout.replication_factor, layout.accepted_loss);
+    let copies = layout.replication_factor;
+    let lost = layout.accepted_loss;
     if !lost.is_empty() {
         let recorded = MemberList::new(service.store().clone()).record_loss().await;
         recorded.map_err(|error| ServiceError::Unavailable(error.to_string()))?;

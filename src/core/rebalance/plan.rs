@@ -38,9 +38,11 @@ pub(crate) async fn spread(
              start it, or remove it with `grapevine cluster forget {name}` if it is lost"
         )));
     }
-    let (mut members, mut limits) = (Vec::new(), PlacementLimits::default());
+    let mut members = Vec::new();
+    let mut limits = PlacementLimits::default();
     for surveyed in &survey.members {
-        let (entry, capacity) = (&surveyed.entry, surveyed.capacity.as_ref());
+        let entry = &surveyed.entry;
+        let capacity = surveyed.capacity.as_ref();
         let stored = survey
             .layout()
             .and_then(|layout| layout.member(entry.store_id));
@@ -149,7 +151,8 @@ pub(crate) fn moves(
     };
     let mut members = Vec::new();
     for surveyed in &survey.members {
-        let (entry, capacity) = (&surveyed.entry, surveyed.capacity.as_ref());
+        let entry = &surveyed.entry;
+        let capacity = surveyed.capacity.as_ref();
         let owned = layout.partitions_of(entry.store_id);
         let missing = owned.difference(surveyed.present);
         let moves = MemberMoves {

@@ -29,10 +29,8 @@ pub fn cluster_layout<'a>(
 ) -> BoxFuture<'a, Result<ClusterLayout, ServiceError>> {
     Box::pin(async move {
         let mut members = listed_members(service, caller).await?;
-        let (map, warnings) = (
-            service.shard_maps().borrow().clone(),
-            zone_warnings(&members),
-        );
+        let map = service.shard_maps().borrow().clone();
+        let warnings = zone_warnings(&members);
         let mut layout = if let Some(map) = &map {
             let removed = map.layout.members.iter().filter(|member| {
                 let is_listed = members.iter().any(|other| other.store == member.store);
@@ -283,7 +281,8 @@ fn backup_nodes(members: &[MemberPartitions]) -> Vec<String> {
                 Some(LayoutBlock::Evicted | LayoutBlock::CannotWrite)
             )
     });
-    let (mut missing, mut names) = (PartitionSet::USER, Vec::new());
+    let mut missing = PartitionSet::USER;
+    let mut names = Vec::new();
     while !missing.is_empty() {
         let gains = usable.clone().rev().map(|member| {
             let present = member.has.iter().copied().map(PartitionId::new).collect();

@@ -115,7 +115,8 @@ async fn ask(
     statuses: Vec<MemberStatus>,
     entry: Member,
 ) -> Result<SurveyedMember, ServiceError> {
-    let (name, store) = (&entry.name, entry.store_id);
+    let name = &entry.name;
+    let store = entry.store_id;
     check_link(&entry, statuses.last().map(|status| &status.route))?;
     let mut conditions = statuses.iter().filter_map(|status| status.condition);
     let (present, capacity) =

@@ -159,8 +159,10 @@ mod tests {
 
     #[test]
     fn comments_spaces_and_commas_in_a_secret_file_are_accepted() {
-        let (one, other) = (Secret::random(), Secret::random());
-        let (first, second) = (one.reveal(), other.reveal());
+        let one = Secret::random();
+        let other = Secret::random();
+        let first = one.reveal();
+        let second = other.reveal();
         let both = Secrets::new(vec![one.clone(), other]).expect("two");
         let file = format!(
             "# since Monday\n{}\n\n{}   # until Friday\r\n",

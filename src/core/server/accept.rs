@@ -225,7 +225,9 @@ pub fn max_connections() -> usize {
 impl IncomingConnection {
     /// Does the TLS handshake, if the server uses TLS. Returns `None` if the handshake fails.
     pub async fn open(self) -> Option<NegotiatedStream> {
-        let (client, closing, stream) = (self.client, self.closing, self.stream);
+        let client = self.client;
+        let closing = self.closing;
+        let stream = self.stream;
         if let Err(error) = stream.set_nodelay(true) {
             tracing::debug!(%error, "cannot set TCP_NODELAY; small responses may be delayed");
         }

@@ -222,9 +222,11 @@ mod tests {
         }
         let new = CancellationToken::new();
         // As many responses may wait as are being sent, and the next one is refused at once.
-        let (began, mut waiting) = (Instant::now(), JoinSet::new());
+        let began = Instant::now();
+        let mut waiting = JoinSet::new();
         for _ in 0..=MAX_TOTAL_BYTES / BYTES {
-            let (memory, new) = (memory.clone(), new.clone());
+            let memory = memory.clone();
+            let new = new.clone();
             waiting.spawn(async move { memory.reserve(BYTES, &new).await.map(drop) });
         }
         let refused = waiting.join_next().await.expect("some wait");

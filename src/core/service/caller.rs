@@ -202,7 +202,8 @@ impl Caller {
     }
 
     fn outside(&self, limit: &Limit, id: Option<&EntityId>) -> ServiceError {
-        let (collection, prefix) = (limit.collection, &limit.prefix);
+        let collection = limit.collection;
+        let prefix = &limit.prefix;
         let detail = if limit.is_exact {
             format!("this token allows only the key {prefix:?} in {collection}")
         } else if prefix.is_empty() {

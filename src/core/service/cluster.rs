@@ -91,7 +91,8 @@ impl Service {
         };
         if caller.limit().is_some() {
             status.node.root.clear();
-            (status.collection.remembered_bytes, status.hints.bytes) = (0, 0);
+            status.collection.remembered_bytes = 0;
+            status.hints.bytes = 0;
         }
         Ok(status)
     }
@@ -350,7 +351,9 @@ fn member(mut member: MemberStatus, caller: &Caller) -> Member {
     // these figures which guess was right.
     if caller.limit().is_some() {
         let transfer = &mut member.transfer;
-        (transfer.bytes_in, transfer.bytes_out, transfer.remaining) = (0, 0, None);
+        transfer.bytes_in = 0;
+        transfer.bytes_out = 0;
+        transfer.remaining = None;
     }
     let (route, via) = match member.route {
         cluster::Route::Local => (Route::Local, Vec::new()),

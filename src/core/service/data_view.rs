@@ -144,7 +144,9 @@ impl DataView {
         listing: &Listing<'_>,
         visit: &mut dyn FnMut(&str) -> ControlFlow<()>,
     ) -> Result<(), StoreError> {
-        let (collection, prefix, after) = (listing.collection, listing.prefix, listing.after);
+        let collection = listing.collection;
+        let prefix = listing.prefix;
+        let after = listing.after;
         match self {
             Self::Local(snapshot) => {
                 list_groups(&**snapshot, collection, prefix, after, &mut |name, _| {

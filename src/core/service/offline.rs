@@ -97,9 +97,12 @@ impl Service {
             let _not_here = self.wait_until(caller, lacking).await;
         }
         let window = self.offline_window()?;
-        let (mut indices, mut writes, mut own) = (Vec::new(), Vec::new(), BTreeMap::new());
+        let mut indices = Vec::new();
+        let mut writes = Vec::new();
+        let mut own = BTreeMap::new();
         for (index, edit) in edits {
-            let (id, time) = (edit.target.clone(), edit.adjusted_time(ahead_ms, now_ms));
+            let id = edit.target.clone();
+            let time = edit.adjusted_time(ahead_ms, now_ms);
             let source = EditSource::Client(given[index].clone());
             let own = Arc::clone(own.entry(id.clone()).or_default());
             if let Some(write) = window.write(edit, source, time, own) {
@@ -146,7 +149,8 @@ fn read_edits(
     given: &[Value],
 ) -> (Vec<MergeResult>, Vec<(usize, OfflineEdit)>) {
     let mut results = vec![MergeResult::default(); given.len()];
-    let (mut edits, mut ids) = (Vec::new(), BTreeSet::new());
+    let mut edits = Vec::new();
+    let mut ids = BTreeSet::new();
     for (index, (json, result)) in given.iter().zip(&mut results).enumerate() {
         let refused = match features.read_client_edit(json) {
             Ok(edit) if caller.check(&edit.target).is_err() => {

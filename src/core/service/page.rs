@@ -104,7 +104,8 @@ impl PageBuilder {
 
     /// Returns the page.
     pub fn finish(self) -> Result<Page, ServiceError> {
-        let (items, next) = (self.items, self.last.filter(|_| self.has_more));
+        let items = self.items;
+        let next = self.last.filter(|_| self.has_more);
         self.failure.map_or(Ok(Page { items, next }), Err)
     }
 }

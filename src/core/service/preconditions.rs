@@ -56,7 +56,8 @@ impl Preconditions {
     /// The precondition that the entity has `tag`.
     #[must_use]
     pub fn matching(tag: &Tag) -> Self {
-        let (is_weak, text) = (false, tag.text().to_owned());
+        let is_weak = false;
+        let text = tag.text().to_owned();
         Self {
             if_match: Some(Tags::Listed(vec![ListedTag { is_weak, text }])),
             ..Self::default()

@@ -189,8 +189,10 @@ impl Service {
             let detail = "too many requests wait for counters of this node; try again";
             return Err(ServiceError::Overloaded(detail.to_owned()));
         };
-        let (known, partitions) = (&self.router.known, PartitionSet::from(id.partition()));
-        let (mut shards, mut advances) = (self.router.changes(), known.advances(partitions));
+        let known = &self.router.known;
+        let partitions = PartitionSet::from(id.partition());
+        let mut shards = self.router.changes();
+        let mut advances = known.advances(partitions);
         let mut following = None;
         loop {
             commits.mark_unchanged();
@@ -212,7 +214,8 @@ impl Service {
             });
             let changed = self.unless_closing(changed).await?;
             if !matches!(changed, Ok(Ok(()))) {
-                let (value, expected) = (counter.value, least);
+                let value = counter.value;
+                let expected = least;
                 return Err(ServiceError::NotReached { value, expected });
             }
         }

@@ -25,7 +25,8 @@ pub(super) fn encode_entity(hash: u128, entity: &Entity) -> Result<Bytes, StoreE
 pub(super) fn hash_and_encode(id: &EntityId, entity: &Entity) -> Result<(u128, Bytes), StoreError> {
     let capacity = 128 + 96 * entity.field_count() + entity.value_bytes();
     let mut encoding = Encoding::head(id, entity, capacity)?;
-    let (head_bytes, is_digested) = (encoding.digested.len(), digest_filter(id, entity));
+    let head_bytes = encoding.digested.len();
+    let is_digested = digest_filter(id, entity);
     for chunk in entity.chunks() {
         encoding.append(chunk, &is_digested)?;
     }
@@ -130,7 +131,8 @@ pub(super) fn digest_filter(
     id: &EntityId,
     entity: &Entity,
 ) -> impl Fn(&FieldKey, &Field, &Cell) -> bool {
-    let (is_compared, filter) = (is_compared(id), entity.digest_filter());
+    let is_compared = is_compared(id);
+    let filter = entity.digest_filter();
     move |key, field, cell| is_compared && filter(key, field, cell)
 }
 

@@ -100,7 +100,8 @@ impl Store {
         disk: Box<dyn Disk>,
     ) -> Result<Self, StoreError> {
         let limits = options.batch();
-        let (schema, history) = (options.schema, options.history);
+        let schema = options.schema;
+        let history = options.history;
         let queue_wait = Duration::from_millis(options.queue_wait_ms);
         let directory = options.directory.clone();
         let (queue, receiver) = mpsc::channel(options.queue_length.max(1));

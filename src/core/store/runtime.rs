@@ -99,7 +99,8 @@ mod tests {
         for barrier in vec![barrier; THREADS] {
             runtime.spawn_blocking(move || barrier.wait());
         }
-        let (deadline, mut count) = (Instant::now() + Duration::from_secs(30), 0);
+        let deadline = Instant::now() + Duration::from_secs(30);
+        let mut count = 0;
         while count < THREADS / 2 {
             assert!(Instant::now() < deadline, "only {count} threads have ended");
             match stopped.recv_timeout(Duration::from_millis(50)) {

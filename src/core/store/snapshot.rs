@@ -200,7 +200,8 @@ impl Snapshot {
             [] => Bound::Unbounded,
             to => Bound::Excluded(to),
         };
-        let (table, bounds) = (range.table, (range.start(), end));
+        let table = range.table;
+        let bounds = (range.start(), end);
         let active = self.active.range(table, bounds, order, self.group);
         let frozen = self
             .frozen

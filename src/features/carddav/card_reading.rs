@@ -260,10 +260,8 @@ impl Output {
             entities: changes.remaining.min(MAX_READ_AT_ONCE),
             bytes: MAX_BYTES_AT_ONCE,
         };
-        let (selected, page) = (
-            (&changes.selection, &self.client.caller),
-            (changes.position, changes.since),
-        );
+        let selected = (&changes.selection, &self.client.caller);
+        let page = (changes.position, changes.since);
         let page = self
             .client
             .read_changes_blocking(&changes.runtime, page, budget, selected)?;

@@ -85,7 +85,8 @@ impl Client {
     /// Gives the address book a name, or takes it away.
     pub(crate) async fn name_card_book(&self, name: Option<String>) -> Result<(), ServiceError> {
         self.caller.check_all(Collection::Contacts, "")?;
-        let (id, command) = (book_id(), CardCommand::NameBook(name));
+        let id = book_id();
+        let command = CardCommand::NameBook(name);
         self.run(&id, command, Preconditions::default()).await?;
         Ok(())
     }

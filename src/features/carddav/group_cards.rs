@@ -49,7 +49,8 @@ impl MemberChanges {
         let read = sender.read(entity);
 
         for uid in uids {
-            let (own_id, contact) = (id_of_uid(uid), contact_with_uid(rows, uid)?);
+            let own_id = id_of_uid(uid);
+            let contact = contact_with_uid(rows, uid)?;
             let is_awaited = awaited.remove(&own_id).is_some();
             let id = contact.as_ref().unwrap_or(&own_id).clone();
             // If the program had read it and it is gone now, somebody else has removed it.
@@ -114,7 +115,8 @@ impl Client {
             .collect();
         members.entering.extend(adopted.iter().cloned());
         drop(data);
-        let (is_new, content) = (group.is_none(), sent.content(members.sent.iter()));
+        let is_new = group.is_none();
+        let content = sent.content(members.sent.iter());
         let write = GroupWrite {
             name: (!is_taken).then(|| name.to_owned()),
             sent,

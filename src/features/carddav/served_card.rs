@@ -64,7 +64,9 @@ impl<'a> ServedCard<'a> {
 
     /// Returns the card as text.
     pub(crate) fn text(&self, version: CardVersion) -> String {
-        let (id, entity, tag) = (self.id, &*self.entity, self.card_tag());
+        let id = self.id;
+        let entity = &*self.entity;
+        let tag = self.card_tag();
         match &self.group {
             Some(group) => group.card((id, entity), &self.uids(&group.members), tag, version),
             None => served_card(id, entity, tag, version).unwrap_or_default(),

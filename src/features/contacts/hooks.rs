@@ -60,7 +60,8 @@ impl FeatureCollection for Hooks {
         id: &EntityId,
         writer: &mut Writer<'_, '_>,
     ) -> Result<Reply, ServiceError> {
-        let (context, time) = (writer.context, command.requested_time);
+        let context = writer.context;
+        let time = command.requested_time;
         let was_online = context.now_ms.saturating_sub(time.unix_ms()) <= MAX_ONLINE_DELAY_MS;
         ContactWriter::scope(writer, |writer| {
             let (reply, written) = writer.write(id, |edit| {

@@ -373,7 +373,8 @@ impl Import {
     ) -> Result<Vec<EntityId>, ServiceError> {
         let (writes, drafts): (Vec<_>, Vec<_>) = cards.into_iter().unzip();
         let ids = writes.iter().map(|write| write.id.clone()).collect();
-        let (service, caller) = (&self.service, &self.permit.caller);
+        let service = &self.service;
+        let caller = &self.permit.caller;
         let replies = service.write_all(caller, &self.session, writes, &mut self.written);
         for (report, reply) in drafts.into_iter().zip(replies.await?) {
             reports.push(complete(report, reply)?);

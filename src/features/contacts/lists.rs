@@ -94,7 +94,8 @@ impl Contacts {
             let page = reader.page(request.limit, move |reader| {
                 let mut page = PageBuilder::new(request.limit);
                 let visit = &mut |id: &str, entity: &Entity| page.take(id, || show(id, entity));
-                let (rows, group) = (&reader.view, request.group.as_deref());
+                let rows = &reader.view;
+                let group = request.group.as_deref();
                 let next = if is_search {
                     let after = decode_cursor(after.as_deref())?;
                     encode_cursor(search(rows, &query, group, after, visit)?)?

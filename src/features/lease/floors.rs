@@ -72,7 +72,8 @@ pub(crate) async fn write(store: &Store, floor: Token) -> Result<(), WriteError<
         return Ok(());
     }
     let put = |edit: Edit<'_>| {
-        let (field, value) = (FieldKey::Register(String::new()), Value::Bytes(Vec::new()));
+        let field = FieldKey::Register(String::new());
+        let value = Value::Bytes(Vec::new());
         Ok((vec![register_cell(field, value, edit.dot, edit.time)], ()))
     };
     store.write(id, put).await

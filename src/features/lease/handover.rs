@@ -298,7 +298,8 @@ impl Handover<'_> {
         mut session: SessionToken,
         released: Option<&str>,
     ) -> Result<(), ServiceError> {
-        let (store, connected) = (self.service.store(), self.leasing.connected().await);
+        let store = self.service.store();
+        let connected = self.leasing.connected().await;
         let mut distant = self.service.cluster().members().await;
         distant.retain(|member| {
             member.alive
@@ -380,7 +381,8 @@ impl Handover<'_> {
                 asking.push(ask::<Vectors>(leasing, member, &query));
             }
             let (responses, released) = tokio::join!(join_all(asking), released);
-            let (mut earlier, mut silent) = (EarlierWrites::default(), BTreeSet::new());
+            let mut earlier = EarlierWrites::default();
+            let mut silent = BTreeSet::new();
             for (member, vectors) in neighbours.into_iter().zip(responses) {
                 if let Some(vectors) = vectors {
                     earlier.neighbours.push((member, token_of(vectors)));

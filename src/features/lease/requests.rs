@@ -94,7 +94,8 @@ impl Leases {
         check_lease_text("holder", &body.holder)
             .map_err(|detail| ServiceError::invalid("holder", detail))?;
         if !TTL_S.contains(&body.ttl) {
-            let (min, max) = (TTL_S.start(), TTL_S.end());
+            let min = TTL_S.start();
+            let max = TTL_S.end();
             let detail = format!("ttl must be a whole number of seconds from {min} to {max}");
             return Err(ServiceError::invalid("ttl", detail));
         }
@@ -132,7 +133,8 @@ impl Leases {
         let acquired = acquired.map_err(|error| self.lease_error(error))?;
         let mut active = acquired.lease;
         let released = acquired.last_release;
-        let (name, token) = (active.name.clone(), active.lease.token);
+        let name = active.name.clone();
+        let token = active.lease.token;
         // The holder cannot renew the lease yet, and a member that hangs takes 2 s.
         let renewing = async {
             loop {
@@ -188,7 +190,8 @@ impl Leases {
     ) -> Result<String, ServiceError> {
         check_lease(caller, Role::Write, &name)?;
         let audited = caller.begin(Role::Write, "leases release");
-        let (own, handover) = (session.token.unwrap_or_default(), self.handover());
+        let own = session.token.unwrap_or_default();
+        let handover = self.handover();
         let released = async {
             let recorded = handover.session_of_release(caller, &name, &own).await?;
             let released = self.leasing.release(name, token, recorded).await;
@@ -307,7 +310,8 @@ impl Leases {
     }
 
     fn lease_to_api(&self, active: HeldLease) -> Lease {
-        let (lease, left_ms) = (active.lease, active.left_ms);
+        let lease = active.lease;
+        let left_ms = active.left_ms;
         let time = |ms: u64| rfc3339(Timestamp::from_unix_ms(ms));
         Lease {
             name: active.name,
@@ -364,7 +368,8 @@ impl LeaseListener {
                 if self.has_begun && self.seen == token {
                     return LeaseEvent::Heartbeat;
                 }
-                (self.has_begun, self.seen) = (true, token);
+                self.has_begun = true;
+                self.seen = token;
                 LeaseEvent::Changed(LeaseState {
                     name: self.name.clone(),
                     lease: active.map(|active| self.leases.lease_to_api(active)),

@@ -30,7 +30,8 @@ fn channel(name: &[u8]) -> Result<Channel<'_>, ServiceError> {
 
 /// `PUBLISH channel message`. The reply is the number of subscriptions on this node that get it.
 pub(super) fn publish(client: &Client, arguments: &[Bytes]) -> Result<Plan, RedisError> {
-    let (service, name) = (&client.service, &arguments[1]);
+    let service = &client.service;
+    let name = &arguments[1];
     let author = if client.name.is_empty() {
         AUTHOR
     } else {

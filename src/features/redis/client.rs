@@ -212,7 +212,9 @@ impl Client {
             // The name and the version of the client's library. Nobody here asks for them.
             (b"setinfo", [_, _]) => Ok(Reply::OK),
             (b"info", []) => {
-                let (id, address, name) = (self.id, self.address, &self.name);
+                let id = self.id;
+                let address = self.address;
+                let name = &self.name;
                 let version = self.protocol as i64;
                 let text = format!("id={id} addr={address} name={name} db=0 resp={version}\n");
                 Ok(Reply::Text(text))

@@ -133,7 +133,8 @@ impl Decoder {
                 if !begun.take(&self.buffer, self.limits)? {
                     return Ok(None);
                 }
-                let (end, arguments) = (begun.next, std::mem::take(&mut begun.arguments));
+                let end = begun.next;
+                let arguments = std::mem::take(&mut begun.arguments);
                 self.begun = None;
                 let command = self.buffer.split_to(end).freeze();
                 let arguments = arguments.into_iter().map(|range| command.slice(range));

@@ -5,7 +5,8 @@
 ///
 /// The time is at most the product of both lengths.
 pub(super) fn matches(pattern: &[u8], text: &[u8]) -> bool {
-    let (mut pattern, mut text) = (pattern, text);
+    let mut pattern = pattern;
+    let mut text = text;
     // Where to go on when the rest does not match: after the last `*`, one character later.
     let mut retry: Option<(&[u8], &[u8])> = None;
     loop {
@@ -20,7 +21,8 @@ pub(super) fn matches(pattern: &[u8], text: &[u8]) -> bool {
             _ => match retry {
                 Some((after, [_, later @ ..])) => {
                     retry = Some((after, later));
-                    (pattern, text) = (after, later);
+                    pattern = after;
+                    text = later;
                 }
                 Some((_, [])) | None => return false,
             },

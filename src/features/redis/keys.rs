@@ -106,7 +106,8 @@ pub(super) fn getdel(_: &Client, arguments: &[Bytes]) -> PlanResult {
 /// `RENAME source target` and `RENAMENX`.
 pub(super) fn rename(_: &Client, arguments: &[Bytes]) -> PlanResult {
     const NO_KEY: Reply = Reply::Error(RedisError::new("ERR no such key"));
-    let (source, target) = (id(&arguments[1])?, id(&arguments[2])?);
+    let source = id(&arguments[1])?;
+    let target = id(&arguments[2])?;
     let replaces = arguments[0].eq_ignore_ascii_case(b"rename");
     let render: Render = if replaces {
         |replies| copy_count(replies).map_or(NO_KEY, |_| Reply::OK)
@@ -120,7 +121,8 @@ pub(super) fn rename(_: &Client, arguments: &[Bytes]) -> PlanResult {
 
 /// `COPY source target [DB 0] [REPLACE]`.
 pub(super) fn copy(_: &Client, arguments: &[Bytes]) -> PlanResult {
-    let (source, mut replaces) = (id(&arguments[1])?, false);
+    let source = id(&arguments[1])?;
+    let mut replaces = false;
     let mut options = arguments[3..].iter();
     while let Some(option) = options.next() {
         match option.to_ascii_lowercase().as_slice() {
@@ -167,7 +169,8 @@ pub(super) fn getrange(_: &Client, arguments: &[Bytes]) -> PlanResult {
 pub(super) fn setrange(_: &Client, arguments: &[Bytes]) -> PlanResult {
     let offset = integer(&arguments[2]).ok_or(RedisError::NO_INTEGER)?;
     let offset = usize::try_from(offset).map_err(|_| RedisError::new("ERR offset is out of range"));
-    let (offset, part) = (offset?, arguments[3].clone());
+    let offset = offset?;
+    let part = arguments[3].clone();
     if !part.is_empty() && offset.saturating_add(part.len()) > REDIS_MAX_VALUE_BYTES {
         let text = "ERR string exceeds maximum allowed size (proto-max-bulk-len)";
         return Err(RedisError::new(text));
@@ -235,8 +238,11 @@ pub(super) fn getset(_: &Client, arguments: &[Bytes]) -> PlanResult {
 
 /// `SET key value [NX | XX] [GET] [EX s | PX ms | EXAT s | PXAT ms | KEEPTTL]`.
 pub(super) fn set(client: &Client, arguments: &[Bytes]) -> PlanResult {
-    let (key, bytes) = (&arguments[1], &arguments[2]);
-    let (mut exists, mut returns_old, mut keeps_limit) = (None, false, false);
+    let key = &arguments[1];
+    let bytes = &arguments[2];
+    let mut exists = None;
+    let mut returns_old = false;
+    let mut keeps_limit = false;
     let mut limit = None;
     let mut options = &arguments[3..];
     while let [option, rest @ ..] = options {

@@ -38,7 +38,8 @@ impl Plan {
         render: Render,
     ) -> Result<Self, RedisError> {
         let (id, _) = operations.first().ok_or(RedisError::SYNTAX)?;
-        let (id, command) = (id.clone(), KeysCommand(operations));
+        let id = id.clone();
+        let command = KeysCommand(operations);
         Ok(Self {
             is_read: command.is_read(),
             write: Write::new(id, command),
@@ -120,7 +121,8 @@ impl Pipeline {
         }
         service.check_transaction(self.writes.iter().flatten())?;
         let results = if self.has_changes {
-            let (are_reads, writes) = (self.are_reads(), mem::take(&mut self.writes));
+            let are_reads = self.are_reads();
+            let writes = mem::take(&mut self.writes);
             let writes = writes.into_iter().flatten().collect();
             let replies = service.write_transaction(caller, writes).await;
             let replies = replies.map_err(transaction_error)?;

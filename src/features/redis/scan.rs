@@ -70,7 +70,8 @@ impl Client {
     /// `SCAN cursor [MATCH pattern] [COUNT count] [TYPE type]`.
     pub(super) async fn scan(&self, arguments: &[Bytes]) -> Result<Reply, RedisError> {
         let scan = self.scan_options(&arguments[1..], true)?;
-        let (mut keys, mut next) = (Vec::new(), Some(scan.position));
+        let mut keys = Vec::new();
+        let mut next = Some(scan.position);
         while let Some(position) = next {
             let (more, after) = if scan.collections.contains(&KEY_COLLECTIONS[position.0]) {
                 let limit = scan.count - keys.len();
@@ -117,7 +118,9 @@ impl Client {
 
     /// `SMEMBERS key`.
     pub(super) async fn smembers(&self, arguments: &[Bytes]) -> Result<Reply, RedisError> {
-        let (mut members, mut bytes, mut after) = (Vec::new(), 0, None);
+        let mut members = Vec::new();
+        let mut bytes = 0;
+        let mut after = None;
         loop {
             let page = self.members(&arguments[1], after, usize::MAX).await?;
             bytes += bytes_of(&page.items);
@@ -141,7 +144,8 @@ impl Client {
     ) -> Result<Page, RedisError> {
         let set = set_key(key)?;
         let session = Session::default();
-        let (caller, partition) = (self.caller()?, set.id().partition());
+        let caller = self.caller()?;
+        let partition = set.id().partition();
         let reader = self
             .service
             .read_partition(caller, &session, partition)
@@ -212,7 +216,9 @@ impl Client {
     /// `KEYS pattern`.
     pub(super) async fn keys(&self, arguments: &[Bytes]) -> Result<Reply, RedisError> {
         let pattern = checked_pattern(&arguments[1])?;
-        let (mut keys, mut bytes, mut next) = (Vec::new(), 0, Some((0, None)));
+        let mut keys = Vec::new();
+        let mut bytes = 0;
+        let mut next = Some((0, None));
         while let Some(position) = next {
             let (more, after) = self.page(pattern, position, usize::MAX).await?;
             bytes += bytes_of(&more);
@@ -230,7 +236,8 @@ impl Client {
         if let Some(count) = count_keys(&self.service, self.caller()?).await? {
             return Ok(Reply::count(count));
         }
-        let (mut count, mut next) = (0, Some((0, None)));
+        let mut count = 0;
+        let mut next = Some((0, None));
         let all = Bytes::from_static(b"*");
         while let Some(position) = next {
             let (keys, after) = self.page(&all, position, usize::MAX).await?;

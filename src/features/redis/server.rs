@@ -52,7 +52,8 @@ async fn connection(
     guard: ConnectionGuard,
 ) {
     let client = Client::new(service, accepted.client, guard.id);
-    let (address, closing) = (accepted.client, accepted.closing.clone());
+    let address = accepted.client;
+    let closing = accepted.closing.clone();
     let permit = accepted.permit.clone();
     let ended = match accepted.open().await {
         Some(NegotiatedStream::Ready(stream) | NegotiatedStream::Http2(stream)) => {

@@ -67,7 +67,8 @@ pub(super) fn check_database(index: &[u8]) -> Result<(), RedisError> {
 
 pub(super) fn time(client: &mut Client, _: &[Bytes]) -> Result<Reply, RedisError> {
     let now_ms = client.now_ms();
-    let (seconds, micros) = (now_ms / 1_000, now_ms % 1_000 * 1_000);
+    let seconds = now_ms / 1_000;
+    let micros = now_ms % 1_000 * 1_000;
     Ok(Reply::Array(vec![
         seconds.to_string().into(),
         micros.to_string().into(),
@@ -115,7 +116,8 @@ impl Client {
     }
 
     fn section(&self, name: &str) -> Vec<String> {
-        let (node, meter) = (self.service.node(), &self.service.meter);
+        let node = self.service.node();
+        let meter = &self.service.meter;
         let (connected, accepted) = meter.connections();
         let fixed = |lines: &[&str]| lines.iter().copied().map(str::to_owned).collect();
         match name {

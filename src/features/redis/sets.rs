@@ -64,7 +64,9 @@ pub(super) fn combine(_: &Client, arguments: &[Bytes]) -> PlanResult {
 
 /// `SMOVE source target member`.
 pub(super) fn smove(client: &Client, arguments: &[Bytes]) -> PlanResult {
-    let (source, target, member) = (&arguments[1], &arguments[2], &arguments[3]);
+    let source = &arguments[1];
+    let target = &arguments[2];
+    let member = &arguments[3];
     if source == target {
         return sismember(client, &arguments[1..]);
     }

@@ -115,7 +115,8 @@ impl Subscribers {
     ) -> Result<Counts, ServiceError> {
         caller.require(Role::Read)?;
         caller.check_sees_cluster()?;
-        let (call, ours) = (SubscribersCall(only), service.store().identity().store_id);
+        let call = SubscribersCall(only);
+        let ours = service.store().identity().store_id;
         let statuses = service.cluster().members().await;
         let is_alive = |name: &str| {
             statuses

@@ -65,7 +65,9 @@ impl Transaction {
 
     /// Notes that a command was refused.
     pub(super) fn fail(&mut self) {
-        (self.commands, self.bytes, self.memory) = (Vec::new(), 0, None);
+        self.commands = Vec::new();
+        self.bytes = 0;
+        self.memory = None;
     }
 
     /// Returns the approximate memory of the commands.

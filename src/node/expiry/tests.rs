@@ -31,7 +31,8 @@ impl Fixture {
             StoreOptions::new(directory.path(), grapevine_model::Schema::CORE),
             Arc::new(SystemClock),
         );
-        let (store, now_ms) = (store.expect("a new store opens"), SystemClock.unix_ms());
+        let store = store.expect("a new store opens");
+        let now_ms = SystemClock.unix_ms();
         let deadlines = (1..=OLD_KEYS)
             .map(Some)
             .chain([Some(now_ms - 1), Some(now_ms * 2), None]);
@@ -45,7 +46,8 @@ impl Fixture {
             }
         });
         commit.await.expect("the values are written");
-        let (cluster, stable) = (Arc::new(Alive::default()), watch::Sender::default());
+        let cluster = Arc::new(Alive::default());
+        let stable = watch::Sender::default();
         cluster.set(vec![store.replica().expect("the store has written")]);
         let expiry = Expiry {
             store,
@@ -161,7 +163,8 @@ async fn above_the_limit_the_oldest_values_are_removed_and_counted() {
 
 #[tokio::test]
 async fn keys_that_an_evicted_member_knew_stay_while_deletions_are_remembered() {
-    let (number, later) = (1_000, 1_001);
+    let number = 1_000;
+    let later = 1_001;
     let mut fixture = Fixture::new(u64::MAX).await;
     let add = |edit: &Edit<'_>| {
         OrMap::new(edit.entity)
@@ -216,13 +219,13 @@ async fn keys_that_an_evicted_member_knew_stay_while_deletions_are_remembered() 
 async fn an_expired_set_is_removed_in_several_commits_and_then_its_deadline() {
     let mut fixture = Fixture::new(u64::MAX).await;
     fixture.expiry.max_clock_skew_ms = 0;
-    let (store, key) = (
-        &fixture.expiry.store,
-        SetKey::new("k").expect("a valid key"),
-    );
-    let (id, members) = (key.id(), MEMBERS_PER_COMMIT as u64 + 5);
+    let store = &fixture.expiry.store;
+    let key = SetKey::new("k").expect("a valid key");
+    let id = key.id();
+    let members = MEMBERS_PER_COMMIT as u64 + 5;
     let commit = store.write_batch(move |batch| {
-        let (mut generation, mut in_use) = (None, BTreeSet::new());
+        let mut generation = None;
+        let mut in_use = BTreeSet::new();
         for member in (0..members).map(u64::to_be_bytes) {
             let added = batch.write(&key.member_id(&member), |edit| {
                 let mut cells = set::add(&key, &member, edit.entity, edit.dot, edit.time);
@@ -236,7 +239,8 @@ async fn an_expired_set_is_removed_in_several_commits_and_then_its_deadline() {
             added.expect("the member is written");
         }
         batch.write(&key.id(), |edit| {
-            let (lifetimes, stamp) = (SharedLifetimes::default(), (edit.dot, edit.time));
+            let lifetimes = SharedLifetimes::default();
+            let stamp = (edit.dot, edit.time);
             Ok::<_, Infallible>((lifetimes.expire(&in_use, Some(1).into(), 0, stamp), ()))
         })
     });
@@ -272,7 +276,8 @@ async fn a_deleted_counter_is_cleaned_up_and_its_external_counts_when_deletions_
     let id = EntityId::new(Collection::Counters, "day").expect("a valid key");
     for step in 0..3 {
         let written = crate::worker::write(&fixture.expiry.store, id.clone(), move |edit| {
-            let (counter, time) = (PnCounter::new(edit.entity, 0), Timestamp::from_unix_ms(1));
+            let counter = PnCounter::new(edit.entity, 0);
+            let time = Timestamp::from_unix_ms(1);
             let cells = match step {
                 0 => counter.add(1, None, edit.dot, time),
                 1 => counter.raise_tally("kiosk", 5, edit.dot, time),

@@ -50,7 +50,8 @@ pub(crate) fn select(config: &mut NodeConfig) -> Result<(), ConfigError> {
 /// A feature that the node did not have before is no reason. Otherwise one new member with more
 /// features would keep all owners from restarting.
 pub(crate) fn check_layout(store: &Store, features: FeatureSet) -> Result<(), NodeError> {
-    let (snapshot, ours) = (store.snapshot(), store.identity().store_id);
+    let snapshot = store.snapshot();
+    let ours = store.identity().store_id;
     let Some(stored) = snapshot.state().layout() else {
         return Ok(());
     };

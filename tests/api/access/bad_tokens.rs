@@ -156,7 +156,8 @@ async fn a_stream_ends_when_its_token_is_revoked() {
     let open = send(world.request(0, "", "GET", "/v1/watch")).await;
     let admin = world.first().await;
     let created = world.token(&admin, json!({"role": "read"})).await;
-    let (id, token) = (created["id"].as_str().expect("an id"), token_of(&created));
+    let id = created["id"].as_str().expect("an id");
+    let token = token_of(&created);
     let watching = send(world.request(0, &token, "GET", "/v1/watch")).await;
     let listening = send(world.request(0, &token, "GET", "/v1/topics/news/stream")).await;
     assert_eq!(watching.status().as_u16(), 200);
@@ -195,7 +196,8 @@ async fn a_revoked_token_ends_an_export_and_a_read_that_waits() {
         assert_eq!(send(put).await.status().as_u16(), 201);
     }
     let created = world.token(&admin, json!({"role": "read"})).await;
-    let (id, token) = (created["id"].as_str().expect("an id"), token_of(&created));
+    let id = created["id"].as_str().expect("an id");
+    let token = token_of(&created);
     let mut exports = Vec::new();
     for path in ["/v1/contacts/export", "/v1/bundle"] {
         let mut export = send(world.request(0, &token, "GET", path)).await;

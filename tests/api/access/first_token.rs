@@ -62,7 +62,8 @@ async fn a_token_that_is_revoked_on_one_node_is_refused_on_the_others() {
     let created = world
         .token(&admin, serde_json::json!({"role": "read"}))
         .await;
-    let (id, token) = (created["id"].as_str().expect("an id"), token_of(&created));
+    let id = created["id"].as_str().expect("an id");
+    let token = token_of(&created);
     // A node is open until it has received the first token.
     until("the other node knows the token", async || {
         let statuses = [
@@ -196,10 +197,8 @@ fn bootstrap(data: &Path, out: &Path) -> std::process::Output {
 #[tokio::test]
 async fn the_first_token_can_be_made_once_before_the_node_first_runs() {
     let directory = tempfile::tempdir().expect("a temporary directory");
-    let (data, out) = (
-        directory.path().join("alone"),
-        directory.path().join("token"),
-    );
+    let data = directory.path().join("alone");
+    let out = directory.path().join("token");
     let created = bootstrap(&data, &out);
     assert!(created.status.success(), "{}", error_message(&created));
     let info: Value = serde_json::from_slice(&created.stdout).expect("the text is JSON");

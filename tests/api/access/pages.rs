@@ -119,7 +119,8 @@ async fn the_id_of_a_request_is_in_its_problem() {
         header
     };
     assert_eq!(missing(Some("trace-7")).await, "trace-7");
-    let (one, other) = (missing(None).await, missing(Some("a b")).await);
+    let one = missing(None).await;
+    let other = missing(Some("a b")).await;
     assert_ne!(one, other);
     assert_eq!((one.len(), other.len()), (16, 16));
     let found = world

@@ -17,10 +17,8 @@ async fn a_token_for_a_web_page_only_adds_to_its_counter_or_topic() {
         let draft = json!({"role": "add", "collection": collection, "key": key});
         token_of(&world.token(&admin, draft).await)
     };
-    let (visits, news) = (
-        limited("counters", "visits").await,
-        limited("topics", "news").await,
-    );
+    let visits = limited("counters", "visits").await;
+    let news = limited("topics", "news").await;
     let message = json!({"author": "ada", "body": "hi"});
     for (token, method, path, body, status) in [
         (

@@ -110,7 +110,8 @@ impl Device {
         assert_eq!(response.status(), 200, "{name}");
         let tag = Some(etag(&response));
         let text = response.text().await.expect("a card is text");
-        let (name, text) = (name.to_owned(), text.replace("\r\n ", ""));
+        let name = name.to_owned();
+        let text = text.replace("\r\n ", "");
         LocalCard { name, text, tag }
     }
 

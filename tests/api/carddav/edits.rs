@@ -156,10 +156,8 @@ async fn a_program_goes_on_at_another_node_with_its_position_and_its_older_card(
     let sent = card("w1", "Wes", "TITLE:Cook\r\n");
     text(0, ("PUT", &path), &[("If-None-Match", "*")], &sent).await;
     let first = text(0, ("REPORT", BOOK), &[], &list.replace("POSITION", "")).await;
-    let (tag, token) = (
-        between(&first, "<getetag>", "</getetag>"),
-        between(&first, "<sync-token>", "</sync-token>"),
-    );
+    let tag = between(&first, "<getetag>", "</getetag>");
+    let token = between(&first, "<sync-token>", "</sync-token>");
     let read = text(0, ("GET", &path), &[], "").await;
     let read = read.replace("\r\n ", "");
     // The second node never has the version that the program edits: it is replaced before it gets

@@ -9,7 +9,8 @@ async fn each_response_has_its_condition_and_the_path_of_the_proxy() {
     let admin = world.first().await;
     let reader = world.limited(&admin, "read", "contacts", "crew").await;
     let crew = world.limited(&admin, "write", "contacts", "crew").await;
-    let (ada, path) = (card("a", "Ada", ""), "/dav/contacts/a.vcf");
+    let ada = card("a", "Ada", "");
+    let path = "/dav/contacts/a.vcf";
     let multiget = "<C:addressbook-multiget xmlns='DAV:' xmlns:C='urn:ietf:params:xml:ns:carddav'>\
         <prop><C:address-data/></prop><href>/gv/dav/contacts/a.vcf</href></C:addressbook-multiget>";
     for (token, method, path, body, status, part) in [

@@ -79,7 +79,8 @@ async fn a_program_can_undo_its_own_edits_of_a_group_without_fetching_it() {
 #[tokio::test]
 async fn a_group_of_the_page_is_a_card_while_it_has_members() {
     let server = TestServer::start().await;
-    let (mac, program) = (Device::new(&server, MAC), Program(&server));
+    let mac = Device::new(&server, MAC);
+    let program = Program(&server);
     let (_, token) = program.changes("", "").await;
     let group = crew(&mac, true).await;
     assert!(group.text.contains("FN:Crew\r\n") && group.text.contains(&member("bo")));
@@ -124,13 +125,12 @@ async fn a_new_card_takes_over_the_group_with_its_name() {
 async fn older_edits_of_contacts_follow_a_rename_and_a_new_group_can_have_the_old_name() {
     for is_from_page in [false, true] {
         let server = TestServer::start().await;
-        let (mac, thunderbird) = (Device::new(&server, MAC), Device::new(&server, THUNDERBIRD));
+        let mac = Device::new(&server, MAC);
+        let thunderbird = Device::new(&server, THUNDERBIRD);
         let old = crew(&mac, is_from_page).await;
         mac.create("di", card("di", "Di", "")).await;
-        let (cy, bo) = (
-            thunderbird.fetch("cy.vcf").await,
-            thunderbird.fetch("bo.vcf").await,
-        );
+        let cy = thunderbird.fetch("cy.vcf").await;
+        let bo = thunderbird.fetch("bo.vcf").await;
         let now = || {
             SystemTime::now()
                 .duration_since(UNIX_EPOCH)

@@ -40,10 +40,8 @@ async fn a_contact_that_came_back_after_a_merge_has_its_own_card_again() {
 async fn an_awaited_member_joins_its_group_however_it_arrives() {
     let server = TestServer::start().await;
     let mac = Device::new(&server, MAC);
-    let (ada, bo) = (
-        add(&mac, "ada", "Ada", "").await,
-        add(&mac, "bo", "Bo", "").await,
-    );
+    let ada = add(&mac, "ada", "Ada", "").await;
+    let bo = add(&mac, "bo", "Bo", "").await;
     for id in [&ada, &bo] {
         mac.api("DELETE", &format!("contacts/{id}"), Value::Null)
             .await;
@@ -68,7 +66,8 @@ async fn an_awaited_member_joins_its_group_however_it_arrives() {
 #[tokio::test]
 async fn a_repeated_creation_of_a_deleted_contact_keeps_the_edits_of_others() {
     let server = TestServer::start().await;
-    let (phone, mac) = (Device::new(&server, "DAVx5/4.4"), Device::new(&server, MAC));
+    let phone = Device::new(&server, "DAVx5/4.4");
+    let mac = Device::new(&server, MAC);
     let path = format!("contacts/{}", add(&phone, "a", "Ada", "").await);
     mac.save(mac.fetch("a.vcf").await.adding("NOTE:tall")).await;
     for (uid, note) in [("a", json!("tall")), ("other", Value::Null)] {

@@ -50,10 +50,8 @@ async fn a_program_that_never_fetches_its_own_writes_has_no_conflicts() {
 #[tokio::test]
 async fn a_program_that_sends_the_newest_tag_with_its_own_text_loses_no_other_edit() {
     let server = TestServer::start().await;
-    let (device, phone) = (
-        Device::new(&server, VDIRSYNCER),
-        Device::new(&server, IPHONE),
-    );
+    let device = Device::new(&server, VDIRSYNCER);
+    let phone = Device::new(&server, IPHONE);
     let mut own = device.create("a", card("a", "Ada", "TITLE:One\r\n")).await;
     let theirs = phone.fetch("a.vcf").await;
     phone.save(theirs.adding("NOTE:tall")).await;
@@ -82,7 +80,8 @@ async fn an_edit_of_a_merged_contact_changes_the_contact_that_it_was_merged_into
             )
             .await;
         let mut old = device.fetch("b.vcf").await;
-        let ((_, path), (bo, _)) = (device.contact("Ann").await, device.contact("Bo").await);
+        let (_, path) = device.contact("Ann").await;
+        let (bo, _) = device.contact("Bo").await;
         let merge = format!("{path}/merge/{}", bo["id"].as_str().expect("an id"));
         device.api("POST", &merge, Value::Null).await;
         if agent == VDIRSYNCER {
@@ -145,7 +144,8 @@ async fn an_edit_of_a_deleted_contact_brings_it_back_with_the_later_edits_of_oth
 #[tokio::test]
 async fn two_edits_of_one_entry_are_one_conflict() {
     let server = TestServer::start().await;
-    let (phone, mac) = (Device::new(&server, IPHONE), Device::new(&server, MAC));
+    let phone = Device::new(&server, IPHONE);
+    let mac = Device::new(&server, MAC);
     let more = "TEL;type=WORK;type=pref:11\r\nTEL;type=WORK:22\r\nEMAIL:a@example.org\r\n\
                 X-PET:cat\r\nREV:2025-01-01T00:00:00Z\r\n";
     for (number, ([before, theirs, ours], field)) in [
@@ -183,7 +183,8 @@ async fn edits_of_different_numbers_both_stay_in_their_order() {
     let phone = Device::new(&server, IPHONE);
     let more = "TEL;TYPE=work:1\r\nTEL;TYPE=work:2\r\n";
     phone.create("a", card("a", "Ada", more)).await;
-    let (old, (ada, _)) = (phone.fetch("a.vcf").await, phone.contact("Ada").await);
+    let old = phone.fetch("a.vcf").await;
+    let (ada, _) = phone.contact("Ada").await;
     let first = ada["phones"][0]["id"].as_str().expect("an id");
     phone
         .patch("Ada", json!({"phones": {first: {"number": "7"}}}))
@@ -205,7 +206,8 @@ async fn edits_of_different_numbers_both_stay_in_their_order() {
 #[tokio::test]
 async fn photo_birthday_and_url_go_only_if_the_program_had_them_and_can_come_back() {
     let server = TestServer::start().await;
-    let (simple, mac) = (Device::new(&server, "simple"), Device::new(&server, MAC));
+    let simple = Device::new(&server, "simple");
+    let mac = Device::new(&server, MAC);
     mac.create("a", card("a", "Ada", "")).await;
     let before = simple.fetch("a.vcf").await;
     let all = "PHOTO;ENCODING=b;TYPE=JPEG:/9j/4AAQ\r\nBDAY:1815-12-10\r\nURL:https://a.example";

@@ -235,7 +235,8 @@ async fn duplicates_are_listed_with_their_reason() {
             .collect();
         json!({"reason": reason, "value": value, "contacts": contacts, "more": false})
     };
-    let (ada, ada2) = (("ada", "Ada Lovelace"), ("ada2", "LOVELACE, Ada"));
+    let ada = ("ada", "Ada Lovelace");
+    let ada2 = ("ada2", "LOVELACE, Ada");
     let expected = [
         expected_group("phone", "+442079460000", &[ada, ada2]),
         expected_group("email", "ada.l@example.org", &[ada, ada2]),
@@ -407,7 +408,8 @@ async fn names_are_sorted_by_the_rules_of_the_requested_locale() {
     }
     let names = async |query: &str| {
         // With two contacts a page.
-        let (mut names, mut cursor) = (Vec::new(), String::new());
+        let mut names = Vec::new();
+        let mut cursor = String::new();
         loop {
             let path = format!("/v1/contacts?limit=2&{query}{cursor}");
             let page = expect(server.get(&path).await, 200).await;

@@ -43,7 +43,8 @@ async fn a_patch_adds_changes_and_removes_one_entry_and_the_others_stay() {
     ] {
         let before = patch(&server, json!({list: {"home": {field: "1"}}})).await;
         let added = patch(&server, json!({list: {"boat": {field: "2"}}})).await;
-        let (mut home, boat) = (before[list][0].clone(), &added[list][1]);
+        let mut home = before[list][0].clone();
+        let boat = &added[list][1];
         assert_eq!(added[list], json!([home, boat]));
         assert_eq!([&boat["id"], &boat[field]], ["boat", "2"]);
         let changed = patch(&server, json!({list: {"home": {"label": "flat"}}})).await;

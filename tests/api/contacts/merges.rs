@@ -49,7 +49,8 @@ async fn people_who_share_a_number_or_an_address_are_duplicates_only_if_they_may
         }
     }
     // One group in each page, because two groups share the switchboard.
-    let (mut groups, mut path) = (Vec::new(), "duplicates?limit=1".to_owned());
+    let mut groups = Vec::new();
+    let mut path = "duplicates?limit=1".to_owned();
     loop {
         let page = call(&server, "GET", &path).await;
         let contacts = &page["items"][0]["contacts"];

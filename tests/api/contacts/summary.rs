@@ -13,10 +13,8 @@ async fn the_summary_counts_the_contacts_and_the_members_of_each_group() {
         ("c", json!([])),
         ("d", json!(["crew", "gone"])),
     ] {
-        let (path, contact) = (
-            format!("/v1/contacts/{id}"),
-            json!({"name": "Ada", "groups": groups}),
-        );
+        let path = format!("/v1/contacts/{id}");
+        let contact = json!({"name": "Ada", "groups": groups});
         expect(server.json("PUT", &path, &contact).await, 201).await;
     }
     expect(server.delete("/v1/contacts/d").await, 204).await;

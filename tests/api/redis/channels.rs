@@ -24,7 +24,8 @@ async fn channels_that_share_a_topic_keep_their_messages_apart() {
         ),
         (format!("{long}1"), format!("{long}1"), format!("{long}2")),
     ] {
-        let (mut direct, mut by_pattern) = (connect(&world).await, connect(&world).await);
+        let mut direct = connect(&world).await;
+        let mut by_pattern = connect(&world).await;
         direct.request(&format!("SUBSCRIBE {quoted}")).await;
         by_pattern.request(&format!("PSUBSCRIBE {quoted}")).await;
         assert_eq!(
@@ -68,10 +69,8 @@ async fn pubsub_counts_the_subscribers_of_all_nodes() {
     all_equal(&[&ann, &bob]).await;
     let [here, there] =
         [&ann, &bob].map(|node| node.redis_addr().expect("it serves Redis clients"));
-    let (mut near, mut far) = (
-        RedisClient::connect(here).await,
-        RedisClient::connect(there).await,
-    );
+    let mut near = RedisClient::connect(here).await;
+    let mut far = RedisClient::connect(there).await;
     near.request("SUBSCRIBE news").await;
     for command in ["SUBSCRIBE news", "SUBSCRIBE sport", "PSUBSCRIBE n*"] {
         far.request(command).await;
@@ -110,11 +109,9 @@ async fn a_message_reaches_the_subscribers_on_every_node() {
     let connect = async |node: &grapevine_node::Node| {
         RedisClient::connect(node.redis_addr().expect("it serves Redis clients")).await
     };
-    let (mut publisher, mut near, mut far) = (
-        connect(&ann).await,
-        connect(&ann).await,
-        connect(&bob).await,
-    );
+    let mut publisher = connect(&ann).await;
+    let mut near = connect(&ann).await;
+    let mut far = connect(&bob).await;
     publisher.request("PUBLISH news old").await;
     all_equal(&[&ann, &bob]).await;
     near.request("SUBSCRIBE news").await;

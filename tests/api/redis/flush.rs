@@ -20,7 +20,8 @@ pub(super) async fn put_fenced(world: &World, key: &str) {
     let written = store
         .expect("a node has the key")
         .write_batch(move |batch| {
-            let (token, lease) = (1, "lease".to_owned());
+            let token = 1;
+            let lease = "lease".to_owned();
             let value = kv::encode("a/b", b"1", None).expect("a valid value");
             batch.write_under(Some(&Fence::new(lease, token)), &id, |edit| {
                 Ok::<_, Infallible>((kv::put(edit.entity, value, edit.dot, edit.time), ()))
@@ -87,7 +88,8 @@ async fn a_flush_leaves_counters_fenced_keys_topics_and_contacts() {
 #[tokio::test]
 async fn a_flush_deletes_only_what_the_access_token_may_change() {
     let world = flushable().await;
-    let (mut client, mut owner) = (connect(&world).await, connect(&world).await);
+    let mut client = connect(&world).await;
+    let mut owner = connect(&world).await;
     for command in [
         "MSET own/a 1 other 1",
         "HSET own/hash a 1",

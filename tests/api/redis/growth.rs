@@ -86,7 +86,8 @@ async fn another_client_writes_between_the_commands_of_a_pipeline_on_a_large_map
     const COMMANDS: usize = 12;
     const MAX_PIPELINES: usize = 100;
     let world = world().await;
-    let (mut client, mut other) = (connect(&world).await, connect(&world).await);
+    let mut client = connect(&world).await;
+    let mut other = connect(&world).await;
     let large = serde_json::json!({ "large": "x".repeat(1 << 20) });
     send(world.request(0, "", "PUT", "/v1/maps/map").json(&large)).await;
     let pipeline = "HINCRBY map count 1\r\n".repeat(COMMANDS);

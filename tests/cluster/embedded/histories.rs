@@ -27,10 +27,8 @@ impl Values {
         node: &Node,
         random: &mut StdRng,
     ) -> Result<()> {
-        let (key, number) = (
-            format!("k{}", random.random_range(0..2)),
-            random.random_range(1..1_000_u64),
-        );
+        let key = format!("k{}", random.random_range(0..2));
+        let number = random.random_range(1..1_000_u64);
         let field = |value| Fields::from_iter([(key.clone(), value)]);
         let result = match random.random_range(0..10) {
             0 => {
@@ -132,8 +130,10 @@ impl Values {
 
 #[tokio::test]
 async fn the_typed_crdts_merge_as_nodes_do() -> Result<()> {
-    let (site, mut random) = (Site::new(), StdRng::seed_from_u64(1));
-    let (mut nodes, mut values) = (Vec::new(), vec![Values::default(); 3]);
+    let site = Site::new();
+    let mut random = StdRng::seed_from_u64(1);
+    let mut nodes = Vec::new();
+    let mut values = vec![Values::default(); 3];
     for name in ["a", "b", "c"] {
         // These nodes do not listen, so only bundles carry their writes.
         let node = builder(&site, name).metered().start().await?;

@@ -41,7 +41,8 @@ fn tools(node: &Node) -> Table<Tool> {
 async fn records_that_were_edited_apart_merge_by_whole_fields() -> Result<()> {
     let site = Site::new();
     let open = |name| builder(&site, name).start();
-    let (office, van) = (open("office").await?, open("van").await?);
+    let office = open("office").await?;
+    let van = open("van").await?;
     tools(&office).put("axe", &tool()).await?;
     tools(&office).put("saw", &tool()).await?;
     connect(&office, &van).await?;
@@ -53,7 +54,8 @@ async fn records_that_were_edited_apart_merge_by_whole_fields() -> Result<()> {
     let lend = |tool: &mut Tool| (tool.state, tool.note) = (State::Lent { days: 7 }, None);
     tools(&van).update("saw", lend).await?;
     drop(van);
-    let (office, state) = (open("office").await?, State::Broken { parts: 2 });
+    let office = open("office").await?;
+    let state = State::Broken { parts: 2 };
     tools(&office).add("saw", "stock", -2).await?;
     for key in ["axe", "saw"] {
         tools(&office)
@@ -107,7 +109,8 @@ async fn concurrent_updates_on_one_node_all_count() -> Result<()> {
 async fn a_slow_reader_loses_no_change_also_across_a_restart() -> Result<()> {
     let site = Site::new();
     let mut node = builder(&site, "kiosk").start().await?;
-    let (table, tool) = (tools(&node), tool());
+    let table = tools(&node);
+    let tool = tool();
     let mut changes = table.watch(None).await?;
     node.table("other/").put("saw", &tool).await?;
     let keys: Vec<_> = (0..1_500).map(|number| format!("{number:04}")).collect();
@@ -140,7 +143,8 @@ async fn a_write_that_a_read_would_not_return_is_refused() -> Result<()> {
         weight: f64,
     }
     let node = Node::temporary().await?;
-    let (crates, raw) = (node.table::<Crate>(""), node.table(""));
+    let crates = node.table::<Crate>("");
+    let raw = node.table("");
     raw.put("k", &json!({"shelf": 1})).await?;
     assert!(
         crates

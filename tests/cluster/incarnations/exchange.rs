@@ -112,11 +112,13 @@ impl Side {
     }
 
     fn serve(&self, request: &Request) -> Message {
-        let (state, clock) = (&self.view.0, self.view.0.clock());
+        let state = &self.view.0;
+        let clock = self.view.0.clock();
         let readable = "rows in memory can be read";
         match request {
             Request::Page(requested) => {
-                let (partition, cursor) = (requested.id.partition, requested.cursor);
+                let partition = requested.id.partition;
+                let cursor = requested.cursor;
                 let partition_state = state.partition(partition);
                 let page = read_delta(
                     &self.rows,
@@ -129,7 +131,8 @@ impl Side {
                 requested.response(clock, partition_state, page.expect(readable))
             }
             Request::State(requested) => {
-                let (vector, cursor) = (requested.vector(), requested.cursor.as_ref());
+                let vector = requested.vector();
+                let cursor = requested.cursor.as_ref();
                 let partition_state = state.partition(requested.id.partition);
                 let page = read_state(
                     &self.rows,
@@ -187,7 +190,8 @@ pub(crate) struct Traffic {
 pub(crate) fn exchange_until_equal(ann: &mut Side, bob: &mut Side) -> TestResult<Traffic> {
     let mut traffic = Traffic::default();
     let mut wire: VecDeque<(bool, Message)> = VecDeque::new();
-    let (of_ann, of_bob) = (ann.info(), bob.info());
+    let of_ann = ann.info();
+    let of_bob = bob.info();
     let mut events = vec![
         (true, Event::PeerUp(of_bob.clone())),
         (false, Event::PeerUp(of_ann.clone())),

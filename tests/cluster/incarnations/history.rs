@@ -34,18 +34,16 @@ async fn write_history(directory: &Path, starts: u64, crashes: u64) -> TestResul
             .map(|number| (incarnation(number), Seq::new(seq)))
             .collect()
     };
-    let (mut entities, mut writes) = (Vec::new(), StoredWrites::default());
-    let (empty, mut vector) = (Entity::default(), VersionVector::default());
+    let mut entities = Vec::new();
+    let mut writes = StoredWrites::default();
+    let empty = Entity::default();
+    let mut vector = VersionVector::default();
     let mut counts = Vec::new();
     for number in 0..starts {
-        let (replica, unix_ms) = (
-            incarnation(number),
-            now_ms - (starts - number) * START_PERIOD_MS,
-        );
-        let (dot, time) = (
-            |seq| Dot::new(replica, Seq::new(seq)),
-            Timestamp::from_unix_ms(unix_ms),
-        );
+        let replica = incarnation(number);
+        let unix_ms = now_ms - (starts - number) * START_PERIOD_MS;
+        let dot = |seq| Dot::new(replica, Seq::new(seq));
+        let time = Timestamp::from_unix_ms(unix_ms);
         let value = kv::put(
             &empty,
             kv::encode("text/plain", b"old", None)?,

@@ -40,7 +40,8 @@ async fn next_holder(node: &Site, token: u64) -> u64 {
 #[tokio::test(flavor = "multi_thread")]
 async fn an_earlier_holder_changes_nothing_that_a_later_one_wrote_beyond_a_network_partition() {
     let sites = Sites::start(2, 1).await;
-    let (ann, bob) = (&sites.nodes[0], &sites.nodes[1]);
+    let ann = &sites.nodes[0];
+    let bob = &sites.nodes[1];
     let patch =
         |at: &Site, token, fields: Value| at.under(token, "PATCH", "/v1/maps/job").json(&fields);
     let put = |at: &Site, token, path: &str| at.under(token, "PUT", path).json(&token);
@@ -134,7 +135,8 @@ async fn an_invented_token_binds_no_key_and_moves_no_counter() {
 #[tokio::test(flavor = "multi_thread")]
 async fn unbinding_keeps_values_and_wins_over_fences_that_arrive_later() {
     let sites = Sites::start(2, 1).await;
-    let (home, absent) = (&sites.nodes[0], &sites.nodes[1]);
+    let home = &sites.nodes[0];
+    let absent = &sites.nodes[1];
     let token = home.acquire("job", 600, 0).await.token();
     for path in ["/v1/kv/a%2F1", "/v1/maps/a%2F2", "/v1/kv/stays"] {
         accepted(home.under(token, "PUT", path).json(&json!({"n": 1}))).await;
@@ -186,7 +188,8 @@ async fn unbinding_keeps_values_and_wins_over_fences_that_arrive_later() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_reset_repairs_a_lease_that_an_invented_token_has_damaged() {
     let sites = Sites::start(2, 1).await;
-    let (home, absent) = (&sites.nodes[0], &sites.nodes[1]);
+    let home = &sites.nodes[0];
+    let absent = &sites.nodes[1];
     home.put_unverified("config", Fence::new("job", MAX_TOKEN - 1))
         .await;
     home.acquire("job", 600, 0).await.assert_conflict("--reset");

@@ -16,7 +16,8 @@ const CONFLICT: &str = "grapevine_lease_group_conflict 1";
 /// Waits until `node` follows the group that `leading` shows, and that works.
 async fn follows(node: &Site, leading: &Site) {
     until("the same working group", async || {
-        let (own, other) = (node.voters().await, leading.voters().await);
+        let own = node.voters().await;
+        let other = leading.voters().await;
         let is_same = own["group"] == other["group"] && own["working"] == true;
         is_same.then_some(()).ok_or((own, other))
     })
@@ -116,7 +117,8 @@ async fn of_two_groups_that_meet_one_stops_and_contested_leases_wait_for_their_h
 #[ignore = "waits until a silent connection ends: see .ci/nemesis"]
 async fn voters_that_were_wrongly_given_up_stop_when_they_return() {
     let sites = Sites::start(2, 1).await;
-    let (old, new) = (&sites.nodes[0], &sites.nodes[1]);
+    let old = &sites.nodes[0];
+    let new = &sites.nodes[1];
     sites.cut(&[0], &[1]);
     new.forget(old).await;
     new.begin_anew(&["n1"]).await;
@@ -177,7 +179,8 @@ async fn the_least_token_of_a_working_group_holds_for_the_group_that_replaces_it
 async fn no_group_begins_beside_voters_whose_change_was_interrupted() {
     let sites = Sites::start(3, 3).await;
     let order = sites.leader_first().await;
-    let (leader, follower) = (&sites.nodes[order[0]], &sites.nodes[order[1]]);
+    let leader = &sites.nodes[order[0]];
+    let follower = &sites.nodes[order[1]];
     let only_leader = [NAMES[order[0]]];
     sites.set_round_trip(&order[..1], &order[1..], 200);
     let interrupt = async {
@@ -240,7 +243,8 @@ async fn a_group_does_not_wait_for_voters_that_its_rival_has_replaced() {
 #[tokio::test(flavor = "multi_thread")]
 async fn leases_pause_until_most_voters_of_a_rival_have_handed_over() {
     let sites = Sites::apart(4).await;
-    let (winner, rivals) = (&sites.nodes[0], &sites.nodes[1..]);
+    let winner = &sites.nodes[0];
+    let rivals = &sites.nodes[1..];
     winner.set_voters(&["n0"], false).await.assert_success();
     rivals[0].peer.knows(&NAMES[2..4]);
     rivals[1].peer.knows(&NAMES[3..4]);

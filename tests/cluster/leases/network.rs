@@ -57,7 +57,8 @@ async fn leader_reaches_one_of_a_majority(round_trip_ms: u64) -> Duration {
     sites.cut(&[leader], &[one, two]);
     sites.cut(&[lost], &[leader, bridge, one, two]);
     let time = time_to_renew(&sites.nodes[one], token).await;
-    let (leader, bridge) = (&sites.nodes[leader], &sites.nodes[bridge]);
+    let leader = &sites.nodes[leader];
+    let bridge = &sites.nodes[bridge];
     assert!(leader.has_metric("grapevine_lease_leading 0"));
     // If the voter that the old leader reaches wins the election, the old leader follows it.
     assert!(
@@ -76,7 +77,8 @@ async fn a_connected_majority_serves_although_the_old_leader_reaches_one_of_it()
 async fn a_voter_without_a_link_to_the_leader_serves_through_another_one() {
     let sites = Sites::start(3, 3).await;
     let order = sites.leader_first().await;
-    let (leader, apart) = (&sites.nodes[order[0]], &sites.nodes[order[1]]);
+    let leader = &sites.nodes[order[0]];
+    let apart = &sites.nodes[order[1]];
     let token = apart.acquire("job", 60, 0).await.token();
     sites.cut(&order[..1], &order[1..2]);
     time_to_renew(apart, token).await;

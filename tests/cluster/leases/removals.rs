@@ -34,7 +34,8 @@ async fn become_only_voter(node: &Site, name: &str) -> u64 {
 /// While n0 and n2 are cut off, n2 becomes the only voter. Then n0 is lost.
 async fn hide_change_of(voters: usize) {
     let sites = Sites::start(5, voters).await;
-    let (node, hidden) = (&sites.nodes[1], &sites.nodes[2]);
+    let node = &sites.nodes[1];
+    let hidden = &sites.nodes[2];
     sites.cut(&[0, 2], &[1, 3, 4]);
     let token = become_only_voter(hidden, "n2").await;
     lose(&sites, 0, &[1, 3, 4]).await;

@@ -56,8 +56,10 @@ async fn back_up(node: &Node) -> Vec<u8> {
 
 /// Starts a node from `backup`, with a clock that is `offset_s` ahead, and passes it to `test`.
 async fn restored<T>(backup: &[u8], offset_s: i64, test: impl AsyncFnOnce(&Node) -> T) -> T {
-    let (site, clock) = (Site::new(), Arc::new(OffsetClock(offset_s)));
-    let (file, data) = (site.data("backup"), site.data("new"));
+    let site = Site::new();
+    let clock = Arc::new(OffsetClock(offset_s));
+    let file = site.data("backup");
+    let data = site.data("new");
     fs::write(&file, backup).expect("the file is written");
     let keys = FileKeys {
         secrets: secrets().keys(""),

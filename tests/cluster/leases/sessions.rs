@@ -162,7 +162,8 @@ async fn a_holder_waits_for_what_a_release_recorded_although_no_neighbour_has_it
 #[tokio::test(flavor = "multi_thread")]
 async fn a_node_with_a_backlog_gives_out_a_lease_whose_holder_reads_all_of_it() {
     let sites = Sites::start(2, 1).await;
-    let (near, far) = (&sites.nodes[0], &sites.nodes[1]);
+    let near = &sites.nodes[0];
+    let far = &sites.nodes[1];
     let first = near.acquire("job", 60, 0).await.assert_success();
     sites.set_speed(&[0], &[1], 50_000);
     // Too many partitions for a session token, and bytes that cannot be compressed.
@@ -222,7 +223,8 @@ async fn two_holders_with_the_same_idempotency_key_do_not_both_get_the_lease() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_release_names_the_writes_of_its_session_also_when_its_own_node_is_lost() {
     let sites = Sites::start(2, 1).await;
-    let (writer, releaser) = (&sites.nodes[0], &sites.nodes[1]);
+    let writer = &sites.nodes[0];
+    let releaser = &sites.nodes[1];
     let lease = writer.acquire("job", 60, 0).await.assert_success();
     let written = patch(writer, &lease, json!({"first": 1})).await;
     assert_eq!(read(releaser, &written.session).await, json!({"first": 1}));
@@ -239,7 +241,8 @@ async fn a_release_names_the_writes_of_its_session_also_when_its_own_node_is_los
 async fn the_client_of_a_leader_reads_what_the_last_leader_wrote() {
     let sites = Sites::start(3, 1).await;
     let ttl = Duration::from_secs(60);
-    let (near, far) = (sites.nodes[1].client(), sites.nodes[2].client());
+    let near = sites.nodes[1].client();
+    let far = sites.nodes[2].client();
     let first = near
         .leases()
         .elect("job", "one", ttl)
@@ -269,7 +272,8 @@ async fn the_client_of_a_leader_reads_what_the_last_leader_wrote() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_release_with_an_invented_session_delays_no_later_holder() {
     let sites = Sites::start(2, 1).await;
-    let (node, member) = (&sites.nodes[0], &sites.nodes[1]);
+    let node = &sites.nodes[0];
+    let member = &sites.nodes[1];
     count_as_alive(node, member);
     let first = node.acquire("job", 60, 0).await.assert_success();
     patch(member, &first, json!({"first": 1})).await;

@@ -52,7 +52,8 @@ struct ShapedConnector {
 impl Connector for ShapedConnector {
     async fn connect(&self, address: &str) -> io::Result<Connection> {
         let to = NAMES.iter().position(|name| *name == address);
-        let (pair, mut links) = ((self.from, to.expect("it is a node")), self.links.clone());
+        let pair = (self.from, to.expect("it is a node"));
+        let mut links = self.links.clone();
         let _test_ended = links
             .wait_for(|links| !links[pair.0][pair.1].is_cut)
             .await
@@ -62,7 +63,8 @@ impl Connector for ShapedConnector {
         sleep(2 * delay).await;
         let connection = self.inner.connect(address).await?;
         let (near, far) = duplex(64 * 1_024);
-        let ((reading, writing), (far_reading, far_writing)) = (split(near), split(far));
+        let (reading, writing) = split(near);
+        let (far_reading, far_writing) = split(far);
         tokio::spawn(pass(far_reading, connection.writing, pair, links.clone()));
         tokio::spawn(pass(connection.reading, far_writing, pair, links));
         Ok(Connection {
@@ -180,10 +182,8 @@ impl Site {
         let id = EntityId::new(Collection::Kv, key).expect("a key");
         let written = self.peer.store.write_batch(move |batch| {
             batch.write_under(Some(&fence), &record, |edit| {
-                let (field, empty) = (
-                    FieldKey::Register(String::new()),
-                    grapevine_crdt::raw::Value::Bytes(Vec::new()),
-                );
+                let field = FieldKey::Register(String::new());
+                let empty = grapevine_crdt::raw::Value::Bytes(Vec::new());
                 Ok((vec![register_cell(field, empty, edit.dot, edit.time)], ()))
             })?;
             batch.write_under(Some(&fence), &id, |edit| {
@@ -279,7 +279,8 @@ impl Sites {
     /// Starts nodes that do not know each other yet.
     pub(super) async fn apart(count: usize) -> Self {
         let directory = tempfile::tempdir().expect("a temporary directory");
-        let (network, links) = (MemoryNetwork::default(), watch::Sender::default());
+        let network = MemoryNetwork::default();
+        let links = watch::Sender::default();
         let mut nodes = Vec::new();
         for (from, name) in NAMES.into_iter().take(count).enumerate() {
             let connector = ShapedConnector {

@@ -142,7 +142,8 @@ async fn a_write_that_is_not_confirmed_returns_its_token_and_its_result() {
     bob.shutdown().await;
     let create = request(&ann, "POST /v1/contacts", "majority").json(&json!({"name": "Ada"}));
     let response = send(create).await;
-    let (session, location) = (token(&response), response.headers()["location"].clone());
+    let session = token(&response);
+    let location = response.headers()["location"].clone();
     let problem = expect_problem(response, 504, None).await;
     assert_eq!(problem["result"]["status"], 201);
     assert_eq!(problem["result"]["value"]["name"], "Ada");

@@ -87,9 +87,11 @@ async fn a_cluster_is_restored_from_one_backup_of_each_shard() {
     shards.replicas.push(shards.gateway);
     close(shards.replicas).await;
 
-    let (site, mut nodes) = (shards.site, Vec::<Node>::new());
+    let site = shards.site;
+    let mut nodes = Vec::<Node>::new();
     for (name, (backup, partitions)) in ["new0", "new1"].into_iter().zip(backups) {
-        let (file, data) = (site.data("backup"), site.data(name));
+        let file = site.data("backup");
+        let data = site.data(name);
         fs::write(&file, backup).expect("the file is written");
         let keys = FileKeys {
             secrets: secrets().keys(""),
@@ -155,10 +157,8 @@ async fn every_topic_is_trimmed_by_a_node_that_has_it() {
         let limit = gateway.json(Method::PUT, topic, Some(json!({"retain_count": 1})));
         limit.await.expect("the limit is set");
         for _ in 0..2 {
-            let (path, message) = (
-                format!("{topic}/messages"),
-                json!({"author": "a", "body": "b"}),
-            );
+            let path = format!("{topic}/messages");
+            let message = json!({"author": "a", "body": "b"});
             let posted = gateway.json(Method::POST, &path, Some(message)).await;
             posted.expect("it is posted");
         }

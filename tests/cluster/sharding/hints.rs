@@ -119,7 +119,8 @@ async fn hints_survive_a_restart_and_reach_the_replica_in_the_end() {
     let hinted = expect(create(&gateway).await, 202).await;
     let id = hinted["key"].as_str().expect("the id of the contact");
     assert_eq!(expect(create(&gateway).await, 202).await["key"], id);
-    let (client, patch) = (client(&gateway), json!({"name": "Ada Byron"}));
+    let client = client(&gateway);
+    let patch = json!({"name": "Ada Byron"});
     let patched = client.contacts().patch(id, &patch, &Condition::None).await;
     assert!(
         matches!(patched, Err(ClientError::Hinted(_))),
@@ -154,7 +155,8 @@ async fn only_safe_writes_of_clients_that_ask_become_hints() {
     let (gateway, site) = lonely_gateway().await;
     let any = client(&gateway);
     let one = any.with_write_concern(WriteConcern::ONE);
-    let (none, text) = (&Condition::None, "text/plain");
+    let none = &Condition::None;
+    let text = "text/plain";
     let patch = async |patch| any.contacts().patch("ada", &patch, none).await.err();
     let errors = [
         one.kv().put("k", text, "1").await.err(),
@@ -313,7 +315,8 @@ async fn a_hint_that_a_lagging_replica_cannot_merge_is_sent_again() {
             .expect("stored");
     })
     .await;
-    let (client, patch) = (client(&gateway), json!({"title": "Countess"}));
+    let client = client(&gateway);
+    let patch = json!({"title": "Countess"});
     let patched = client.contacts().patch("ada", &patch, none).await;
     assert!(
         matches!(patched, Err(ClientError::Hinted(_))),
@@ -335,7 +338,8 @@ async fn a_hint_that_a_lagging_replica_cannot_merge_is_sent_again() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_hint_keeps_the_bytes_of_its_value() {
     let (gateway, site) = lonely_gateway().await;
-    let (client, bytes) = (client(&gateway), &b"[123456789012345678901, 1.0]\xff\0"[..]);
+    let client = client(&gateway);
+    let bytes = &b"[123456789012345678901, 1.0]\xff\0"[..];
     let put = client.kv().put("k", "application/json", bytes).await;
     put.expect("the write is accepted");
     let replica = start(config(&site, "shard0", &[&gateway])).await;

@@ -40,7 +40,8 @@ fn assert_stored(nodes: &[&Node], copies: usize, value: &[u8]) {
 
 /// Returns the partitions of user data of which a node has rows.
 fn with_rows(node: &Node) -> PartitionSet {
-    let (mut partitions, snapshot) = (PartitionSet::EMPTY, node.store().snapshot());
+    let mut partitions = PartitionSet::EMPTY;
+    let snapshot = node.store().snapshot();
     let scanned = snapshot.scan(Table::Entities.full_range(), &mut |key, _| {
         partitions.insert(PartitionId::new(key[0]));
         ControlFlow::Continue(())
@@ -54,10 +55,8 @@ async fn three_shards_keep_only_their_partitions_and_replicate_them() {
     let site = Site::new();
     let ann = site.start("ann", &[]).await;
     put_many(ann.store(), keys(), b"old").await;
-    let (bob, cat) = (
-        site.start("bob", &[&ann]).await,
-        site.start("cat", &[&ann]).await,
-    );
+    let bob = site.start("bob", &[&ann]).await;
+    let cat = site.start("cat", &[&ann]).await;
     let nodes = [&ann, &bob, &cat];
     all_equal(&nodes).await;
     apply(&nodes, &[], 2).await;

@@ -38,7 +38,8 @@ async fn read_all(mirror: &mut Mirror, api: &Api) {
 async fn assert_converges(mirror: &mut Mirror, protocol: Protocol, api: &Api) {
     let mirror = tokio::sync::Mutex::new(mirror);
     until("equal copies", async || {
-        let (mut mirror, mut fresh) = (mirror.lock().await, Mirror::new(protocol));
+        let mut mirror = mirror.lock().await;
+        let mut fresh = Mirror::new(protocol);
         read_all(&mut mirror, api).await;
         read_all(&mut fresh, api).await;
         let copies = (mirror.copy.clone(), fresh.copy);
@@ -82,7 +83,8 @@ async fn pages_are_full_and_have_each_entity_once() {
     let cluster = Cluster::start(3, 2).await;
     let gateway = cluster.api(&cluster.gateway);
     let session = gateway.write_many("", "1").await;
-    let (mut keys, mut since) = (BTreeSet::new(), String::new());
+    let mut keys = BTreeSet::new();
+    let mut since = String::new();
     loop {
         let page = gateway
             .read(&session, &format!("/v1/changes?limit=30{since}"))

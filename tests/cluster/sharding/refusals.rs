@@ -78,7 +78,8 @@ async fn a_rebalance_names_a_member_that_only_a_relay_reaches() {
         config.advertise_peer = Some(nobody().replace("http://", ""));
         start(config)
     };
-    let (east, west) = (behind_nat("east").await, behind_nat("west").await);
+    let east = behind_nat("east").await;
+    let west = behind_nat("west").await;
     sees_alive(&east, &["east", "home", "west"]).await;
     assert_refused(&east, Some(1), "the member west has no direct link").await;
     close(vec![east, west, home]).await;

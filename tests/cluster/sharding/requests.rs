@@ -125,7 +125,8 @@ async fn fill(node: &Node) {
         assert!(redis.read_reply().await.starts_with(':'));
     }
     for number in 0..5 {
-        let (key, value) = (format!("n1%7Bbig%7D{number}"), "x".repeat(400_000));
+        let key = format!("n1%7Bbig%7D{number}");
+        let value = "x".repeat(400_000);
         client.put_kv(&key, &value).await.expect("it is stored");
     }
 }
@@ -184,7 +185,9 @@ async fn every_list_has_the_items_of_a_node_without_a_layout_in_the_same_order()
 #[tokio::test(flavor = "multi_thread")]
 async fn without_a_replica_only_the_requests_for_its_partitions_fail() {
     let mut cluster = Cluster::start(1).await;
-    let (http, lost, kept) = (&cluster.http, key_on(2), key_on(0));
+    let http = &cluster.http;
+    let lost = key_on(2);
+    let kept = key_on(0);
     cluster.replicas.remove(2).shutdown().await;
     for path in [&format!("/v1/kv/{lost}"), "/v1/kv", "/v1/contacts?q=ada"] {
         let response = send(http, Method::GET, path, &Value::Null).await;
@@ -230,7 +233,8 @@ async fn without_a_replica_only_the_requests_for_its_partitions_fail() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_write_without_a_response_goes_to_no_other_replica_and_the_next_one_does() {
     let mut cluster = Cluster::start(2).await;
-    let (http, key) = (&cluster.http, key_on(0));
+    let http = &cluster.http;
+    let key = key_on(0);
     let primary = cluster.replicas.remove(0);
     // The writer thread of the primary waits, so the increment stays in its queue.
     let (resume, resumed) = mpsc::channel::<()>();

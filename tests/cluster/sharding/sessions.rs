@@ -17,7 +17,8 @@ const MAP: &str = "/v1/maps/state";
 #[tokio::test(flavor = "multi_thread")]
 async fn a_session_that_moves_between_nodes_reads_its_writes_and_its_token_stays_short() {
     let cluster = Cluster::start(3, 2).await;
-    let (apis, mut session) = (cluster.apis(), String::new());
+    let apis = cluster.apis();
+    let mut session = String::new();
     for (round, writer) in apis.iter().enumerate() {
         session = writer.write_many(&session, &round.to_string()).await;
         let parsed = SessionToken::from_text(&session).expect("the token is short enough");
@@ -68,7 +69,8 @@ async fn a_client_without_a_session_reads_its_writes_while_the_primary_returns()
     cluster.stop(0).await;
     gateway.write_many("", "1").await;
     let mut is_back = Box::pin(cluster.restart(0));
-    let (mut rounds_left, mut is_starting) = (20, true);
+    let mut rounds_left = 20;
+    let mut is_starting = true;
     while rounds_left > 0 {
         let read = async {
             let list = gateway.read("", "/v1/kv?limit=1000").await;
@@ -86,10 +88,8 @@ async fn a_client_without_a_session_reads_its_writes_while_the_primary_returns()
 /// Starts a cluster in which the gateway is the only voter.
 async fn with_voter(count: usize) -> Cluster {
     let cluster = Cluster::start(count, 2).await;
-    let (gateway, voters) = (
-        cluster.api(&cluster.gateway),
-        json!({"voters": ["gateway"]}),
-    );
+    let gateway = cluster.api(&cluster.gateway);
+    let voters = json!({"voters": ["gateway"]});
     succeed(|| gateway.request("PUT", "/v1/cluster/voters").json(&voters)).await;
     cluster
 }

@@ -29,10 +29,8 @@ async fn post(api: &Api, number: usize) {
 #[tokio::test(flavor = "multi_thread")]
 async fn listeners_get_every_change_across_the_first_layout_and_a_rebalance() {
     let cluster = Cluster::without_layout(2, |_| {}).await;
-    let (gateway, writer) = (
-        cluster.api(&cluster.gateway),
-        cluster.api(cluster.replica(0)),
-    );
+    let gateway = cluster.api(&cluster.gateway);
+    let writer = cluster.api(cluster.replica(0));
     let mut watch = open(&gateway, "/v1/watch?collection=kv").await;
     let mut topic = open(&gateway, STREAM).await;
     let mut count = 0;
@@ -91,10 +89,8 @@ async fn a_topic_stream_continues_after_the_failure_of_a_replica_and_on_another_
 #[tokio::test(flavor = "multi_thread")]
 async fn a_read_that_waits_for_a_counter_sees_increments_through_other_nodes() {
     let cluster = Cluster::start(1, 1).await;
-    let (gateway, replica) = (
-        cluster.api(&cluster.gateway),
-        cluster.api(cluster.replica(0)),
-    );
+    let gateway = cluster.api(&cluster.gateway);
+    let replica = cluster.api(cluster.replica(0));
     let waiting = succeed(|| gateway.request("GET", "/v1/counters/n?at-least=20&wait=60s"));
     let (response, ()) = tokio::join!(waiting, async {
         for _ in 0..20 {
@@ -114,7 +110,8 @@ async fn a_change_reaches_a_listener_without_its_partition_in_50_ms() {
     let mut watch = open(&cluster.api(&cluster.gateway), "/v1/watch").await;
     let mut times = Vec::new();
     for number in 0..100 {
-        let (key, began) = (format!("k{number}"), Instant::now());
+        let key = format!("k{number}");
+        let began = Instant::now();
         writer
             .write("", "PUT", &format!("/v1/kv/{key}"), &json!(1))
             .await;

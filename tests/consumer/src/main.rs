@@ -11,7 +11,8 @@ struct Note {
 
 #[tokio::main]
 async fn main() -> Result<(), Box<dyn std::error::Error>> {
-    let (mut tags, mut other) = (OrSet::new(), OrSet::new());
+    let mut tags = OrSet::new();
+    let mut other = OrSet::new();
     tags.insert(&mut Replica::new(|| 1), "work".to_owned());
     other.insert(&mut Replica::new(|| 2), "urgent".to_owned());
     tags.merge(&other.delta(&tags.version()));

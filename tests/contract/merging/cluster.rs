@@ -371,14 +371,16 @@ impl Cluster {
         else {
             return;
         };
-        let (own, has_version) = (NAMES.map(|_| Arc::default()), !client.observed.is_empty());
+        let own = NAMES.map(|_| Arc::default());
+        let has_version = !client.observed.is_empty();
         for (at_ms, operation) in client.edits {
             let data_type = self.history.data_type;
             let member = usize::from(
                 data_type == DataType::Set
                     && matches!(operation, Operation::Set(name, _) | Operation::Remove(name) if name == NAMES[1]),
             );
-            let (node, mut json) = (&mut self.nodes[index], offline_json(data_type, &operation));
+            let node = &mut self.nodes[index];
+            let mut json = offline_json(data_type, &operation);
             if json["op"] == "remove" && !has_version {
                 continue;
             }
@@ -387,7 +389,8 @@ impl Cluster {
             (json["at"], json["key"]) = (json!(at_ms), json!(KEY));
             json["version"] = json!(client.versions[member].to_text());
             let edit = OfflineEdit::from_json(&json, SCHEMA).expect("a valid edit");
-            let (id, time) = (edit.target.clone(), Timestamp::from_unix_ms(at_ms));
+            let id = edit.target.clone();
+            let time = Timestamp::from_unix_ms(at_ms);
             let command = OfflineCommand {
                 edit,
                 source: EditSource::Client(json),

@@ -160,7 +160,8 @@ fn random_step(data_type: DataType) -> impl Strategy<Value = Step> {
         .chain(pairs)
         .chain([vec![]])
         .collect();
-    let (node, protocol) = (|| 0..3_usize, select(vec![Protocol::Redis, Protocol::Http]));
+    let node = || 0..3_usize;
+    let protocol = select(vec![Protocol::Redis, Protocol::Http]);
     prop_oneof![
         16 => (node(), select([requests(data_type), more].concat()), protocol)
             .prop_map(|(node, request, protocol)| Step::Run(node, request, protocol)),
@@ -288,7 +289,8 @@ fn a_rate_limiter_does_not_grow_while_a_member_is_away_and_is_collected_in_the_e
         cluster.run(&[run(0, Add(name)), Step::Sync, run(2, Add(name))]);
         let mut sizes = Vec::new();
         for window in 0..60 {
-            let (first, second) = (window % 2, 1 - window % 2);
+            let first = window % 2;
+            let second = 1 - window % 2;
             cluster.run(&[
                 run(first, Add(name)),
                 Step::Pull(second, first),
@@ -379,7 +381,8 @@ fn a_collected_message_does_not_change_the_order_of_the_edits_of_evicted_nodes()
     // A topic with the name of the key is in the same partition.
     let id = Topic::new(KEY).expect("a valid name").request_id(&[0; 16]);
     let draft = MessageDraft::new("ann".into(), "hi".into()).expect("a valid message");
-    let (node, replica) = (&mut cluster.nodes[0], ReplicaId::from_bytes([1; 16]));
+    let node = &mut cluster.nodes[0];
+    let replica = ReplicaId::from_bytes([1; 16]);
     for is_post in [true, false] {
         let written = node.batch.write(&id, replica, cluster.now_ms, |edit| {
             Ok::<_, Infallible>(if is_post {
@@ -390,7 +393,8 @@ fn a_collected_message_does_not_change_the_order_of_the_edits_of_evicted_nodes()
         });
         assert!(written.is_ok());
     }
-    let (stable, ids) = (node.vector().clone(), vec![id.clone()]);
+    let stable = node.vector().clone();
+    let ids = vec![id.clone()];
     let collect = Op::from_claim(id.partition(), Claim::Collect { stable, ids });
     assert!(
         node.batch

@@ -206,7 +206,8 @@ impl Node {
 
     /// Returns from an eviction, with the whole state of `peer`.
     pub(super) fn rejoin(&mut self, peer: &Self, cause: RejoinCause) {
-        let (partition, state) = (self.id("").partition(), peer.batch.state());
+        let partition = self.id("").partition();
+        let state = peer.batch.state();
         let theirs = state.partition(partition);
         let page = read_state(
             &peer.batch,
@@ -216,7 +217,8 @@ impl Node {
             None,
             ONE_PAGE,
         );
-        let (page, mut builder) = (page.expect("the rows are valid"), RejoinBuilder::new(cause));
+        let page = page.expect("the rows are valid");
+        let mut builder = RejoinBuilder::new(cause);
         let cells = Op {
             entities: builder.add(page.entities),
             ..Op::from_claim(partition, Claim::Nothing)
@@ -255,16 +257,15 @@ impl Node {
 
     /// Corrects the counter, and deletes the idempotency records that are `stable`.
     pub(super) fn correct(&mut self, stable: VersionVector) {
-        let (state, stable) = (
-            self.batch.state().clone(),
-            [(self.id("").partition(), stable)].into(),
-        );
+        let state = self.batch.state().clone();
+        let stable = [(self.id("").partition(), stable)].into();
         let plan = RecordPlan::new((&self.batch, &state), &stable, u64::MAX, &BTreeMap::new());
         let mut plan = plan.expect("the rows are valid");
         for (id, mut correction) in plan.corrections(&self.batch, &state) {
             let replica = ReplicaId::from_bytes([self.replica; 16]);
             let written = self.batch.write(&id, replica, 0, |edit| {
-                (correction.cell.dot, correction.cell.rank) = (edit.dot, Rank::at(edit.time));
+                correction.cell.dot = edit.dot;
+                correction.cell.rank = Rank::at(edit.time);
                 Ok::<_, Infallible>(vec![correction])
             });
             assert!(written.is_ok());
@@ -291,7 +292,8 @@ impl Node {
 
     pub(super) fn visible(&self, now_ms: u64) -> Option<Visible> {
         let text = |bytes: Vec<u8>| String::from_utf8(bytes).expect("the value is a text");
-        let (entity, mut visible) = (self.entity(""), Visible::default());
+        let entity = self.entity("");
+        let mut visible = Visible::default();
         match self.data_type {
             DataType::KeyValue => {
                 let value = KeyValue::read(&entity, now_ms)?;

@@ -137,13 +137,15 @@ async fn connect_peers(
 ) {
     let mut connections = JoinSet::new();
     while let Ok((mut caller, _)) = listener.accept().await {
-        let (directory, conditions) = (directory.clone(), conditions.clone());
+        let directory = directory.clone();
+        let conditions = conditions.clone();
         connections.spawn(async move {
             let mut header = [0; HEADER_BYTES];
             if caller.read_exact(&mut header).await.is_err() {
                 return;
             }
-            let (from, to) = (usize::from(header[1]), usize::from(header[2]));
+            let from = usize::from(header[1]);
+            let to = usize::from(header[2]);
             if from >= MAX_NODES || to >= MAX_NODES {
                 return;
             }
@@ -233,7 +235,8 @@ async fn pass_datagrams(
         let [from, to, ..] = buffer[..read] else {
             continue;
         };
-        let (from, to) = (usize::from(from), usize::from(to));
+        let from = usize::from(from);
+        let to = usize::from(to);
         if from >= MAX_NODES || to >= MAX_NODES {
             continue;
         }
@@ -242,7 +245,8 @@ async fn pass_datagrams(
             continue;
         }
         let due = Instant::now() + delay(&link);
-        let (socket, datagram) = (socket.clone(), buffer[..read].to_vec());
+        let socket = socket.clone();
+        let datagram = buffer[..read].to_vec();
         let target = port_datagram(&directory, to);
         late.spawn(async move {
             sleep_until(due).await;
@@ -260,7 +264,8 @@ async fn connect_clients(
 ) {
     let mut connections = JoinSet::new();
     while let Ok((client, _)) = listener.accept().await {
-        let (to, conditions) = (to.clone(), conditions.clone());
+        let to = to.clone();
+        let conditions = conditions.clone();
         connections.spawn(async move {
             let Ok(mut server) = UnixStream::connect(to).await else {
                 return;

@@ -34,7 +34,8 @@ pub(crate) async fn run(
         let mut names: Vec<String> = (0..NODES).map(|node| format!("node{node}")).collect();
         names.shuffle(&mut rng);
         names.truncate([1, 3, 3, 3, 5][rng.random_range(0..5)]);
-        let (anew, node) = (rng.random_bool(0.5), &nodes[rng.random_range(0..NODES)]);
+        let anew = rng.random_bool(0.5);
+        let node = &nodes[rng.random_range(0..NODES)];
         let body = json!({"voters": names, "anew": anew});
         for _ in 0..ATTEMPTS {
             let set = node.json(Method::PUT, VOTERS, Some(body.clone())).await;

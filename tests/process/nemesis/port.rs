@@ -141,7 +141,8 @@ async fn send_out(
     to: usize,
 ) {
     let mut buffer = vec![0; MAX_DATAGRAM_BYTES];
-    (buffer[0], buffer[1]) = (byte(from), byte(to));
+    buffer[0] = byte(from);
+    buffer[1] = byte(to);
     loop {
         // An error means that the node is dead and its port closed.
         if let Ok(read) = socket.recv(&mut buffer[2..]).await {

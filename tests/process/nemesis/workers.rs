@@ -285,7 +285,8 @@ pub(crate) fn judge_updates(
         .filter_map(|holding| Some((holding.token, holding.update.as_ref()?)));
     let mut updates: Vec<(u64, &Update)> = updates.collect();
     updates.sort_by_key(|(token, _)| *token);
-    let (mut compared, mut wrong) = (0, Vec::new());
+    let mut compared = 0;
+    let mut wrong = Vec::new();
     for ((_, earlier), (token, later)) in updates.iter().zip(updates.iter().skip(1)) {
         let (Some(before), Some(after)) = (&earlier.result, &later.result) else {
             continue;

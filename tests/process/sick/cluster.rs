@@ -90,7 +90,8 @@ impl Cluster {
             .into_iter()
             .chain(flags.split_whitespace());
         start.more = flags.map(Into::into).collect();
-        let (library, data) = (self.directory.path().join("disk.so"), start.data.display());
+        let library = self.directory.path().join("disk.so");
+        let data = start.data.display();
         start.prelude = Some(format!(
             "export LD_PRELOAD='{}' SICK_DISK='{data}'",
             library.display()
@@ -222,7 +223,8 @@ impl Cluster {
         concern: &str,
         body: &Value,
     ) -> (u16, String) {
-        let (method, url) = (method.parse().expect("a method"), self.nodes[&0].url());
+        let method = method.parse().expect("a method");
+        let url = self.nodes[&0].url();
         let mut request = http_client().request(method, url + path).json(body);
         if !concern.is_empty() {
             request = request.header("grapevine-write-concern", concern);

@@ -35,22 +35,20 @@ pub(super) struct Load {
 
 impl Load {
     pub(super) fn start(node: &NodeProcess) -> Self {
-        let ((sender, rounds), (is_stopping, stop)) =
-            (watch::channel(Vec::new()), watch::channel(false));
-        let (url, redis, http) = (
-            node.url(),
-            node.redis.expect("it serves Redis"),
-            http_client(),
-        );
+        let (sender, rounds) = watch::channel(Vec::new());
+        let (is_stopping, stop) = watch::channel(false);
+        let url = node.url();
+        let redis = node.redis.expect("it serves Redis");
+        let http = http_client();
         tokio::spawn(async move {
             let mut running = JoinSet::new();
             while !*stop.borrow() {
-                let (url, http, sender) = (url.clone(), http.clone(), sender.clone());
+                let url = url.clone();
+                let http = http.clone();
+                let sender = sender.clone();
                 running.spawn(async move {
-                    let (key, began) = (
-                        format!("load{}", NEXT_KEY.fetch_add(1, SeqCst)),
-                        Instant::now(),
-                    );
+                    let key = format!("load{}", NEXT_KEY.fetch_add(1, SeqCst));
+                    let began = Instant::now();
                     let result = round(&http, &url, RedisClient::connect(redis).await, &key).await;
                     sender.send_modify(|rounds| rounds.push(Round { key, began, result }));
                 });

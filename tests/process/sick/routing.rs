@@ -67,7 +67,8 @@ async fn requests_succeed_five_seconds_after_each_fault_of_a_disk_and_count_once
         println!("{fault:?}");
         let loads = [0, 2, 3].map(|number| Load::start(&cluster.nodes[&number]));
         loads[0].until_rounds(20, Instant::now()).await;
-        let (cause, noticed) = (cluster.begin(fault), Instant::now() + NOTICED_WITHIN);
+        let cause = cluster.begin(fault);
+        let noticed = Instant::now() + NOTICED_WITHIN;
         // A request to the hanging disk would reach its timeout meanwhile.
         loads[0].until_rounds(600, noticed).await;
         cause
@@ -89,7 +90,8 @@ async fn a_planned_stop_fails_no_request_and_the_restarted_node_serves_no_old_va
     let mut flags = BEHIND_GATEWAY;
     flags[2] = "--drain-notice-ms 500";
     let mut cluster = Cluster::start(&flags, 3).await;
-    let (began, load) = (Instant::now(), Load::start(&cluster.nodes[&0]));
+    let began = Instant::now();
+    let load = Load::start(&cluster.nodes[&0]);
     for (number, value) in [(1, "second"), (2, "third")] {
         load.until_rounds(5, Instant::now()).await;
         let start = cluster.take(number).terminate();
@@ -129,7 +131,8 @@ async fn a_node_with_a_full_disk_does_not_download_the_same_data_again() {
             .expect("a number")
     };
     // The first pull finds that nothing fits. Without a pause, the next follows within 8 s.
-    let (before, after) = (received_after(4).await, received_after(9).await);
+    let before = received_after(4).await;
+    let after = received_after(9).await;
     assert!(after - before < 2_000, "{before} to {after}");
     fs::remove_file(ballast).expect("the fault ends");
     cluster.run("cluster wait --for 30");

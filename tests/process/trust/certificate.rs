@@ -18,7 +18,8 @@ fn issue(operator: &Operator, key: &KeyPair, year: i32) {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn an_expired_certificate_is_a_warning_and_the_good_one_stays() {
-    let (operator, key) = (Operator::new(&[]), KeyPair::generate().expect("a key"));
+    let operator = Operator::new(&[]);
+    let key = KeyPair::generate().expect("a key");
     fs::write(operator.path("key.pem"), key.serialize_pem()).expect("the file can be written");
     issue(&operator, &key, 2100);
     let mut start = operator.node("one", &[], &[]);

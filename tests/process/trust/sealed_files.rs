@@ -18,7 +18,8 @@ fn exported(operator: &Operator, name: &str, secrets: &[&str]) -> NodeProcess {
     if secrets.is_empty() {
         start.more.push("--insecure".into());
     }
-    let (node, token) = (NodeProcess::start(start), format!("{name}.token"));
+    let node = NodeProcess::start(start);
+    let token = format!("{name}.token");
     operator.text(&node, &token, &format!("kv put {name} {VALUE}"));
     operator.text(&node, &token, &format!("bundle export -o {name}.bundle"));
     node

@@ -25,7 +25,8 @@ async fn status(node: &NodeProcess) -> Value {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_copy_exchanges_nothing_with_the_original_even_with_its_settings_and_as_its_seed() {
     let directory = tempfile::tempdir().expect("a temporary directory can be made");
-    let (parent, file) = (directory.path(), directory.path().join("backup"));
+    let parent = directory.path();
+    let file = directory.path().join("backup");
     let ann = NodeProcess::start(Start::new("ann", parent, &[]));
     text_of(&ann.url(), &["kv", "put", "price", "3"]);
     text_of(&ann.url(), &["backup", "-o", text(&file)]);

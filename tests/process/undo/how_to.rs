@@ -47,8 +47,10 @@ fn the_commands_of_the_page_print_what_it_says() {
     let mut start = Start::new("ann", directory.path(), &[]);
     start.more = vec!["--cluster-secret-file".into(), secret.into()];
     let node = NodeProcess::start(start);
-    let (mut copy, mut copy_http) = (None, String::new());
-    let (mut output, mut checked) = (String::new(), 0);
+    let mut copy = None;
+    let mut copy_http = String::new();
+    let mut output = String::new();
+    let mut checked = 0;
     for block in PAGE.split("```").skip(1).step_by(2) {
         match block.split_once('\n').expect("a block has lines") {
             ("sh", script) if script.starts_with("grapevine serve") => {

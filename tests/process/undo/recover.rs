@@ -20,7 +20,8 @@ fn totals(node: &str, file: &str) -> Value {
 async fn a_recovery_reaches_all_nodes_and_a_second_one_on_another_node_changes_nothing() {
     let directory = tempfile::tempdir().expect("a temporary directory can be made");
     let nodes = joined(directory.path(), &["ann", "bob"]).await;
-    let (clients, [ann, bob]) = (clients(&nodes), [nodes[0].url(), nodes[1].url()]);
+    let clients = clients(&nodes);
+    let [ann, bob] = [nodes[0].url(), nodes[1].url()];
     let write_all = async |write: fn(String) -> Value| {
         let writes: Vec<Value> = (0..KEYS).map(|key| write(key.to_string())).collect();
         for writes in writes.chunks(500) {

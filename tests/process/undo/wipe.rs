@@ -95,7 +95,8 @@ async fn a_wiped_address_book_is_restored_with_one_command_on_a_node_that_never_
         Some(contact_card(number))
     })
     .await;
-    let (first, end) = (contacts, contacts + GROUPS);
+    let first = contacts;
+    let end = contacts + GROUPS;
     each_card(&phone, Method::PUT, first..end, |number| {
         Some(group_card(number - first, contacts))
     })
@@ -151,7 +152,8 @@ async fn a_wiped_address_book_is_restored_with_one_command_on_a_node_that_never_
 async fn a_contact_or_a_group_is_restored_by_its_name() {
     let directory = tempfile::tempdir().expect("a temporary directory can be made");
     let node = NodeProcess::start(Start::new("ann", directory.path(), &[]));
-    let (url, phone) = (node.url(), NodeClient::new(node.url()));
+    let url = node.url();
+    let phone = NodeClient::new(node.url());
     let names = ["Ída Holm", "Bo", "Bo"];
     each_card(&phone, Method::PUT, 0..3, |number| {
         Some(card(number, names[number], ""))

@@ -277,10 +277,8 @@ pub(super) fn horizon(world: &World, observed: &Observation<'_>) -> Checked {
         )
     };
     for (node, op) in published(observed).filter(|(_, op)| is_copy(op) && world.is_sharded()) {
-        let (horizon, vector) = (
-            world.horizon(node),
-            &world.nodes[node].state.partition(op.partition).vector,
-        );
+        let horizon = world.horizon(node);
+        let vector = &world.nodes[node].state.partition(op.partition).vector;
         let written = world.history.partitions.get(&op.partition);
         for (id, writes) in written.iter().flat_map(|written| &written.entities) {
             let is_forgotten = [Collection::Contacts, Collection::Kv].contains(&id.collection())

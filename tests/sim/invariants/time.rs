@@ -41,7 +41,8 @@ pub(crate) fn check(world: &World, observed: &Observation<'_>) -> Result<(), Str
         ));
     }
     if let Observation::Published { before, .. } = observed {
-        let (was, is) = (before.state.clock(), world.nodes[node].state.clock());
+        let was = before.state.clock();
+        let is = world.nodes[node].state.clock();
         if is < was {
             return Err(format!(
                 "node {node}: its clock went from {was:?} to {is:?}"

@@ -271,7 +271,8 @@ fn collectable(
         let others = stored
             .iter()
             .filter(|other| other.field() == cell.field() && other.dot != cell.dot);
-        let (mut alone, mut beaten) = (true, false);
+        let mut alone = true;
+        let mut beaten = false;
         for other in others {
             alone = false;
             beaten |= (other.rank, other.dot) > (cell.rank, cell.dot);

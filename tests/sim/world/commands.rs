@@ -154,14 +154,16 @@ impl World {
         if !node.has(request.partition()) {
             return;
         }
-        let (rows, clock) = (&node.rows, node.state.clock());
+        let rows = &node.rows;
+        let clock = node.state.clock();
         let budget = self.settings.budget;
         let readable = "rows in memory can be read";
         let message = match request {
             Request::Page(request) => self.page(number, &request),
             Request::State(requested) => {
                 let state = node.state.partition(requested.id.partition);
-                let (vector, cursor) = (requested.vector(), requested.cursor.as_ref());
+                let vector = requested.vector();
+                let cursor = requested.cursor.as_ref();
                 let page = read_state(rows, requested.id.partition, state, vector, cursor, budget);
                 requested.response(clock, state, page.expect(readable))
             }
@@ -219,7 +221,8 @@ impl World {
     }
 
     pub(super) fn run_comparison(&mut self, number: usize, comparison: &Comparison) {
-        let (after, upto) = (comparison.after.as_ref(), comparison.upto.as_ref());
+        let after = comparison.after.as_ref();
+        let upto = comparison.upto.as_ref();
         let rows = &self.nodes[number].rows;
         let ids = compare_listing(rows, comparison.partition, after, upto, &comparison.theirs);
         let ids = ids.expect("rows in memory can be read");

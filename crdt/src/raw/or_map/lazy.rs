@@ -156,7 +156,8 @@ mod tests {
             steps in prop::collection::vec((0..2_usize, 0..7_u8, 0..NAMES.len()), 1..30),
         ) {
             let dot = |replica, seq| Dot::new(ReplicaId::from_bytes([u8::from(replica == 1); 16]), Seq::new(seq));
-            let (empty, mut first) = (Entity::default(), Entity::default());
+            let empty = Entity::default();
+            let mut first = Entity::default();
             let map = OrMap::new(&empty);
             let mut filling = map.write(dot(0, 1), Timestamp::from_unix_ms(1), 1);
             for number in 0..LARGE_ENTITY_FIELDS {
@@ -165,8 +166,10 @@ mod tests {
             first.merge_under(None, filling.finish());
             let mut entities = [first.clone(), first];
             for (now_ms, (replica, kind, name)) in (2..).zip(steps) {
-                let (entity, name) = (entities[replica].clone(), NAMES[name]);
-                let (lazy, whole) = (LazyOrMap::new(&entity, now_ms), OrMap::new(&entity));
+                let entity = entities[replica].clone();
+                let name = NAMES[name];
+                let lazy = LazyOrMap::new(&entity, now_ms);
+                let whole = OrMap::new(&entity);
                 let partial = lazy.partial([name]);
                 let get = |map: &OrMap<'_>| map.get(name, now_ms).map(|value| (value.cell.clone(), value.sum));
                 prop_assert_eq!(get(&partial), get(&whole));

@@ -161,7 +161,8 @@ impl SharedLifetimes {
         {
             return self.remove_unused(stable, (dot, time));
         }
-        let (mut lifetimes, deadlines) = (self.lifetimes.clone(), self.lifetimes.deadlines());
+        let mut lifetimes = self.lifetimes.clone();
+        let deadlines = self.lifetimes.deadlines();
         for (id, deadline) in &deadlines {
             let has_ended = self.has_ended(*id, stable, before_ms) && !in_use.contains(id);
             if has_ended && *deadline != CLEANED {

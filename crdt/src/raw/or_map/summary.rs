@@ -63,7 +63,9 @@ fn value_bytes(fields: &[(FieldKey, Field)]) -> Option<BTreeMap<Generation, usiz
 impl SlotSum {
     fn new(fields: &[(FieldKey, Field)]) -> Option<Self> {
         let name = field_name(&fields.first()?.0);
-        let (mut owner, mut total, mut time) = (None, 0_i128, Timestamp::ZERO);
+        let mut owner = None;
+        let mut total = 0_i128;
+        let mut time = Timestamp::ZERO;
         let mut generations = Vec::with_capacity(fields.len());
         for (key, field) in fields {
             let cell = field.winner();
@@ -83,7 +85,8 @@ impl SlotSum {
                 time = time.max(run.time.min(cell.rank.time()));
             }
         }
-        let (least, greatest) = (*generations.iter().min()?, *generations.iter().max()?);
+        let least = *generations.iter().min()?;
+        let greatest = *generations.iter().max()?;
         let mut slot = Slot::new(owner?);
         slot.push(Count::absolute(total), greatest, time);
         Some(Self {
@@ -124,7 +127,8 @@ mod tests {
     /// Returns a number on which each start has counted. From `isolated_from` on, they have seen
     /// no other counts, and every `expiring`th of them has set a deadline.
     fn aged(isolated_from: u64, expiring: u64) -> Entity {
-        let (empty, mut entity) = (Entity::default(), Entity::default());
+        let empty = Entity::default();
+        let mut entity = Entity::default();
         for start in 0..STARTS {
             let is_isolated = start >= isolated_from;
             let map = OrMap::new(if is_isolated { &empty } else { &entity });

@@ -122,7 +122,8 @@ impl<'a> OrMap<'a> {
     /// where that gives the same results.
     pub(super) fn from_chunks(entity: &'a Entity, chunks: Vec<&'a Chunk>) -> Self {
         let metadata = Self::with_metadata(entity, []);
-        let (mut sums, mut fields) = (Vec::with_capacity(chunks.len()), Vec::new());
+        let mut sums = Vec::with_capacity(chunks.len());
+        let mut fields = Vec::new();
         for chunk in chunks {
             match &chunk.index().summary.slots {
                 Some(sum)
@@ -248,7 +249,8 @@ impl<'a> OrMap<'a> {
     #[must_use]
     pub fn get(&self, name: &str, now_ms: u64) -> Option<LiveField<'a>> {
         let value = self.values(name, now_ms).next();
-        let (mut cell, mut sum) = (value.map(|entry| entry.cell), 0_i128);
+        let mut cell = value.map(|entry| entry.cell);
+        let mut sum = 0_i128;
         for stored in self.slots_of(Some(name)) {
             if let Some(more) = stored.slot.sum(now_ms) {
                 sum = sum.saturating_add(more);

@@ -114,7 +114,8 @@ impl<'a> OrMapWrite<'a> {
         let value = value.map_or(Value::Tombstone, |(bytes, deadline)| {
             Content::Value(self.new_generation(deadline), bytes).into()
         });
-        let (key, nothing) = (register_key(), CausalContext::default());
+        let key = register_key();
+        let nothing = CausalContext::default();
         let stored = self.map.entity.field(&key).map(Field::winner);
         let Some(edit) = self.client_edit(stored, &nothing) else {
             self.replace(key, value);
@@ -162,7 +163,8 @@ impl<'a> OrMapWrite<'a> {
     pub fn set(&mut self, name: &str, bytes: Vec<u8>) -> &mut Self {
         let value = Content::Value(self.join(), bytes).into();
         self.cancel_increments(Some(name));
-        let (mut field, entries) = (value_key(name), self.map.entries_of(Some(name)));
+        let mut field = value_key(name);
+        let entries = self.map.entries_of(Some(name));
         let nothing = CausalContext::default();
         let Some(edit) = self.client_edit(entries.iter().map(|entry| entry.cell), &nothing) else {
             if entries.iter().any(|entry| *entry.key != field) {
@@ -171,7 +173,8 @@ impl<'a> OrMapWrite<'a> {
             self.replace(field, value);
             return self;
         };
-        let (rank, is_observed) = (edit.rank(&field), self.is_observed());
+        let rank = edit.rank(&field);
+        let is_observed = self.is_observed();
         let staying: Vec<_> = entries
             .iter()
             .filter(|entry| !is_observed(entry))

@@ -12,7 +12,8 @@ use crate::raw::{
 
 /// Merges the old cells of the entity into the slots of `map`.
 pub(super) fn add_legacy_slots(map: &mut OrMap<'_>) {
-    let (entity, generation) = (map.entity, map.lifetimes.resolve(Generation::LEGACY));
+    let entity = map.entity;
+    let generation = map.lifetimes.resolve(Generation::LEGACY);
     let slots = map
         .slots
         .drain(..)
@@ -34,7 +35,8 @@ pub(super) fn add_legacy_slots(map: &mut OrMap<'_>) {
         });
         stored.slot.to_mut().merge(&slot);
     };
-    let (removed, mut visible) = (entity.removed(), None);
+    let removed = entity.removed();
+    let mut visible = None;
     for (key, cell) in entity.legacy_cells() {
         let count = i128::from(cell.rank.get());
         let (name, owner, total) = match key {

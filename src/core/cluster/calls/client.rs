@@ -179,10 +179,13 @@ impl CallClient {
         let (sender, dialed) = watch::channel(None);
         connections.insert(node.store, dialed.clone());
         // A caller that gives up does not end the attempt.
-        let (client, store) = (self.clone(), node.store);
-        let (name, peer) = (node.name.to_owned(), node.peer.to_owned());
+        let client = self.clone();
+        let store = node.store;
+        let name = node.name.to_owned();
+        let peer = node.peer.to_owned();
         tokio::spawn(async move {
-            let (name, peer) = (name.as_str(), peer.as_str());
+            let name = name.as_str();
+            let peer = peer.as_str();
             let connection = client.dial(Callee { name, store, peer }).await;
             sender.send_replace(Some(connection));
         });
@@ -211,7 +214,8 @@ impl CallClient {
         let (info, opened) = dialed.map_err(CallError::NotRun)?;
         if info.store != node.store {
             opened.sender.abort();
-            let (name, other) = (&node.name, &info.name);
+            let name = &node.name;
+            let other = &info.name;
             return Err(CallError::NotRun(format!(
                 "{other} listens at {address}, not {name}"
             )));

@@ -64,7 +64,8 @@ pub async fn serve(
             link.sender.abort();
             continue;
         };
-        let (handler, stopping) = (handler.clone(), stopping.clone());
+        let handler = handler.clone();
+        let stopping = stopping.clone();
         tasks.spawn(async move {
             serve_link(link, &handler, &stopping).await;
             drop(permit);
@@ -84,7 +85,8 @@ async fn wait_for_room(sender: &LinkSender, bytes: usize) {
 }
 
 async fn serve_link(mut link: Link, handler: &Arc<dyn CallHandler>, stopping: &CancellationToken) {
-    let (running, sender) = (InFlightCalls::default(), link.sender.clone());
+    let running = InFlightCalls::default();
+    let sender = link.sender.clone();
     let drained = async {
         stopping.cancelled().await;
         timeout(handler.drain_timeout(), drain(&running, &sender)).await
@@ -136,7 +138,8 @@ async fn receive_calls(
                     let _ended = Envelope::Busy(number).send(&link.sender);
                     continue;
                 };
-                let (handler, sender) = (handler.clone(), link.sender.clone());
+                let handler = handler.clone();
+                let sender = link.sender.clone();
                 let in_flight = running.clone();
                 let task = tokio::spawn(async move {
                     wait_for_room(&sender, 0).await;

@@ -30,7 +30,8 @@ pub(super) async fn run(shared: Arc<Shared>, mut listener: impl Listener) {
                 let members = Arc::clone(&shared.addresses.borrow());
                 let is_of_member = members.iter().any(|member| counted_as(member) == host);
                 let waiting = shared.handshakes.enter(&connection.remote, is_of_member);
-                let (tasks, shared) = (&shared.tasks, Arc::clone(&shared));
+                let tasks = &shared.tasks;
+                let shared = Arc::clone(&shared);
                 tasks.spawn(async move {
                     session::run(&shared, connection, Role::Accepted, Some(waiting)).await;
                     drop(permit);

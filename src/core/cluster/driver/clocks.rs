@@ -174,7 +174,8 @@ impl Clocks {
     /// Returns why this node must not write now, if its own clock is wrong.
     pub(super) fn fault(&self, now: Now) -> Option<String> {
         let known = lock(&self.known);
-        let (mut agreeing, mut far_offsets) = (0, Vec::new());
+        let mut agreeing = 0;
+        let mut far_offsets = Vec::new();
         let samples = known.measured.values();
         for sample in samples.filter(|sample| sample.until_ms > now.monotonic_ms) {
             match sample.offset_now_ms(now) {

@@ -56,7 +56,9 @@ pub(super) async fn run(shared: Arc<Shared>) {
         let connected = Arc::clone(&up.borrow_and_update());
         let now = Instant::now();
         for (address, number) in due(&mut candidates, &connected, now) {
-            let (tasks, shared, ended) = (&shared.tasks, Arc::clone(&shared), ended_sender.clone());
+            let tasks = &shared.tasks;
+            let shared = Arc::clone(&shared);
+            let ended = ended_sender.clone();
             tasks.spawn(async move {
                 let attempt = attempt(&shared, &address, number).await;
                 let _stopping = ended.send((address, attempt)).await;

@@ -111,9 +111,11 @@ impl EventLoop {
         mut controls: mpsc::Receiver<Control>,
         mut inbound: mpsc::Receiver<Inbound>,
     ) {
-        let (mut next_tick, mut is_idle) = (pin!(sleep(Duration::ZERO)), false);
+        let mut next_tick = pin!(sleep(Duration::ZERO));
+        let mut is_idle = false;
         let shared = Arc::clone(&self.shared);
-        let (steps, mut phase) = (self.steps.clone(), shared.phase.subscribe());
+        let steps = self.steps.clone();
+        let mut phase = shared.phase.subscribe();
         let mut results = Vec::new();
         self.publish_conditions();
         loop {
@@ -197,7 +199,8 @@ impl EventLoop {
         events: impl IntoIterator<Item = Event>,
         memory: Option<&MemoryPermits>,
     ) {
-        let (view, now) = (StoreView::new(&self.shared), self.shared.now());
+        let view = StoreView::new(&self.shared);
+        let now = self.shared.now();
         let mut commands = std::mem::take(&mut self.commands);
         for event in events {
             if self.peers.is_empty() && !matches!(event, Event::Tick) {
@@ -206,7 +209,8 @@ impl EventLoop {
             self.engine
                 .step(now, event, &view, &mut self.rng, &mut commands);
         }
-        let (state, clock) = (view.snapshot.state(), view.snapshot.state().clock());
+        let state = view.snapshot.state();
+        let clock = view.snapshot.state().clock();
         self.shard_map.update(&self.shared, &self.engine, state);
         for command in commands.drain(..) {
             self.execute(command, clock, memory);

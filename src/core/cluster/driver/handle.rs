@@ -194,7 +194,8 @@ impl Driver {
     /// Sets the addresses with which this node introduces itself from now on.
     pub fn advertise(&self, http: String, peer: String) {
         let mut local = LocalPeer::clone(&self.local());
-        (local.http, local.peer) = (http, peer);
+        local.http = http;
+        local.peer = peer;
         self.shared.local.store(Arc::new(local));
     }
 
@@ -309,7 +310,8 @@ impl Driver {
     /// Returns the state of the partitions. A stopped driver reports only the alarms.
     pub async fn health(&self) -> Health {
         let status = self.request(|EventLoop { engine, shared, .. }| {
-            let (view, now) = (StoreView::new(shared), shared.now());
+            let view = StoreView::new(shared);
+            let now = shared.now();
             (engine.gc_status(&view, now), engine.divergences(now))
         });
         let (collection, divergences) = status.await;
@@ -427,7 +429,8 @@ impl Driver {
     ) -> Result<(PeerInfo, Link), String> {
         let handshake = self.dial(address, channel).await?;
         let handshake = handshake.ok_or_else(|| Refusal::Ourselves.to_string())?;
-        let (shared, sealed_with) = (Arc::clone(&self.shared), handshake.sealed_with);
+        let shared = Arc::clone(&self.shared);
+        let sealed_with = handshake.sealed_with;
         let sender = handshake.link.sender.clone();
         let guarding = async move { guard(&shared, sealed_with, &sender).await };
         self.shared.tasks.spawn(guarding);

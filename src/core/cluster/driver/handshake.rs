@@ -73,13 +73,16 @@ pub(super) async fn establish(
     role: Role,
     purpose: Purpose,
 ) -> Result<Handshake, HandshakeError> {
-    let (config, began) = (&shared.config, Instant::now());
-    let (keyring, cluster) = (&config.keyring, &config.local.cluster);
+    let config = &shared.config;
+    let began = Instant::now();
+    let keyring = &config.keyring;
+    let cluster = &config.local.cluster;
     let admission = admit(connection, role, keyring, cluster, config.versions);
     let admitted = timeout(config.handshake_timeout, admission)
         .await
         .map_err(|_| HandshakeError::Silent)??;
-    let (version, sealed_with) = (admitted.version, admitted.sealed_with);
+    let version = admitted.version;
+    let sealed_with = admitted.sealed_with;
     let traffic = shared.accounts.open();
     let mut link = Link::open(admitted.connection, &config.link, Arc::clone(&traffic));
     let local_hello = shared.hello(version).ok_or(HandshakeError::NotReady)?;

@@ -43,7 +43,8 @@ impl EventLoop {
             // The engine reads the store after this, so the peer hears of every commit.
             self.commits
                 .get_or_insert_with(|| self.shared.store.subscribe(MAX_COMMITS_WAITING));
-            let (replica, protocol) = (info.replica, info.version);
+            let replica = info.replica;
+            let protocol = info.version;
             tracing::info!(peer = info.name, %replica, protocol, "a peer is connected");
             self.step(Event::PeerUp(info));
             // It follows our report, so that the peer knows our partitions when it trusts us.

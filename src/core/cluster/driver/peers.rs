@@ -134,7 +134,8 @@ impl Peers {
     pub(super) fn set_condition(&mut self, replica: ReplicaId, condition: Condition) {
         if let Some(peer) = self.0.get_mut(&replica) {
             if !condition.is_writable() && condition != peer.condition {
-                let (peer, condition) = (&peer.info.name, condition.name());
+                let peer = &peer.info.name;
+                let condition = condition.name();
                 tracing::warn!(peer, condition, "a peer cannot store writes");
             }
             peer.condition = condition;

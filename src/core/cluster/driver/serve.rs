@@ -50,7 +50,8 @@ async fn serve(shared: Arc<Shared>, mut waiting: mpsc::Receiver<PageRequest>) {
         let Ok(reader) = Arc::clone(&readers).acquire_owned().await else {
             return;
         };
-        let (tasks, shared) = (&shared.tasks, Arc::clone(&shared));
+        let tasks = &shared.tasks;
+        let shared = Arc::clone(&shared);
         tasks.spawn_blocking(move || {
             respond(&shared, request);
             drop(reader);
@@ -77,18 +78,21 @@ fn respond(shared: &Shared, page_request: PageRequest) {
 }
 
 fn read_page(shared: &Shared, request: Request) -> anyhow::Result<Frame> {
-    let (snapshot, partition) = (&*shared.store.snapshot(), request.partition());
+    let snapshot = &*shared.store.snapshot();
+    let partition = request.partition();
     snapshot.require_present(partition)?;
     let clock = snapshot.state().clock();
     let state = snapshot.state().partition(partition);
     let message = match request {
         Request::Page(request) => {
-            let (base, cursor) = (&request.base, request.cursor);
+            let base = &request.base;
+            let cursor = request.cursor;
             let page = snapshot.delta(partition, base, cursor, PAGE_BUDGET)?;
             request.response(clock, state, page)
         }
         Request::State(request) => {
-            let (vector, cursor) = (request.vector(), request.cursor.as_ref());
+            let vector = request.vector();
+            let cursor = request.cursor.as_ref();
             let page = read_state(snapshot, partition, state, vector, cursor, LIST_BUDGET)?;
             request.response(clock, state, page)
         }

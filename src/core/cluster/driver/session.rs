@@ -79,7 +79,8 @@ pub(super) async fn run(
         }
     };
     drop(waiting);
-    let (peer, since) = (handshake.theirs.replica, Instant::now());
+    let peer = handshake.theirs.replica;
+    let since = Instant::now();
     let mut least = Duration::ZERO;
     if let Purpose::Calls(channel) = handshake.purpose {
         call_links::hand_over(shared, handshake, channel).await;
@@ -101,8 +102,11 @@ pub(super) async fn run(
 
 /// Gives a link to the event loop, and returns when it has ended.
 async fn run_data_link(shared: &Shared, handshake: Handshake) {
-    let (ours, theirs, remote) = (handshake.ours, handshake.theirs, handshake.link.remote);
-    let (sender, mut receiver) = (handshake.link.sender, handshake.link.receiver);
+    let ours = handshake.ours;
+    let theirs = handshake.theirs;
+    let remote = handshake.link.remote;
+    let sender = handshake.link.sender;
+    let mut receiver = handshake.link.receiver;
     shared.counters().handshakes += 1;
     receiver.trust();
     if ours.metered || theirs.metered {
@@ -110,7 +114,9 @@ async fn run_data_link(shared: &Shared, handshake: Handshake) {
         sender.set_keep_alive_period(period);
         receiver.end_after(3 * period);
     }
-    let (peer, store, name) = (theirs.replica, theirs.store, theirs.name.clone());
+    let peer = theirs.replica;
+    let store = theirs.store;
+    let name = theirs.name.clone();
     let number = NEXT_LINK.fetch_add(1, Ordering::Relaxed);
     let link = LinkId { peer, number };
     let open = OpenLink {

@@ -23,7 +23,8 @@ pub(super) struct ShardMapSource {
 impl ShardMapSource {
     /// Publishes the first map, in which no peer is up yet.
     pub(super) fn new(shared: &Shared) -> Self {
-        let (mut source, snapshot) = (Self::default(), shared.store.snapshot());
+        let mut source = Self::default();
+        let snapshot = shared.store.snapshot();
         let state = snapshot.state();
         if let Some(stored) = state.layout() {
             source.read_members(shared, state);
@@ -56,7 +57,8 @@ impl ShardMapSource {
         shared: &Shared,
         statuses: &BTreeMap<Uuid, ShardStatus>,
     ) -> BTreeMap<Uuid, ShardNode> {
-        let (us, local) = (shared.store.identity().store_id, shared.local.load());
+        let us = shared.store.identity().store_id;
+        let local = shared.local.load();
         let members = self.members.members.values();
         let members = members.map(|member| (member.store_id, &member.name, &member.peer));
         let conditions = shared.conditions.load();

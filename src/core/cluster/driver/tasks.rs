@@ -145,9 +145,11 @@ async fn collect_from(
 }
 
 async fn compare(shared: &Shared, comparison: Comparison) -> Event {
-    let (repair, partition) = (comparison.repair, comparison.partition);
+    let repair = comparison.repair;
+    let partition = comparison.partition;
     let compared = shared.read(move |snapshot| {
-        let (after, upto) = (comparison.after.as_ref(), comparison.upto.as_ref());
+        let after = comparison.after.as_ref();
+        let upto = comparison.upto.as_ref();
         compare_listing(snapshot, partition, after, upto, &comparison.theirs)
     });
     let warn = |error: &StoreError| shared.warn(&format!("cannot repair a partition: {error}"));

@@ -96,7 +96,8 @@ impl EventLoop {
         for PeerReport { info, status, .. } in self.reports() {
             let replica = status.replica;
             if status.is_stalled && self.shared.warnings.is_due(&format!("stalled {replica}")) {
-                let (peer, backlog) = (info.map(|info| info.name), status.backlog);
+                let peer = info.map(|info| info.name);
+                let backlog = status.backlog;
                 tracing::warn!(peer, %replica, ?backlog, "sync with a member has stalled");
             }
         }

@@ -45,8 +45,10 @@ impl Rotation {
         }
         let others = || all().filter(|address| *address != preferred);
         let seeds = addresses.seeds.iter().filter(|seed| *seed != preferred);
-        let (seeds, members) = (seeds.count(), others().count());
-        let (turn, members) = (attempt / 2, members - seeds);
+        let seeds = seeds.count();
+        let members = others().count();
+        let turn = attempt / 2;
+        let members = members - seeds;
         // Behind a firewall, only the seeds may be reachable. So after each has had one turn, they
         // get every second one, however many members there are.
         let index = match turn.checked_sub(seeds) {

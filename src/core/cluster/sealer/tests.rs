@@ -63,7 +63,8 @@ fn now(outgoing: Outgoing) -> Vec<u8> {
 
 #[test]
 fn a_first_message_needs_one_extra_round_trip_and_its_answer_none() {
-    let ((mut ann, _a), (mut bob, _b)) = (sealer(1, &[7]), sealer(2, &[7]));
+    let (mut ann, _a) = sealer(1, &[7]);
+    let (mut bob, _b) = sealer(2, &[7]);
     meet(&mut ann, &mut bob, b"syn");
     // The first message brought the token for the reply.
     let reply = now(bob.prepare(ANN, b"syn-ack".to_vec()));
@@ -74,7 +75,8 @@ fn a_first_message_needs_one_extra_round_trip_and_its_answer_none() {
 
 #[test]
 fn a_recorded_datagram_is_refused_by_the_same_another_and_a_restarted_node() {
-    let ((mut ann, _a), (mut bob, _b)) = (sealer(1, &[7]), sealer(2, &[7]));
+    let (mut ann, _a) = sealer(1, &[7]);
+    let (mut bob, _b) = sealer(2, &[7]);
     let recorded = meet(&mut ann, &mut bob, b"syn");
     assert_eq!(bob.take(ANN, &recorded), Err(SealError::Repeated));
     let refused = |sealer: &mut Sealer, from| match sealer.take(from, &recorded) {
@@ -89,7 +91,8 @@ fn a_recorded_datagram_is_refused_by_the_same_another_and_a_restarted_node() {
 
 #[test]
 fn a_captured_datagram_from_another_address_gets_a_short_answer_only() {
-    let ((mut ann, _a), (mut bob, _b)) = (sealer(1, &[7]), sealer(2, &[7]));
+    let (mut ann, _a) = sealer(1, &[7]);
+    let (mut bob, _b) = sealer(2, &[7]);
     meet(&mut ann, &mut bob, b"syn");
     let fresh = now(ann.prepare(BOB, b"syn".repeat(100)));
     let Ok(Incoming::Unproven(reply)) = bob.take(EVE, &fresh) else {
@@ -102,7 +105,8 @@ fn a_captured_datagram_from_another_address_gets_a_short_answer_only() {
 
 #[test]
 fn a_restarted_node_is_reachable_after_one_lost_message() {
-    let ((mut ann, _a), (mut bob, _b)) = (sealer(1, &[7]), sealer(2, &[7]));
+    let (mut ann, _a) = sealer(1, &[7]);
+    let (mut bob, _b) = sealer(2, &[7]);
     meet(&mut ann, &mut bob, b"syn");
     let (mut bob, _b) = sealer(9, &[7]);
     let lost = now(ann.prepare(BOB, b"syn".to_vec()));
@@ -116,7 +120,8 @@ fn a_restarted_node_is_reachable_after_one_lost_message() {
 
 #[test]
 fn an_old_answer_does_not_replace_a_valid_token() {
-    let ((mut ann, _a), (mut bob, _b)) = (sealer(1, &[7]), sealer(2, &[7]));
+    let (mut ann, _a) = sealer(1, &[7]);
+    let (mut bob, _b) = sealer(2, &[7]);
     let Outgoing::AfterToken(greeting) = ann.prepare(BOB, b"syn".to_vec()) else {
         panic!("ann has no token for bob yet");
     };
@@ -131,7 +136,8 @@ fn an_old_answer_does_not_replace_a_valid_token() {
 
 #[test]
 fn a_peer_that_answers_from_another_of_its_addresses_is_understood() {
-    let ((mut ann, _a), (mut bob, _b)) = (sealer(1, &[7]), sealer(2, &[7]));
+    let (mut ann, _a) = sealer(1, &[7]);
+    let (mut bob, _b) = sealer(2, &[7]);
     // Bob receives at BOB, but sends from EVE.
     meet(&mut ann, &mut bob, b"syn");
     let reply = now(bob.prepare(ANN, b"syn-ack".to_vec()));
@@ -150,7 +156,8 @@ fn a_peer_that_answers_from_another_of_its_addresses_is_understood() {
 #[test]
 fn nodes_one_step_apart_in_a_change_of_secrets_understand_each_other() {
     let steps: [&[u8]; 4] = [&[7], &[7, 8], &[8, 7], &[8]];
-    let ((mut ann, ann_keys), (mut bob, bob_keys)) = (sealer(1, steps[0]), sealer(2, steps[0]));
+    let (mut ann, ann_keys) = sealer(1, steps[0]);
+    let (mut bob, bob_keys) = sealer(2, steps[0]);
     meet(&mut ann, &mut bob, b"syn");
     let both = |ann: &mut Sealer, bob: &mut Sealer| {
         let there = now(ann.prepare(BOB, b"there".to_vec()));
@@ -173,7 +180,8 @@ fn nodes_one_step_apart_in_a_change_of_secrets_understand_each_other() {
 
 #[test]
 fn a_node_without_a_secret_and_one_with_a_secret_refuse_each_other() {
-    let ((mut open, _o), (mut sealed, _s)) = (sealer(1, &[]), sealer(2, &[7]));
+    let (mut open, _o) = sealer(1, &[]);
+    let (mut sealed, _s) = sealer(2, &[7]);
     let plain = now(open.prepare(BOB, vec![1, 2, 3]));
     assert_eq!(plain, [1, 2, 3]);
     assert_eq!(sealed.take(ANN, &plain), Err(SealError::Unsealed));
@@ -185,21 +193,24 @@ fn a_node_without_a_secret_and_one_with_a_secret_refuse_each_other() {
 
 #[test]
 fn a_message_that_is_too_large_for_a_datagram_is_returned() {
-    let ((mut open, _o), (mut sealed, _s)) = (sealer(1, &[]), sealer(2, &[7]));
+    let (mut open, _o) = sealer(1, &[]);
+    let (mut sealed, _s) = sealer(2, &[7]);
     let largest = vec![1; MAX_DATAGRAM_BYTES];
     assert_eq!(now(open.prepare(BOB, largest.clone())), largest);
     assert_eq!(
         sealed.prepare(BOB, largest.clone()),
         Outgoing::TooLarge(largest)
     );
-    let ((mut ann, _a), (mut bob, _b)) = (sealer(1, &[7]), sealer(2, &[7]));
+    let (mut ann, _a) = sealer(1, &[7]);
+    let (mut bob, _b) = sealer(2, &[7]);
     let largest = vec![1; MAX_DATAGRAM_BYTES - SEALED_EXTRA_BYTES];
     assert_eq!(meet(&mut ann, &mut bob, &largest).len(), MAX_DATAGRAM_BYTES);
 }
 
 #[test]
 fn state_is_bounded_and_a_recording_is_refused_after_windows_are_cleared() {
-    let ((mut ann, _a), (mut bob, _b)) = (sealer(1, &[7]), sealer(2, &[7]));
+    let (mut ann, _a) = sealer(1, &[7]);
+    let (mut bob, _b) = sealer(2, &[7]);
     let recorded = meet(&mut ann, &mut bob, b"syn");
     for process in 0..u32::try_from(MAX_PROCESSES).expect("few") + 10 {
         let id = DatagramId {
@@ -238,7 +249,8 @@ fn a_node_does_not_answer_its_own_datagram() {
 
 #[test]
 fn the_answer_to_a_recorded_greeting_does_not_replace_a_token() {
-    let ((mut ann, _a), (mut bob, _b)) = (sealer(1, &[7]), sealer(2, &[7]));
+    let (mut ann, _a) = sealer(1, &[7]);
+    let (mut bob, _b) = sealer(2, &[7]);
     let Outgoing::AfterToken(greeting) = ann.prepare(BOB, b"syn".to_vec()) else {
         panic!("ann has no token for bob yet");
     };

@@ -94,7 +94,8 @@ impl LinkSender {
         let is_waiting = self.waiting_bytes() > 0;
         let mut current = lock(&self.0.activity);
         let activity = *current;
-        (current.page, current.sending) = (false, false);
+        current.page = false;
+        current.sending = false;
         Activity {
             sending: activity.sending && is_waiting,
             congested: self.0.outbox.is_congested(),

@@ -70,7 +70,8 @@ impl Queue {
     /// frame.
     fn take(&mut self, limit: usize, plain: &mut Vec<u8>) -> bool {
         let frame = self.first().unwrap_or_default();
-        let (length, end) = (frame.len(), frame.len().min(self.offset + limit));
+        let length = frame.len();
+        let end = frame.len().min(self.offset + limit);
         plain.extend_from_slice(&frame[self.offset..end]);
         self.offset = end;
         if end == length {
@@ -85,7 +86,8 @@ impl Queue {
     /// `max_bytes`. Returns their number.
     fn drop_late(&mut self, max_bytes: usize, now: Instant) -> usize {
         let begun = self.first().filter(|_| self.offset > 0).map(<[u8]>::len);
-        let (retained, retained_bytes) = (usize::from(begun.is_some()), begun.unwrap_or(0));
+        let retained = usize::from(begun.is_some());
+        let retained_bytes = begun.unwrap_or(0);
         let oldest = self.frames.get(retained);
         let is_late = oldest.is_some_and(|(_, at)| now.duration_since(*at) > PUSHES_DROPPED_AFTER);
         if !is_late || self.bytes - retained_bytes <= max_bytes {
@@ -237,7 +239,8 @@ impl Outbox {
 
     /// Records a data chunk for the peer. Returns the size of the send window.
     pub(super) fn record_sent(&self, bytes: usize) -> usize {
-        let (window, now) = (&mut lock(&self.state).window, Instant::now());
+        let window = &mut lock(&self.state).window;
+        let now = Instant::now();
         window.record_sent(bytes, now);
         window.bytes(now)
     }
@@ -383,7 +386,8 @@ mod tests {
 
     #[test]
     fn the_lanes_take_turns() {
-        let (outbox, traffic) = (Outbox::new(&LinkConfig::default()), Traffic::default());
+        let outbox = Outbox::new(&LinkConfig::default());
+        let traffic = Traffic::default();
         assert!(outbox.put(Lane::Page, frame(100_000)));
         assert!(outbox.push(frame(100_000), &traffic));
         let sent = [(); 4].map(|()| outbox.next(&mut Vec::new(), &traffic));
@@ -397,7 +401,8 @@ mod tests {
             max_push_frames: 2,
             ..LinkConfig::default()
         };
-        let (outbox, traffic) = (Outbox::new(&config), Traffic::default());
+        let outbox = Outbox::new(&config);
+        let traffic = Traffic::default();
         let push = || outbox.push(frame(10), &traffic);
         assert_eq!([push(), push(), push()], [true, true, false]);
         // A request that the peer sent before it received all pushes does not count.

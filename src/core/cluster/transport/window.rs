@@ -92,10 +92,14 @@ mod tests {
     /// and the longest wait in its queue.
     fn simulate(bytes_per_second: u32, round_trip: Duration) -> (f64, Duration) {
         const CHUNK: u32 = 8 * 1024;
-        let (start, mut window) = (Instant::now(), SendWindow::default());
+        let start = Instant::now();
+        let mut window = SendWindow::default();
         let transmission = Duration::from_secs(CHUNK.into()) / bytes_per_second;
-        let (mut now, mut idle_at, mut acks) = (start, start, VecDeque::new());
-        let (mut busy, mut longest) = (Duration::ZERO, Duration::ZERO);
+        let mut now = start;
+        let mut idle_at = start;
+        let mut acks = VecDeque::new();
+        let mut busy = Duration::ZERO;
+        let mut longest = Duration::ZERO;
         while now < start + Duration::from_secs(60) {
             while window.is_open(now) {
                 window.record_sent(CHUNK as usize, now);

@@ -34,7 +34,8 @@ pub(super) async fn run(mut writing: WriteHalf, link: Arc<LinkState>) {
 
 async fn write_chunks(writing: &mut WriteHalf, link: &LinkState) -> Result<(), FrameError> {
     let stalled = || FrameError::Stalled(link.stalled_after);
-    let (mut plain, mut chunk) = (Vec::new(), Vec::new());
+    let mut plain = Vec::new();
+    let mut chunk = Vec::new();
     // A second link to a peer carries nothing, and needs no memory for compression.
     let mut compressor = None;
     let mut written_at = Instant::now();

@@ -228,7 +228,8 @@ mod tests {
     #[test]
     fn a_token_keeps_the_last_write_of_each_partition_and_replica() {
         let [seven, eight] = [7, 8].map(PartitionId::new);
-        let (mut token, mut other) = (SessionToken::default(), SessionToken::default());
+        let mut token = SessionToken::default();
+        let mut other = SessionToken::default();
         token.insert(eight, dot(2, 5));
         token.insert(seven, dot(2, 4));
         token.insert(seven, dot(3, 0));

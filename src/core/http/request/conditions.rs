@@ -56,7 +56,8 @@ pub(crate) fn lease(headers: &HeaderMap) -> Result<Option<Fence>, ServiceError> 
         return Ok(None);
     }
     let text = |name: HeaderName| Some(headers.get(name)?.to_str().unwrap_or(""));
-    let (lease, token) = (text(LEASE), text(FENCING_TOKEN));
+    let lease = text(LEASE);
+    let token = text(FENCING_TOKEN);
 
     let name = lease.map(|name| percent_decode_str(name).decode_utf8());
     let Some(Ok(name)) = name else {

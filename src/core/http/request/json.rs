@@ -23,7 +23,8 @@ const VALUES_PER_OBJECT: usize = 10;
 
 /// Refuses JSON that would take too much memory when it is parsed.
 pub(super) fn check_size(bytes: &[u8]) -> Result<(), Problem> {
-    let (mut values, mut is_text) = (0, false);
+    let mut values = 0;
+    let mut is_text = false;
     let mut bytes = bytes.iter();
     while let Some(byte) = bytes.next() {
         match (byte, is_text) {

@@ -153,10 +153,8 @@ mod tests {
     #[test]
     fn only_pages_of_the_same_machine_may_use_a_node_on_loopback() {
         let allows = |origin: &'static str, host: &'static str| {
-            let (origin, host) = (
-                HeaderValue::from_static(origin),
-                HeaderValue::from_static(host),
-            );
+            let origin = HeaderValue::from_static(origin);
+            let host = HeaderValue::from_static(host);
             let headers = HeaderMap::from_iter([(ORIGIN, origin), (HOST, host)]);
             Cors::default().allowed(&headers).is_some()
         };

@@ -58,7 +58,8 @@ impl<S> WatchedStream<S> {
     /// Notes the beginning of a request.
     pub(super) fn begin_request(&self, is_watched: bool) {
         let mut state = lock(&self.0);
-        (state.is_watched, state.grace) = (is_watched, None);
+        state.is_watched = is_watched;
+        state.grace = None;
     }
 }
 
@@ -111,7 +112,8 @@ impl<S: AsyncWrite + Unpin> AsyncWrite for WatchedStream<S> {
     ) -> Poll<io::Result<usize>> {
         let mut state = lock(&self.0);
         let written = Pin::new(&mut state.stream).poll_write(context, bytes);
-        (state.is_blocked, state.grace) = (written.is_pending(), None);
+        state.is_blocked = written.is_pending();
+        state.grace = None;
         written
     }
 
@@ -122,7 +124,8 @@ impl<S: AsyncWrite + Unpin> AsyncWrite for WatchedStream<S> {
     ) -> Poll<io::Result<usize>> {
         let mut state = lock(&self.0);
         let written = Pin::new(&mut state.stream).poll_write_vectored(context, pieces);
-        (state.is_blocked, state.grace) = (written.is_pending(), None);
+        state.is_blocked = written.is_pending();
+        state.grace = None;
         written
     }
 

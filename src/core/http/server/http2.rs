@@ -46,7 +46,8 @@ pub(super) async fn serve<S, A, F>(
     let progress = Progress::new();
     let requests = progress.clone();
     let handler = move |request| {
-        let (tracked, response_future) = (requests.begin(), handler(with_host(request)));
+        let tracked = requests.begin();
+        let response_future = handler(with_host(request));
         async move { Ok::<_, Infallible>(response_future.await?.map(|body| tracked.with(body))) }
     };
     let stalled = async |limit: Duration| {

@@ -48,7 +48,9 @@ impl OfflineOperation for Operation {
         offline: &OfflineWrite<'_>,
         context: MergeContext<'_>,
     ) -> (Vec<FieldCell>, EditOutcome) {
-        let (entity, dot, now_ms) = (context.entity, context.dot, context.time.unix_ms());
+        let entity = context.entity;
+        let dot = context.dot;
+        let now_ms = context.time.unix_ms();
         if matches!(self, Self::Remove) && entity.field(&trace(edit)).is_some() {
             return (Vec::new(), EditOutcome::AlreadyThere);
         }

@@ -14,7 +14,8 @@ impl OfflineEdit {
         let id = Uuid::try_parse(id).map_err(|_| "id must be a UUID")?;
         let at_ms = object.get("at").and_then(read_instant);
         let at_ms = at_ms.ok_or("at must be a time: RFC 3339, or milliseconds since 1970")?;
-        let (name, op) = (text(object, "collection")?, text(object, "op")?);
+        let name = text(object, "collection")?;
+        let op = text(object, "op")?;
         let read = match Collection::from_user_name(name) {
             Some(collection) => {
                 let read = (schema.hooks(collection).offline)(op, object, id)?;

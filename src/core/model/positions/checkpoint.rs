@@ -64,7 +64,8 @@ impl StoredWrites {
     /// Returns what all of `checkpoints` held, as far as this reader can know.
     pub fn common_cut(&self, checkpoints: impl IntoIterator<Item = Checkpoint>) -> Cut {
         // The least writes of the incarnations that differ here, and in how many checkpoints they do.
-        let (mut differing, mut total) = (BTreeMap::<ReplicaId, (Writes, usize)>::new(), 0);
+        let mut differing = BTreeMap::<ReplicaId, (Writes, usize)>::new();
+        let mut total = 0;
         for Checkpoint { active, others } in checkpoints {
             let unknown = self
                 .by_hash
@@ -251,7 +252,8 @@ impl Horizon {
     /// Returns the part with the writes of `replica`.
     #[must_use]
     pub fn part(&self, replica: ReplicaId) -> Self {
-        let (mut cut, time) = (Cut::default(), self.time);
+        let mut cut = Cut::default();
+        let time = self.time;
         for id in PartitionId::user_partitions() {
             let seq = self.cut.vector(id).get(replica);
             cut.set(id, VersionVector::from_iter([(replica, seq)]));

@@ -76,7 +76,8 @@ mod tests {
     fn the_rejoins_in_a_log_of_the_first_release_can_be_read() -> Result<(), codec::CodecError> {
         let read =
             |old: Option<(Timestamp, Timestamp)>| codec::decode::<IssueKind>(&codec::encode(&old)?);
-        let (earliest, latest) = (Timestamp::ZERO, Timestamp::MAX);
+        let earliest = Timestamp::ZERO;
+        let latest = Timestamp::MAX;
         assert_eq!(read(None)?, IssueKind::Legacy);
         assert_eq!(
             read(Some((earliest, latest)))?,

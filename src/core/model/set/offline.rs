@@ -47,10 +47,11 @@ impl OfflineOperation for Operation {
         offline: &OfflineWrite<'_>,
         context: MergeContext<'_>,
     ) -> (Vec<FieldCell>, EditOutcome) {
-        let (field, dot) = (FieldKey::Attribute(MEMBER.to_owned()), context.dot);
+        let field = FieldKey::Attribute(MEMBER.to_owned());
+        let dot = context.dot;
         traced(offline, FieldKey::Attribute(edit.trace()), dot, || {
-            let (observation, stored) =
-                (edit.observation(context.own), context.entity.field(&field));
+            let observation = edit.observation(context.own);
+            let stored = context.entity.field(&field);
             let additions = stored
                 .into_iter()
                 .flat_map(Field::cells)

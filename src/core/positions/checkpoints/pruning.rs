@@ -25,7 +25,8 @@ impl Checkpoints {
             number,
             ..
         } = self.positions.view();
-        let (version, now_ms) = ((snapshot.group(), number), self.clock.unix_ms());
+        let version = (snapshot.group(), number);
+        let now_ms = self.clock.unix_ms();
         let mut idle = self.idle.lock().await;
         if idle.is_some_and(|(idle_version, until_ms)| idle_version == version && now_ms < until_ms)
         {
@@ -40,12 +41,11 @@ impl Checkpoints {
                 "deletions take more space than remember_deletions_mib allows; the oldest are forgotten, and older positions become invalid"
             );
         }
-        let (positions, rows) = (Arc::clone(&self.positions), Arc::clone(&snapshot));
+        let positions = Arc::clone(&self.positions);
+        let rows = Arc::clone(&snapshot);
         let planned = run_blocking(move || {
-            let (before, ours) = (
-                positions.horizon(&rows)?,
-                positions.reader().writes(&state).clone(),
-            );
+            let before = positions.horizon(&rows)?;
+            let ours = positions.reader().writes(&state).clone();
             let due = PrunePlan::due(&*rows, (&ours, &before), keeping, &members, now_ms)?;
             Ok((due, before))
         });
@@ -107,9 +107,11 @@ impl Checkpoints {
         let ours = self.replica().await?;
         let raised = Vec::from_iter(horizon.cut.differing_replicas(&before.cut));
         for replicas in raised.chunks(WRITES_PER_COMMIT) {
-            let (mut parts, mut replaced) = (Vec::new(), Vec::new());
+            let mut parts = Vec::new();
+            let mut replaced = Vec::new();
             for replica in replicas {
-                let ([from, to], id) = (Horizon::keys_of(*replica), Horizon::id(*replica, ours));
+                let [from, to] = Horizon::keys_of(*replica);
+                let id = Horizon::id(*replica, ours);
                 replaced.extend(
                     stored_ids(snapshot, &from, &to)?
                         .into_iter()

@@ -132,14 +132,16 @@ impl Service {
         mut left: PartitionSet,
         for_partitions: impl Fn(PartitionSet) -> C,
     ) -> Result<Vec<C::Response>, ServiceError> {
-        let (mut attempts, mut responses) = (Attempts::new(&self.router), Vec::new());
+        let mut attempts = Attempts::new(&self.router);
+        let mut responses = Vec::new();
         while !left.is_empty() {
             let (routes, unreachable) = attempts.plan(left).await;
             if let Some(partition) = unreachable.iter().next() {
                 return Err(attempts.into_error(partition));
             }
             for (store, partitions) in routes {
-                let (began, call) = (Instant::now(), for_partitions(partitions));
+                let began = Instant::now();
+                let call = for_partitions(partitions);
                 match self.call(store, &call, self.call_timeout()).await {
                     Ok(response) => {
                         responses.push(response);

@@ -70,7 +70,8 @@ impl Router {
         let Some(map) = self.map() else {
             return Vec::new();
         };
-        let (mut replicas, source) = (map.replicas(partition), self.known.source(partition));
+        let mut replicas = map.replicas(partition);
+        let source = self.known.source(partition);
         let condition = |store| map.nodes[store].condition;
         if let Some(index) = replicas.iter().position(|replica| Some(*replica) == source)
             && condition(&replicas[index]) == condition(&replicas[0])

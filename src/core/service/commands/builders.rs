@@ -98,7 +98,8 @@ impl Service {
         body: RetentionBody,
         preconditions: Preconditions,
     ) -> Result<Write, ServiceError> {
-        let (count, seconds) = (body.retain_count, body.retain_seconds);
+        let count = body.retain_count;
+        let seconds = body.retain_seconds;
         for (field, value, max) in [
             ("retain_count", count, self.settings.retention.count),
             ("retain_seconds", seconds, self.settings.retention.seconds),

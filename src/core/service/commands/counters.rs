@@ -154,7 +154,8 @@ impl CounterCommand {
                     after.expires_at = deadline.map(rfc3339).or(after.expires_at);
                     // The deadline may have passed while the request waited.
                     if expires_ms.is_some_and(|ms| ms <= now_ms) {
-                        (after.value, after.expires_at) = (0, None);
+                        after.value = 0;
+                        after.expires_at = None;
                     }
                     Ok((cells, (after, edit.dot)))
                 })?;

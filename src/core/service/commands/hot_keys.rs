@@ -57,7 +57,8 @@ impl<'a> HotKeys<'a> {
             if key.context.request.only == context.request.only
                 && let Some((pending, reply)) = write.share(key.pending.as_ref(), &key.last_reply)
             {
-                (key.pending, key.last_reply) = (Some(pending), reply.clone());
+                key.pending = Some(pending);
+                key.last_reply = reply.clone();
                 key.commands.push(index);
                 return Ok((reply, Vec::new()));
             }

@@ -73,7 +73,8 @@ impl KvCommand {
                     // Only one client writes, so the number is set and not counted.
                     let encoded = kv::encode(value.content_type, &value.bytes, value.expires_ms)?;
                     cells = kv::put(edit.entity, encoded, edit.dot, edit.time);
-                    (value.dot, value.counted) = (edit.dot, 0);
+                    value.dot = edit.dot;
+                    value.counted = 0;
                 }
                 let reply = Reply::Number {
                     number: Number {

@@ -42,7 +42,8 @@ impl RecoverCommand {
     ) -> Result<ControlFlow<RecoveryOutcome, RecoveryOutcome>, ServiceError> {
         let current = writer.entity(id)?;
         let current = with_lifetimes(writer.batch.rows(), id, current)?;
-        let (entities, now_ms) = ([&self.backup, &current], writer.context.now_ms);
+        let entities = [&self.backup, &current];
+        let now_ms = writer.context.now_ms;
         Ok(
             match plan(id, entities, now_ms, self.overwrite, shows_same) {
                 Some(outcome @ (RecoveryOutcome::Recovered | RecoveryOutcome::Overwritten)) => {
@@ -91,7 +92,8 @@ impl RecoverCommand {
         writer: &mut Writer<'_, '_>,
     ) -> Result<(), ServiceError> {
         let now_ms = writer.context.now_ms;
-        let (backup, before) = (PnCounter::new(&self.backup, now_ms), writer.entity(id)?);
+        let backup = PnCounter::new(&self.backup, now_ms);
+        let before = writer.entity(id)?;
         // Without its external count, a writer that repeats it would count twice.
         let by = writer.write(id, |edit| {
             let tallies = backup.tallies().map(|tally| (tally.writer, tally.count));
@@ -140,7 +142,10 @@ impl RecoverCommand {
         edit: &Edit<'_>,
         now_ms: u64,
     ) -> Result<Vec<FieldCell>, ServiceError> {
-        let (backup, current, dot, time) = (&self.backup, edit.entity, edit.dot, edit.time);
+        let backup = &self.backup;
+        let current = edit.entity;
+        let dot = edit.dot;
+        let time = edit.time;
         let no_value = || ServiceError::internal("a planned key has no value in the backup");
         Ok(match collection {
             Collection::Kv => {

@@ -42,7 +42,8 @@ pub fn run_all(
     max_bytes: usize,
     mut run: impl FnMut(usize, Write, &mut BatchWriter<'_, '_>, &mut usize) -> Outcome,
 ) -> CommitResult {
-    let (mut bytes, mut read_bytes) = (0_usize, 0);
+    let mut bytes = 0_usize;
+    let mut read_bytes = 0;
     let mut replies = Vec::with_capacity(writes.len());
     let mut writes = writes.into_iter();
     let mut full = None;
@@ -164,7 +165,8 @@ fn run_transaction(
     features: &Features,
     writer: &mut Writer<'_, '_>,
 ) -> Result<Reply, ServiceError> {
-    let (mut replies, mut bytes) = (Vec::with_capacity(parts.len()), 0);
+    let mut replies = Vec::with_capacity(parts.len());
+    let mut bytes = 0;
     writer.is_in_transaction = true;
     for write in parts {
         if !replies.is_empty() && writer.batch.check_space().is_err() {

@@ -124,9 +124,11 @@ pub fn remove(
 
 /// Sets the deadline of a set that exists.
 pub fn expire(set: &SetKey, expires_ms: Option<u64>, writer: &mut Writer<'_, '_>) -> Result<()> {
-    let (state, now_ms) = (state(set, writer)?, writer.context.now_ms);
+    let state = state(set, writer)?;
+    let now_ms = writer.context.now_ms;
     writer.write(&set.id(), |edit| {
-        let (lifetimes, stamp) = (state.lifetimes(), (edit.dot, edit.time));
+        let lifetimes = state.lifetimes();
+        let stamp = (edit.dot, edit.time);
         let cells = lifetimes.expire(&state.in_use(), expires_ms.into(), now_ms, stamp);
         Ok((cells, ()))
     })
@@ -203,7 +205,8 @@ fn shrink(
     cursor: Option<&str>,
     writer: &mut Writer<'_, '_>,
 ) -> Result<Option<String>> {
-    let (mut budget, mut has_progressed) = (limit(MAX_CLEARED_MEMBERS), cursor.is_some());
+    let mut budget = limit(MAX_CLEARED_MEMBERS);
+    let mut has_progressed = cursor.is_some();
     // The reads of the command itself were undone.
     writer.read_bytes = 0;
     for set in sets {

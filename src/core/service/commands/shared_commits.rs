@@ -149,7 +149,8 @@ fn run(
         .fold(0, u64::max);
 
     let mut hot_keys = HotKeys::default();
-    let (mut bytes, mut count) = (0, 0);
+    let mut bytes = 0;
+    let mut count = 0;
     for Request { writes, context } in &mut requests {
         context.request.now_ms = now_ms;
         let context = &*context;

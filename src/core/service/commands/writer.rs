@@ -108,7 +108,8 @@ impl<'a, 'w> Writer<'a, 'w> {
         id: &EntityId,
         edit: impl FnOnce(&Edit<'_>) -> Result<(Vec<FieldCell>, T), ServiceError>,
     ) -> Result<T, ServiceError> {
-        let (mut edit, mut value) = (Some(edit), None);
+        let mut edit = Some(edit);
+        let mut value = None;
         self.write_cells(id, &mut |context| {
             let (cells, result) = edit.take().expect("the edit runs once")(context)?;
             value = Some(result);
@@ -119,7 +120,8 @@ impl<'a, 'w> Writer<'a, 'w> {
 
     /// Like [`Self::write`], and compiled once for all commands.
     fn write_cells(&mut self, id: &EntityId, edit: &mut EditCells<'_>) -> Result<(), ServiceError> {
-        let (request, fence) = (self.context, self.holder_fence(id)?);
+        let request = self.context;
+        let fence = self.holder_fence(id)?;
         let mut missed_epoch = None;
         self.write_under(fence.as_ref(), id, &mut |context| {
             // A binding can arrive from an absent node after an admin has unbound its key.

@@ -85,7 +85,8 @@ impl ReplicaCache {
 
     /// Records a failed call, so that not every write dials a node that is down.
     pub(super) fn pause(&self, store: Uuid) {
-        let (mut paused, now) = (lock(&self.paused), Instant::now());
+        let mut paused = lock(&self.paused);
+        let now = Instant::now();
         paused.retain(|_, until| *until > now);
         paused.insert(store, now + RETRY_AFTER);
     }

@@ -165,7 +165,8 @@ impl Service {
         if writes.is_empty() {
             return Ok(());
         }
-        let (began, state) = (Instant::now(), &self.confirmations);
+        let began = Instant::now();
+        let state = &self.confirmations;
         let replicas = self.confirming_replicas()?;
         let required = tracker.concern().required(replicas.copies());
         // The response does not wait for replicas that are known to be down.
@@ -196,7 +197,8 @@ impl Service {
         within: Duration,
     ) -> Result<usize, ServiceError> {
         let required = required.min(self.confirming_replicas()?.copies());
-        let (mut writes, deadline) = (tracker.take_below(required), Instant::now() + within);
+        let mut writes = tracker.take_below(required);
+        let deadline = Instant::now() + within;
         let has_writes = !writes.is_empty();
         if !has_writes {
             if let Some(stores) = tracker.confirmed() {
@@ -248,7 +250,8 @@ impl Service {
                 }
             }
             let mut count = ConfirmationCount::new(writes.needs.partitions());
-            let (mut calls, mut called) = (FuturesUnordered::new(), BTreeSet::new());
+            let mut calls = FuturesUnordered::new();
+            let mut called = BTreeSet::new();
             loop {
                 let lacking = count.below(required);
                 if lacking.is_empty() {
@@ -318,7 +321,8 @@ impl Service {
         needs: RequiredWrites,
         deadline: Instant,
     ) -> (Uuid, PartitionSet) {
-        let (partitions, read) = (needs.partitions(), PartitionSet::EMPTY);
+        let partitions = needs.partitions();
+        let read = PartitionSet::EMPTY;
         let call = ConfirmCall { needs, read };
         let is_confirmed = if store == self.store.identity().store_id {
             matches!(timeout_at(deadline, call.run(self)).await, Ok(Ok(_)))

@@ -71,7 +71,8 @@ impl Service {
             if let Some(audited) = audited {
                 audited.end(&result);
             }
-            let (report, written) = (job.report, job.written);
+            let report = job.report;
+            let written = job.written;
             result?;
             Ok((report, self.token_after(caller, session, written).await?))
         })
@@ -92,8 +93,9 @@ impl UnbindJob<'_> {
             ));
         }
         if !body.dry_run {
-            let (_writing, body, now_ms) =
-                (service.begin_writing()?, body.clone(), service.now_ms());
+            let _writing = service.begin_writing()?;
+            let body = body.clone();
+            let now_ms = service.now_ms();
             service.confirm_later(self.caller, PartitionId::checkpoints().into())?;
             let begin = move |batch: &mut BatchWriter<'_, '_>| {
                 batch.atomically(|batch| begin_epoch(&body, now_ms, batch))
@@ -170,7 +172,8 @@ impl UnbindJob<'_> {
         let mut writes = Vec::new();
         for (id, binding) in keys {
             if let Some(Fence { lease, token, .. }) = binding {
-                let (collection, key) = (id.collection().to_string(), id.key().to_owned());
+                let collection = id.collection().to_string();
+                let key = id.key().to_owned();
                 self.report.keys.push(BoundKey {
                     collection,
                     key,

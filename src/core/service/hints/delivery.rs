@@ -55,7 +55,8 @@ pub(crate) async fn deliver_hints(service: &Service, stopping: &CancellationToke
 }
 
 async fn keep_delivering(service: &Service) {
-    let (mut totals, mut shards) = (service.hints.totals.subscribe(), service.router.changes());
+    let mut totals = service.hints.totals.subscribe();
+    let mut shards = service.router.changes();
     let mut pause = MIN_RETRY_AFTER;
     while totals
         .wait_for(|totals| totals.range.is_some())
@@ -112,7 +113,8 @@ async fn deliver(
     hints: Vec<StoredHint<HintedWrite>>,
 ) -> Result<Vec<(HintId, Delivery)>, ServiceError> {
     let mut by_client: BTreeMap<_, (Caller, Vec<HintId>, Vec<_>)> = BTreeMap::new();
-    let (mut results, window) = (Vec::new(), service.offline_window()?);
+    let mut results = Vec::new();
+    let window = service.offline_window()?;
     for StoredHint { id, write, .. } in hints {
         let Some(write) = write else {
             results.push((id, Delivery::Refused(UNREADABLE.to_owned())));
@@ -177,7 +179,8 @@ async fn record_deliveries(
     results: Vec<(HintId, Delivery)>,
     stored: &BTreeMap<HintId, String>,
 ) -> Result<(), ServiceError> {
-    let (mut done, mut refused) = (Vec::new(), Vec::new());
+    let mut done = Vec::new();
+    let mut refused = Vec::new();
     for (id, result) in results {
         match result {
             Delivery::Merged => done.push(id),

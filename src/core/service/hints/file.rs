@@ -125,11 +125,13 @@ impl HintFile {
         after_ms: u64,
         max_bytes: u64,
     ) -> Result<Vec<Option<HintId>>, HintFileError> {
-        let (transaction, mut ids) = (begin_write(&self.database)?, Vec::new());
+        let transaction = begin_write(&self.database)?;
+        let mut ids = Vec::new();
         let mut hints = transaction.open_table(HINTS)?;
         let mut latest = transaction.open_table(LATEST)?;
         for (target, write) in writes {
-            let (entity, partition) = (target.to_string(), target.partition());
+            let entity = target.to_string();
+            let partition = target.partition();
             let id = HintId::new(latest_ms(&latest, &entity)?.max(after_ms) + 1);
             let write = with_checksum(
                 HINTS.name(),
@@ -162,14 +164,16 @@ impl HintFile {
         let transaction = self.database.begin_read()?;
         let refusals = transaction.open_table(REFUSALS)?;
         let from = after.map_or(Bound::Unbounded, |id| Bound::Excluded(id.0.as_u128()));
-        let (mut hints, mut read_bytes) = (Vec::new(), 0);
+        let mut hints = Vec::new();
+        let mut read_bytes = 0;
         for row in transaction
             .open_table(HINTS)?
             .range((from, Bound::Unbounded))?
         {
             let (key, value) = row?;
             let (partition, entity, write) = value.value();
-            let (partition, bytes) = (PartitionId::new(partition), size(entity, write));
+            let partition = PartitionId::new(partition);
+            let bytes = size(entity, write);
             if !partitions.contains(partition) {
                 continue;
             }
@@ -207,7 +211,8 @@ impl HintFile {
         done: &[HintId],
         refused: &[(HintId, String)],
     ) -> Result<u64, HintFileError> {
-        let (transaction, mut deleted) = (begin_write(&self.database)?, 0);
+        let transaction = begin_write(&self.database)?;
+        let mut deleted = 0;
         let mut hints = transaction.open_table(HINTS)?;
         let mut latest = transaction.open_table(LATEST)?;
         let mut refusals = transaction.open_table(REFUSALS)?;

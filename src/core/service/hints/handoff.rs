@@ -89,7 +89,8 @@ impl Service {
             .iter()
             .map(|(_, write)| Ok((write.target.clone(), cbor::to_vec(write)?)));
         let encoded = encoded.collect::<Result<Vec<_>, ServiceError>>()?;
-        let (began, clock_ms) = (Instant::now(), self.logical_now_ms());
+        let began = Instant::now();
+        let clock_ms = self.logical_now_ms();
         let insert = self
             .hints
             .with_file(move |file| file.insert(&encoded, clock_ms, max_bytes));

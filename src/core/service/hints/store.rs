@@ -41,7 +41,8 @@ impl Hints {
     pub fn open(directory: &Path, max_bytes: u64) -> Result<Self, HintFileError> {
         let path = directory.join(FILE_NAME);
         let file = path.try_exists()?.then(|| HintFile::open(&path));
-        let (path, file) = (Some(path), file.transpose()?);
+        let path = Some(path);
+        let file = file.transpose()?;
         let totals = file.as_ref().map(|file| file.totals.clone());
         Ok(Self {
             slot: Arc::new(Mutex::new(Slot { path, file })),
@@ -67,7 +68,8 @@ impl Hints {
         &self,
         work: impl FnOnce(&mut HintFile) -> Result<T, HintFileError> + Send + 'static,
     ) -> Result<T, ServiceError> {
-        let (mut slot, totals) = (self.slot.clone().lock_owned().await, self.totals.clone());
+        let mut slot = self.slot.clone().lock_owned().await;
+        let totals = self.totals.clone();
         let done = run_blocking(move || {
             let mut file = match (slot.file.take(), &slot.path) {
                 (Some(file), _) => file,

@@ -88,12 +88,15 @@ impl IdempotencyKeys {
         now_ms: u64,
     ) -> Result<(Duration, Option<u64>), StoreError> {
         let _running = self.running.lock().await;
-        let (keys, snapshot, started) = (Arc::clone(self), store.snapshot(), Instant::now());
+        let keys = Arc::clone(self);
+        let snapshot = store.snapshot();
+        let started = Instant::now();
         let (plan, corrections, deletions) = blocking(move || {
-            let (excess, state) = (keys.excess_bytes(&snapshot)?, snapshot.state());
+            let excess = keys.excess_bytes(&snapshot)?;
+            let state = snapshot.state();
             let mut plan = RecordPlan::new((&*snapshot, state), &stable, now_ms, &excess)?;
-            let (corrections, deletions) =
-                (plan.corrections(&*snapshot, state), plan.deletions(state));
+            let corrections = plan.corrections(&*snapshot, state);
+            let deletions = plan.deletions(state);
             Ok((plan, corrections, deletions))
         })
         .await?;
@@ -101,7 +104,8 @@ impl IdempotencyKeys {
         let corrected = corrections.len() as u64;
         let writes = corrections.into_iter().map(|(id, mut correction)| {
             store.write(id, move |edit| {
-                (correction.cell.dot, correction.cell.rank) = (edit.dot, Rank::at(edit.time));
+                correction.cell.dot = edit.dot;
+                correction.cell.rank = Rank::at(edit.time);
                 Ok::<_, Infallible>((vec![correction], ()))
             })
         });

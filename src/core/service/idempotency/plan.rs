@@ -77,7 +77,8 @@ impl RecordPlan {
             stable,
             now_ms,
         };
-        let (mut plan, mut next) = (Self::default(), RecordPool::REQUESTS);
+        let mut plan = Self::default();
+        let mut next = RecordPool::REQUESTS;
         plan.read_duplicates(&source)?;
         while let Some(pool) = scan_requests(rows, next, |row| ControlFlow::Break(row.pool))? {
             plan.add_pool(&source, pool, excess_bytes.get(&pool).copied().unwrap_or(0))?;
@@ -119,7 +120,8 @@ impl RecordPlan {
         pool: RecordPool,
         excess_bytes: u64,
     ) -> Result<(), StoreError> {
-        let (mut plan, mut waiting) = (PoolPlan::default(), PartitionSet::EMPTY);
+        let mut plan = PoolPlan::default();
+        let mut waiting = PartitionSet::EMPTY;
         scan_requests(source.rows, pool, |row| {
             let has_expired = row.expires_ms <= source.now_ms;
             let needs_space = plan.deleted_bytes < excess_bytes;
@@ -134,7 +136,8 @@ impl RecordPlan {
                 && (needs_space || !waiting.contains(id.partition()))
                 && let Some(request) = self.read_request(source, &id)
             {
-                let (partition, time) = (id.partition(), request.time);
+                let partition = id.partition();
+                let time = request.time;
                 let is_obsolete = has_expired && request.is_stable;
                 if !is_obsolete && !needs_space {
                     waiting = waiting.union(partition.into());
@@ -159,7 +162,8 @@ impl RecordPlan {
 
     /// Returns `None` for a damaged row, and in a partition that is being copied or deleted.
     fn read_request(&self, source: &Source<'_>, id: &EntityId) -> Option<StoredRequest> {
-        let (entity, partition) = (read_entity(source.rows, id).ok()??, id.partition());
+        let entity = read_entity(source.rows, id).ok()??;
+        let partition = id.partition();
         let records = IdempotencyRecord::requests(&entity).concat();
         let times = records.iter().map(|record| match record.acceptance() {
             Some(acceptance) => acceptance.time,
@@ -185,7 +189,8 @@ impl RecordPlan {
     pub fn corrections(&mut self, rows: &dyn Rows, state: &State) -> Vec<(EntityId, FieldCell)> {
         let mut corrections = Vec::new();
         for (id, duplicates) in &self.duplicates {
-            let (requests, settle_until) = (&duplicates.requests, duplicates.settle_until);
+            let requests = &duplicates.requests;
+            let settle_until = duplicates.settle_until;
             let vector = &state.partition(id.partition()).vector;
             // A cell beyond the vector may correct counts that have not arrived.
             let entity = read_entity(rows, id).map(Option::unwrap_or_default).ok();
@@ -211,7 +216,8 @@ impl RecordPlan {
             .values()
             .flat_map(|ids| ids.chunks(DELETIONS_PER_OP));
         let ops = chunks.map(|ids| {
-            let (partition, ids) = (ids[0].partition(), ids.to_vec());
+            let partition = ids[0].partition();
+            let ids = ids.to_vec();
             let stable = state.partition(partition).vector.clone();
             Op::from_claim(partition, Claim::Collect { stable, ids })
         });
@@ -235,7 +241,8 @@ pub(super) fn scan_requests<T>(
     first: RecordPool,
     mut visit: impl FnMut(RequestRow<'_>) -> ControlFlow<T>,
 ) -> Result<Option<T>, StoreError> {
-    let ([from, to], mut result) = ([first, RecordPool(u32::MAX)].map(RequestRow::bound), None);
+    let [from, to] = [first, RecordPool(u32::MAX)].map(RequestRow::bound);
+    let mut result = None;
     rows.scan(Table::Search.range(&from, &to), &mut |row, _| {
         let flow = RequestRow::read(row).map_or(ControlFlow::Continue(()), &mut visit);
         flow.map_break(|value| result = Some(value))

@@ -66,7 +66,8 @@ impl Service {
             entities: limit,
             bytes: PAGE_BYTES,
         };
-        let (now, now_ms) = (self.checkpoints.now().await?, self.now_ms());
+        let now = self.checkpoints.now().await?;
+        let now_ms = self.now_ms();
         let features = self.features.clone();
         self.read_page(now, since, budget, (selection, caller), move |page| {
             // A client that got the position of this page would never read what it leaves out.
@@ -103,7 +104,8 @@ impl Service {
             let page = page.await?;
             return long_read(move || Ok(render(page))).await;
         }
-        let (positions, caller) = (Arc::clone(self.checkpoints.positions()), caller.clone());
+        let positions = Arc::clone(self.checkpoints.positions());
+        let caller = caller.clone();
         long_read(move || {
             let includes = |id: &EntityId| selection.matches(id) && caller.may_see(id);
             Ok(render(
@@ -150,7 +152,8 @@ impl Service {
                 self.wait_for_position(caller, since).await?;
             }
             if self.is_sharded() {
-                let (coordinator, selected) = (Coordinator::new(self), (partitions, selection));
+                let coordinator = Coordinator::new(self);
+                let selected = (partitions, selection);
                 coordinator.refresh_or_fail(partitions).await?;
                 if let Some(since) = since {
                     coordinator.wait_for_base(caller, since, selected).await?;

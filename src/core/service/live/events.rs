@@ -198,7 +198,8 @@ mod tests {
         let mut waiting = WaitingEvents::default();
         let id = EntityId::new(Collection::Kv, "key").expect("a valid key");
         let event = |size: usize| {
-            let (id, json) = (id.clone(), vec![b'1'; size].into());
+            let id = id.clone();
+            let json = vec![b'1'; size].into();
             let changes = Changes::new(vec![ChangeItem::local(id, json, 0)], None);
             Event::Changes(Arc::new(changes))
         };

@@ -264,7 +264,8 @@ impl Listener {
             }
             ListenerSubject::Messages(topic) => {
                 let seen = self.sent.vector.clone();
-                let (view, topic) = (now.clone(), topic.clone());
+                let view = now.clone();
+                let topic = topic.clone();
                 let find = move || MessageBacklog::new(&view, &topic, BacklogStart::Sent(seen));
                 Backlog::Messages(long_read(find).await?)
             }
@@ -298,11 +299,14 @@ impl Listener {
     async fn read_changes(&mut self, since: Since) -> Result<Changes, ServiceError> {
         let (view, position) = self.service.checkpoints.now().await?;
         let selection = self.subject.selection(&self.caller);
-        let (now_ms, group) = (self.service.clock.unix_ms(), view.snapshot.group());
+        let now_ms = self.service.clock.unix_ms();
+        let group = view.snapshot.group();
         let features = self.service.features.clone();
-        let (service, read_view) = (Arc::clone(&self.service), view.clone());
+        let service = Arc::clone(&self.service);
+        let read_view = view.clone();
         let render = move |page: ChangesRead| {
-            let (ours, positions) = (service.store.replica(), service.checkpoints.positions());
+            let ours = service.store.replica();
+            let positions = service.checkpoints.positions();
             let base = since
                 .base()
                 .and_then(|moment| positions.cut(&read_view, moment).ok())
@@ -314,7 +318,8 @@ impl Listener {
             });
             (items.collect(), page.since)
         };
-        let (now, selected) = ((view.clone(), position), (selection, &self.caller));
+        let now = (view.clone(), position);
+        let selected = (selection, &self.caller);
         let page = self
             .service
             .read_page(now, Some(since), PAGE, selected, render);

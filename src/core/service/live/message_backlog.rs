@@ -111,7 +111,9 @@ impl MessageBacklog {
 
 /// Reads as many of the first `ids` as fit on a page.
 fn look_up(snapshot: &Snapshot, mut ids: VecDeque<EntityId>) -> BacklogPage {
-    let (mut items, mut bytes, mut lookups) = (Vec::new(), 0, 0);
+    let mut items = Vec::new();
+    let mut bytes = 0;
+    let mut lookups = 0;
     while lookups < PAGE.entities
         && bytes < PAGE.bytes
         && let Some(id) = ids.pop_front()

@@ -106,8 +106,11 @@ pub(crate) fn scan_page(
     let end = format!("{}g", range.topic.prefix());
     let mut keys = Range::in_group_of(&range.topic.settings_id(), from, &end);
     keys.exclusive = exclusive;
-    let (mut items, mut bytes, mut scanned) = (Vec::new(), 0, 0);
-    let (mut next, mut failed) = (None, Ok(()));
+    let mut items = Vec::new();
+    let mut bytes = 0;
+    let mut scanned = 0;
+    let mut next = None;
+    let mut failed = Ok(());
     list_range(snapshot, &keys, &mut |id, row| {
         let flow = row.read().map(|entity| {
             if let Some(item) = range.item(snapshot, &id, &entity) {

@@ -92,7 +92,8 @@ impl Recovery<'_> {
         session: Session,
         file: File,
     ) -> Result<(RecoveryReport, String), ServiceError> {
-        let (service, caller) = (self.service, self.caller);
+        let service = self.service;
+        let caller = self.caller;
         // Data that is still on its way would look missing, and a counter would count it twice.
         service.wait_until_caught_up().await?;
         service.read(caller, &session).await?;
@@ -110,7 +111,8 @@ impl Recovery<'_> {
         while let Some(chunk) = chunks.recv().await {
             let reader = service.read(caller, &session).await?;
             let retention = service.settings.retention;
-            let (features, overwrite) = (service.features.clone(), self.options.overwrite);
+            let features = service.features.clone();
+            let overwrite = self.options.overwrite;
             let planned =
                 long_read(move || plan_chunk(&reader, &features, chunk, retention, overwrite));
             self.commit(planned.await?, &session, &mut written, &mut report)
@@ -133,7 +135,8 @@ impl Recovery<'_> {
         written: &mut Writes,
         report: &mut RecoveryReport,
     ) -> Result<(), ServiceError> {
-        let (mut ids, mut writes) = (Vec::new(), Vec::new());
+        let mut ids = Vec::new();
+        let mut writes = Vec::new();
         for (id, backup, outcome) in planned {
             let is_written = matches!(
                 outcome,
@@ -151,7 +154,8 @@ impl Recovery<'_> {
         if writes.is_empty() {
             return Ok(());
         }
-        let (service, caller) = (self.service, self.caller);
+        let service = self.service;
+        let caller = self.caller;
         let replies = service.write_all(caller, session, writes, written).await?;
         for (id, reply) in ids.iter().zip(replies) {
             if let Reply::Recovered(outcome) = reply? {
@@ -250,7 +254,8 @@ fn plan_chunk(
 
 /// Adds the outcome of `id` to `report`. Users do not see the records of idempotency keys.
 fn record(report: &mut RecoveryReport, id: &EntityId, outcome: RecoveryOutcome) {
-    let (collection, key) = (id.collection(), id.display_key());
+    let collection = id.collection();
+    let key = id.display_key();
     if collection == Collection::Topics
         && matches!(read_topic_key(key), Some((_, TopicEntity::Request)))
     {

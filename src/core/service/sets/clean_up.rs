@@ -49,7 +49,8 @@ impl SetCleanUp {
     ) -> Result<bool, StoreError> {
         let ended = self.ended(&read_set(batch.rows(), &self.set, self.before_ms)?);
         if !ended.is_empty() {
-            let (mut members, after) = (Vec::new(), self.cursor.take());
+            let mut members = Vec::new();
+            let after = self.cursor.take();
             list_members(batch.rows(), &self.set, after.as_deref(), &mut |id, row| {
                 *budget = budget.saturating_sub(1);
                 self.cursor = (*budget == 0).then(|| id.key().to_owned());
@@ -74,13 +75,15 @@ impl SetCleanUp {
 
     /// Returns the generations that have members, and that nobody can renew any more.
     fn ended(&self, state: &SetState) -> Generations {
-        let (mut ended, lifetimes) = (state.in_use(), state.lifetimes());
+        let mut ended = state.in_use();
+        let lifetimes = state.lifetimes();
         ended.retain(|id| lifetimes.has_ended(*id, &self.stable, self.before_ms));
         ended
     }
 
     fn lifetime_cells(&self, state: &SetState, edit: &Edit<'_>) -> Vec<FieldCell> {
-        let (bounds, stamp) = ((&self.stable, self.before_ms), (edit.dot, edit.time));
+        let bounds = (&self.stable, self.before_ms);
+        let stamp = (edit.dot, edit.time);
         state.lifetimes().clean_up(&state.in_use(), bounds, stamp)
     }
 }

@@ -62,7 +62,8 @@ pub fn first_members(
     limit: usize,
 ) -> Result<Vec<EntityId>, StoreError> {
     let partly_expired = state.filter(|state| state.size() < state.stored());
-    let (mut members, mut result) = (Vec::new(), Ok(()));
+    let mut members = Vec::new();
+    let mut result = Ok(());
     if limit == 0 {
         return Ok(members);
     }

@@ -76,7 +76,8 @@ impl<'a> Attempts<'a> {
     /// Like [`Self::plan`], without another attempt on replicas that have refused.
     pub(crate) fn choose(&self, partitions: PartitionSet) -> (Routes, PartitionSet) {
         let suspects = self.router.suspects.current();
-        let (mut routes, mut unreachable) = (Routes::new(), PartitionSet::EMPTY);
+        let mut routes = Routes::new();
+        let mut unreachable = PartitionSet::EMPTY;
         for partition in partitions.iter() {
             let is_in = |routes: &Routes, store: &Uuid| {
                 routes

@@ -145,7 +145,8 @@ impl ChangesCall {
         let base = self.base.as_ref().map(RequiredWrites::to_cut);
         let base = base.as_ref();
         // `read_changes` skips the other partitions, because they are empty here.
-        let (mut state, mut ahead) = (State::default(), RequiredWrites::default());
+        let mut state = State::default();
+        let mut ahead = RequiredWrites::default();
         for id in self.partitions.iter() {
             let stored = snapshot.state().partition(id);
             if base.is_some_and(|base| !retains_deletions_in(id, stored, horizon, base)) {
@@ -267,15 +268,18 @@ impl Coordinator<'_> {
         budget: DeltaBudget,
     ) -> Result<BTreeMap<PartitionId, PartitionPage>, ServiceError> {
         let mut pages = BTreeMap::<_, PartitionPage>::new();
-        let (mut attempts, mut last_error) = (Attempts::new(self.router), None);
+        let mut attempts = Attempts::new(self.router);
+        let mut last_error = None;
         while !partitions.is_empty() {
             let (routes, unreachable) = attempts.plan(partitions).await;
             if let Some(partition) = unreachable.iter().next() {
                 return Err(last_error.unwrap_or_else(|| self.router.no_replica(partition)));
             }
             let read = |(replica, ids): (&Uuid, &PartitionSet)| {
-                let (replica, call) = (*replica, range.call(*ids, start, budget));
-                let (service, began) = (self.service, Instant::now());
+                let replica = *replica;
+                let call = range.call(*ids, start, budget);
+                let service = self.service;
+                let began = Instant::now();
                 async move {
                     let response = service.call(replica, &call, service.call_timeout()).await;
                     (response, began.elapsed())

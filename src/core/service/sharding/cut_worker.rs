@@ -46,7 +46,8 @@ impl Coordinator<'_> {
     /// Lowers the vectors that no replica includes.
     async fn return_to_preferred(&self) {
         let known = &self.router.known;
-        let (mut shards, mut reroutings) = (self.router.changes(), known.reroutings());
+        let mut shards = self.router.changes();
+        let mut reroutings = known.reroutings();
         let mut delay = MIN_RETRY_DELAY;
         loop {
             shards.mark_unchanged();
@@ -76,7 +77,8 @@ impl Coordinator<'_> {
     /// replicas in the order of preference.
     fn unsettled(&self) -> BTreeMap<PartitionId, Vec<Uuid>> {
         let known = &self.router.known;
-        let (map, lagging) = (self.router.map(), known.lagging(Duration::ZERO));
+        let map = self.router.map();
+        let lagging = known.lagging(Duration::ZERO);
         let unsettled = PartitionId::user_partitions().filter_map(|partition| {
             let replicas = map.as_ref()?.replicas(partition);
             let is_displaced = known.source(partition) != replicas.first().copied();
@@ -88,7 +90,8 @@ impl Coordinator<'_> {
 
     /// Keeps one waiting call open to each source of a followed partition.
     async fn follow_sources(&self) {
-        let (mut shards, mut reroutings) = (self.router.changes(), self.router.known.reroutings());
+        let mut shards = self.router.changes();
+        let mut reroutings = self.router.known.reroutings();
         loop {
             let routes = self.followed_routes();
             let polls = async {

@@ -75,7 +75,8 @@ impl Follower {
     }
 
     async fn run(mut self) {
-        let (service, listeners) = (Arc::clone(&self.service), self.listeners.clone());
+        let service = Arc::clone(&self.service);
+        let listeners = self.listeners.clone();
         let subject = self.subject.clone();
         let _following = service.router.known.follow(subject.partitions());
         let unused = async {
@@ -158,7 +159,8 @@ impl Follower {
             known: &view.state,
             selection: &selection,
         };
-        let (router, mut changed) = (&self.service.router, range.changed());
+        let router = &self.service.router;
+        let mut changed = range.changed();
         let sources = router.reachable_routes(changed);
         let reads = sources
             .iter()

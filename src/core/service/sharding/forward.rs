@@ -343,7 +343,8 @@ fn gather(ended: Vec<(Part, Option<Outcome>)>, outcomes: &mut [Option<Outcome>])
 }
 
 fn join(whole: &dyn FeatureCommand, parts: Vec<(Vec<usize>, Outcome)>) -> Outcome {
-    let (mut replies, mut receipts) = (Vec::new(), Vec::new());
+    let mut replies = Vec::new();
+    let mut receipts = Vec::new();
     for (positions, outcome) in parts {
         let (reply, written) = outcome?;
         replies.push((positions, reply));

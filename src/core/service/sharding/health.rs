@@ -8,7 +8,8 @@ use grapevine_telemetry::metrics::{Exposition, to_f64};
 /// Adds the metrics of the layout. They are 0 without one.
 pub(crate) fn measure_sharding(map: Option<&ShardMap>, out: &mut Exposition) {
     let status = map.map(count_partitions).unwrap_or_default();
-    let (copies, incomplete) = (status.replication_factor.into(), status.under_replicated);
+    let copies = status.replication_factor.into();
+    let incomplete = status.under_replicated;
     let mut gauge = |name, help, value: usize| out.gauge(name, help, to_f64(value));
     let help = "Owners of each partition; 0 without a layout";
     gauge("grapevine_replication_factor", help, copies);

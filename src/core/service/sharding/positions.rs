@@ -203,7 +203,8 @@ impl Coordinator<'_> {
             if let Some(since) = &since {
                 check_losses(view, since, selection)?;
             }
-            let (positions, owned) = (Arc::clone(self.checkpoints.positions()), view.clone());
+            let positions = Arc::clone(self.checkpoints.positions());
+            let owned = view.clone();
             let resolve = run_blocking(move || {
                 let now = (&owned.state, position);
                 let reading = begin_page(positions.reader(), &*owned.snapshot, now, since)?;

@@ -161,7 +161,8 @@ impl WriteCall {
             caller,
             now_ms: self.origin.now_ms,
         };
-        let (mut results, mut bytes) = (Vec::new(), 0);
+        let mut results = Vec::new();
+        let mut bytes = 0;
         for write in self.writes {
             if bytes >= MAX_READ_BYTES {
                 break;
@@ -228,7 +229,8 @@ impl Service {
                     remote.rows.fetch_missed().await?;
                 }
                 let writes = mem::take(&mut pending);
-                let (context, remote) = (context.clone(), remote.clone());
+                let context = context.clone();
+                let remote = remote.clone();
                 let commit = self
                     .store
                     .write_batch_on(CommitThread::Writer, move |batch| {
@@ -255,7 +257,8 @@ impl Service {
             for (index, result) in pass.results {
                 response.results[index] = Some(result);
             }
-            (response.full, pending) = (response.full.or(pass.full), pass.deferred);
+            response.full = response.full.or(pass.full);
+            pending = pass.deferred;
             if pending.is_empty() {
                 break;
             }
@@ -282,7 +285,8 @@ fn commit(
         .into_iter()
         .map(|(at, write)| (at, Ok(write)))
         .unzip();
-    let (mut deferred, mut deferred_ids) = (Vec::new(), BTreeSet::new());
+    let mut deferred = Vec::new();
+    let mut deferred_ids = BTreeSet::new();
     let mut follow_ups = Vec::new();
     let result = run_all(
         writes,
@@ -293,7 +297,8 @@ fn commit(
                 follow_ups.push(Some(Vec::new()));
                 return write.run(context, batch, read_bytes);
             };
-            let (missed, retry) = (remote.missed(), write.clone());
+            let missed = remote.missed();
+            let retry = write.clone();
             if !deferred_ids.contains(&retry.id) {
                 let outcome = write.run(context, batch, read_bytes);
                 let more = mem::take(&mut *lock(&remote.follow_ups));

@@ -248,9 +248,11 @@ impl Coordinator<'_> {
         waits: bool,
     ) -> BoxFuture<'_, Result<ReportedStates, CallFailure>> {
         Box::pin(async move {
-            let (mut reports, mut calls) = (Vec::new(), vec![(partitions, false)]);
+            let mut reports = Vec::new();
+            let mut calls = vec![(partitions, false)];
             while let Some((partitions, is_whole)) = calls.pop() {
-                let (earlier, waits) = (self.router.known.reported(partitions), waits && !is_whole);
+                let earlier = self.router.known.reported(partitions);
+                let waits = waits && !is_whole;
                 let call = VectorsCall {
                     partitions,
                     fingerprints: earlier.iter().map(|state| fingerprint(state)).collect(),
@@ -260,8 +262,8 @@ impl Coordinator<'_> {
                 let within = VECTORS_TIMEOUT + MAX_CHANGE_WAIT * u32::from(waits);
                 let VectorsResponse { changed, absent } =
                     self.service.call(replica, &call, within).await?;
-                let (known, mut unresolved) =
-                    (self.checkpoints.positions().view().state, Vec::new());
+                let known = self.checkpoints.positions().view().state;
+                let mut unresolved = Vec::new();
                 for (id, earlier) in partitions
                     .iter()
                     .zip(earlier)

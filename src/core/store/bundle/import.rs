@@ -214,7 +214,8 @@ impl Importer {
         if ahead_ms > MAX_CLOCK_AHEAD_MS {
             return Err(BundleError::Clock { ahead_ms });
         }
-        let (snapshot, partition) = (self.store.snapshot(), head.partition);
+        let snapshot = self.store.snapshot();
+        let partition = head.partition;
         if !snapshot.state().present().contains(partition) {
             return Ok(Plan::Absent);
         }
@@ -366,7 +367,8 @@ impl<'a> PendingOps<'a> {
         let Some(current) = &mut self.current else {
             return Ok(());
         };
-        let (op, clock) = (current.page(entities)?, current.head().clock);
+        let op = current.page(entities)?;
+        let clock = current.head().clock;
         self.enqueue(op, clock)
     }
 
@@ -376,8 +378,10 @@ impl<'a> PendingOps<'a> {
             return Ok(());
         };
         self.settle(0)?;
-        let (snapshot, head) = (self.store.snapshot(), current.head());
-        let (ours, clock) = (snapshot.state().partition(head.partition), head.clock);
+        let snapshot = self.store.snapshot();
+        let head = current.head();
+        let ours = snapshot.state().partition(head.partition);
+        let clock = head.clock;
         self.enqueue(current.finish(ours), clock)
     }
 

@@ -53,7 +53,8 @@ impl PartitionImport {
     #[must_use]
     pub fn finish(self, ours: &PartitionState) -> Op {
         let partition = self.head.partition;
-        let (vector, frontier) = (self.head.vector, self.head.frontier);
+        let vector = self.head.vector;
+        let frontier = self.head.frontier;
         match self.rejoin {
             Some((mut builder, _)) => builder.finish(partition, vector, &frontier, &ours.frontier),
             None => Op::from_claim(partition, Claim::Absorb { vector, frontier }),

@@ -234,9 +234,11 @@ mod tests {
     }
 
     async fn restored(file: &Path, directory: &Path) -> Result<RestoreSummary, RestoreError> {
-        let (file, directory) = (file.to_owned(), directory.to_owned());
+        let file = file.to_owned();
+        let directory = directory.to_owned();
         let restore = move || {
-            let (keys, clock) = (FileKeys::default(), Arc::new(SystemClock));
+            let keys = FileKeys::default();
+            let clock = Arc::new(SystemClock);
             restore(&file, &keys, &directory, clock, SCHEMA, |_| Ok(()))
         };
         spawn_blocking(restore)
@@ -292,7 +294,8 @@ mod tests {
         assert_eq!(result.header, header());
         assert_eq!(result.contents.entities, 300);
         let copy = opened(&directory);
-        let (ours, theirs) = (store.snapshot(), copy.snapshot());
+        let ours = store.snapshot();
+        let theirs = copy.snapshot();
         let forgotten = theirs.state().partition(id("forgotten").partition());
         assert!(!forgotten.frontier.is_empty(), "{forgotten:?}");
         assert_eq!(theirs.state().root(), ours.state().root());
@@ -341,7 +344,8 @@ mod tests {
         let file = at.path().join("backup");
         let store = backed_up(&at.path().join("ann"), &file).await;
         let bytes = fs::read(&file).expect("a file");
-        let (wrong, directory) = (at.path().join("wrong"), at.path().join("bob"));
+        let wrong = at.path().join("wrong");
+        let directory = at.path().join("bob");
         for offset in [0, 8, bytes.len() / 2, bytes.len() - 1] {
             let mut damaged = bytes.clone();
             damaged[offset] ^= 1;

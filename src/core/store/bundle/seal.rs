@@ -270,7 +270,8 @@ impl<R: Read + Seek> SealedReader<R> {
         Seal::take(&mut self.reader)?;
         let nonce = GenericArray::default();
         self.decryptor = Some(DecryptorBE32::new(self.key.bytes().into(), &nonce));
-        (self.segment, self.has_ended) = (Cursor::default(), false);
+        self.segment = Cursor::default();
+        self.has_ended = false;
         Ok(())
     }
 
@@ -290,7 +291,8 @@ impl<R: Read + Seek> SealedReader<R> {
                 break;
             }
             let segment = decryptor.decrypt_next(&block[..]).map_err(|_| broken())?;
-            (self.segment, self.decryptor) = (Cursor::new(segment), Some(decryptor));
+            self.segment = Cursor::new(segment);
+            self.decryptor = Some(decryptor);
         }
         Ok(())
     }
@@ -365,7 +367,8 @@ mod tests {
 
     #[test]
     fn a_sealed_file_with_any_changed_missing_or_moved_part_is_refused() {
-        let (file, keys) = (sealed(&PIECES), keys(1));
+        let file = sealed(&PIECES);
+        let keys = keys(1);
         assert_eq!(
             opened(&with_checksum(&file), &keys).ok(),
             Some(PIECES.concat())

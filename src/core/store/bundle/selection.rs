@@ -70,7 +70,9 @@ impl<R: Read + Seek> Selection<R> {
     ) -> Result<(), E> {
         for current in (0..RecoveryFilter::PASSES).filter(|pass| self.counts[*pass] > 0) {
             self.input.rewind().map_err(BundleError::from)?;
-            let (mut chunk, mut bytes, mut failure) = (Vec::new(), 0, None);
+            let mut chunk = Vec::new();
+            let mut bytes = 0;
+            let mut failure = None;
             let read = each_entity(&mut self.input, &self.filter, &mut |pass, mut entity| {
                 if pass == current && set_with_lifetimes(&entity).is_none() {
                     let set = SetKey::from_id(&entity.id);
@@ -143,7 +145,8 @@ fn each_entity(
     visit: &mut dyn FnMut(usize, EntityCells) -> Result<(), BundleError>,
 ) -> Result<BundleHeader, BundleError> {
     // A partition of a bundle can repeat an entity for each replica that wrote to it.
-    let (mut partition, mut seen) = (None, BTreeSet::new());
+    let mut partition = None;
+    let mut seen = BTreeSet::new();
     let (header, _) = walk_backup(input, &mut |page| {
         for entity in page {
             let Some(pass) = filter.pass(&entity.id) else {

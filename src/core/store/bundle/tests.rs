@@ -107,7 +107,8 @@ async fn import_as(
 #[tokio::test(flavor = "multi_thread")]
 async fn stores_that_exchange_bundles_converge_and_repeated_imports_change_nothing() {
     let directory = tempfile::tempdir().expect("a temporary directory");
-    let (ann, bob) = (open(&directory, "ann"), open(&directory, "bob"));
+    let ann = open(&directory, "ann");
+    let bob = open(&directory, "bob");
     for number in 0..200 {
         write(&ann, &format!("a{number}"), "ann").await;
         write(&bob, &format!("b{number}"), "bob").await;
@@ -141,7 +142,8 @@ async fn stores_that_exchange_bundles_converge_and_repeated_imports_change_nothi
 #[tokio::test(flavor = "multi_thread")]
 async fn a_bundle_that_needs_missing_writes_is_refused_as_a_whole() {
     let directory = tempfile::tempdir().expect("a temporary directory");
-    let (ann, bob) = (open(&directory, "ann"), open(&directory, "bob"));
+    let ann = open(&directory, "ann");
+    let bob = open(&directory, "bob");
     // The partition that could be imported comes first in the file.
     assert!(id("three").partition() < id("one").partition());
     write(&ann, "one", "1").await;
@@ -169,7 +171,8 @@ async fn a_bundle_that_needs_missing_writes_is_refused_as_a_whole() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_damaged_truncated_or_foreign_bundle_is_refused_before_anything_is_applied() {
     let directory = tempfile::tempdir().expect("a temporary directory");
-    let (ann, bob) = (open(&directory, "ann"), open(&directory, "bob"));
+    let ann = open(&directory, "ann");
+    let bob = open(&directory, "bob");
     for number in 0..20 {
         write(&ann, &number.to_string(), "x").await;
     }
@@ -402,7 +405,8 @@ fn the_side_that_lacks_collected_deletions_rejoins() {
 #[tokio::test(flavor = "multi_thread")]
 async fn an_evicted_store_rejoins_only_from_a_full_bundle_without_omissions() {
     let directory = tempfile::tempdir().expect("a temporary directory");
-    let (ann, bob) = (open(&directory, "ann"), open(&directory, "bob"));
+    let ann = open(&directory, "ann");
+    let bob = open(&directory, "bob");
     write(&ann, "a", "ann").await;
     let first = exported(&ann, &Cut::default());
     import(&bob, &first).await.expect("the bundle is accepted");

@@ -293,7 +293,8 @@ fn put_rows<'txn>(
     change: impl FnOnce(&mut Merger<'_, 'txn>) -> Result<(), StoreError>,
 ) -> Result<(), StoreError> {
     let open = |table| transaction.open_table(table);
-    let (mut rows, mut pieces) = (open(definition(table))?, open(LONG_VALUES)?);
+    let mut rows = open(definition(table))?;
+    let mut pieces = open(LONG_VALUES)?;
     let pieces = &mut pieces;
     let mut merger = Merger::new(&mut rows, LongValues { pieces, table });
     change(&mut merger)?;

@@ -88,7 +88,8 @@ impl DiskReads {
     }
 
     fn record(&self, took: Duration) {
-        let (now, took) = (micros(self.began.elapsed()), micros(took));
+        let now = micros(self.began.elapsed());
+        let took = micros(took);
         self.count.fetch_add(1, Relaxed);
         self.waited_us.fetch_add(took, Relaxed);
         // Two threads may overwrite each other here. The next read corrects that.
@@ -143,7 +144,8 @@ mod tests {
 
     #[test]
     fn a_read_returns_the_same_bytes_from_the_disk_and_from_memory() -> Result<(), Error> {
-        let (file, reads) = (tempfile::tempfile()?, DiskReads::default());
+        let file = tempfile::tempfile()?;
+        let reads = DiskReads::default();
         let bytes: Vec<u8> = (0..=250).cycle().take(1 << 20).collect();
         file.write_all_at(&bytes, 0)?;
         file.sync_all()?;

@@ -30,7 +30,8 @@ impl EntityCache {
             .map(|(.., stored)| stored.clone());
         let stored = cached.map_or_else(read, Ok)?;
         if stored.entity.is_large() && length <= MAX_ROW_BYTES {
-            let (mut entries, mut bytes) = (lock(&self.0), 0);
+            let mut entries = lock(&self.0);
+            let mut bytes = 0;
             entries.retain(|(other, ..)| other != key);
             entries.push_front((key.to_vec(), length, stored.clone()));
             let fitting = entries

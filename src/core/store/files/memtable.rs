@@ -122,7 +122,8 @@ impl Generation {
     /// Adds the rows of `group`, which must be newer than all groups before.
     pub(crate) fn put(&self, rows: Vec<RowChange>, group: u64) {
         self.versions.fetch_add(rows.len(), Ordering::Relaxed);
-        let (mut bytes, mut large_bytes) = (0, 0);
+        let mut bytes = 0;
+        let mut large_bytes = 0;
         for ((table, key), value) in rows {
             let mut shard = self
                 .shard(table, shard_of(&key))
@@ -229,7 +230,8 @@ pub(crate) struct RangeScan<'a> {
 impl RangeScan<'_> {
     /// Copies the next page, from the first shard that still has rows for the scan.
     fn read_page(&mut self) {
-        let (first, last) = (first_shard(&self.from), last_shard(&self.to));
+        let first = first_shard(&self.from);
+        let last = last_shard(&self.to);
         for step in 0..=last.saturating_sub(first) {
             let number = match self.order {
                 Order::Ascending => first + step,

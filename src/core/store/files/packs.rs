@@ -115,7 +115,8 @@ struct Entry {
 impl Entry {
     #[inline]
     fn read(pack: &[u8], at: &mut usize) -> Option<Self> {
-        let (shared, suffix) = (read_number(pack, at)?, read_number(pack, at)?);
+        let shared = read_number(pack, at)?;
+        let suffix = read_number(pack, at)?;
         let length = read_number(pack, at)?;
         let suffix = *at..at.checked_add(suffix)?;
         let inline_length = if length > MAX_SHORT_BYTES { 0 } else { length };
@@ -176,7 +177,8 @@ fn search(first: &[u8], pack: &[u8], key: &[u8]) -> Search {
             Ordering::Greater => {}
             Ordering::Less => return Search::Missing,
             Ordering::Equal => {
-                let (suffix, rest) = (&pack[entry.suffix], &key[common..]);
+                let suffix = &pack[entry.suffix];
+                let rest = &key[common..];
                 let length = common_length(suffix, rest);
                 match suffix.get(length).cmp(&rest.get(length)) {
                     Ordering::Less => common += length,
@@ -435,7 +437,8 @@ impl Run {
         let limit = MAX_PACK_BYTES.saturating_sub(self.key(first).len());
         let mut pack = Vec::with_capacity(MAX_PACK_BYTES);
         for (number, row) in self.rows.iter().enumerate().skip(first) {
-            let (key, length) = (self.key(number), pack.len());
+            let key = self.key(number);
+            let length = pack.len();
             let shared = if number == first {
                 key.len()
             } else {

@@ -48,7 +48,8 @@ impl Prewarm {
 
     fn spawn(&self) -> Arc<()> {
         let running = Arc::new(());
-        let (path, owner) = (self.path.clone(), Arc::downgrade(&running));
+        let path = self.path.clone();
+        let owner = Arc::downgrade(&running);
         let max_bytes = available_memory().unwrap_or(ASSUMED_MEMORY_BYTES) / 2;
         let thread = thread::Builder::new().name("store-prewarm".to_owned());
         let _only_slower = thread.spawn(move || {
@@ -63,7 +64,8 @@ impl Prewarm {
 fn load(path: &Path, max_bytes: u64, owner: &Weak<()>) -> Result<usize, io::Error> {
     // A clone of the open file would keep its lock, and share its read-ahead with random reads.
     let mut file = File::open(path)?.take(max_bytes);
-    let (mut piece, mut loaded) = (vec![0; PIECE_BYTES], 0);
+    let mut piece = vec![0; PIECE_BYTES];
+    let mut loaded = 0;
     while owner.strong_count() > 0
         && let read @ 1.. = file.read(&mut piece)?
     {
@@ -88,7 +90,8 @@ mod tests {
 
     #[test]
     fn a_load_ends_with_the_file_the_memory_or_the_store() -> Result<(), io::Error> {
-        let (file, owner) = (tempfile::NamedTempFile::new()?, Arc::new(()));
+        let file = tempfile::NamedTempFile::new()?;
+        let owner = Arc::new(());
         file.as_file().set_len(1_000_000)?;
         let open = Arc::downgrade(&owner);
         assert_eq!(load(file.path(), u64::MAX, &open)?, 1_000_000);

@@ -70,7 +70,8 @@ impl Opener {
     pub(crate) fn open(&self) -> Result<Files, StoreError> {
         let directory = &self.options.directory;
         create_directory(directory).map_err(|source| self.directory_error(source))?;
-        let (wal_exists, data_exists) = (self.exists(WAL)?, self.exists(DATA)?);
+        let wal_exists = self.exists(WAL)?;
+        let data_exists = self.exists(DATA)?;
         if !wal_exists {
             for name in EARLIER_WALS {
                 if self.exists(name)? {

@@ -90,7 +90,8 @@ impl Shard {
             debug_assert!(old.group < group);
             self.older.push(old);
         } else {
-            let (row, key) = (index(self.rows.len()), self.append(key));
+            let row = index(self.rows.len());
+            let key = self.append(key);
             self.rows.push(Row { key, newest });
             self.by_key
                 .insert_unique(widened(hash), (hash, row), |(hash, _)| widened(*hash));
@@ -216,7 +217,9 @@ mod tests {
         fn every_reader_sees_the_rows_of_its_group_in_order(
             writes in prop::collection::vec((0..30_u8, prop::option::of(0..2 * MAX_COPIED_BYTES), 0..5), 1..60),
         ) {
-            let (mut shard, mut rows, mut seen) = (Shard::default(), BTreeMap::new(), Vec::new());
+            let mut shard = Shard::default();
+            let mut rows = BTreeMap::new();
+            let mut seen = Vec::new();
             for (group, (key, length, chance)) in (0..).zip(writes) {
                 let value = length.map(|length| Bytes::from(vec![key; length]));
                 shard.put(&[key], value.clone().map(RowValue::Bytes), group);

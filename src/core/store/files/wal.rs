@@ -288,7 +288,8 @@ impl Wal {
     /// Adds segments of zeros until there are `segments`. Nothing of a record is written if there
     /// is no space.
     fn grow(&mut self, segments: usize) -> Result<(), StoreError> {
-        let (before, old) = (self.length(), self.segments.len());
+        let before = self.length();
+        let old = self.segments.len();
         let grown = self
             .set_length(segments)
             .and_then(|()| self.write(before, &vec![0; self.length() - before]));

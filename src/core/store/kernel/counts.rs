@@ -119,7 +119,8 @@ fn counts_for_its_key(id: &EntityId, row: &[u8]) -> bool {
 /// Computes the numbers of keys from all entities of a partition.
 pub(crate) fn count_keys(rows: &dyn Rows, partition: PartitionId) -> Result<KeyCounts, StoreError> {
     let mut names: [BTreeSet<String>; KEY_COLLECTIONS.len()] = Default::default();
-    let (from, to) = ([partition.get()], layout::partition_end(partition));
+    let from = [partition.get()];
+    let to = layout::partition_end(partition);
     rows.scan(Table::Entities.range(&from, &to), &mut |key, row| {
         if layout::stored_hash(row) != 0
             && let Ok(id) = layout::parse_entity_key(key)

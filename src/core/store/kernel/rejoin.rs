@@ -130,7 +130,8 @@ impl Comparison<'_> {
         allocator: &mut DotAllocator,
         min_time: Timestamp,
     ) -> Result<(), StoreError> {
-        let (rejoin, ours) = (self.rejoin, self.ours);
+        let rejoin = self.rejoin;
+        let ours = self.ours;
         let includes_our_side = rejoin.refresh_theirs
             || (rejoin.returning && is_gone_here(entity, &self.theirs, &ours.vector));
         self.drop_collected(entity);

@@ -36,7 +36,8 @@ impl Rows for WriteBatch<'_> {
     }
 
     fn scan(&self, range: RowRange<'_>, visit: &mut Visit<'_>) -> Result<(), StoreError> {
-        let (table, start) = (range.table, range.start());
+        let table = range.table;
+        let start = range.start();
         let changed = self.dirty[table.index()].range::<[u8], _>((start, Bound::Unbounded));
         let mut changed = changed
             .take_while(|(key, _)| !range.ends_before(key))

@@ -150,7 +150,8 @@ impl WriteBatch<'_> {
         partition: PartitionId,
         limit: usize,
     ) -> Result<Vec<[Vec<u8>; 2]>, StoreError> {
-        let (mut rows, mut bytes) = (Vec::new(), 0);
+        let mut rows = Vec::new();
+        let mut bytes = 0;
         let end = layout::partition_end(partition);
         self.scan(table.range(&[partition.get()], &end), &mut |key, row| {
             rows.push([key.to_vec(), row.to_vec()]);

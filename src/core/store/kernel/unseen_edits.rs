@@ -110,7 +110,8 @@ impl Side<'_> {
         entity: &mut Entity,
         allocator: &mut DotAllocator,
     ) -> Result<(), StoreError> {
-        let (is_revived, mut removed) = (entity.is_revived(), entity.removed());
+        let is_revived = entity.is_revived();
+        let mut removed = entity.removed();
         let reviving = values_outside(entity, &removed);
         if entity
             .digested()

@@ -237,7 +237,9 @@ impl<'a> WriteBatch<'a> {
         after: Seq,
         dot: Dot,
     ) -> Result<(), StoreError> {
-        let (partition, replica, upto) = (id.partition(), dot.replica, dot.seq);
+        let partition = id.partition();
+        let replica = dot.replica;
+        let upto = dot.seq;
         let stored_fence = stored.entity.fence();
         let fence = fence.or(stored_fence);
         debug_assert!(fence >= stored_fence, "the writer has compared the fences");

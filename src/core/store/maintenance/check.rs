@@ -133,7 +133,8 @@ fn check_entity(
     for (table, belongs, count) in indexes {
         *count += u64::from(belongs);
         if rows.get(table, key)?.is_some() != belongs {
-            let (name, not) = (table.name(), if belongs { "not " } else { "" });
+            let name = table.name();
+            let not = if belongs { "not " } else { "" };
             find(format!("{id} is {not}in the index {name}"));
         }
     }
@@ -221,7 +222,8 @@ fn check_sums(
     if recorded.digest != sums.digest {
         find("the digest is not the sum of the hashes of the entities".to_owned());
     }
-    let (vector, frontier) = (recorded.hashed(), recorded.hashed_frontier());
+    let vector = recorded.hashed();
+    let frontier = recorded.hashed_frontier();
     for (what, stored) in [("vector", vector), ("GC frontier", frontier)] {
         if HashedVector::new(stored.vector().clone()).hash() != stored.hash() {
             find(format!("the hash of the {what} does not match its entries"));
@@ -269,7 +271,8 @@ fn check_count(
         ControlFlow::Continue(())
     })?;
     if count > expected {
-        let (excess, table) = (count - expected, range.table.name());
+        let excess = count - expected;
+        let table = range.table.name();
         find(format!("{excess} rows of {table} belong to no stored data"));
     }
     Ok(())

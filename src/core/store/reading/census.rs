@@ -46,7 +46,9 @@ pub fn count_entities(
     limit: usize,
 ) -> Result<CensusPage, StoreError> {
     let [from, end] = layout::keys_after(partition, after);
-    let (mut page, mut last, mut read) = (CensusPage::default(), None, 0);
+    let mut page = CensusPage::default();
+    let mut last = None;
+    let mut read = 0;
     rows.scan(Table::Entities.range_after(&from, &end), &mut |key, row| {
         if last.is_some() {
             page.next = last.take();
@@ -98,7 +100,8 @@ mod tests {
         }
         let mut counts = Vec::new();
         for limit in [1, 7, 100_000] {
-            let (mut total, mut after) = (EntityCounts::default(), None);
+            let mut total = EntityCounts::default();
+            let mut after = None;
             loop {
                 let page = count_entities(&rows, partition, after.as_ref(), limit)
                     .expect("rows in memory can be read");

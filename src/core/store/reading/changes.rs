@@ -67,7 +67,8 @@ pub fn read_changes(
         entities: Vec::new(),
         next: None,
     };
-    let (mut bytes, mut scanned) = (0, 0);
+    let mut bytes = 0;
+    let mut scanned = 0;
     let mut seen = BTreeSet::new();
     let mut after = cursor.after;
     for partition in PartitionId::user_partitions().skip(cursor.partition.index()) {

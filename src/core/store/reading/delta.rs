@@ -96,7 +96,9 @@ impl<'a> UncoveredLog<'a> {
         cursor: Option<Cursor>,
         budget: DeltaBudget,
     ) -> Result<DeltaPage, StoreError> {
-        let (partition, state, base) = (self.partition, self.state, self.base);
+        let partition = self.partition;
+        let state = self.state;
+        let base = self.base;
         require(rows, partition)?;
         let mut page = DeltaPage {
             entities: Vec::new(),

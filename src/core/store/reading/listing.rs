@@ -64,7 +64,8 @@ pub(crate) fn list_indexed(
     // Returns the next entity of a partition, with its row unless that must be read later.
     let head = |partition, from: &str, exclusive| {
         let from = layout::collection_key(partition, listing.collection, from);
-        let (end, mut first) = (layout::partition_end(partition), None);
+        let end = layout::partition_end(partition);
+        let mut first = None;
         let range = RowRange::new(table, &from, exclusive, &end);
         rows.scan_short(range, &mut |key, row| {
             let is_read = table == Table::Entities && (1..=MAX_HEAD_BYTES).contains(&row.len());

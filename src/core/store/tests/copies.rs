@@ -184,7 +184,8 @@ async fn a_missing_group_between_the_files_is_refused() -> TestResult {
 
 #[tokio::test]
 async fn a_file_of_another_store_is_refused() -> TestResult {
-    let (first, second) = (tempdir()?, tempdir()?);
+    let first = tempdir()?;
+    let second = tempdir()?;
     live(first.path(), "a", 3).await?;
     live(second.path(), "b", 3).await?;
     let mixed = mixed(first.path(), second.path())?;
@@ -234,10 +235,8 @@ async fn a_table_of_a_later_version_is_refused() -> TestResult {
 async fn a_directory_of_an_earlier_version_is_refused_and_not_changed() -> TestResult {
     let directory = tempdir()?;
     live(directory.path(), "a", 3).await?;
-    let (new, old) = (
-        directory.path().join("wal.log"),
-        directory.path().join("wal.redb"),
-    );
+    let new = directory.path().join("wal.log");
+    let old = directory.path().join("wal.redb");
     std::fs::rename(&new, old)?;
     let why = refusal(directory.path())?;
     assert!(matches!(why, StoreError::OtherVersion { .. }), "{why}");

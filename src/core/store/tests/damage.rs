@@ -296,7 +296,8 @@ fn of_two_cells_with_the_same_dot_one_stays() {
     // No peer can send such a cell: it clears its own write.
     let mut own = CausalContext::default();
     own.insert(dot);
-    let (lesser, greater) = (clearing(CausalContext::default()), clearing(own));
+    let lesser = clearing(CausalContext::default());
+    let greater = clearing(own);
     assert!(greater.cell > lesser.cell);
     let rows = MemoryRows::default();
     let mut write_batch = WriteBatch::new(&rows, State::default(), SCHEMA);

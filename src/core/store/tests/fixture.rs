@@ -190,10 +190,14 @@ pub(super) fn apply_group<T>(
 /// root digest, and all indexes.
 pub(super) fn check_state(stored_rows: &dyn Rows, state: &State) {
     let mut log = BTreeMap::new();
-    let (mut garbage, mut expected_garbage) = (BTreeSet::new(), BTreeSet::new());
-    let (mut conflicts, mut expected_conflicts) = (BTreeSet::new(), BTreeSet::new());
-    let (mut found_by, mut expected_found_by) = (BTreeSet::new(), BTreeSet::new());
-    let (mut remembered, mut expected_remembered) = (BTreeMap::new(), BTreeMap::new());
+    let mut garbage = BTreeSet::new();
+    let mut expected_garbage = BTreeSet::new();
+    let mut conflicts = BTreeSet::new();
+    let mut expected_conflicts = BTreeSet::new();
+    let mut found_by = BTreeSet::new();
+    let mut expected_found_by = BTreeSet::new();
+    let mut remembered = BTreeMap::new();
+    let mut expected_remembered = BTreeMap::new();
     let mut remembered_bytes = BTreeMap::<PartitionId, u64>::new();
     let mut dots = BTreeMap::new();
     let mut digests = BTreeMap::<PartitionId, u128>::new();
@@ -267,7 +271,6 @@ pub(super) fn check_state(stored_rows: &dyn Rows, state: &State) {
     assert_eq!(conflicts, expected_conflicts, "the index of conflicts");
     assert_eq!(found_by, expected_found_by, "the search index");
     check_key_counts(stored_rows, state);
-    let mut computed = State::default();
     for (id, partition) in state.partitions() {
         let digest = digests.remove(&id).unwrap_or_default();
         assert_eq!(partition.digest, digest, "digest of {id}");
@@ -279,6 +282,14 @@ pub(super) fn check_state(stored_rows: &dyn Rows, state: &State) {
         assert_eq!(partition.remembered, count as u64, "remembered of {id}");
         let bytes = remembered_bytes.remove(&id).unwrap_or_default();
         assert_eq!(partition.remembered_bytes, bytes, "bytes of {id}");
+    }
+    check_vectors(state);
+}
+
+/// Checks the frontiers, the hashes of the vectors, and the root digest.
+fn check_vectors(state: &State) {
+    let mut computed = State::default();
+    for (id, partition) in state.partitions() {
         let frontier = &partition.frontier.vector;
         assert!(partition.vector.includes(frontier), "frontier of {id}");
         let terms = partition.vector.iter();
@@ -316,7 +327,8 @@ pub(super) fn open_data(directory: &Path) -> Result<Data, Box<dyn std::error::Er
 pub(super) fn read_rows(data: &Data, table: Table) -> Result<StoredRows, StoreError> {
     let view = data.view()?;
     let all = (Bound::Unbounded, Bound::Unbounded);
-    let (mut range, mut rows) = (view.range(table, all, Order::Ascending)?, StoredRows::new());
+    let mut range = view.range(table, all, Order::Ascending)?;
+    let mut rows = StoredRows::new();
     while let Some(row) = range.next()? {
         rows.insert(row.key.to_vec(), row.value()?.into_owned());
     }

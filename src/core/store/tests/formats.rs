@@ -108,7 +108,8 @@ fn the_stored_bytes_of_the_mark_stay_the_same() -> TestResult {
 
 #[test]
 fn the_stored_bytes_of_a_value_a_slot_and_a_lifetime_stay_the_same() -> TestResult {
-    let (mut entity, time) = (Entity::default(), Timestamp::from_u64(9));
+    let mut entity = Entity::default();
+    let time = Timestamp::from_u64(9);
     let cells = OrMap::new(&entity)
         .write(dot(), time, 0)
         .set("v", vec![0xEE])

@@ -122,7 +122,8 @@ impl Node {
             entities: usize::MAX,
             bytes: usize::MAX,
         };
-        let (theirs, ours) = (from.partition_state(), &self.partition_state().vector);
+        let theirs = from.partition_state();
+        let ours = &self.partition_state().vector;
         let page = read_delta(&from.rows, PARTITION, theirs, ours, None, budget);
         let page = page.expect("rows in memory can be read");
         let op = Op {
@@ -145,7 +146,8 @@ impl Node {
     /// Takes over the whole state of `from`.
     fn rejoin(&mut self, from: &Self) {
         let ours = self.partition_state().clone();
-        let (mut entities, mut cell_names) = (Vec::new(), Vec::new());
+        let mut entities = Vec::new();
+        let mut cell_names = Vec::new();
         for (table, key, _) in rows(&from.rows) {
             if table != Table::Entities {
                 continue;
@@ -293,7 +295,8 @@ impl World {
             Step::Put(node, key, values) => {
                 let id = self.contacts[key].clone();
                 self.value += 1;
-                let (value, now) = (self.value, self.now - 500 * half(node) as u64);
+                let value = self.value;
+                let now = self.now - 500 * half(node) as u64;
                 self.nodes[node].write(&id, now, |edit| put(edit, &values, value));
             }
             Step::Remove(node, key) => {
@@ -308,7 +311,8 @@ impl World {
                 });
             }
             Step::Increment(node, by) => {
-                let (id, now) = (self.counter.clone(), self.now);
+                let id = self.counter.clone();
+                let now = self.now;
                 self.counted += i128::from(by);
                 self.nodes[node].write(&id, now, |edit| {
                     let counter = grapevine_crdt::raw::PnCounter::new(edit.entity, 0);
@@ -378,10 +382,8 @@ impl World {
             return;
         }
         let (from, to) = self.pair(from, to);
-        let (theirs, ours) = (
-            from.partition_state().summary(),
-            to.partition_state().summary(),
-        );
+        let theirs = from.partition_state().summary();
+        let ours = to.partition_state().summary();
         if theirs.open || ours.open || theirs.vector_hash != ours.vector_hash {
             return;
         }

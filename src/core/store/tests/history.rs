@@ -90,7 +90,8 @@ async fn writes_to_other_contacts_delete_expired_versions() -> TestResult {
 
 #[tokio::test]
 async fn the_history_is_the_same_after_a_crash() -> TestResult {
-    let (directory, copy) = (tempdir()?, tempdir()?);
+    let directory = tempdir()?;
+    let copy = tempdir()?;
     let never_idle = StoreOptions {
         idle_apply_after_ms: 3_600_000,
         ..limited(options(directory.path()), 3, 1_000_000)

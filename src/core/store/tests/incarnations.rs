@@ -69,7 +69,8 @@ fn rows_of(directory: &Path, kind: u8) -> Result<BTreeMap<u8, u32>, Box<dyn std:
 #[tokio::test]
 async fn old_incarnations_of_a_partition_share_one_row() -> TestResult {
     let directory = tempdir()?;
-    let (few, many) = (PartitionId::new(0), kv("k").partition());
+    let few = PartitionId::new(0);
+    let many = kv("k").partition();
     let mut before: Option<State> = None;
     for round in 1..=8 {
         let store = open(options(directory.path()))?;

@@ -471,7 +471,8 @@ fn a_unit_that_does_not_stay_changes_nothing() {
     let [first, second, ..] = &keys()[..] else {
         panic!("the test has several keys");
     };
-    let (rows, replica) = (MemoryRows::default(), ReplicaId::from_bytes([1; 16]));
+    let rows = MemoryRows::default();
+    let replica = ReplicaId::from_bytes([1; 16]);
     let finished = |has_failed_unit: bool| {
         let mut write_batch = WriteBatch::new(&rows, State::default(), SCHEMA);
         let write = |batch: &mut WriteBatch<'_>, id: &EntityId, value: u8| {

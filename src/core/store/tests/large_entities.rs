@@ -22,7 +22,8 @@ const REPLICA: ReplicaId = ReplicaId::from_bytes([1; 16]);
 fn a_delta_has_an_entity_once_however_often_a_replica_wrote_to_it() {
     let ids = [Collection::Kv, Collection::Maps]
         .map(|collection| EntityId::new(collection, "a").expect("the key is valid"));
-    let (mut rows, mut state) = (MemoryRows::default(), State::default());
+    let mut rows = MemoryRows::default();
+    let mut state = State::default();
     for (field, id) in ids.iter().cycle().take(20).enumerate() {
         let set = |edit: Edit<'_>| {
             let map = LwwMap::new(edit.entity);
@@ -33,12 +34,14 @@ fn a_delta_has_an_entity_once_however_often_a_replica_wrote_to_it() {
         });
         written.expect("the edit refuses nothing");
     }
-    let (partition, base) = (ids[0].partition(), VersionVector::default());
+    let partition = ids[0].partition();
+    let base = VersionVector::default();
     let budget = DeltaBudget {
         entities: 1,
         bytes: 1,
     };
-    let (mut sent, mut cursor) = (Vec::new(), None);
+    let mut sent = Vec::new();
+    let mut cursor = None;
     loop {
         let page = read_delta(
             &rows,
@@ -61,7 +64,8 @@ fn a_delta_has_an_entity_once_however_often_a_replica_wrote_to_it() {
 #[test]
 fn the_largest_entity_that_a_merge_stores_can_be_read() {
     let mut entity = Entity::default();
-    let (value, dot) = (vec![0; MAX_MERGED_BYTES], Dot::new(REPLICA, Seq::new(1)));
+    let value = vec![0; MAX_MERGED_BYTES];
+    let dot = Dot::new(REPLICA, Seq::new(1));
     let cells = LwwMap::new(&entity).set("a", &value, dot, Timestamp::ZERO);
     entity.merge_under(None, cells);
     let row = layout::encode_entity(0, &entity).expect("the entity can be encoded");
@@ -89,10 +93,8 @@ async fn change(
 #[tokio::test]
 async fn a_large_map_is_decoded_once_and_each_snapshot_has_its_own_version() -> TestResult {
     let directory = tempdir()?;
-    let (store, id) = (
-        open(options(directory.path()))?,
-        EntityId::new(Collection::Maps, "a")?,
-    );
+    let store = open(options(directory.path()))?;
+    let id = EntityId::new(Collection::Maps, "a")?;
     change(&store, &id, 0..LARGE_ENTITY_FIELDS, Some(b"old")).await?;
     let before = store.snapshot();
     let old = before.entity(&id)?.ok_or("no map")?;
@@ -124,11 +126,10 @@ async fn a_large_map_is_decoded_once_and_each_snapshot_has_its_own_version() -> 
 #[tokio::test]
 async fn a_count_stores_and_a_read_decodes_few_of_the_slots_of_many_starts() -> TestResult {
     let directory = tempdir()?;
-    let (store, id) = (
-        open(options(directory.path()))?,
-        EntityId::new(Collection::Counters, "a")?,
-    );
-    let (empty, mut cells) = (Entity::default(), Vec::new());
+    let store = open(options(directory.path()))?;
+    let id = EntityId::new(Collection::Counters, "a")?;
+    let empty = Entity::default();
+    let mut cells = Vec::new();
     for start in 0..5_000_u128 {
         let dot = Dot::new(ReplicaId::from_bytes(start.to_be_bytes()), Seq::new(1));
         cells.extend(PnCounter::new(&empty, 0).add(1, None, dot, Timestamp::ZERO)?);
@@ -171,9 +172,11 @@ proptest! {
         steps in prop::collection::vec((0..400_u32, 1..90_u32, 0..7_usize), 1..20),
     ) {
         let id = EntityId::new(Collection::Contacts, "a")?;
-        let (mut entity, mut earlier) = (Entity::default(), None);
+        let mut entity = Entity::default();
+        let mut earlier = None;
         for (seq, (first, count, kind)) in (1..).zip(steps) {
-            let (dot, time) = (Dot::new(REPLICA, Seq::new(seq)), Timestamp::from_unix_ms(seq));
+            let dot = Dot::new(REPLICA, Seq::new(seq));
+            let time = Timestamp::from_unix_ms(seq);
             for name in (first..first + count).map(|number| number.to_string()) {
                 let map = LwwMap::new(&entity);
                 let cells = match kind {

@@ -143,7 +143,8 @@ async fn run(steps: Vec<Step>, batch_rows: usize) {
                 exclusive,
                 to,
             } => {
-                let (from, to) = (from.bytes(), to.map(Bound::bytes).unwrap_or_default());
+                let from = from.bytes();
+                let to = to.map(Bound::bytes).unwrap_or_default();
                 let mut expected = range(&model.rows, table, &from, exclusive, &to);
                 let snapshot = store.snapshot();
                 assert_eq!(range(&*snapshot, table, &from, exclusive, &to), expected);

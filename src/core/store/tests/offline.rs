@@ -204,7 +204,8 @@ async fn writes_from_a_clock_in_the_year_2100_can_be_repaired() -> TestResult {
     put(&wrong, "gone", b"v").await?;
     delete(&wrong, "gone").await?;
     wrong.close().await;
-    let (earliest, latest) = (time(NOW - 1_000_000), time(NOW + 1_000_000));
+    let earliest = time(NOW - 1_000_000);
+    let latest = time(NOW + 1_000_000);
     let repaired = repair_clock(directory.path(), earliest, latest, NOW, SCHEMA)?;
     assert_eq!(repaired.entities, 2);
     assert!(repaired.clock_before >= time(YEAR_2100));

@@ -54,13 +54,16 @@ async fn a_row_stays_visible_while_it_moves_to_data_redb() -> TestResult {
     let stop = Arc::new(AtomicBool::new(false));
     let readers: Vec<_> = (0..2)
         .map(|_| {
-            let (store, acknowledged, stop) = (store.clone(), acknowledged.clone(), stop.clone());
+            let store = store.clone();
+            let acknowledged = acknowledged.clone();
+            let stop = stop.clone();
             std::thread::spawn(move || read(&store, &acknowledged, &stop))
         })
         .collect();
     let writers: Vec<_> = (0..KEYS)
         .map(|index| {
-            let (store, acknowledged) = (store.clone(), acknowledged.clone());
+            let store = store.clone();
+            let acknowledged = acknowledged.clone();
             tokio::spawn(async move {
                 for value in 1..=150u64 {
                     put(&store, &format!("k{index}"), &value.to_be_bytes()).await?;

@@ -16,7 +16,8 @@ async fn acknowledged_writes_survive_a_clean_close() -> TestResult {
         put(&store, &format!("k{number}"), b"v").await?;
     }
     let before = store.snapshot();
-    let (stored, state) = (rows(&*before), before.state().clone());
+    let stored = rows(&*before);
+    let state = before.state().clone();
     drop(before);
     store.close().await;
     let store = open(options(directory.path()))?;
@@ -31,7 +32,8 @@ async fn acknowledged_writes_survive_a_clean_close() -> TestResult {
 #[tokio::test]
 async fn acknowledged_writes_survive_a_crash() -> TestResult {
     for batch_rows in [1, 7, 64_000] {
-        let (directory, copy) = (tempdir()?, tempdir()?);
+        let directory = tempdir()?;
+        let copy = tempdir()?;
         let never_idle = StoreOptions {
             idle_apply_after_ms: 3_600_000,
             ..options(directory.path())
@@ -47,7 +49,8 @@ async fn acknowledged_writes_survive_a_crash() -> TestResult {
             batch_rows,
             ..options(copy.path())
         })?;
-        let (before, after) = (store.snapshot(), crashed.snapshot());
+        let before = store.snapshot();
+        let after = crashed.snapshot();
         assert_eq!(rows(&*before), rows(&*after));
         assert_eq!(before.state(), after.state());
         check_state(&*after, after.state());
@@ -59,7 +62,8 @@ async fn acknowledged_writes_survive_a_crash() -> TestResult {
 /// moment.
 #[tokio::test]
 async fn the_mark_of_data_redb_fits_its_rows() -> TestResult {
-    let (directory, copy) = (tempdir()?, tempdir()?);
+    let directory = tempdir()?;
+    let copy = tempdir()?;
     let store = open(StoreOptions {
         batch_rows: 20,
         idle_apply_after_ms: 3_600_000,
@@ -78,7 +82,8 @@ async fn the_mark_of_data_redb_fits_its_rows() -> TestResult {
         .await;
         copy_files(directory.path(), copy.path())?;
         let crashed = open(options(copy.path()))?;
-        let (before, after) = (store.snapshot(), crashed.snapshot());
+        let before = store.snapshot();
+        let after = crashed.snapshot();
         assert_eq!(rows(&*before), rows(&*after));
         assert_eq!(before.state(), after.state());
         crashed.close().await;
@@ -141,7 +146,8 @@ async fn every_start_writes_under_a_new_replica_id() -> TestResult {
 
 #[tokio::test]
 async fn write_times_rise_although_the_wall_clock_goes_back() -> TestResult {
-    let (directory, copy) = (tempdir()?, tempdir()?);
+    let directory = tempdir()?;
+    let copy = tempdir()?;
     let store = Store::open(options(directory.path()), SetClock::at(5_000_000))?;
     let first = put(&store, "k", b"late").await?;
     // The clock comes once from the write-ahead log and once from `data.redb`.

@@ -83,7 +83,8 @@ async fn a_start_rebuilds_an_outdated_or_incomplete_search_index() -> TestResult
 
 #[tokio::test]
 async fn search_rows_are_the_same_after_a_crash() -> TestResult {
-    let (directory, copy) = (tempdir()?, tempdir()?);
+    let directory = tempdir()?;
+    let copy = tempdir()?;
     let store = filled(directory.path()).await?;
     until(|| store.stats().applied_batches > 0).await;
     put(&store, "c1", "Another").await?;

@@ -148,7 +148,8 @@ async fn purges_delete_all_rows_of_a_released_partition_and_no_others() -> TestR
 
 #[tokio::test]
 async fn a_bootstrap_replaces_the_vector_also_after_a_crash_or_a_restart() -> TestResult {
-    let (directory, copy) = (tempdir()?, tempdir()?);
+    let directory = tempdir()?;
+    let copy = tempdir()?;
     let store = open(options(directory.path()))?;
     write_layout(&store).await?;
     put(&store, "{a}1", b"v").await?;

@@ -130,7 +130,8 @@ impl<'w> BatchWriter<'_, 'w> {
         id: &EntityId,
         edit: impl FnOnce(Edit<'_>) -> Result<(Vec<FieldCell>, T), E>,
     ) -> Result<T, WriteError<E>> {
-        let (mut edit, mut output) = (Some(edit), None);
+        let mut edit = Some(edit);
+        let mut output = None;
         self.write_cells(fence, id, &mut |context| match edit.take()?(context) {
             Ok((cells, value)) => {
                 output = Some(Ok(value));

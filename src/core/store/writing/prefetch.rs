@@ -44,7 +44,8 @@ impl Prefetcher {
         let Ok(runtime) = Handle::try_current() else {
             return;
         };
-        let (mut keys, mut distinct) = (Vec::new(), HashSet::new());
+        let mut keys = Vec::new();
+        let mut distinct = HashSet::new();
         for id in ids.take(MAX_ROWS) {
             let key = layout::entity_key(id.partition(), &id);
             keys.extend(distinct.insert(key.clone()).then_some(key));
@@ -56,7 +57,8 @@ impl Prefetcher {
             .collect();
         let threads = permits.len();
         for (first, permit) in permits.into_iter().enumerate() {
-            let (keys, publication) = (Arc::clone(&keys), Arc::clone(&self.publication));
+            let keys = Arc::clone(&keys);
+            let publication = Arc::clone(&self.publication);
             runtime.spawn_blocking(move || {
                 // In turns, because the writer needs the first rows first.
                 for key in keys.iter().skip(first).step_by(threads) {

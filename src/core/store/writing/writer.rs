@@ -420,7 +420,8 @@ impl Writer {
         let Storage::Failed { data, fault, .. } = &mut self.storage else {
             return;
         };
-        let (retained, before) = (data.take(), fault.clone());
+        let retained = data.take();
+        let before = fault.clone();
         let checked = if before.is_no_space() {
             self.opener.check_space()
         } else {

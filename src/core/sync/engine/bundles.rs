@@ -172,7 +172,9 @@ mod tests {
 
     #[test]
     fn an_evicted_store_rejoins_from_a_bundle_that_knows_of_the_eviction() {
-        let (unaware, aware, returned) = (known(&[], &[]), known(&[(2, 1)], &[]), known(&[], &[1]));
+        let unaware = known(&[], &[]);
+        let aware = known(&[(2, 1)], &[]);
+        let returned = known(&[], &[1]);
         assert_eq!(aware.relation(id(1), &unaware, id(2)), ExporterRejoins);
         let rejoins = ImporterRejoins(BTreeSet::from([eviction(1)]));
         assert_eq!(unaware.relation(id(2), &aware, id(1)), rejoins);
@@ -184,7 +186,8 @@ mod tests {
     #[test]
     fn of_two_sites_that_evicted_each_other_the_same_goes_first_for_all_their_nodes() {
         // Stores 1 and 4 are one site, 2 and 3 the other.
-        let (one, other) = (known(&[(2, 1), (3, 4)], &[]), known(&[(1, 2), (4, 3)], &[]));
+        let one = known(&[(2, 1), (3, 4)], &[]);
+        let other = known(&[(1, 2), (4, 3)], &[]);
         for (ours, theirs) in [(1, 2), (1, 3), (4, 2), (4, 3)] {
             let first = one.relation(id(ours), &other, id(theirs));
             assert!(matches!(first, ImporterRejoins(_)), "{first:?}");

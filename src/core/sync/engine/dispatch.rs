@@ -278,7 +278,8 @@ impl Engine {
         if let Some(peer) = self.peers.up(sender) {
             peer.served_ms = None;
         }
-        let (ours, scope) = (self.shared_root(step.view, sender), self.scope(sender));
+        let ours = self.shared_root(step.view, sender);
+        let scope = self.scope(sender);
         let response = if self.record_root(step, sender, root) {
             Message::InSync { root: ours }
         } else {
@@ -313,7 +314,8 @@ impl Engine {
         if relation != Relation::Normal {
             self.summaries_while_evicted(step, sender, relation, partitions);
         }
-        let (is_catching_up, scope) = (self.is_catching_up(sender), self.scope(sender));
+        let is_catching_up = self.is_catching_up(sender);
+        let scope = self.scope(sender);
         let Some(peer) = self.peers.up(sender) else {
             return Ok(());
         };

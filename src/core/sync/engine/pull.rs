@@ -237,7 +237,8 @@ impl Pull {
             return Action::Complete;
         }
         self.claiming = true;
-        let (vector, frontier) = (last.vector, last.frontier);
+        let vector = last.vector;
+        let frontier = last.frontier;
         let op = Op {
             partition: self.partition,
             entities: last.entities,

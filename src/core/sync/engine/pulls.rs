@@ -161,7 +161,8 @@ impl Engine {
         announced: Timestamp,
         compact: CompactDelta,
     ) -> Result<(), Violation> {
-        let (id, partition) = (page_id.pull, page_id.partition);
+        let id = page_id.pull;
+        let partition = page_id.partition;
         let Some(pull) = self.pulls.awaited(sender, page_id) else {
             return Ok(());
         };
@@ -286,10 +287,8 @@ impl Engine {
         let Some(pull) = self.pulls.in_flight.get_mut(&id).filter(|_| is_needed) else {
             return true;
         };
-        let (peer, barrier) = (
-            pull.peer,
-            *pull.horizon_barrier.get_or_insert(self.pulls.next),
-        );
+        let peer = pull.peer;
+        let barrier = *pull.horizon_barrier.get_or_insert(self.pulls.next);
         self.fetch_horizon(step, peer, barrier)
     }
 
@@ -376,7 +375,9 @@ impl Engine {
 
     /// Interrupts the transfers whose request or page was lost. The next probe resumes them.
     pub(super) fn interrupt_stalled(&mut self, step: &mut Step<'_>) {
-        let (now_ms, config, peers) = (step.now.monotonic_ms, &self.config, &self.peers);
+        let now_ms = step.now.monotonic_ms;
+        let config = &self.config;
+        let peers = &self.peers;
         let is_over = |peer: &Peer, since_ms: u64| {
             let limit_ms = if peer.is_metered {
                 config.stalled_after_ms.max(2 * config.metered_period_ms)
@@ -403,10 +404,8 @@ impl Engine {
             .as_ref()
             .filter(|repair| repair.waits_for_peer());
         let repair = repair.filter(|repair| is_stalled((repair.peer, repair.progress_ms)));
-        let (rejoin, repair) = (
-            rejoin.map(|rejoin| rejoin.peer),
-            repair.map(|repair| repair.peer),
-        );
+        let rejoin = rejoin.map(|rejoin| rejoin.peer);
+        let repair = repair.map(|repair| repair.peer);
         let mut stalled = BTreeSet::new();
         self.pulls
             .interrupt(|pull| pulls.contains(&(pull.peer, pull.partition)));
@@ -459,7 +458,8 @@ fn gains(view: &dyn View, peer: &Peer, partition: PartitionId, reason: PullReaso
     match reason {
         PullReason::Gap | PullReason::Open | PullReason::Bootstrap => true,
         PullReason::Ahead => {
-            let (ours, theirs) = (view.partition(partition), peer.vector(partition));
+            let ours = view.partition(partition);
+            let theirs = peer.vector(partition);
             theirs.is_none_or(|theirs| !ours.vector.includes(theirs.vector()))
         }
         PullReason::Differs(theirs) => {

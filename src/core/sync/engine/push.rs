@@ -82,8 +82,10 @@ impl Engine {
 
     /// Stores the cells of a record whose partition is being pulled from its sender.
     fn apply_early(&mut self, step: &mut Step<'_>, push: &ReceivedPush) {
-        let (sender, record) = (push.sender, &push.record);
-        let (partition, ours) = (record.partition, step.view.partition(record.partition));
+        let sender = push.sender;
+        let record = &push.record;
+        let partition = record.partition;
+        let ours = step.view.partition(record.partition);
         let is_complete = record.needs.iter().all(|dot| ours.vector.covers(dot));
         // The writes of the system depend on their order. For example, a node enters its new
         // incarnation into the member list before it removes the old one.
@@ -102,7 +104,8 @@ impl Engine {
     }
 
     pub(super) fn apply_push(&mut self, step: &mut Step<'_>, push: ReceivedPush) {
-        let (sender, record) = (push.sender, push.record);
+        let sender = push.sender;
+        let record = push.record;
         let partition = record.partition;
         if self.is_rejoining(partition) {
             // The rejoin would treat the record as a write that only this node has, and write it
@@ -124,7 +127,8 @@ impl Engine {
 
     /// Returns true if a record is new and may be stored. It then counts until [`Self::end_push`].
     fn accepts(&mut self, step: &Step<'_>, sender: ReplicaId, record: &CommitRecord) -> bool {
-        let (partition, ours) = (record.partition, step.view.partition(record.partition));
+        let partition = record.partition;
+        let ours = step.view.partition(record.partition);
         if !self.exchanges(sender, partition) || ours.vector.get(record.replica) >= record.upto {
             return false;
         }

@@ -31,13 +31,15 @@ const BUSY_FOR_PERIODS: u64 = 5;
 impl Engine {
     /// Checks each peer whose check is due.
     pub(super) fn reconcile(&mut self, step: &mut Step<'_>) {
-        let (now_ms, period_ms) = (step.now.monotonic_ms, self.config.report_period_ms);
+        let now_ms = step.now.monotonic_ms;
+        let period_ms = self.config.report_period_ms;
         let grace_ms = period_ms / if self.is_polled() { 8 } else { 2 };
         for replica in self.peers.all_up() {
             let Some(peer) = self.peers.up(replica) else {
                 continue;
             };
-            let (state, is_metered) = (&mut peer.reconciliation, peer.is_metered);
+            let state = &mut peer.reconciliation;
+            let is_metered = peer.is_metered;
             if now_ms < state.checked_ms + grace_ms.max(state.pause_ms) {
                 continue;
             }
@@ -72,7 +74,8 @@ impl Engine {
             return false;
         };
         if stored.report.agrees(step.view) {
-            (state.awaited, state.is_suspect) = (None, false);
+            state.awaited = None;
+            state.is_suspect = false;
             self.record_root(step, replica, self.shared_root(step.view, replica));
             return false;
         }

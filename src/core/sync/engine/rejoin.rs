@@ -69,7 +69,8 @@ impl Engine {
         vector: &CompactVector,
         theirs: &CompactFrontier,
     ) -> Result<(), Violation> {
-        let (id, partition) = (page_id.pull, page_id.partition);
+        let id = page_id.pull;
+        let partition = page_id.partition;
         let Some(pull) = self.pulls.awaited(sender, page_id) else {
             return Ok(());
         };
@@ -293,7 +294,8 @@ impl Engine {
         let ours = step.view.partition(rejoin.partition);
         let op = rejoin.claim(&ours.frontier);
         rejoin.is_finishing = true;
-        let (id, announced) = (rejoin.id, rejoin.announced);
+        let id = rejoin.id;
+        let announced = rejoin.announced;
         self.apply(step, Purpose::Rejoin(id), op, announced);
     }
 
@@ -311,7 +313,8 @@ impl Engine {
         let barrier = *rejoin
             .horizon_barrier
             .get_or_insert_with(|| self.pulls.next_id());
-        let (replica, checkpoints) = (rejoin.peer, PartitionId::checkpoints());
+        let replica = rejoin.peer;
+        let checkpoints = PartitionId::checkpoints();
         let may_pull = self.may_pull(replica, checkpoints, false);
         if let Some(peer) = self.peers.up(replica)
             && (!may_pull || peer.rejoins.contains_key(&checkpoints))

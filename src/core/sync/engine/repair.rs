@@ -179,7 +179,8 @@ impl Engine {
             return Ok(());
         }
         repair.phase = RepairPhase::Commit;
-        let (id, partition) = (repair.id, repair.partition);
+        let id = repair.id;
+        let partition = repair.partition;
         let op = Op {
             partition,
             entities,

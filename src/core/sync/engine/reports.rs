@@ -84,7 +84,8 @@ impl Engine {
             if let Some(peer) = self.peers.up(sender) {
                 peer.relay.record_known(&report);
             }
-            let (origin, status) = (report.origin, self.reported_status(report.origin));
+            let origin = report.origin;
+            let status = self.reported_status(report.origin);
             is_polled |= self.store_report(step, Some(sender), report);
             if self.reported_status(origin) != status {
                 self.follow_status(origin, status);
@@ -146,7 +147,8 @@ impl Engine {
             }
             None => (true, None),
         };
-        let (root, poll) = (new.root, new.poll);
+        let root = new.root;
+        let poll = new.poll;
         let agrees = new.shards.is_some().then(|| new.agrees(step.view));
         let stored = StoredReport {
             report: new,
@@ -351,7 +353,8 @@ impl Engine {
         });
         for (origin, stored) in &mut stored {
             if stored.vectors.is_none() && Some(*origin) != step.view.replica() {
-                let (report, cut) = (&stored.report, &stored.report.cut);
+                let report = &stored.report;
+                let cut = &stored.report.cut;
                 let unknown = self
                     .gc
                     .members()

@@ -21,7 +21,8 @@ impl Engine {
         sender: ReplicaId,
         reported: &DeltaRequest,
     ) -> Result<(), Violation> {
-        let (id, partition) = (reported.id, reported.id.partition);
+        let id = reported.id;
+        let partition = reported.id.partition;
         let peer_partition = (sender, partition);
         validate::compact_vector(partition, &reported.base)?;
         let vector = self.decode_vector(step.view, peer_partition, &reported.vector)?;

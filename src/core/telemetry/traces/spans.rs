@@ -98,7 +98,9 @@ fn above(headers: &HeaderMap) -> Context {
     if !named.is_valid() {
         return Context::new();
     }
-    let (trace, span, flags) = (named.trace_id(), named.span_id(), named.trace_flags());
+    let trace = named.trace_id();
+    let span = named.span_id();
+    let flags = named.trace_flags();
     let named = SpanContext::new(trace, span, flags, true, TraceState::default());
     Context::new().with_remote_span_context(named)
 }

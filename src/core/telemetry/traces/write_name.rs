@@ -26,7 +26,8 @@ impl WriteName {
         hasher.update(&[self.partition.get()]);
         hasher.update(self.dot.replica.as_bytes());
         hasher.update(&self.dot.seq.get().to_be_bytes());
-        let (mut trace, mut span) = ([0; 16], [0; 8]);
+        let mut trace = [0; 16];
+        let mut span = [0; 8];
         let mut hash = hasher.finalize_xof();
         hash.fill(&mut trace);
         hash.fill(&mut span);
@@ -39,7 +40,8 @@ impl WriteName {
 
 impl fmt::Display for WriteName {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let (partition, dot) = (self.partition.get(), self.dot);
+        let partition = self.partition.get();
+        let dot = self.dot;
         write!(f, "{partition}/{}/{}", dot.replica, dot.seq.get())
     }
 }

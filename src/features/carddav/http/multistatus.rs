@@ -48,7 +48,8 @@ pub(super) fn properties(
     known: &[&str],
     value: impl Fn(&Name) -> Option<String>,
 ) -> String {
-    let (mut found, mut missing) = (String::new(), String::new());
+    let mut found = String::new();
+    let mut missing = String::new();
     let names = match &selection.which {
         Which::Named(names) => names,
         Which::All | Which::Names => &known.iter().map(|known| name(known)).collect(),
@@ -66,7 +67,8 @@ pub(super) fn properties(
             None => missing.extend(["<", &open, "/>"]),
         }
     }
-    let (prefix, path) = (&selection.prefix, escaped(path));
+    let prefix = &selection.prefix;
+    let path = escaped(path);
     let mut text = format!("<response><href>{prefix}{path}</href>");
     // A response needs at least one status.
     if !found.is_empty() || missing.is_empty() || selection.is_minimal {

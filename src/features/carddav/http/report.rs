@@ -24,7 +24,8 @@ pub(super) async fn report(resource: &Resource, request: &Request<'_>) -> DavRes
     let body = Element::read(request.body)?;
     let body = body.ok_or_else(|| ServiceError::malformed("body", "REPORT needs a body"))?;
     let selection = PropertySelection::read(Some(&body), request.headers);
-    let (client, mut begin) = (&request.client, multistatus::begin_cards(&selection));
+    let client = &request.client;
+    let mut begin = multistatus::begin_cards(&selection);
     let scope = match resource {
         Resource::Book => CardsRequest::All,
         Resource::Card(name) => {

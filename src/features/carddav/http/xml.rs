@@ -111,7 +111,8 @@ fn read(body: &[u8]) -> Result<Element, Box<dyn Error>> {
     let text = core::str::from_utf8(body)?;
     let mut reader = NsReader::from_str(text.trim_start_matches('\u{feff}'));
     let mut open: Vec<Element> = Vec::new();
-    let (mut elements, mut others) = (0, 0);
+    let mut elements = 0;
+    let mut others = 0;
     loop {
         let (space, event) = reader.read_resolved_event()?;
         let ends_element = matches!(event, Event::Empty(_) | Event::End(_));

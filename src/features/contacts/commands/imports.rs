@@ -28,13 +28,15 @@ impl ImportedCard {
     ) -> Result<Reply, ServiceError> {
         let region = region(writer.context);
         let change = writer.write(id, |edit| {
-            let (to, stamp) = ((&self.owner, &self.source), stamp(edit, region));
+            let to = (&self.owner, &self.source);
+            let stamp = stamp(edit, region);
             Ok(edit::import(edit.entity, &self.card, to, stamp)?)
         })?;
         // Only a card with a `UID` can be a member that a group waits for.
         writer.arrivals.clear();
         if change == Change::Created && self.card.uid.is_some() {
-            let (id, was_merged) = (id.clone(), false);
+            let id = id.clone();
+            let was_merged = false;
             writer.arrivals.push(Arrival { id, was_merged });
         }
         Ok(ContactReply::Imported(change).into())

@@ -259,6 +259,7 @@ fn set_photo(id: &EntityId, edit: &Edit<'_>, photo: &NewPhoto) -> EditResult {
             "a photo is missing after it was set",
         ));
     };
-    let (tag, is_new) = (photo_tag(&content), !photo::has_photo(edit.entity));
+    let tag = photo_tag(&content);
+    let is_new = !photo::has_photo(edit.entity);
     Ok((cells, ContactReply::Photo { photo, tag, is_new }.into()))
 }

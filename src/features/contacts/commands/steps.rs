@@ -39,7 +39,8 @@ impl ContactStep {
         edit: &Edit<'_>,
         last: Option<&ContactVersion>,
     ) -> Result<Vec<FieldCell>, ServiceError> {
-        let (entity, stamp) = (edit.entity, stamp(edit, None));
+        let entity = edit.entity;
+        let stamp = stamp(edit, None);
         Ok(match self {
             Self::DeleteMerged { into, dots } => {
                 let is_unchanged = entity.dots().into_iter().eq(dots);

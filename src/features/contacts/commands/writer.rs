@@ -157,7 +157,8 @@ impl Arrival {
         {
             return Ok(());
         }
-        let (key, entity) = (self.id.key(), writer.entity(&self.id)?);
+        let key = self.id.key();
+        let entity = writer.entity(&self.id)?;
         // A write under a lease would bind the other entities to it.
         if !entity.is_visible() || group_of_card(&entity).is_some() || writer.fence.is_some() {
             return Ok(());
@@ -188,7 +189,8 @@ impl Arrival {
 fn waiting_groups(rows: &dyn Rows, uid: &str) -> Result<Vec<(String, String)>, StoreError> {
     let uid = uid.strip_prefix("urn:uuid:").unwrap_or(uid);
     let spellings = BTreeSet::from([uid.to_owned(), uid.to_lowercase(), uid.to_uppercase()]);
-    let (id, mut groups) = (id_of_uid(uid), Vec::new());
+    let id = id_of_uid(uid);
+    let mut groups = Vec::new();
     for spelling in spellings.iter().filter(|uid| id_of_uid(uid) == id) {
         let waiting = awaiting_groups(rows, spelling)?.into_iter();
         groups.extend(waiting.map(|group| (group, spelling.clone())));

@@ -64,7 +64,8 @@ async fn respond(
     contact: Option<EntityId>,
 ) -> ApiResult {
     let page_request = request.query.page(kind)?;
-    let (caller, session) = (&request.caller, &request.session);
+    let caller = &request.caller;
+    let session = &request.session;
     let conflicts = contacts.conflicts(caller, session, contact, page_request);
     page(kind, conflicts.await?)
 }

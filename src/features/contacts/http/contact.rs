@@ -57,7 +57,8 @@ pub(super) struct ContactPath {
 )]
 pub(crate) async fn create(mut request: ApiRequest) -> ApiResult {
     let key = request.idempotency_key()?;
-    let (id, has_key) = (new_id(key.as_deref())?, key.is_some());
+    let id = new_id(key.as_deref())?;
+    let has_key = key.is_some();
     let body: ContactBody = request.json().await?;
     let hash = has_key.then(|| to_json(&body).map(|json| blake3::hash(&json).into()));
     let command = ContactCommand::Create {

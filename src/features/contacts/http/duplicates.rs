@@ -30,7 +30,8 @@ pub(crate) async fn list(
     let query = &request.query;
     let after = query.cursor.decode(DUPLICATES)?;
     let limit = query.limit.0;
-    let (caller, session) = (&request.caller, &request.session);
+    let caller = &request.caller;
+    let session = &request.session;
     let groups = contacts.duplicates(caller, session, after, limit);
     page(DUPLICATES, groups.await?)
 }

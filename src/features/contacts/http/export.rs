@@ -112,12 +112,14 @@ pub(crate) async fn get(
 ) -> ApiResult {
     let query = &request.query;
     let format = format_of(query, request.headers())?;
-    let (search, group) = (query.q.as_deref(), query.group.clone());
+    let search = query.q.as_deref();
+    let group = query.group.clone();
     let search = search.unwrap_or_default();
     let ids = query.ids.as_deref();
     let ids = ids.map(|ids| ids.split(',').map(contact_id).collect());
     let ids = ids.transpose()?;
-    let (caller, session) = (&request.caller, &request.session);
+    let caller = &request.caller;
+    let session = &request.session;
     let export = contacts.export_contacts(caller, session, format, search, group, ids);
     let body = streamed(export.await?).await?;
     let (media_type, disposition) = match format {

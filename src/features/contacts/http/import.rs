@@ -84,7 +84,8 @@ pub(crate) async fn import(
     let query = &request.query;
     let format = format_of(request.headers(), query.map.as_deref())?;
     let is_streamed = accepts_lines(request.headers());
-    let (state, body) = (request.state.clone(), request.take_body());
+    let state = request.state.clone();
+    let body = request.take_body();
     let permit = contacts.permit_import(&request.caller)?;
     let max_bytes = state.limits.max_import_bytes;
     let file = spool(&state.spool, body, "contacts", max_bytes).await?;
@@ -248,7 +249,8 @@ mod tests {
 
     #[test]
     fn a_full_report_still_lists_rejected_cards() {
-        let (mut report, mut listed) = (ImportReport::default(), [0; 2]);
+        let mut report = ImportReport::default();
+        let mut listed = [0; 2];
         let card = |index, status: &str| {
             let card = json!({"index": index, "status": status, "taken": [], "kept": []});
             serde_json::from_value(card).expect("it is a report")

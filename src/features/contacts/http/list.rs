@@ -114,7 +114,8 @@ pub(crate) async fn list(
         after: query.cursor.decode(CONTACTS)?,
         limit: query.limit.0,
     };
-    let (caller, session) = (&request.caller, &request.session);
+    let caller = &request.caller;
+    let session = &request.session;
     let contacts = contacts.contacts(caller, session, list_request, move |contact| {
         show(contact, fields.as_ref())
     });

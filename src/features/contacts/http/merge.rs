@@ -42,7 +42,8 @@ pub(crate) async fn post(
     let ids = [contact_id(&id)?, contact_id(&other)?];
     let preconditions = request.preconditions()?;
     let Nothing {} = request.json_or_default().await?;
-    let (caller, session) = (&request.caller, request.session);
+    let caller = &request.caller;
+    let session = request.session;
     let merged = contacts.write_both(caller, session, ids, preconditions, ContactCommand::Merge);
     let (reply, token) = merged.await?;
     request.state.respond(&reply, &token)
@@ -76,7 +77,8 @@ pub(crate) async fn delete(
 ) -> ApiResult {
     let ids = [contact_id(&id)?, contact_id(&other)?];
     let preconditions = request.preconditions()?;
-    let (caller, session) = (&request.caller, request.session);
+    let caller = &request.caller;
+    let session = request.session;
     let unmerged =
         contacts.write_both(caller, session, ids, preconditions, ContactCommand::Unmerge);
     let (reply, token) = unmerged.await?;
@@ -111,7 +113,8 @@ pub(crate) async fn preview(
 ) -> ApiResult {
     let others = request.query.with.split(',').map(contact_id);
     let others = others.collect::<Result<_, _>>()?;
-    let (caller, session) = (&request.caller, &request.session);
+    let caller = &request.caller;
+    let session = &request.session;
     let preview = contacts.preview_merge(caller, session, contact_id(&id)?, others);
     ok_json(&preview.await?)
 }

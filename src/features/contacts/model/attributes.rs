@@ -68,7 +68,8 @@ pub(super) fn is_contact(entity: &Entity) -> bool {
 /// Returns the attributes that `entity` shows, or showed before it was deleted.
 pub(super) fn last_values(entity: &Entity) -> Attributes {
     let values = entity.fields().filter_map(|(key, field)| {
-        let (name, bytes) = (key.attribute()?, field.winner().bytes()?);
+        let name = key.attribute()?;
+        let bytes = field.winner().bytes()?;
         Some((name.to_owned(), bytes.to_vec()))
     });
     values.collect()

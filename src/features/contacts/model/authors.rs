@@ -141,7 +141,8 @@ mod tests {
                 let contact = read_contact("ada", entity)?;
                 Some(Contact { version: String::new(), ..contact })
             };
-            let (signed, plain) = (run(&steps, true), run(&steps, false));
+            let signed = run(&steps, true);
+            let plain = run(&steps, false);
             for (signed, plain) in signed.iter().zip(&plain) {
                 prop_assert_eq!(visible(signed), visible(plain));
                 for conflict in conflicts(signed) {

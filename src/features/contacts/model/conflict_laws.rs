@@ -279,7 +279,8 @@ fn two_nodes_that_trim_at_the_same_time_keep_the_same_latest_conflicts() {
         assert_eq!(trim(node, stamp(201, 10).dot, NOW), []);
     }
     let [one, other] = nodes;
-    let (forth, back) = (merged(&one, &other), merged(&other, &one));
+    let forth = merged(&one, &other);
+    let back = merged(&other, &one);
     assert_eq!(forth, back);
     assert_eq!(
         conflicts(&forth),
@@ -409,7 +410,8 @@ fn a_deletion_that_lost_a_merge_is_no_conflict() {
 fn the_same_value_written_on_two_nodes_is_no_conflict() {
     let mut base = Entity::default();
     put(&mut base, &json!({"name": "Ada"}), stamp(1, 1));
-    let (mut here, mut there) = (base.clone(), base);
+    let mut here = base.clone();
+    let mut there = base;
     put(&mut here, &json!({"name": "Ada", "note": "n"}), stamp(2, 2));
     put(
         &mut there,

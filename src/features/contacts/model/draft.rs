@@ -108,7 +108,8 @@ impl ContactDraft {
         if !patch.is_object() {
             return Err(InvalidField::new("body", "must be an object"));
         }
-        let (mut target, mut patch) = (json!(current), patch.clone());
+        let mut target = json!(current);
+        let mut patch = patch.clone();
         for kind in Kind::ALL {
             if let Some(Value::Object(changes)) = patch.get(kind.list()) {
                 patch[kind.list()] = patch_entries(&target, kind, changes)?.into();

@@ -46,7 +46,8 @@ impl ContactVersion {
         if before.is_empty() {
             return None;
         }
-        let (old, new) = (LwwMap::new(before), LwwMap::new(after));
+        let old = LwwMap::new(before);
+        let new = LwwMap::new(after);
         let names: BTreeSet<&str> = old.iter().chain(new.iter()).map(|(name, _)| name).collect();
         let changed: BTreeMap<String, Option<Bytes>> = names
             .into_iter()
@@ -59,7 +60,8 @@ impl ContactVersion {
         if changed.keys().all(is_hidden) {
             return None;
         }
-        let (old, mut dots) = (before.dots(), after.dots().into_iter());
+        let old = before.dots();
+        let mut dots = after.dots().into_iter();
         let newest = dots.rfind(|dot| old.binary_search(dot).is_err())?;
         Some(Self {
             by: newest.replica,
@@ -99,7 +101,8 @@ impl ContactVersion {
                 Some(bytes) => visible.insert(name.clone(), bytes.to_vec()),
                 None => visible.remove(name),
             };
-            let (before, after) = (before.as_deref(), after.as_deref());
+            let before = before.as_deref();
+            let after = after.as_deref();
             if let (Some(other), ChangeKind::Edited) =
                 (name.strip_prefix(ADDED_PREFIX), self.kind())
             {

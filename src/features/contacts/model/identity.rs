@@ -222,7 +222,8 @@ pub fn is_same_person(current: &ContactDraft, card: &ContactDraft, in_one_file: 
         let words = texts.flat_map(|text| words(&text).map(str::to_owned).collect::<Vec<_>>());
         words.collect::<BTreeSet<String>>()
     };
-    let (current_names, card_names) = (names(current), names(card));
+    let current_names = names(current);
+    let card_names = names(card);
     if current_names.is_subset(&card_names) || card_names.is_subset(&current_names) {
         return true;
     }
@@ -234,7 +235,8 @@ pub fn is_same_person(current: &ContactDraft, card: &ContactDraft, in_one_file: 
         let emails = draft.emails.iter().map(|email| fold(&email.content));
         phones.chain(emails).collect::<BTreeSet<String>>()
     };
-    let (current_addresses, card_addresses) = (addresses(current), addresses(card));
+    let current_addresses = addresses(current);
+    let card_addresses = addresses(card);
     current_addresses.is_empty()
         || card_addresses.is_empty()
         || !current_addresses.is_disjoint(&card_addresses)

@@ -192,8 +192,11 @@ impl ContactTerms {
             return None;
         }
         let (mut name, mut nickname, mut organization) = <(String, String, String)>::default();
-        let (mut phones, mut emails, mut groups) = (Vec::new(), Vec::new(), Vec::new());
-        let (mut merged, mut texts) = (Vec::new(), Vec::new());
+        let mut phones = Vec::new();
+        let mut emails = Vec::new();
+        let mut groups = Vec::new();
+        let mut merged = Vec::new();
+        let mut texts = Vec::new();
         let mut parts = NameParts::default();
         for (attribute, bytes) in LwwMap::new(entity).iter() {
             if attribute == NAME {
@@ -367,7 +370,8 @@ pub(crate) fn contact_rows(id: &str, entity: &Entity) -> BTreeSet<Bytes> {
     let mut rows = terms.rows(id);
     rows.extend(order_rows(id, entity));
     for membership in Membership::read_all(entity).take(MAX_INDEXED_ELEMENTS) {
-        let (group, name) = (membership.group(), membership.name);
+        let group = membership.group();
+        let name = membership.name;
         if is_part(&group) && name.text.as_deref().is_none_or(is_part) {
             rows.push(IndexList::Memberships.row(&[&group, &name.to_index(), id]));
         }

@@ -170,7 +170,8 @@ proptest! {
 
     #[test]
     fn the_same_contact_created_on_two_nodes_has_no_conflicts(target in contact()) {
-        let (mut here, mut there) = (Entity::default(), Entity::default());
+        let mut here = Entity::default();
+        let mut there = Entity::default();
         put(&mut here, &target, stamp(1, 1));
         put(&mut there, &target, stamp(2, 1));
         here.merge(&there);
@@ -280,7 +281,8 @@ fn editing_one_field_after_a_revival_keeps_a_concurrent_edit_of_another() {
     let mut here = Entity::default();
     let old = json!({"name": "old", "note": "old", "title": "old"});
     put(&mut here, &old, stamp(1, 1));
-    let (mut remover, mut elsewhere) = (here.clone(), here.clone());
+    let mut remover = here.clone();
+    let mut elsewhere = here.clone();
     let noted = json!({"name": "old", "note": "seen", "title": "old"});
     put(&mut here, &noted, stamp(1, 2));
     let removal = edits::delete(&remover, stamp(2, 3));
@@ -332,7 +334,8 @@ fn nodes_in_different_regions_show_the_same_e164_number() {
         region: region("US"),
         ..stamp(2, 1)
     };
-    let (mut apart, mut other) = (Entity::default(), Entity::default());
+    let mut apart = Entity::default();
+    let mut other = Entity::default();
     put(&mut apart, &number, french);
     put(&mut other, &number, same_time_there);
     let stored = apart.clone();

@@ -103,7 +103,8 @@ impl OfflineOperation for Operation {
         offline: &OfflineWrite<'_>,
         context: MergeContext<'_>,
     ) -> (Vec<FieldCell>, EditOutcome) {
-        let (dot, region) = (context.dot, context.region.and_then(Region::from_name));
+        let dot = context.dot;
+        let region = context.region.and_then(Region::from_name);
         let trace = FieldKey::Attribute(edit.trace());
         let stamp = WriteStamp {
             dot,

@@ -240,7 +240,8 @@ pub(super) fn order_rows(id: &str, entity: &Entity) -> Vec<Bytes> {
         for by in SortBy::ALL {
             if texts[by as usize] == *text {
                 rows.extend(keys.iter().map(|(key, languages)| {
-                    let (list, languages) = ([TAG, by as u8], languages.to_le_bytes());
+                    let list = [TAG, by as u8];
+                    let languages = languages.to_le_bytes();
                     Bytes::from([&list, &key[..], &[0], id.as_bytes(), &[0], &languages].concat())
                 }));
             }
@@ -377,7 +378,8 @@ mod tests {
     #[test]
     fn every_letter_with_its_own_sort_rule_is_listed() {
         for letter in ('\u{c0}'..='\u{24f}').map(String::from) {
-            let (root, own) = (key(0, &letter), own_languages(&letter));
+            let root = key(0, &letter);
+            let own = own_languages(&letter);
             for language in (0..CHINESE).filter(|index| !own.contains(index)) {
                 let name = LANGUAGES[language].codes[0];
                 assert_eq!(key(language + 1, &letter), root, "{letter}, {name}");
@@ -390,7 +392,8 @@ mod tests {
         fn a_text_without_special_letters_has_the_same_key_in_all_languages(
             text in "[A-Za-zÀ-ɏ' -]{0,12}|[a-zA-Z]{2,8}"
         ) {
-            let (root, own) = (key(0, &text), own_languages(&text));
+            let root = key(0, &text);
+            let own = own_languages(&text);
             for language in (0..CHINESE).filter(|index| !own.contains(index)) {
                 prop_assert_eq!(&key(language + 1, &text), &root, "{}", LANGUAGES[language].codes[0]);
             }

@@ -150,7 +150,9 @@ impl ContactPatch {
         if entity.is_empty() || (!entity.is_visible() && is_known_gone) {
             return (Vec::new(), EditOutcome::Gone);
         }
-        let (mut cells, mut later, mut any_set) = (Vec::new(), Vec::new(), false);
+        let mut cells = Vec::new();
+        let mut later = Vec::new();
+        let mut any_set = false;
         for (index, (name, change)) in self.changes(entity).iter().enumerate() {
             let position = position.saturating_add_unsigned(index as u64);
             let (value, seen) = match change.apply(name, offline, (position, region)) {

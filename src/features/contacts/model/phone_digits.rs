@@ -31,7 +31,8 @@ impl PhoneDigits {
             // The zero of `+44 (0)20` is only dialled inside the country.
             text = text.replacen("(0)", " ", 1);
         }
-        let (mut digits, mut starts) = (String::with_capacity(text.len()), Vec::new());
+        let mut digits = String::with_capacity(text.len());
+        let mut starts = Vec::new();
         let groups = text.split(|c: char| !c.is_ascii_digit());
         for group in groups.filter(|group| !group.is_empty()) {
             starts.push(digits.len());

@@ -40,7 +40,8 @@ impl ContactQuery {
         if text.len() > MAX_QUERY_BYTES {
             return Err(InvalidQuery::TooLong);
         }
-        let (mut joined, mut apart) = (Words::new(), Words::new());
+        let mut joined = Words::new();
+        let mut apart = Words::new();
         let mut number = String::new();
         for token in fold(text).split(' ') {
             let found: Vec<&str> = words(token).map(term).collect();

@@ -176,7 +176,8 @@ impl Card {
             };
             parser.draft.name = name;
         }
-        let (text, uid) = (text(&raw_card.lines), parser.uid.as_deref());
+        let text = text(&raw_card.lines);
+        let uid = parser.uid.as_deref();
         Ok(Self {
             identity: text.card_identity(parser.own_id, uid, &parser.draft),
             uid: parser.uid,

@@ -66,7 +66,8 @@ pub fn list_duplicates(
                 }
                 cursor.visited += 1;
             }
-            (cursor.value, cursor.visited) = (value, 0);
+            cursor.value = value;
+            cursor.visited = 0;
         }
     }
     Ok(None)

@@ -76,7 +76,8 @@ pub fn derived_group(rows: &dyn Rows, name: &str) -> Result<(String, bool), Stor
             break;
         }
         let id = group_id(name, attempt);
-        let (entity, copies) = (stored_contact(rows, &id)?, name_copies(rows, &id)?);
+        let entity = stored_contact(rows, &id)?;
+        let copies = name_copies(rows, &id)?;
         let has_name = |(copy, _): &(GroupName, _)| copy.text.as_deref() == Some(name);
         if !entity.is_visible() && copies.iter().any(has_name) {
             return Ok((id, true));
@@ -142,7 +143,8 @@ pub(crate) fn awaiting_groups(rows: &dyn Rows, uid: &str) -> Result<Vec<String>,
 /// their rows. Cost: one seek for each name.
 fn name_copies(rows: &dyn Rows, group: &str) -> Result<Vec<(GroupName, Vec<u8>)>, StoreError> {
     let start = IndexList::Memberships.start(group, false);
-    let (mut from, end) = (start.clone(), after_prefix(&start));
+    let mut from = start.clone();
+    let end = after_prefix(&start);
     let mut copies = Vec::new();
     while let Some(part) = walk(rows, &from, &end, &mut |_, row| {
         Ok(ControlFlow::Break(row.name.to_owned()))

@@ -94,7 +94,8 @@ impl SortKeys {
             buffer.extend(sort_key.filter(|sort_key| sort_key.as_slice() > after));
         }
         buffer.sort_unstable();
-        (self.buffer, self.from) = (buffer.into(), None);
+        self.buffer = buffer.into();
+        self.from = None;
         Ok(())
     }
 

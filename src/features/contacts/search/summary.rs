@@ -15,7 +15,8 @@ const MAX_GROUPS: usize = 1_000;
 
 /// Returns the number of contacts, and the groups with their sizes.
 pub(crate) fn summarize(rows: &dyn Rows) -> Result<ContactsSummary, StoreError> {
-    let (mut contacts, mut groups) = (0, Vec::<GroupSize>::new());
+    let mut contacts = 0;
+    let mut groups = Vec::<GroupSize>::new();
     let more_contacts = count(rows, IndexList::Names, &mut |_| {
         contacts += 1;
         ControlFlow::Continue(())

@@ -135,7 +135,8 @@ fn listed(
     limit: usize,
     mut between: impl FnMut(&mut Book),
 ) -> Vec<String> {
-    let (mut ids, mut after) = (Vec::new(), None);
+    let mut ids = Vec::new();
+    let mut after = None;
     loop {
         let next = list_contacts(
             &book.rows,
@@ -159,7 +160,8 @@ fn found(
     limit: usize,
     mut between: impl FnMut(&mut Book),
 ) -> Vec<String> {
-    let (mut ids, mut after) = (Vec::new(), None);
+    let mut ids = Vec::new();
+    let mut after = None;
     loop {
         let next = search(&book.rows, query, group, after, &mut page(limit, &mut ids));
         after = next.expect("the rows are readable");
@@ -337,7 +339,8 @@ proptest! {
             let ids = groups.map(|group| group.iter().map(|contact| contact.id.clone()).collect());
             ids.map(|ids: BTreeSet<String>| (key.clone(), ids)).collect::<Vec<_>>()
         });
-        let (mut found, mut after) = (Vec::new(), None);
+        let mut found = Vec::new();
+        let mut after = None;
         loop {
             let mut count = 0;
             let next = list_duplicates(&book.rows, after, &mut |group| {
@@ -414,7 +417,9 @@ fn a_page_that_finds_nothing_still_has_a_limit() {
     let query = ContactQuery::read("ann strasse").expect("the query is valid");
     let counting = CountingRows::new(&book.rows);
     // No word is rare, so the later queries ask for a group that has only one contact.
-    let (mut ids, mut after, mut pages) = (Vec::new(), None, 0);
+    let mut ids = Vec::new();
+    let mut after = None;
+    let mut pages = 0;
     loop {
         let query = if pages == 0 {
             &query
@@ -473,7 +478,8 @@ struct CountingRows<'a> {
 
 impl<'a> CountingRows<'a> {
     fn new(rows: &'a MemoryRows) -> Self {
-        let (gets, scanned) = (Cell::new(0), Cell::new(0));
+        let gets = Cell::new(0);
+        let scanned = Cell::new(0);
         Self {
             rows,
             gets,

@@ -187,10 +187,8 @@ impl Quorum {
                 missing.join(", ")
             ));
         }
-        let (count, all) = (
-            self.members.intersection(agreeing).count(),
-            self.members.len(),
-        );
+        let count = self.members.intersection(agreeing).count();
+        let all = self.members.len();
         if count * 2 <= all {
             return Err(format!(
                 "only {count} of {all} members respond and agree; more than half are needed, so \

@@ -252,7 +252,9 @@ mod tests {
     #[test]
     fn a_group_waits_for_most_voters_of_a_rival_or_for_the_survivors_of_a_replaced_group() {
         let ids = [11, 12, 13].map(Uuid::from_u128);
-        let (mut old, mut new, winner) = (group(0, 1, 1), group(1, 3, 1), group(1, 2, 1));
+        let mut old = group(0, 1, 1);
+        let mut new = group(1, 3, 1);
+        let winner = group(1, 2, 1);
         old.voters = ids.map(|id| (id, Voter::default())).into();
         new.replaces = [old.id].into();
         let mut awaited = |survivors: &[VoterId], done: &[VoterId], met: &[&VoterGroup]| {

@@ -262,7 +262,8 @@ impl RunningVoter {
     /// Blocks the leases that a former group has given out, and continues above its tokens.
     async fn take_over(&self, handover: Handover) -> Result<Reply, CommandError> {
         self.confirm_leading().await?;
-        let (groups, own) = (self.groups(), self.group()?);
+        let groups = self.groups();
+        let own = self.group()?;
         let former = groups.get(handover.group);
         let is_complete = self.board.read(|leases| {
             former.is_none_or(|former| former.has_majority(|id, _| leases.has_taken_over(id)))

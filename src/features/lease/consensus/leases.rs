@@ -267,7 +267,8 @@ impl Leases {
         if self.by_name.len() >= MAX_LEASES {
             return Outcome::Full;
         }
-        let (last, fence) = (self.last.max(above).0, acquisition.fence.0);
+        let last = self.last.max(above).0;
+        let fence = acquisition.fence.0;
         if last >= TOKEN_LIMIT - 1 || (fence > last && fence >= FENCE_LIMIT) {
             return Outcome::NoRoom;
         }

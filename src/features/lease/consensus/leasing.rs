@@ -112,7 +112,8 @@ impl Leasing {
             }));
             let Inner { driver, tasks, .. } = &*leasing.0;
             if let Some(incoming) = driver.call_links(Channel::Leases) {
-                let (handler, stopping) = (Arc::new(leasing.clone()), leasing.0.stopping.clone());
+                let handler = Arc::new(leasing.clone());
+                let stopping = leasing.0.stopping.clone();
                 tasks.spawn(serve(incoming, handler, stopping));
             }
             let stopping = leasing.0.stopping.clone();
@@ -241,7 +242,8 @@ impl Leasing {
     /// Adds the metrics.
     pub fn measure(&self, out: &mut Exposition) {
         let participant = &self.0.participant;
-        let (report, voter) = (participant.report(), participant.voter());
+        let report = participant.report();
+        let voter = participant.voter();
         let voters = report.state.groups.current().map(|group| &group.voters);
         let voters = || voters.into_iter().flat_map(|voters| voters.values());
         let help = "1 if this node is named as a voter for leases";
@@ -303,7 +305,8 @@ impl Leasing {
     }
 
     async fn respond(&self, call: Call) -> Result<Response, String> {
-        let (participant, store) = (&self.0.participant, self.0.ours.store);
+        let participant = &self.0.participant;
+        let store = self.0.ours.store;
         let data = || self.0.data.get().ok_or("the node is starting");
         Ok(match call {
             Call::Exchange(groups, handovers) => {

@@ -62,10 +62,12 @@ impl Leasing {
             return;
         }
         let mut notified: BTreeMap<ReplicaId, Groups> = BTreeMap::new();
-        let (mut record, mut peers) = (self.0.participant.changes(), self.0.driver.up_changes());
+        let mut record = self.0.participant.changes();
+        let mut peers = self.0.driver.up_changes();
         let mut pause = MIN_RETRY_PAUSE;
         loop {
-            let (groups, mut connected) = (self.0.participant.groups(), self.connected().await);
+            let groups = self.0.participant.groups();
+            let mut connected = self.connected().await;
             if groups.current().is_some() {
                 let without_leases =
                     stores_without_leases(&self.listed().await.unwrap_or_default());

@@ -67,11 +67,13 @@ impl Participant {
         path: PathBuf,
         context: VoterContext,
     ) -> Result<Arc<Self>, LeaseFileError> {
-        let (mut storage, mut record) = (Storage::NoFile, Record::default());
+        let mut storage = Storage::NoFile;
+        let mut record = Record::default();
         if path.exists() {
             let path = path.clone();
             let (file, stored) = blocking(move || LeaseFile::open(&path)).await?;
-            (storage, record) = (Storage::Open(file), stored);
+            storage = Storage::Open(file);
+            record = stored;
         }
         let participant = Arc::new(Self {
             path,
@@ -178,7 +180,8 @@ impl Participant {
             self.raise_alarm(conflict);
             return;
         }
-        let (participant, groups) = (self.clone(), groups.clone());
+        let participant = self.clone();
+        let groups = groups.clone();
         // The leases pause when the groups are stored, so the alarm follows that, even if the
         // caller has gone by then.
         let _panicked = tokio::spawn(async move {
@@ -208,7 +211,8 @@ impl Participant {
     /// Returns the voters of the winner and of the loser, if two nodes follow groups that may both
     /// have given out leases.
     fn find_conflict(&self, ours: &Groups, theirs: &Groups) -> Option<[String; 2]> {
-        let (ours, theirs) = (ours.current()?, theirs.current()?);
+        let ours = ours.current()?;
+        let theirs = theirs.current()?;
         let (winner, loser) = if ours.id < theirs.id {
             (theirs, ours)
         } else {
@@ -305,7 +309,8 @@ impl Participant {
             // A voter that has become metered counts as down.
             && !self.context.peers.is_metered()
         {
-            let (file, context) = (file.clone(), self.context.clone());
+            let file = file.clone();
+            let context = self.context.clone();
             let voter = RunningVoter::start(seat, file, self.changes(), context).await?;
             self.voter.store(Some(voter));
         }

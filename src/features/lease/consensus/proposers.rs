@@ -82,10 +82,8 @@ impl Leasing {
         let connected = self.connected().await;
         let reachable: BTreeSet<Uuid> = connected.values().map(|member| member.store).collect();
         let is_counted = |store: &&Uuid| **store == self.0.ours.store || reachable.contains(store);
-        let (count, all) = (
-            all_members.keys().filter(is_counted).count(),
-            all_members.len(),
-        );
+        let count = all_members.keys().filter(is_counted).count();
+        let all = all_members.len();
         if count * 2 <= all {
             return Err(format!(
                 "only {count} of {all} members are connected; more than half are needed, so that no \

@@ -92,7 +92,8 @@ async fn delete_items(
 ) -> Result<(), ServiceError> {
     let writes = items.iter().map(|item| deletion(collection, item));
     let writes = writes.collect::<Result<_, _>>()?;
-    let (session, mut written) = (Session::default(), Writes::default());
+    let session = Session::default();
+    let mut written = Writes::default();
     let replies = service.write_all(caller, &session, writes, &mut written);
     replies
         .await?

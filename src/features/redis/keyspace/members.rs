@@ -102,7 +102,8 @@ impl SetOperation {
         if self == Self::Intersection {
             sets.sort_by_cached_key(|set| set.as_ref().map(|set| set.state.size()));
         }
-        let (mut sets, mut reader) = (sets.iter(), MemberReader { source, bytes: 0 });
+        let mut sets = sets.iter();
+        let mut reader = MemberReader { source, bytes: 0 };
         let mut members = reader.all(sets.next().and_then(Option::as_ref))?;
         for set in sets.flatten() {
             match self {

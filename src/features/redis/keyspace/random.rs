@@ -27,7 +27,8 @@ pub(super) fn choose<T: Clone>(
         return sample(count);
     }
     // Only the different ones among the drawn ranks are read.
-    let (mut rng, mut indexes) = (rand::rng(), BTreeMap::new());
+    let mut rng = rand::rng();
+    let mut indexes = BTreeMap::new();
     let draw = |_| {
         let next = indexes.len();
         *indexes.entry(rng.random_range(0..size)).or_insert(next)

@@ -193,7 +193,8 @@ impl Clients {
             let response = request.query(since.as_slice()).send().await.ok()?;
             if response.status() == StatusCode::GONE {
                 let mut state = self.state();
-                (state.position, state.mirror) = (None, BTreeSet::new());
+                state.position = None;
+                state.mirror = BTreeSet::new();
                 state.resets += 1;
                 continue;
             }

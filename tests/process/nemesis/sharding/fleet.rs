@@ -96,7 +96,8 @@ impl Fleet {
     /// Waits until the layout has settled on every node. Fails if no partition moves for long.
     pub(super) async fn settle(&self) {
         for node in self.nodes.keys() {
-            let (mut previous, mut changed_at) = (None, Instant::now());
+            let mut previous = None;
+            let mut changed_at = Instant::now();
             loop {
                 let layout = self.layout(*node).await;
                 if layout.settled && !layout.outdated {

@@ -28,7 +28,8 @@ fn sides() -> impl Strategy<Value = (HashedVector, HashedVector, HashedVector)> 
             if settles {
                 past.vector.settle();
             }
-            let (mut ann, mut bob) = (past.clone(), past.clone());
+            let mut ann = past.clone();
+            let mut bob = past.clone();
             ann.join(&vector(&few));
             bob.join(&vector(&many));
             (past, ann, bob)

@@ -64,7 +64,8 @@ impl Replica {
 
     /// Collects the garbage of one entity, as if every member had all writes.
     async fn collect(&self, key: &str) {
-        let (stable, ids) = (self.vector(), vec![id(key)]);
+        let stable = self.vector();
+        let ids = vec![id(key)];
         let op = Op {
             partition: partition(),
             entities: Vec::new(),
@@ -120,7 +121,8 @@ impl Replica {
 /// Invariant 24.
 #[tokio::test]
 async fn a_replica_that_lacks_known_writes_reads_no_page() {
-    let (primary, backup) = (Replica::open(), Replica::open());
+    let primary = Replica::open();
+    let backup = Replica::open();
     primary.set("a", "value").await;
     let read = |replica: &Replica| {
         let start = PageStart::at(partition());

@@ -77,7 +77,8 @@ impl RowsCall {
         snapshot.require(self.partitions)?;
         let intact = self.skips_damaged.then(|| snapshot.without_damaged());
         let snapshot = intact.as_ref().unwrap_or(snapshot);
-        let (mut pages, mut bytes) = (Vec::new(), 0);
+        let mut pages = Vec::new();
+        let mut bytes = 0;
         for query in &self.queries {
             if bytes >= MAX_RESPONSE_BYTES {
                 break;
@@ -209,9 +210,11 @@ impl RowPageBuilder {
         only_conflicting: bool,
     ) -> Result<(), StoreError> {
         let after = resume_after(from);
-        let (after, mut encoded) = (after.as_deref(), Ok(()));
+        let after = after.as_deref();
+        let mut encoded = Ok(());
         let mut visit = |id: EntityId, entity: Entity| {
-            let (partition, key) = (id.partition(), id.key().as_bytes());
+            let partition = id.partition();
+            let key = id.key().as_bytes();
             let flow =
                 codec::encode(&entity).map(|bytes| self.add_and_stop_after(partition, key, &bytes));
             break_on_error(flow, &mut encoded)

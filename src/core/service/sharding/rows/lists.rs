@@ -44,7 +44,9 @@ impl ClusterRows {
         listing: &Listing<'_>,
         visit: &mut dyn FnMut(&str) -> ControlFlow<()>,
     ) -> Result<(), StoreError> {
-        let (collection, prefix, after) = (listing.collection, listing.prefix, listing.after);
+        let collection = listing.collection;
+        let prefix = listing.prefix;
+        let after = listing.after;
         let Partitioning::Groups { separator, .. } = collection.rules().partitioning else {
             return Ok(());
         };

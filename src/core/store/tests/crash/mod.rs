@@ -141,7 +141,9 @@ async fn crash_again_and_again(failing_syncs: u32) -> TestResult {
     let checker = Arc::new(checker);
     let clients: Vec<_> = (0..CLIENTS)
         .map(|client| {
-            let (store, ledger, checker) = (store.clone(), ledger.clone(), checker.clone());
+            let store = store.clone();
+            let ledger = ledger.clone();
+            let checker = checker.clone();
             let mut rng = Xoshiro256PlusPlus::seed_from_u64(seed + client);
             tokio::spawn(async move {
                 let mut written = 0;

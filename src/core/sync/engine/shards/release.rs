@@ -88,7 +88,8 @@ impl Engine {
                 owners.insert(store, replica);
             }
         }
-        let (mut owned, mut lacking) = (PartitionSet::EMPTY, PartitionSet::EMPTY);
+        let mut owned = PartitionSet::EMPTY;
+        let mut lacking = PartitionSet::EMPTY;
         for (store, theirs) in &self.shards.owned {
             let status = owners
                 .get(store)

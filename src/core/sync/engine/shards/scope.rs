@@ -100,7 +100,8 @@ impl Engine {
         if has_new_layout {
             peer.forget_vectors();
         }
-        (peer.recheck, peer.rechecks) = (true, 0);
+        peer.recheck = true;
+        peer.rechecks = 0;
         let pulls = peer.pulls.iter();
         let ended = pulls.filter(|(partition, _)| !scope.union(sources).contains(**partition));
         for id in ended.map(|(_, id)| *id).collect::<Vec<_>>() {
@@ -124,7 +125,8 @@ impl Engine {
             if theirs.is_some_and(|theirs| !theirs.intersection(gained).is_empty()) {
                 stored.vectors = stored.report.decode(step.view, &[]).map(Arc::from);
                 if let Some(peer) = self.peers.up(*origin) {
-                    (peer.recheck, peer.rechecks) = (true, 0);
+                    peer.recheck = true;
+                    peer.rechecks = 0;
                 }
             }
         }

@@ -127,7 +127,8 @@ mod tests {
 
     /// Returns how each of two stores sees their exchange.
     fn both(evictions: &Evictions, one: u128, other: u128) -> (Relation, Relation) {
-        let (a, b) = (store(one), store(other));
+        let a = store(one);
+        let b = store(other);
         let first = one < other;
         (
             evictions.between(a, b, first),

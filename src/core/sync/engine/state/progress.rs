@@ -19,7 +19,8 @@ impl Progress {
     pub(crate) fn measure(&mut self, backlog: u64, elapsed_ms: u64, has_moved: bool) {
         let shrunk = self.backlog.saturating_sub(backlog);
         if backlog == 0 || backlog / 2 > self.backlog {
-            (self.drained, self.draining_ms) = (0, 0);
+            self.drained = 0;
+            self.draining_ms = 0;
         } else {
             self.drained = (self.drained.saturating_add(self.backlog)).saturating_sub(backlog);
             self.draining_ms += elapsed_ms;

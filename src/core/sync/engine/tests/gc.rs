@@ -300,7 +300,8 @@ fn a_report_from_before_an_eviction_does_not_count_if_the_eviction_came_in_parts
 
 #[test]
 fn a_report_counts_although_it_does_not_know_a_newer_member() {
-    let (mut bench, new) = (met(), ReplicaId::from_bytes([9; 16]));
+    let mut bench = met();
+    let new = ReplicaId::from_bytes([9; 16]);
     bench.hold(&[(new, 1)]);
     bench.step(member_list(&[US, ANN, new]));
     bench.step(Event::PeerDown(BOB));

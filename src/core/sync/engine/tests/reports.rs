@@ -75,10 +75,8 @@ fn a_report_is_relayed_only_to_peers_without_a_link_to_its_origin() {
 #[test]
 fn an_older_report_does_not_replace_a_newer_one() {
     let mut bench = reported(EngineConfig::default(), &[ANN]);
-    let (old, new) = (
-        bench.report(BOB, &[(BOB, 1)]),
-        bench.report(BOB, &[(BOB, 3)]),
-    );
+    let old = bench.report(BOB, &[(BOB, 1)]);
+    let new = bench.report(BOB, &[(BOB, 3)]);
     for report in [new, old] {
         bench.receive(ANN, Message::Reports(vec![report]));
     }

@@ -41,7 +41,8 @@ pub(super) struct CardChanges<'a> {
 impl<'a> CardChanges<'a> {
     /// Compares the attributes `sent` with `read`.
     pub(super) fn new(read: &'a CardRead, sent: &Attributes) -> Self {
-        let (seen, sent) = (read.facts(), facts(sent));
+        let seen = read.facts();
+        let sent = facts(sent);
         Self { read, seen, sent }
     }
 
@@ -155,7 +156,8 @@ impl<'a> CardChanges<'a> {
         // The stored elements that are not on the card.
         let mut others: Vec<&Element> = stored.iter().collect();
         others.retain(|element| !self.sent.contains_key(&fact_of(element)));
-        let (mut list, mut added) = (Vec::new(), Vec::new());
+        let mut list = Vec::new();
+        let mut added = Vec::new();
         for draft in sent {
             let fact = element_fact(kind, draft.label.as_deref(), &draft.content);
             match self.seen.get(&fact) {

@@ -62,7 +62,9 @@ impl SentGroup {
     pub fn read(bytes: &[u8]) -> Option<Self> {
         let card = only_card(bytes).ok().filter(|card| is_group(&card.lines))?;
         let lines = repaired(card).lines;
-        let (mut members, mut tag, mut raw) = (BTreeSet::new(), None, Vec::new());
+        let mut members = BTreeSet::new();
+        let mut tag = None;
+        let mut raw = Vec::new();
         let mut named_lines = lines.iter().filter_map(named);
         let version = named_lines.find(|(name, _)| name == "VERSION");
         let version = version.map_or("3.0", |(_, version)| version);
@@ -158,7 +160,8 @@ impl GroupWrite {
     #[must_use]
     pub fn cells(&self, id: &str, entity: &Entity, stamp: WriteStamp<'_>) -> ContactEdit {
         let read = self.sender.read(entity);
-        let (new, mut stored) = (self.sent.attributes(), last_values(entity));
+        let new = self.sent.attributes();
+        let mut stored = last_values(entity);
         if let Some(name) = self.current_name.as_ref().filter(|_| !entity.is_visible()) {
             stored.insert(NAME.to_owned(), name.clone().into_bytes());
         }
@@ -240,7 +243,8 @@ pub fn awaited_members(entity: &Entity) -> impl Iterator<Item = &str> {
 /// Returns the cells of the write `stamp` after which a group no longer waits for `uid`.
 #[must_use]
 pub fn stop_awaiting(entity: &Entity, uid: &str, stamp: WriteStamp<'_>) -> Vec<FieldCell> {
-    let (map, name) = (LwwMap::new(entity), format!("{AWAITED_PREFIX}{uid}"));
+    let map = LwwMap::new(entity);
+    let name = format!("{AWAITED_PREFIX}{uid}");
     let cells = map
         .get(&name)
         .map(|_| map.unset(&name, stamp.dot, stamp.time));

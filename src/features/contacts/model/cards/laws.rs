@@ -98,7 +98,9 @@ proptest! {
         steps in vec((contents(), any::<[bool; 2]>()), 1..7),
         keeps_unknown: bool,
     ) {
-        let (mut entity, mut etag, mut tag_line) = (Entity::default(), None, String::new());
+        let mut entity = Entity::default();
+        let mut etag = None;
+        let mut tag_line = String::new();
         for (seq, (lines, [has_condition, fetches])) in (1..).zip(steps) {
             let condition = match etag {
                 _ if !has_condition => CardCondition::Missing,

@@ -289,7 +289,8 @@ impl CardSender {
             return;
         }
         let bytes = encode_value(FORMAT, &receipt);
-        let (own, map) = (self.program.receipt_attribute(), LwwMap::new(entity));
+        let own = self.program.receipt_attribute();
+        let map = LwwMap::new(entity);
         let mut new = map.set(&own, &bytes, stamp.dot, stamp.time);
         let others = entity.attributes(RECEIPT_PREFIX);
         let others: BTreeSet<_> = others

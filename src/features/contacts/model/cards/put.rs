@@ -146,8 +146,10 @@ impl CardWrite {
 
     /// Returns true if the program would have returned this attribute, had nobody deleted it there.
     fn would_return(&self, attribute: &str, bytes: &[u8], last_sent: &CardTag) -> bool {
-        let (sent, program) = (&self.sent, &self.sender.program);
-        let (card, raw) = (&sent.card, RawProperty::from_attribute(attribute, bytes));
+        let sent = &self.sent;
+        let program = &self.sender.program;
+        let card = &sent.card;
+        let raw = RawProperty::from_attribute(attribute, bytes);
         if raw.iter().any(|raw| sent.omitted.contains(&raw.property)) {
             return false;
         }

@@ -129,7 +129,8 @@ proptest! {
         let lines = FIELDS.map(|(_, property)| format!("{property}:old\r\n")).concat();
         let mut fixture = Fixture::from_card(&CARD.replace("ORG:Engines;\r\n", &lines));
         let version = if is_four { CardVersion::V4 } else { CardVersion::V3 };
-        let (read, card) = (fixture.read(), fixture.served(version));
+        let read = fixture.read();
+        let card = fixture.served(version);
         fixture.edit(|draft| {
             for ((field, _), edit) in FIELDS.into_iter().zip(others) {
                 match edit {
@@ -207,7 +208,8 @@ fn a_card_that_nobody_changed_changes_nothing() {
             let read = fixture.read();
             fixture.put(&card, &read);
             let mut after = fixture.contact();
-            (after.version, after.updated_at) = (before.version.clone(), before.updated_at.clone());
+            after.version = before.version.clone();
+            after.updated_at = before.updated_at.clone();
             after.vcard.clone_from(&before.vcard);
             assert_eq!(after, before);
             assert_eq!(conflicts(&fixture.entity), []);
@@ -218,7 +220,8 @@ fn a_card_that_nobody_changed_changes_nothing() {
 #[test]
 fn edits_of_different_fields_by_a_phone_and_by_somebody_else_both_stay() {
     let mut fixture = Fixture::from_card(CARD);
-    let (read, card) = (fixture.read(), fixture.served(CardVersion::V3));
+    let read = fixture.read();
+    let card = fixture.served(CardVersion::V3);
     fixture.edit(|draft| {
         draft.note = Some("met in London".to_owned());
         draft.organization = None;
@@ -242,10 +245,12 @@ fn edits_of_different_fields_by_a_phone_and_by_somebody_else_both_stay() {
 #[test]
 fn a_number_that_the_phone_deleted_goes_and_one_that_it_had_not_seen_stays() {
     let mut fixture = Fixture::from_card(CARD);
-    let (read, card) = (fixture.read(), fixture.served(CardVersion::V4));
+    let read = fixture.read();
+    let card = fixture.served(CardVersion::V4);
     fixture.edit(|draft| {
         let mut new = draft.phones[0].clone();
-        (new.id, new.content) = (None, "+1 555".to_owned());
+        new.id = None;
+        new.content = "+1 555".to_owned();
         draft.phones.push(new);
     });
     let lines = card.split_inclusive("\r\n");
@@ -259,7 +264,8 @@ fn a_number_that_the_phone_deleted_goes_and_one_that_it_had_not_seen_stays() {
 #[test]
 fn two_edits_of_one_field_make_a_conflict() {
     let mut fixture = Fixture::from_card(CARD);
-    let (read, card) = (fixture.read(), fixture.served(CardVersion::V3));
+    let read = fixture.read();
+    let card = fixture.served(CardVersion::V3);
     fixture.edit(|draft| draft.name = "Ada Byron".to_owned());
     fixture.put(&card.replace("FN:Ada Lovelace", "FN:Countess Ada"), &read);
     assert_eq!(fixture.contact().name, "Countess Ada");
@@ -271,7 +277,8 @@ fn two_edits_of_one_field_make_a_conflict() {
 #[test]
 fn a_program_deletes_only_what_it_keeps() {
     let mut fixture = Fixture::from_card(CARD);
-    let (read, card) = (fixture.read(), fixture.served(CardVersion::V3));
+    let read = fixture.read();
+    let card = fixture.served(CardVersion::V3);
     fixture.put(
         &without_unknown(&card).replace("ORG:Engines;\r\n", ""),
         &read,
@@ -324,7 +331,8 @@ fn a_program_that_adds_a_card_again_deletes_nothing() {
 
 #[test]
 fn a_card_keeps_a_name_and_a_uid_that_do_not_belong_together() {
-    let (name, uid) = ("1f.vcf", "pas-id-7");
+    let name = "1f.vcf";
+    let uid = "pas-id-7";
     let id = contact_of_card(name).expect("the name is valid");
     let card = CARD.replace("9D2B61F0-4A7C-3E58-B1C6-D0937F5E2A84", uid);
     let sent = SentCard::read(card.as_bytes()).expect("the card is valid");
@@ -410,7 +418,8 @@ fn a_filter_finds_cards_by_properties_and_parameters() {
 #[test]
 fn a_number_that_a_program_edited_keeps_its_parameters_in_a_later_edit() {
     let mut fixture = Fixture::from_card(CARD);
-    let (read, card) = (fixture.read(), fixture.served(CardVersion::V3));
+    let read = fixture.read();
+    let card = fixture.served(CardVersion::V3);
     fixture.put(&card.replace("+44 20 7946 0000", "+44 1"), &read);
     fixture.edit(|draft| draft.phones[0].content = "+44 2".to_owned());
     let served = fixture.served(CardVersion::V3);

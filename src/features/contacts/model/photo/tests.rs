@@ -274,7 +274,8 @@ fn new_photos_are_exported_in_each_vcard_version_and_old_ones_unchanged() {
 
 #[test]
 fn two_photos_set_at_the_same_time_are_a_conflict() {
-    let (mut one, mut two) = (ada(), ada());
+    let mut one = ada();
+    let mut two = ada();
     set_on(&mut one, "image/png", b"one", stamp(2, 1));
     set_on(&mut two, "image/gif", b"two", stamp(3, 2));
     let both = merged(&one, &two);

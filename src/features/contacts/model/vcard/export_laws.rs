@@ -169,7 +169,8 @@ fn an_export_has_the_edited_values_and_not_those_of_the_card() {
 fn lines_after(card: &str, patch: impl Fn(&crate::Contact) -> Value) -> Vec<String> {
     let text = format!("BEGIN:VCARD\nVERSION:3.0\nUID:u\nFN:Ada\nN:L;Ada;;;\n{card}\nEND:VCARD");
     let card = cards(text.as_bytes()).remove(0);
-    let (id, mut entity) = (&card.identity.id, imported(&card));
+    let id = &card.identity.id;
+    let mut entity = imported(&card);
     let contact = read_contact(id, &entity).expect("the contact is visible");
     let draft = ContactDraft::patched(&contact, &patch(&contact)).expect("the patch is valid");
     let stamp = WriteStamp {

@@ -343,7 +343,8 @@ impl Model for Bootstrap {
                 *progress = Progress::Founded(found(proposal));
             }
             (Action::Accept(_, node), Progress::Preparing(groups, prepared)) => {
-                let (state, group) = (&mut world.nodes[node], groups.current()?);
+                let state = &mut world.nodes[node];
+                let group = groups.current()?;
                 let (id, _) = group
                     .all_voters()
                     .find(|(_, voter)| voter.store == store(node))?;
@@ -381,7 +382,8 @@ impl Model for Bootstrap {
                 model.fault.is_some() || world.succeeds((&[1], true))
             }),
             Property::always("an interrupted command can be repeated", |model, world| {
-                let (Self { commands, .. }, World { commands: all, .. }) = (model, world);
+                let Self { commands, .. } = model;
+                let World { commands: all, .. } = world;
                 let is_alone = all[1..]
                     .iter()
                     .all(|progress| *progress == Progress::NotStarted);

@@ -250,7 +250,8 @@ mod tests {
     #[cfg(unix)]
     fn a_copy_of_the_file_gives_up_its_vote() {
         let directory = tempfile::tempdir().expect("a temporary directory");
-        let (path, copy) = (directory.path().join("one"), directory.path().join("two"));
+        let path = directory.path().join("one");
+        let copy = directory.path().join("two");
         let (file, mut record) = LeaseFile::open(&path).expect("a new file");
         let seat = Seat {
             group: GroupId {

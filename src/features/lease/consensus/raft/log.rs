@@ -75,7 +75,8 @@ impl RaftLogStorage<Types> for Log {
     }
 
     async fn save_vote(&mut self, vote: &Vote) -> Result<(), io::Error> {
-        let (file, vote) = (self.0.clone(), *vote);
+        let file = self.0.clone();
+        let vote = *vote;
         on_disk(move || file.write(VOTE, &vote)).await
     }
 

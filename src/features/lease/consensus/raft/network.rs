@@ -99,7 +99,8 @@ impl RaftNetworkV2<Types> for ToVoter {
         rpc: AppendEntriesRequest<Types>,
         _option: RPCOption,
     ) -> Result<AppendResult<Types>, RPCError<Types>> {
-        let (witness, vote) = (&self.network.witness, rpc.vote);
+        let witness = &self.network.witness;
+        let vote = rpc.vote;
         if let Some(committed) = rpc.leader_commit {
             witness.committed(vote, committed.index);
         }
