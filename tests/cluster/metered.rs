@@ -7,7 +7,7 @@ use std::{
 };
 
 use grapevine_config::{LinkKind, NodeConfig};
-use grapevine_lease::Token;
+use grapevine_lease::FencingToken;
 use grapevine_node::Node;
 
 use crate::support::{
@@ -111,14 +111,14 @@ async fn nobody_dials_a_member_that_became_metered_or_gossips_to_it() {
     let voters = ann
         .leasing()
         .expect("the node has leases")
-        .set_voters(&["ship".to_owned()], false, Token::default())
+        .set_voters(&["ship".to_owned()], false, FencingToken::default())
         .await;
     let error = voters.expect_err("the ship cannot vote").to_string();
     assert!(error.contains("metered link"), "{error}");
     let voters = ann
         .leasing()
         .expect("the node has leases")
-        .set_voters(&["ann".to_owned()], false, Token::default())
+        .set_voters(&["ann".to_owned()], false, FencingToken::default())
         .await;
     voters.expect("the members on the shore agree");
     gossips(&bob, 200).await;
@@ -135,7 +135,7 @@ async fn a_metered_node_closes_its_connection_for_leases_after_use() {
     let voters = ann
         .leasing()
         .expect("the node has leases")
-        .set_voters(&["ann".to_owned()], false, Token::default())
+        .set_voters(&["ann".to_owned()], false, FencingToken::default())
         .await;
     voters.expect("ships do not count for the majority");
     let lease = ship

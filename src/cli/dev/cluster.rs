@@ -140,7 +140,7 @@ impl DevCluster {
     /// Makes the first nodes the voters for leases, unless there are voters already.
     #[cfg(feature = "lease")]
     pub(super) async fn name_voters(&self) {
-        use grapevine_lease::{Token, VOTER_COUNTS};
+        use grapevine_lease::{FencingToken, VOTER_COUNTS};
 
         let Some(leasing) = self.connected().find_map(|node| node.leasing()) else {
             return;
@@ -151,7 +151,9 @@ impl DevCluster {
         let voters = self.connected().take(counts.max().unwrap_or(1));
         let voters: Vec<String> = voters.map(|voter| voter.name().to_owned()).collect();
         if leasing.status().await.id.is_none()
-            && let Err(error) = leasing.set_voters(&voters, false, Token::default()).await
+            && let Err(error) = leasing
+                .set_voters(&voters, false, FencingToken::default())
+                .await
         {
             tracing::warn!(%error, "leases do not work yet; try `grapevine cluster voters set`");
         }

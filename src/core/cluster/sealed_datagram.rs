@@ -37,7 +37,7 @@ const HEADER_BYTES: usize = 1 + 16 + 16 + ADDRESS_BYTES;
 pub(super) type ProcessId = [u8; PROCESS_ID_BYTES];
 
 /// Proves that the sender receives messages at its address.
-pub(super) type Token = [u8; 16];
+pub(super) type AddressToken = [u8; 16];
 
 /// Identifies a datagram among all that were sealed with the same key. It is also the nonce.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -63,9 +63,9 @@ pub(super) struct SealedDatagram {
     pub(super) kind: Kind,
     /// In a message, the token that the receiver gave out for the sender's address. In a reply, the
     /// first 8 bytes of the process id, and the number, of the datagram that is answered.
-    pub(super) proof: Token,
+    pub(super) proof: AddressToken,
     /// The token with which the receiver can prove its own address later.
-    pub(super) offer: Token,
+    pub(super) offer: AddressToken,
     /// The address to which it is sent. In a reply, the address to which the answered datagram was
     /// sent.
     pub(super) sent_to: SocketAddr,

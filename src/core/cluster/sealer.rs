@@ -32,8 +32,8 @@ use grapevine_secret::{Keyring, SecretKeys};
 use super::{
     datagram::MAX_DATAGRAM_BYTES,
     sealed_datagram::{
-        self, DatagramId, Kind, ProcessId, SEALED_EXTRA_BYTES, Seal, SealError, SealedDatagram,
-        Token,
+        self, AddressToken, DatagramId, Kind, ProcessId, SEALED_EXTRA_BYTES, Seal, SealError,
+        SealedDatagram,
     },
     window::Window,
 };
@@ -81,7 +81,7 @@ pub(super) enum Incoming {
     Unproven(Vec<u8>),
     /// There is nothing to read. If a token arrived and a message waited for it, this is the
     /// datagram to send.
-    Token(Option<(SocketAddr, Vec<u8>)>),
+    AddressToken(Option<(SocketAddr, Vec<u8>)>),
 }
 
 pub(super) struct Sealer {
@@ -92,11 +92,11 @@ pub(super) struct Sealer {
     /// The number of datagrams sealed so far.
     number: u64,
     /// The tokens that prove our address to other nodes, by the address of the other node.
-    tokens: BTreeMap<SocketAddr, Token>,
+    tokens: BTreeMap<SocketAddr, AddressToken>,
     windows: BTreeMap<ProcessId, Window>,
     /// The last messages and greetings of this process, as a reply names them. One reply to each is
     /// accepted: the answer to a recording has a token for the address of the attacker.
-    outstanding: BTreeSet<Token>,
+    outstanding: BTreeSet<AddressToken>,
     waiting: BTreeMap<SocketAddr, Vec<u8>>,
 }
 
@@ -133,7 +133,7 @@ impl Sealer {
         if self.waiting.len() < MAX_WAITING || self.waiting.contains_key(&to) {
             self.waiting.insert(to, message);
         }
-        Outgoing::AfterToken(self.seal(Kind::Greeting, to, Token::default(), Vec::new()))
+        Outgoing::AfterToken(self.seal(Kind::Greeting, to, AddressToken::default(), Vec::new()))
     }
 
     /// Checks and decrypts a received datagram.
@@ -153,7 +153,7 @@ impl Sealer {
         let (id, sealed_datagram) = sealed_datagram::open(self.seals.iter().flatten(), datagram)?;
         if id.process == self.random.process {
             // Somebody sent our own datagram back, or a seed names this node.
-            return Ok(Incoming::Token(None));
+            return Ok(Incoming::AddressToken(None));
         }
         let from = canonical(from);
         match sealed_datagram.kind {
@@ -191,7 +191,7 @@ impl Sealer {
                         self.seal(Kind::Message, at, sealed_datagram.offer, message),
                     )
                 });
-                Ok(Incoming::Token(datagram))
+                Ok(Incoming::AddressToken(datagram))
             }
         }
     }
@@ -221,7 +221,7 @@ impl Sealer {
         }
     }
 
-    fn learn(&mut self, address: SocketAddr, token: Token) {
+    fn learn(&mut self, address: SocketAddr, token: AddressToken) {
         if self.tokens.len() >= MAX_ADDRESSES && !self.tokens.contains_key(&address) {
             self.tokens.pop_first();
         }
@@ -229,7 +229,7 @@ impl Sealer {
     }
 
     /// Returns the token for a node that sends from `address`.
-    fn token(&self, address: SocketAddr) -> Token {
+    fn token(&self, address: SocketAddr) -> AddressToken {
         let hash = blake3::keyed_hash(
             &self.random.token_key,
             &sealed_datagram::address_bytes(address),
@@ -238,7 +238,7 @@ impl Sealer {
     }
 
     /// Seals a datagram that offers a token to `to`.
-    fn seal(&mut self, kind: Kind, to: SocketAddr, proof: Token, body: Vec<u8>) -> Vec<u8> {
+    fn seal(&mut self, kind: Kind, to: SocketAddr, proof: AddressToken, body: Vec<u8>) -> Vec<u8> {
         let sealed_datagram = SealedDatagram {
             kind,
             proof,
@@ -267,7 +267,7 @@ impl Sealer {
 }
 
 /// Names the datagram that a reply is for: half of its process id, and its number.
-fn reply_proof(id: DatagramId) -> Token {
+fn reply_proof(id: DatagramId) -> AddressToken {
     let mut proof = id.process;
     proof[8..].copy_from_slice(&id.number.to_be_bytes());
     proof

@@ -153,8 +153,8 @@ impl SocketState {
                 lock(&self.counters).unproven += 1;
                 self.reply(from, &reply);
             }
-            Ok(Incoming::Token(Some((to, datagram)))) => self.reply(to, &datagram),
-            Ok(Incoming::Token(None)) => {}
+            Ok(Incoming::AddressToken(Some((to, datagram)))) => self.reply(to, &datagram),
+            Ok(Incoming::AddressToken(None)) => {}
             Err(error) => self.refuse(from, error),
         }
         None

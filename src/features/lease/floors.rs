@@ -8,7 +8,7 @@ use std::{convert::Infallible, error::Error, ops::ControlFlow};
 
 use grapevine_cluster::MemberList;
 use grapevine_crdt::raw::{FieldKey, Value};
-use grapevine_lease_consensus::{Fences, Token};
+use grapevine_lease_consensus::{Fences, FencingToken};
 use grapevine_model::{
     ClusterMark, Collection, EntityId, HolderRecord, PartitionId, register_cell,
 };
@@ -28,13 +28,13 @@ pub(crate) fn read(store: &Store) -> Result<Fences, Box<dyn Error + Send + Sync>
             .map(|(_, field)| field.winner().rank.time().unix_ms());
         let unix_ms = times.max().unwrap_or_default();
         let record = HolderRecord(entity);
-        let token = Token::new(record.token());
+        let token = FencingToken::new(record.token());
         if record.is_verified() {
             fences.insert_floor(token, unix_ms);
         } else if record.0.binding().is_some() {
             fences.insert(id.key(), token, unix_ms);
         } else if let Some(Ok(floor)) = id.key().strip_prefix(PREFIX).map(str::parse) {
-            fences.insert_floor(Token::new(floor), unix_ms);
+            fences.insert_floor(FencingToken::new(floor), unix_ms);
         }
         ControlFlow::Continue(())
     })?;
@@ -54,7 +54,7 @@ pub(crate) fn read(store: &Store) -> Result<Fences, Box<dyn Error + Send + Sync>
             .iter()
             .all(|(_, member)| first_ms < created_ms(member.store_id.as_bytes()))
     {
-        fences.insert_floor(Token::default(), first_ms);
+        fences.insert_floor(FencingToken::default(), first_ms);
     }
     Ok(fences)
 }
@@ -65,7 +65,10 @@ fn created_ms(uuid: &[u8; 16]) -> u64 {
 }
 
 /// Stores a floor. One that is stored already keeps its time.
-pub(crate) async fn write(store: &Store, floor: Token) -> Result<(), WriteError<Infallible>> {
+pub(crate) async fn write(
+    store: &Store,
+    floor: FencingToken,
+) -> Result<(), WriteError<Infallible>> {
     let id = EntityId::new(Collection::Fences, format!("{PREFIX}{floor}"));
     let id = id.expect("the key is short");
     if let Ok(Some(_)) = store.snapshot().entity(&id) {

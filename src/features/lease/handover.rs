@@ -18,7 +18,7 @@ use std::{
 use futures_util::future::{BoxFuture, join_all};
 use grapevine_crdt::raw::{Dot, Fence, ReplicaId, VersionVector};
 use grapevine_lease_consensus::{
-    Fences, LeaseError, Leasing, LocalData, ProposalRecords, Token, Voter,
+    Fences, FencingToken, LeaseError, Leasing, LocalData, ProposalRecords, Voter,
 };
 use grapevine_model::{Origin, PartitionId, PartitionSet, SessionToken};
 use grapevine_service::{Caller, Checkpoints, LeaseHook, Service, ServiceError, Session, behind};
@@ -69,7 +69,7 @@ impl LocalData for StoredData {
         fences.map_err(|error| error.to_string())
     }
 
-    async fn record_floor(&self, floor: Token) -> Result<(), String> {
+    async fn record_floor(&self, floor: FencingToken) -> Result<(), String> {
         let written = floors::write(&self.store, floor).await;
         written.map_err(|error| error.to_string())
     }

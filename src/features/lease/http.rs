@@ -19,7 +19,7 @@ use grapevine_http::{
         to_json, with_token,
     },
 };
-use grapevine_lease_consensus::Token;
+use grapevine_lease_consensus::FencingToken;
 use serde_json::json;
 use utoipa::IntoParams;
 use utoipa_axum::routes;
@@ -156,7 +156,7 @@ async fn renew(
     mut request: ApiRequest,
 ) -> ApiResult {
     let TokenBody { token } = request.json().await?;
-    let renewed = leases.renew(&request.caller, name, Token::new(token));
+    let renewed = leases.renew(&request.caller, name, FencingToken::new(token));
     ok_json(&renewed.await?)
 }
 
@@ -179,7 +179,12 @@ async fn release(
     mut request: ApiRequest,
 ) -> ApiResult {
     let TokenBody { token } = request.json().await?;
-    let released = leases.release(&request.caller, request.session, name, Token::new(token));
+    let released = leases.release(
+        &request.caller,
+        request.session,
+        name,
+        FencingToken::new(token),
+    );
     Ok(with_token(empty(StatusCode::NO_CONTENT), &released.await?))
 }
 

@@ -19,7 +19,9 @@ mod requests;
 mod sharded_handover;
 mod start;
 
-pub use grapevine_lease_consensus::{LeaseFileError, LeaseOptions, Leasing, Token, VOTER_COUNTS};
+pub use grapevine_lease_consensus::{
+    FencingToken, LeaseFileError, LeaseOptions, Leasing, VOTER_COUNTS,
+};
 pub use handover::service_hook;
 pub use requests::{LeaseEvent, LeaseListener, Leases, MAX_LEASE_WAIT};
 pub use start::start;

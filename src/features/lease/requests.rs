@@ -6,7 +6,7 @@ use std::{sync::Arc, time::Duration};
 
 use grapevine_api::{AcquireBody, Lease, LeaseState, OtherVoters, Voter, Voters, VotersBody};
 use grapevine_crdt::raw::Timestamp;
-use grapevine_lease_consensus::{AcquireRequest, HeldLease, LeaseError, Leasing, Token};
+use grapevine_lease_consensus::{AcquireRequest, FencingToken, HeldLease, LeaseError, Leasing};
 use grapevine_model::{Role, rfc3339};
 use grapevine_service::{
     Caller, ListenerPermit, Page, PageRequest, Service, ServiceError, Session, check_lease,
@@ -30,7 +30,7 @@ pub struct LeaseListener {
     name: String,
     /// Whether the client has the state of the lease, and the token of the holder in it.
     has_begun: bool,
-    seen: Option<Token>,
+    seen: Option<FencingToken>,
     _permit: ListenerPermit,
 }
 
@@ -108,7 +108,7 @@ impl Leases {
         let last = read_holder(&*self.service.store().snapshot(), &name)?;
         let acquisition = AcquireRequest {
             // A token that a client has invented must not move the counter that all leases share.
-            fence: Token::new(if last.is_verified() { last.token() } else { 0 }),
+            fence: FencingToken::new(if last.is_verified() { last.token() } else { 0 }),
             name,
             holder: body.holder,
             ttl_ms: body.ttl * 1_000,
@@ -172,7 +172,7 @@ impl Leases {
         &self,
         caller: &Caller,
         name: String,
-        token: Token,
+        token: FencingToken,
     ) -> Result<Lease, ServiceError> {
         check_lease(caller, Role::Write, &name)?;
         let renewed = self.leasing.renew(name, token).await;
@@ -186,7 +186,7 @@ impl Leases {
         caller: &Caller,
         session: Session,
         name: String,
-        token: Token,
+        token: FencingToken,
     ) -> Result<String, ServiceError> {
         check_lease(caller, Role::Write, &name)?;
         let audited = caller.begin(Role::Write, "leases release");
@@ -289,7 +289,7 @@ impl Leases {
         caller.require(Role::Admin)?;
         self.service.require_cluster()?;
         let audited = caller.begin(Role::Admin, "voters put");
-        let min_token = Token::new(body.min_token);
+        let min_token = FencingToken::new(body.min_token);
         let set = self
             .leasing
             .set_voters(&body.voters, body.anew, min_token)

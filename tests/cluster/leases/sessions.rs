@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use futures_util::future::join_all;
 use grapevine_cluster::{MemberStatus, Route, TransferStatus};
-use grapevine_lease::Token;
+use grapevine_lease::FencingToken;
 use grapevine_model::{FeatureSet, Origin, SessionToken};
 use serde_json::{Value, json};
 
@@ -137,7 +137,7 @@ async fn a_holder_waits_for_what_a_release_recorded_although_no_neighbour_has_it
     let early = voter.lease("job/release", &json!({ "token": first.token() }));
     let early = Response::fetch(early.header("grapevine-token", &written.session)).await;
     assert_eq!(early.body["type"], "urn:problem-type:grapevine:behind");
-    let token = Token::new(first.token());
+    let token = FencingToken::new(first.token());
     let recorded = voter
         .leasing
         .release("job".to_owned(), token, written.session);

@@ -46,7 +46,7 @@ fn meet(ann: &mut Sealer, bob: &mut Sealer, text: &[u8]) -> Vec<u8> {
         panic!("a request for a token has no valid proof");
     };
     assert!(reply.len() <= greeting.len());
-    let Ok(Incoming::Token(Some((to, datagram)))) = ann.take(BOB, &reply) else {
+    let Ok(Incoming::AddressToken(Some((to, datagram)))) = ann.take(BOB, &reply) else {
         panic!("the message waited for this token");
     };
     assert_eq!(to, BOB);
@@ -113,7 +113,7 @@ fn a_restarted_node_is_reachable_after_one_lost_message() {
     let Ok(Incoming::Unproven(reply)) = bob.take(ANN, &lost) else {
         panic!("the proof is for the earlier process");
     };
-    assert_eq!(ann.take(BOB, &reply), Ok(Incoming::Token(None)));
+    assert_eq!(ann.take(BOB, &reply), Ok(Incoming::AddressToken(None)));
     let next = now(ann.prepare(BOB, b"syn".to_vec()));
     assert_eq!(message(bob.take(ANN, &next)), b"syn");
 }
@@ -144,7 +144,7 @@ fn a_peer_that_answers_from_another_of_its_addresses_is_understood() {
     let Ok(Incoming::Unproven(token)) = ann.take(EVE, &reply) else {
         panic!("the token was for BOB");
     };
-    assert_eq!(bob.take(ANN, &token), Ok(Incoming::Token(None)));
+    assert_eq!(bob.take(ANN, &token), Ok(Incoming::AddressToken(None)));
     for round in 0..3 {
         let syn = now(ann.prepare(BOB, vec![round]));
         assert_eq!(message(bob.take(ANN, &syn)), [round]);
@@ -244,7 +244,10 @@ fn a_node_does_not_answer_its_own_datagram() {
     let Outgoing::AfterToken(greeting) = ann.prepare(BOB, Vec::new()) else {
         panic!("ann has no token for bob yet");
     };
-    assert_eq!(ann.take(BOB, &greeting).ok(), Some(Incoming::Token(None)));
+    assert_eq!(
+        ann.take(BOB, &greeting).ok(),
+        Some(Incoming::AddressToken(None))
+    );
 }
 
 #[test]

@@ -10,7 +10,7 @@ use super::{
     leases::{Change, Lease, Leases, Outcome},
     mutex::lock,
 };
-use crate::token::Token;
+use crate::token::FencingToken;
 
 /// A lease, as the leader reports it.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -118,7 +118,7 @@ impl Board {
     }
 
     /// Gives a lease its full time from `requested_ms` on. Returns false if it is lost.
-    pub(super) fn renew(&self, name: &str, token: Token, requested_ms: u64) -> bool {
+    pub(super) fn renew(&self, name: &str, token: FencingToken, requested_ms: u64) -> bool {
         lock(&self.entries)
             .deadlines
             .renew(name, token, requested_ms)
@@ -131,7 +131,7 @@ impl Board {
     }
 
     /// Returns at most `limit` leases whose time is over. From now on they cannot be renewed.
-    pub(super) fn expired(&self, limit: usize) -> Vec<(String, Token)> {
+    pub(super) fn expired(&self, limit: usize) -> Vec<(String, FencingToken)> {
         let now_ms = self.now_ms();
         lock(&self.entries).deadlines.expired(now_ms, limit)
     }

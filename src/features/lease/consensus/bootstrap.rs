@@ -22,13 +22,13 @@ use std::{
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
-use super::group::{GroupId, Groups, VoterGroup, VoterId, Voters};
-use crate::{data::Fences, token::Token};
+use super::group::{VoterGroup, VoterGroupId, VoterGroups, VoterId, Voters};
+use crate::{data::Fences, token::FencingToken};
 
 /// The right of a node to vote. It belongs to the log in its lease file, and ends with that log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub(super) struct Seat {
-    pub(super) group: GroupId,
+    pub(super) group: VoterGroupId,
     pub(super) id: VoterId,
     /// The revisions of the group up to this one need not name the voter. 0 for the first voters.
     pub(super) since: u64,
@@ -38,9 +38,9 @@ pub(super) struct Seat {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub(super) struct NodeState {
     /// The groups that were founded, and those that they replace.
-    pub(super) groups: Groups,
+    pub(super) groups: VoterGroups,
     /// The group that this node has accepted, with those that it replaces, until it is founded.
-    pub(super) proposal: Option<Groups>,
+    pub(super) proposal: Option<VoterGroups>,
     pub(super) seat: Option<Seat>,
 }
 
@@ -52,14 +52,14 @@ impl NodeState {
     }
 
     /// Adds the groups that another node knows.
-    pub(super) fn learn(&mut self, groups: &Groups) {
+    pub(super) fn learn(&mut self, groups: &VoterGroups) {
         self.groups.merge(groups);
         let Some(current) = self.groups.current() else {
             return;
         };
         self.proposal
             .take_if(|proposal| !is_later(proposal, current.id));
-        let proposed = self.proposal.as_ref().and_then(Groups::current_id);
+        let proposed = self.proposal.as_ref().and_then(VoterGroups::current_id);
         self.seat = self.seat.filter(|seat| {
             let is_named = current.voter(&seat.id).is_some() || current.revision <= seat.since;
             Some(seat.group) == proposed || (seat.group == current.id && is_named)
@@ -67,7 +67,7 @@ impl NodeState {
     }
 
     /// Accepts a proposal, as the node with the store `store`. Returns false if it declines.
-    pub(super) fn accept(&mut self, store: Uuid, proposal: &Groups) -> bool {
+    pub(super) fn accept(&mut self, store: Uuid, proposal: &VoterGroups) -> bool {
         let Some(group) = proposal.current() else {
             return false;
         };
@@ -92,7 +92,7 @@ impl NodeState {
     }
 
     /// Learns of a pending change. Returns false unless this node still votes as `voter`.
-    pub(super) fn prepare(&mut self, groups: &Groups, voter: VoterId) -> bool {
+    pub(super) fn prepare(&mut self, groups: &VoterGroups, voter: VoterId) -> bool {
         self.learn(groups);
         self.active_seat().is_some_and(|seat| seat.id == voter)
     }
@@ -110,7 +110,7 @@ impl NodeState {
     }
 }
 
-fn is_later(proposal: &Groups, than: GroupId) -> bool {
+fn is_later(proposal: &VoterGroups, than: VoterGroupId) -> bool {
     let proposed = proposal.current_id();
     proposed.is_some_and(|id| id.epoch > than.epoch)
 }
@@ -123,7 +123,7 @@ pub(super) struct Request {
     /// The id that the group gets if it is new.
     pub(super) uuid: Uuid,
     pub(super) anew: bool,
-    pub(super) min_token: Token,
+    pub(super) min_token: FencingToken,
 }
 
 /// The responses of the members.
@@ -136,11 +136,11 @@ pub(super) struct Survey {
     /// The states of those that responded.
     pub(super) states: BTreeMap<Uuid, NodeState>,
     /// The groups that give out leases now.
-    pub(super) serving: BTreeSet<GroupId>,
+    pub(super) serving: BTreeSet<VoterGroupId>,
     /// The groups that have a voter which knows the leases of all former groups.
-    pub(super) complete: BTreeSet<GroupId>,
+    pub(super) complete: BTreeSet<VoterGroupId>,
     /// The former voters that have not handed over their leases yet.
-    pub(super) handovers: BTreeMap<VoterId, GroupId>,
+    pub(super) handovers: BTreeMap<VoterId, VoterGroupId>,
     pub(super) fences: Fences,
     /// The time of the survey, in milliseconds since 1970. It only matters after a restore.
     pub(super) now_ms: u64,
@@ -170,7 +170,11 @@ pub(super) struct Quorum {
 
 impl Quorum {
     /// Checks that the members with the stores `agreeing` are enough to found `proposal`.
-    pub(super) fn check(&self, proposal: &Groups, agreeing: &BTreeSet<Uuid>) -> Result<(), String> {
+    pub(super) fn check(
+        &self,
+        proposal: &VoterGroups,
+        agreeing: &BTreeSet<Uuid>,
+    ) -> Result<(), String> {
         let group = proposal.current().ok_or("there are no voters")?;
         check_voters(&group.voters, agreeing)?;
         let missing = self
@@ -200,7 +204,7 @@ impl Quorum {
 
     /// Returns true if the witnesses among `agreeing` show that `proposal` stops all voters. A
     /// removed voter does not count, because it may have been the only one that knew of a change.
-    fn rules_out_other_voters(&self, proposal: &Groups, agreeing: &BTreeSet<Uuid>) -> bool {
+    fn rules_out_other_voters(&self, proposal: &VoterGroups, agreeing: &BTreeSet<Uuid>) -> bool {
         let founded = || proposal.former().filter(|group| group.revision > 0);
         let stops = |group: &VoterGroup| {
             founded().any(|later| later.replaces.contains(&group.id))
@@ -218,14 +222,14 @@ pub(super) enum Plan {
     /// Ask the leader of the current group to change its voters.
     Reconfigure,
     /// Ask the members to accept this group.
-    Propose(Groups),
+    Propose(VoterGroups),
 }
 
 /// Decides what a command does. The error says why it is refused.
 pub(super) fn plan(request: &Request, survey: &Survey) -> Result<Plan, String> {
     let responders = survey.states.keys().copied().collect();
     check_voters(&request.voters, &responders)?;
-    let mut known = Groups::default();
+    let mut known = VoterGroups::default();
     for state in survey.states.values() {
         known.merge(&state.groups);
     }
@@ -273,7 +277,7 @@ pub(super) fn plan(request: &Request, survey: &Survey) -> Result<Plan, String> {
 
 /// Checks that no member is missing for whose leases the current group may still wait. The group
 /// that replaces it would not wait for them.
-fn check_survivors(survey: &Survey, known: &Groups) -> Result<(), String> {
+fn check_survivors(survey: &Survey, known: &VoterGroups) -> Result<(), String> {
     if known
         .current_id()
         .is_some_and(|id| survey.complete.contains(&id))
@@ -295,13 +299,13 @@ fn check_survivors(survey: &Survey, known: &Groups) -> Result<(), String> {
 }
 
 /// Returns the token above which a group begins that replaces all in `known`.
-fn floor(request: &Request, survey: &Survey, known: &Groups) -> Result<Token, String> {
-    let fence = Some(survey.fences.greatest).filter(|token| *token > Token::default());
+fn floor(request: &Request, survey: &Survey, known: &VoterGroups) -> Result<FencingToken, String> {
+    let fence = Some(survey.fences.greatest).filter(|token| *token > FencingToken::default());
     // Tokens were given out that no fence shows.
     let floor = known
         .floor()
         .max(fence)
-        .map_or(Some(Token::default()), Token::after_group);
+        .map_or(Some(FencingToken::default()), FencingToken::after_group);
     let floor = floor
         .ok_or("this cluster has used up its fencing tokens")?
         .max(request.min_token);
@@ -310,7 +314,7 @@ fn floor(request: &Request, survey: &Survey, known: &Groups) -> Result<Token, St
     }
     match survey.fences.after_restore(survey.now_ms) {
         Ok(restored) => Ok(floor.max(restored)),
-        Err(_) if request.min_token > Token::default() => Ok(floor),
+        Err(_) if request.min_token > FencingToken::default() => Ok(floor),
         Err(why) => Err(format!(
             "fencing tokens may have been given out after the backup, and {why}; correct the \
              clock, or add --min-token with the greatest token that was given out"
@@ -319,10 +323,14 @@ fn floor(request: &Request, survey: &Survey, known: &Groups) -> Result<Token, St
 }
 
 /// Makes a group that replaces all in `known`.
-fn proposal(request: &Request, survey: &Survey, known: &Groups) -> Result<Groups, String> {
+fn proposal(
+    request: &Request,
+    survey: &Survey,
+    known: &VoterGroups,
+) -> Result<VoterGroups, String> {
     let seats = survey.states.values().filter_map(NodeState::active_seat);
     let group = VoterGroup {
-        id: GroupId {
+        id: VoterGroupId {
             epoch: known
                 .current_id()
                 .map_or(0, |id| id.epoch.saturating_add(1)),
@@ -344,7 +352,7 @@ fn proposal(request: &Request, survey: &Survey, known: &Groups) -> Result<Groups
 }
 
 /// Returns `proposal` as a founded group.
-pub(super) fn found(proposal: &Groups) -> Groups {
+pub(super) fn found(proposal: &VoterGroups) -> VoterGroups {
     let mut founded = proposal.clone();
     if let Some(group) = proposal.current() {
         founded.insert(&VoterGroup {

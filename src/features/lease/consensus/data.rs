@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
-use crate::token::{FENCE_LIMIT, MAX_TOKENS_PER_MS, TOKENS_PER_RESTORE, Token};
+use crate::token::{FENCE_LIMIT, FencingToken, MAX_TOKENS_PER_MS, TOKENS_PER_RESTORE};
 
 /// Maximum number of leases without room that are named.
 const MAX_NAMED: usize = 100;
@@ -22,7 +22,7 @@ pub trait LocalData: Send + Sync + 'static {
     async fn fences(&self) -> Result<Fences, String>;
 
     /// Stores a token floor in data that every member replicates, unless it is there already.
-    async fn record_floor(&self, floor: Token) -> Result<(), String>;
+    async fn record_floor(&self, floor: FencingToken) -> Result<(), String>;
 
     /// Returns the stores that were on the list of every member at an earlier command.
     async fn known_members(&self) -> Result<BTreeSet<Uuid>, String>;
@@ -47,9 +47,9 @@ pub trait LocalData: Send + Sync + 'static {
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub struct Fences {
     /// The greatest floor, or fence that leaves room for more tokens.
-    pub(super) greatest: Token,
+    pub(super) greatest: FencingToken,
     /// The leases whose fences leave no room.
-    pub(super) without_room: BTreeMap<String, Token>,
+    pub(super) without_room: BTreeMap<String, FencingToken>,
     /// No token at the time `t` is above `intercept + t * MAX_TOKENS_PER_MS`. `None` if the data
     /// shows no tokens.
     intercept: Option<i128>,
@@ -68,14 +68,14 @@ impl Fences {
     }
 
     /// Adds a token above which voters went on at the time `unix_ms`.
-    pub fn insert_floor(&mut self, token: Token, unix_ms: u64) {
+    pub fn insert_floor(&mut self, token: FencingToken, unix_ms: u64) {
         let intercept = i128::from(token.get()) - i128::from(unix_ms) * MAX_TOKENS_PER_MS;
         self.intercept = self.intercept.max(Some(intercept));
         self.greatest = self.greatest.max(token);
     }
 
     /// Adds the fence of a lease, which was written at the time `unix_ms`.
-    pub fn insert(&mut self, lease: &str, token: Token, unix_ms: u64) {
+    pub fn insert(&mut self, lease: &str, token: FencingToken, unix_ms: u64) {
         if token.get() < FENCE_LIMIT {
             self.insert_floor(token, unix_ms);
         } else if self.without_room.len() < MAX_NAMED {
@@ -95,16 +95,18 @@ impl Fences {
     /// Returns a token above all that can have been given out since the backup of this data. It
     /// rises with `now_ms`, so it also covers an earlier restore of the same backup. The error says
     /// why the clock cannot tell.
-    pub(super) fn after_restore(&self, now_ms: u64) -> Result<Token, &'static str> {
+    pub(super) fn after_restore(&self, now_ms: u64) -> Result<FencingToken, &'static str> {
         let Some(intercept) = self.intercept else {
-            return Ok(Token::default());
+            return Ok(FencingToken::default());
         };
         if self.newest_write_ms.saturating_sub(now_ms) > MAX_CLOCK_BEHIND_MS {
             return Err("the clock of this node is behind the newest write in the data");
         }
         let bound = intercept + i128::from(now_ms) * MAX_TOKENS_PER_MS;
         let bound = u64::try_from(bound + i128::from(TOKENS_PER_RESTORE)).ok();
-        let token = bound.map(Token::new).and_then(Token::after_group);
+        let token = bound
+            .map(FencingToken::new)
+            .and_then(FencingToken::after_group);
         token.ok_or("the margin for the age of the data leaves no room below 2^53")
     }
 }

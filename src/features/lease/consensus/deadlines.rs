@@ -10,11 +10,11 @@
 use std::collections::BTreeMap;
 
 use super::leases::Lease;
-use crate::token::Token;
+use crate::token::FencingToken;
 
 #[derive(Clone, Copy, Debug)]
 struct Deadline {
-    token: Token,
+    token: FencingToken,
     ttl_ms: u64,
     ends_at_ms: u64,
     /// The leader has asked the voters to end the lease. It cannot be renewed any more.
@@ -57,7 +57,7 @@ impl Deadlines {
 
     /// Gives a lease its full time from `requested_ms` on, the time at which the renewal arrived.
     /// Returns false if the lease has ended or is ending.
-    pub(super) fn renew(&mut self, name: &str, token: Token, requested_ms: u64) -> bool {
+    pub(super) fn renew(&mut self, name: &str, token: FencingToken, requested_ms: u64) -> bool {
         let Some(deadline) = self.0.get_mut(name) else {
             return false;
         };
@@ -70,7 +70,7 @@ impl Deadlines {
     }
 
     /// Returns at most `limit` leases whose time is over. From now on they cannot be renewed.
-    pub(super) fn expired(&mut self, now_ms: u64, limit: usize) -> Vec<(String, Token)> {
+    pub(super) fn expired(&mut self, now_ms: u64, limit: usize) -> Vec<(String, FencingToken)> {
         let over = self.0.iter_mut();
         let over = over.filter(|(_, deadline)| deadline.ends_at_ms <= now_ms);
         over.take(limit)
@@ -95,7 +95,7 @@ mod tests {
     fn lease(token: u64) -> Lease {
         Lease {
             holder: "worker".to_owned(),
-            token: Token::new(token),
+            token: FencingToken::new(token),
             ttl_ms: 1_000,
             since_ms: 0,
             request: 1,
@@ -107,23 +107,23 @@ mod tests {
         let mut deadlines = Deadlines::default();
         deadlines.begin("report", &lease(1), 0);
         assert!(deadlines.expired(999, 9).is_empty());
-        assert!(deadlines.renew("report", Token::new(1), 500));
+        assert!(deadlines.renew("report", FencingToken::new(1), 500));
         assert!(
-            deadlines.renew("report", Token::new(1), 400),
+            deadlines.renew("report", FencingToken::new(1), 400),
             "an overtaken renewal shortens nothing"
         );
         assert_eq!(deadlines.left_ms("report", 1_000), 500);
-        assert!(!deadlines.renew("report", Token::new(2), 500));
+        assert!(!deadlines.renew("report", FencingToken::new(2), 500));
         assert_eq!(
             deadlines.expired(1_500, 9),
-            [("report".to_owned(), Token::new(1))]
+            [("report".to_owned(), FencingToken::new(1))]
         );
         // The request that got the lease is sent again, just when the lease ends.
         deadlines.begin("report", &lease(1), 1_500);
-        assert!(!deadlines.renew("report", Token::new(1), 1_500));
+        assert!(!deadlines.renew("report", FencingToken::new(1), 1_500));
         // The leader that wanted to end it was replaced before the voters agreed.
         deadlines.restart(1_600);
         assert!(deadlines.expired(2_599, 9).is_empty());
-        assert!(deadlines.renew("report", Token::new(1), 2_599));
+        assert!(deadlines.renew("report", FencingToken::new(1), 2_599));
     }
 }

@@ -1,7 +1,7 @@
 //! Groups of voters: the few members that keep the leases.
 //!
 //! A cluster has one group. It can come to know several: after its voters were lost, or when two
-//! clusters meet. Then every node chooses the group with the greatest [`GroupId`].
+//! clusters meet. Then every node chooses the group with the greatest [`VoterGroupId`].
 
 use std::{
     cmp::Reverse,
@@ -12,7 +12,7 @@ use std::{
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
-use crate::token::Token;
+use crate::token::FencingToken;
 
 /// The allowed numbers of voters. A group works while more than half of them are connected.
 pub const VOTER_COUNTS: [usize; 3] = [1, 3, 5];
@@ -45,7 +45,7 @@ pub struct Voter {
 /// The identity of a group. A later epoch is greater. Within an epoch, the older group is greater,
 /// so a newcomer does not displace the voters of a cluster.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
-pub(super) struct GroupId {
+pub(super) struct VoterGroupId {
     /// Greater than the epochs of all groups that this one replaces.
     pub(super) epoch: u32,
     /// A UUID of version 7.
@@ -55,18 +55,18 @@ pub(super) struct GroupId {
 /// A group of voters.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub(super) struct VoterGroup {
-    pub(super) id: GroupId,
+    pub(super) id: VoterGroupId,
     /// 0 while the group is only proposed. From 1 on, it rises with each change of the voters.
     pub(super) revision: u64,
     pub(super) voters: Voters,
     /// The further sets of voters of a change that has begun. Each may be in charge already.
     pub(super) pending: Vec<Voters>,
     /// All further tokens of this group are greater.
-    pub(super) above: Token,
+    pub(super) above: FencingToken,
     /// The groups that the bootstrap of this one has stopped, or found to be lost.
-    pub(super) replaces: BTreeSet<GroupId>,
+    pub(super) replaces: BTreeSet<VoterGroupId>,
     /// The voters of those groups that were still there. This group waits for their leases.
-    pub(super) survivors: BTreeMap<VoterId, GroupId>,
+    pub(super) survivors: BTreeMap<VoterId, VoterGroupId>,
 }
 
 impl VoterGroup {
@@ -112,28 +112,28 @@ impl VoterGroup {
 
 /// The groups that a node knows, each in its newest revision. The order of merges does not matter.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
-pub(super) struct Groups(BTreeMap<GroupId, VoterGroup>);
+pub(super) struct VoterGroups(BTreeMap<VoterGroupId, VoterGroup>);
 
-impl Groups {
+impl VoterGroups {
     /// Returns the group that keeps the leases.
     pub(super) fn current(&self) -> Option<&VoterGroup> {
         self.0.values().next_back()
     }
 
-    pub(super) fn current_id(&self) -> Option<GroupId> {
+    pub(super) fn current_id(&self) -> Option<VoterGroupId> {
         self.0.keys().next_back().copied()
     }
 
-    pub(super) fn get(&self, id: GroupId) -> Option<&VoterGroup> {
+    pub(super) fn get(&self, id: VoterGroupId) -> Option<&VoterGroup> {
         self.0.get(&id)
     }
 
-    pub(super) fn ids(&self) -> BTreeSet<GroupId> {
+    pub(super) fn ids(&self) -> BTreeSet<VoterGroupId> {
         self.0.keys().copied().collect()
     }
 
     /// Returns the token floor: the greatest token above which one of the groups goes on.
-    pub(super) fn floor(&self) -> Option<Token> {
+    pub(super) fn floor(&self) -> Option<FencingToken> {
         self.0.values().map(|group| group.above).max()
     }
 
@@ -148,18 +148,21 @@ impl Groups {
     }
 
     /// Returns true if the bootstrap of another group has stopped this one, or found it to be lost.
-    pub(super) fn is_replaced(&self, id: GroupId) -> bool {
+    pub(super) fn is_replaced(&self, id: VoterGroupId) -> bool {
         self.0.values().any(|group| group.replaces.contains(&id))
     }
 
     /// Returns the voters of replaced groups that still have to hand over their leases, or had to.
-    pub(super) fn survivors(&self) -> impl Iterator<Item = (&VoterId, &GroupId)> {
+    pub(super) fn survivors(&self) -> impl Iterator<Item = (&VoterId, &VoterGroupId)> {
         let groups = self.current().into_iter().chain(self.rivals());
         groups.flat_map(|group| &group.survivors)
     }
 
     /// Returns the former groups whose leases the current one may not know yet.
-    pub(super) fn awaited(&self, has_handed_over: impl Fn(&VoterId) -> bool) -> BTreeSet<GroupId> {
+    pub(super) fn awaited(
+        &self,
+        has_handed_over: impl Fn(&VoterId) -> bool,
+    ) -> BTreeSet<VoterGroupId> {
         let missing = self.survivors().filter(|(id, _)| !has_handed_over(id));
         let replaced = missing.filter_map(|(_, group)| self.get(*group));
         let groups = self.rivals().chain(replaced);
@@ -209,21 +212,21 @@ mod tests {
 
     fn group(epoch: u32, uuid: u128, revision: u64) -> VoterGroup {
         VoterGroup {
-            id: GroupId {
+            id: VoterGroupId {
                 epoch,
                 uuid: Reverse(Uuid::from_u128(uuid)),
             },
             revision,
             voters: [(Uuid::from_u128(uuid), Voter::default())].into(),
             pending: Vec::new(),
-            above: Token::default(),
+            above: FencingToken::default(),
             replaces: BTreeSet::new(),
             survivors: BTreeMap::new(),
         }
     }
 
-    fn merged<'a>(all: impl IntoIterator<Item = &'a VoterGroup>) -> Groups {
-        let mut groups = Groups::default();
+    fn merged<'a>(all: impl IntoIterator<Item = &'a VoterGroup>) -> VoterGroups {
+        let mut groups = VoterGroups::default();
         all.into_iter().for_each(|group| groups.insert(group));
         groups
     }
@@ -241,11 +244,11 @@ mod tests {
     #[test]
     fn a_later_revision_never_lowers_the_least_token() {
         let mut raised = group(0, 1, 2);
-        raised.above = Token::new(70);
+        raised.above = FencingToken::new(70);
         let all = [raised, group(0, 1, 3)];
         for groups in [merged(&all), merged(all.iter().rev())] {
             let current = groups.current().map(|group| (group.revision, group.above));
-            assert_eq!(current, Some((3, Token::new(70))));
+            assert_eq!(current, Some((3, FencingToken::new(70))));
         }
     }
 

@@ -21,7 +21,7 @@ use super::{
     messages::{Acquisition, CommandError, Handover, LeaderCommand, Reply},
     running_voter::{AGREE_TIMEOUT, RunningVoter},
 };
-use crate::token::Token;
+use crate::token::FencingToken;
 
 /// Maximum number of leases that end in one change.
 const MAX_ENDED_AT_ONCE: usize = 500;
@@ -170,7 +170,7 @@ impl RunningVoter {
     fn renew(
         &self,
         name: &str,
-        token: Token,
+        token: FencingToken,
         requested_ms: u64,
         reply: impl FnOnce(HeldLease) -> Reply,
     ) -> Reply {
@@ -185,7 +185,7 @@ impl RunningVoter {
     async fn observe(
         &self,
         name: &str,
-        seen: Option<Token>,
+        seen: Option<FencingToken>,
         wait_ms: u64,
     ) -> Result<Reply, CommandError> {
         let deadline = Instant::now() + Duration::from_millis(wait_ms);
@@ -201,7 +201,7 @@ impl RunningVoter {
     }
 
     /// Waits until the lease has another holder than `seen`, or for a while.
-    async fn wait_for_another(&self, name: &str, seen: Option<Token>, deadline: Instant) {
+    async fn wait_for_another(&self, name: &str, seen: Option<FencingToken>, deadline: Instant) {
         let mut changes = self.board.changes();
         let another = changes.wait_for(|_| {
             let current = self.board.get(name);

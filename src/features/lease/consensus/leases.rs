@@ -5,7 +5,7 @@
 //! time is over (`deadlines`).
 //!
 //! Invariants: a lease has at most one holder. Each new holder, of any lease, gets a greater
-//! [`Token`] than all before.
+//! [`FencingToken`] than all before.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -17,7 +17,7 @@ use grapevine_model::TOKEN_LIMIT;
 use serde::{Deserialize, Serialize};
 
 use super::group::VoterId;
-use crate::token::{FENCE_LIMIT, Token};
+use crate::token::{FENCE_LIMIT, FencingToken};
 
 /// Maximum number of leases that are held at once.
 pub const MAX_LEASES: usize = 10_000;
@@ -31,7 +31,7 @@ pub struct Lease {
     /// The holder.
     pub holder: String,
     /// The fencing token of the holder.
-    pub token: Token,
+    pub token: FencingToken,
     /// How long it lasts without a renewal, in milliseconds.
     pub ttl_ms: u64,
     /// When the holder got it, by the clock of the leader (milliseconds since
@@ -53,7 +53,7 @@ pub struct AcquireRequest {
     /// Identifies the request, together with the holder and the time.
     pub request: u128,
     /// The greatest fence of this lease in the data. The new token is greater.
-    pub fence: Token,
+    pub fence: FencingToken,
 }
 
 impl AcquireRequest {
@@ -73,22 +73,22 @@ pub(super) enum Change {
         /// The time, for [`Lease::since_ms`].
         now_ms: u64,
         /// The new token is greater than this one.
-        above: Token,
+        above: FencingToken,
     },
     /// Ends a lease, if it still has this token, and records what its holder has written.
     Release {
         name: String,
-        token: Token,
+        token: FencingToken,
         session: String,
     },
     /// Ends leases that were not renewed, if they still have these tokens.
     Expire {
-        leases: Vec<(String, Token)>,
+        leases: Vec<(String, FencingToken)>,
         /// The term in which the leader saw it. A later leader may have renewed them.
         term: u64,
     },
     /// Makes all later tokens greater than this one.
-    Raise(Token),
+    Raise(FencingToken),
     /// Takes over from a voter of another group. Each of its leases is blocked for its time. If
     /// this group has a holder of the same lease, that one loses it too: their tokens may be equal.
     TakeOver {
@@ -99,7 +99,7 @@ pub(super) enum Change {
         leases: Vec<(String, u64)>,
         now_ms: u64,
         /// All later tokens are greater than this one.
-        above: Token,
+        above: FencingToken,
     },
 }
 
@@ -130,10 +130,10 @@ pub(super) enum Outcome {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Leases {
     /// The greatest token so far. It is never forgotten, so no token comes twice.
-    last: Token,
+    last: FencingToken,
     by_name: BTreeMap<String, Lease>,
     /// The session token of the last release of each lease, for the latest [`MAX_LEASES`] of them.
-    released: BTreeMap<String, (Token, String)>,
+    released: BTreeMap<String, (FencingToken, String)>,
     /// The voters of other groups that have handed over their leases.
     taken_over: BTreeSet<VoterId>,
 }
@@ -160,7 +160,7 @@ impl Leases {
     }
 
     /// Returns the greatest token so far.
-    pub(super) const fn last_token(&self) -> Token {
+    pub(super) const fn last_token(&self) -> FencingToken {
         self.last
     }
 
@@ -229,12 +229,12 @@ impl Leases {
         }
     }
 
-    fn end(&mut self, name: &str, token: Token) -> bool {
+    fn end(&mut self, name: &str, token: FencingToken) -> bool {
         let is_current = self.get(name).is_some_and(|lease| lease.token == token);
         is_current && self.by_name.remove(name).is_some()
     }
 
-    fn record_release(&mut self, name: &str, token: Token, session: &str) {
+    fn record_release(&mut self, name: &str, token: FencingToken, session: &str) {
         let record = (token, session.to_owned());
         self.released.insert(name.to_owned(), record);
         if self.released.len() > MAX_LEASES {
@@ -245,7 +245,7 @@ impl Leases {
 
     /// Gives a lease to nobody, under a token that no holder has.
     fn block(&mut self, name: &str, ttl_ms: u64, now_ms: u64) {
-        self.last = Token(self.last.0.saturating_add(1));
+        self.last = FencingToken(self.last.0.saturating_add(1));
         let lease = Lease {
             holder: FORMER_HOLDER.to_owned(),
             token: self.last,
@@ -256,7 +256,12 @@ impl Leases {
         self.by_name.insert(name.to_owned(), lease);
     }
 
-    fn acquire(&mut self, acquisition: &AcquireRequest, now_ms: u64, above: Token) -> Outcome {
+    fn acquire(
+        &mut self,
+        acquisition: &AcquireRequest,
+        now_ms: u64,
+        above: FencingToken,
+    ) -> Outcome {
         if let Some(current) = self.by_name.get(&acquisition.name) {
             return if acquisition.is_retry_of(current) {
                 Outcome::Granted(current.clone())
@@ -272,7 +277,7 @@ impl Leases {
         if last >= TOKEN_LIMIT - 1 || (fence > last && fence >= FENCE_LIMIT) {
             return Outcome::NoRoom;
         }
-        self.last = Token(last.max(fence) + 1);
+        self.last = FencingToken(last.max(fence) + 1);
         let lease = Lease {
             holder: acquisition.holder.clone(),
             token: self.last,
@@ -299,7 +304,7 @@ mod tests {
             holder: format!("worker {request}"),
             ttl_ms: 10_000,
             request,
-            fence: Token::default(),
+            fence: FencingToken::default(),
         }
     }
 
@@ -307,7 +312,7 @@ mod tests {
         let change = Change::Acquire {
             acquisition,
             now_ms: 0,
-            above: Token::default(),
+            above: FencingToken::default(),
         };
         leases.apply(&change, TERM)
     }
@@ -319,7 +324,7 @@ mod tests {
         }
     }
 
-    fn release(leases: &mut Leases, name: &str, token: Token) -> Outcome {
+    fn release(leases: &mut Leases, name: &str, token: FencingToken) -> Outcome {
         let change = Change::Release {
             name: name.to_owned(),
             token,
@@ -340,9 +345,15 @@ mod tests {
         for other in [request("report", 2), same_key] {
             assert_eq!(acquire(&mut leases, other), Outcome::Held(first.clone()));
         }
-        assert_eq!(release(&mut leases, "report", Token(2)), Outcome::Ended(0));
+        assert_eq!(
+            release(&mut leases, "report", FencingToken(2)),
+            Outcome::Ended(0)
+        );
         assert_eq!(leases.released("report"), None);
-        assert_eq!(release(&mut leases, "report", Token(1)), Outcome::Ended(1));
+        assert_eq!(
+            release(&mut leases, "report", FencingToken(1)),
+            Outcome::Ended(1)
+        );
         assert_eq!(leases.released("report"), Some("session 1"));
     }
 
@@ -362,16 +373,19 @@ mod tests {
     fn tokens_continue_above_fences_and_stay_exact_in_json() {
         let mut leases = Leases::default();
         let fenced = |name, fence| AcquireRequest {
-            fence: Token(fence),
+            fence: FencingToken(fence),
             ..request(name, 1)
         };
-        assert_eq!(granted(&mut leases, fenced("a", 70)).token, Token(71));
+        assert_eq!(
+            granted(&mut leases, fenced("a", 70)).token,
+            FencingToken(71)
+        );
         for fence in [FENCE_LIMIT, u64::MAX] {
             assert_eq!(acquire(&mut leases, fenced("b", fence)), Outcome::NoRoom);
         }
-        leases.apply(&Change::Raise(Token(TOKEN_LIMIT - 2)), TERM);
+        leases.apply(&Change::Raise(FencingToken(TOKEN_LIMIT - 2)), TERM);
         let last = granted(&mut leases, fenced("b", FENCE_LIMIT));
-        assert_eq!(last.token, Token(TOKEN_LIMIT - 1));
+        assert_eq!(last.token, FencingToken(TOKEN_LIMIT - 1));
         assert_eq!(acquire(&mut leases, fenced("c", 0)), Outcome::NoRoom);
         assert_eq!(last.token.after_group(), None);
     }
@@ -391,7 +405,7 @@ mod tests {
         #[test]
         fn tokens_only_rise_and_a_lease_has_one_holder(steps in vec((0..3_u8, 0..4_u128, any::<bool>()), 1..200)) {
             let mut leases = Leases::default();
-            let mut greatest = Token::default();
+            let mut greatest = FencingToken::default();
             for (name, request, ends) in steps {
                 let name = format!("lease {name}");
                 let current = leases.get(&name).cloned();

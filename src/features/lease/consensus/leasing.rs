@@ -32,7 +32,7 @@ use super::{
     peers::Peers,
     running_voter::{Totals, VoterContext},
 };
-use crate::{messages::milliseconds, peers::ASK_TIMEOUT, token::Token};
+use crate::{messages::milliseconds, peers::ASK_TIMEOUT, token::FencingToken};
 
 /// How long the metrics show that two groups have met.
 const CONFLICT_VISIBLE_FOR: Duration = Duration::from_secs(60 * 60);
@@ -160,7 +160,7 @@ impl Leasing {
     }
 
     /// Gives a lease its full time again.
-    pub async fn renew(&self, name: String, token: Token) -> Result<HeldLease, LeaseError> {
+    pub async fn renew(&self, name: String, token: FencingToken) -> Result<HeldLease, LeaseError> {
         match self.command(LeaderCommand::Renew { name, token }).await? {
             Reply::Renewed(current) => Ok(current),
             Reply::Refused(current) => Err(LeaseError::NotHeld(current.map(Box::new))),
@@ -172,7 +172,7 @@ impl Leasing {
     pub async fn release(
         &self,
         name: String,
-        token: Token,
+        token: FencingToken,
         session: String,
     ) -> Result<(), LeaseError> {
         let command = LeaderCommand::Release {
@@ -207,7 +207,7 @@ impl Leasing {
     pub async fn observe(
         &self,
         name: String,
-        seen: Option<Token>,
+        seen: Option<FencingToken>,
         wait: Duration,
     ) -> Result<Option<HeldLease>, LeaseError> {
         let command = LeaderCommand::Observe {

@@ -53,5 +53,5 @@ pub use group::{VOTER_COUNTS, Voter};
 pub use leases::{AcquireRequest, Lease, MAX_LEASES};
 pub use leasing::{LeaseOptions, Leasing};
 pub use raft::LeaseFileError;
-pub use token::Token;
-pub use voters::{GroupStatus, RivalStatus, VoterStatus};
+pub use token::FencingToken;
+pub use voters::{RivalStatus, VoterGroupStatus, VoterStatus};

@@ -8,7 +8,7 @@ use tokio::time::{sleep, timeout};
 
 use super::{
     Leasing,
-    group::{Groups, Voter},
+    group::{Voter, VoterGroups},
     members::stores_without_leases,
     messages::{LeaderCommand, Reply},
 };
@@ -61,7 +61,7 @@ impl Leasing {
             // It learns them when it uses a lease.
             return;
         }
-        let mut notified: BTreeMap<ReplicaId, Groups> = BTreeMap::new();
+        let mut notified: BTreeMap<ReplicaId, VoterGroups> = BTreeMap::new();
         let mut record = self.0.participant.changes();
         let mut peers = self.0.driver.up_changes();
         let mut pause = MIN_RETRY_PAUSE;

@@ -15,26 +15,26 @@ use super::{
     board::HeldLease,
     bootstrap::{NodeState, Seat},
     data::{Fences, ProposalRecords},
-    group::{GroupId, Groups, Voter, VoterGroup, VoterId},
+    group::{Voter, VoterGroup, VoterGroupId, VoterGroups, VoterId},
     leases::AcquireRequest,
     raft::{MinIndexes, SnapshotMeta, Types, Vote},
 };
-use crate::token::Token;
+use crate::token::FencingToken;
 
 /// What a node asks of another node.
 #[derive(Debug, Serialize, Deserialize)]
 pub(super) enum Call {
     /// Learn these groups, expect the leases of these former voters, and report your state.
-    Exchange(Groups, BTreeMap<VoterId, GroupId>),
+    Exchange(VoterGroups, BTreeMap<VoterId, VoterGroupId>),
     /// Which fences are in your data?
     Fences,
     /// Accept this proposal.
-    Accept(Groups),
+    Accept(VoterGroups),
     /// Store these groups with their pending change, if you still vote under this id.
-    Prepare(Groups, VoterId),
+    Prepare(VoterGroups, VoterId),
     /// Learn the log of the current one of these groups, to vote in this seat.
     Join {
-        groups: Groups,
+        groups: VoterGroups,
         seat: Seat,
         /// The seat that the node had when the leader decided this.
         expected: Option<Seat>,
@@ -50,7 +50,7 @@ pub(super) enum Call {
     /// Something that only the leader can do.
     LeaderCommand {
         /// The groups that the caller knows. The leader must know the same.
-        groups: BTreeSet<GroupId>,
+        groups: BTreeSet<VoterGroupId>,
         command: LeaderCommand,
         /// A follower may pass it on to its leader.
         may_relay: bool,
@@ -112,20 +112,20 @@ pub(super) struct Report {
     /// The leader, if this voter is in contact with one that has a majority.
     pub(super) leader: Option<VoterId>,
     /// The former groups for whose leases this voter still waits.
-    pub(super) awaited: BTreeSet<GroupId>,
+    pub(super) awaited: BTreeSet<VoterGroupId>,
     /// The former ids of this node, under which it still has to hand over leases.
-    pub(super) handovers: BTreeMap<VoterId, GroupId>,
+    pub(super) handovers: BTreeMap<VoterId, VoterGroupId>,
 }
 
 impl Report {
     /// Returns the group in which the node votes, if that waits for no former group.
-    pub(super) fn complete(&self) -> Option<GroupId> {
+    pub(super) fn complete(&self) -> Option<VoterGroupId> {
         let is_complete = self.voter.is_some() && self.awaited.is_empty();
         self.state.groups.current_id().filter(|_| is_complete)
     }
 
     /// Returns the group in which the node votes, if that gives out leases now.
-    pub(super) fn serving(&self) -> Option<GroupId> {
+    pub(super) fn serving(&self) -> Option<VoterGroupId> {
         self.leader.and(self.complete())
     }
 }
@@ -133,10 +133,10 @@ impl Report {
 /// The state of a voter when its group was stopped.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(super) struct Handover {
-    pub(super) group: GroupId,
+    pub(super) group: VoterGroupId,
     pub(super) voter: VoterId,
     /// The greatest token in its log.
-    pub(super) last_token: Token,
+    pub(super) last_token: FencingToken,
     /// The leases that may still be held, with the longest time that they last, in milliseconds.
     pub(super) leases: Vec<(String, u64)>,
     /// The voters of still earlier groups whose leases are among these.
@@ -154,11 +154,11 @@ pub(super) enum LeaderCommand {
         wait_ms: u64,
     },
     /// Gives a lease its full time again.
-    Renew { name: String, token: Token },
+    Renew { name: String, token: FencingToken },
     /// Ends a lease, and records the session token of its holder.
     Release {
         name: String,
-        token: Token,
+        token: FencingToken,
         session: String,
     },
     /// Returns the session token that the last release has recorded.
@@ -166,7 +166,7 @@ pub(super) enum LeaderCommand {
     /// Returns the lease as soon as its holder is another one than `seen`, at most after `wait_ms`.
     Observe {
         name: String,
-        seen: Option<Token>,
+        seen: Option<FencingToken>,
         wait_ms: u64,
     },
     /// Lists the leases.
@@ -176,7 +176,10 @@ pub(super) enum LeaderCommand {
         limit: u32,
     },
     /// Replaces the voters, and makes all later tokens greater than `above`.
-    Reconfigure { voters: Vec<Voter>, above: Token },
+    Reconfigure {
+        voters: Vec<Voter>,
+        above: FencingToken,
+    },
     /// Takes over the leases of a former group.
     TakeOver(Handover),
 }
@@ -216,7 +219,7 @@ pub(super) enum CommandError {
     /// It knows other groups than the caller.
     OtherGroups,
     /// It waits for the leases of this former group.
-    Paused(GroupId),
+    Paused(VoterGroupId),
 }
 
 pub(crate) fn milliseconds(duration: Duration) -> u64 {

@@ -23,7 +23,7 @@ use tokio::{
 use super::{
     LeaseFileError,
     bootstrap::{NodeState, Seat},
-    group::{GroupId, Groups, VoterId},
+    group::{VoterGroupId, VoterGroups, VoterId},
     messages::{Handover, Report},
     raft::{LeaseFile, Record, blocking},
     running_voter::{RunningVoter, VoterContext},
@@ -102,7 +102,7 @@ impl Participant {
         self.record.borrow().clone()
     }
 
-    pub(super) fn groups(&self) -> Groups {
+    pub(super) fn groups(&self) -> VoterGroups {
         self.record.borrow().state.groups.clone()
     }
 
@@ -146,7 +146,7 @@ impl Participant {
     }
 
     /// Notes that these former voters are about to hand over their leases.
-    pub(super) fn expect(&self, handovers: &BTreeMap<VoterId, GroupId>) {
+    pub(super) fn expect(&self, handovers: &BTreeMap<VoterId, VoterGroupId>) {
         let mut expected = lock(&self.expected);
         for id in handovers.keys() {
             if expected.iter().all(|(known, _)| known != id) {
@@ -171,7 +171,7 @@ impl Participant {
     }
 
     /// Adds the groups that another node knows.
-    pub(super) async fn learn(self: &Arc<Self>, groups: &Groups) {
+    pub(super) async fn learn(self: &Arc<Self>, groups: &VoterGroups) {
         let before = self.record();
         let conflict = self.find_conflict(&before.state.groups, groups);
         let mut after = before.state.clone();
@@ -210,7 +210,7 @@ impl Participant {
 
     /// Returns the voters of the winner and of the loser, if two nodes follow groups that may both
     /// have given out leases.
-    fn find_conflict(&self, ours: &Groups, theirs: &Groups) -> Option<[String; 2]> {
+    fn find_conflict(&self, ours: &VoterGroups, theirs: &VoterGroups) -> Option<[String; 2]> {
         let ours = ours.current()?;
         let theirs = theirs.current()?;
         let (winner, loser) = if ours.id < theirs.id {

@@ -17,7 +17,7 @@ use uuid::Uuid;
 use super::{
     LeaseError, Leasing,
     data::{LocalData, ProposalRecords},
-    group::{GroupId, Groups, Voter},
+    group::{Voter, VoterGroupId, VoterGroups},
     messages::{Call, Response},
     peers::ASK_TIMEOUT,
 };
@@ -27,7 +27,7 @@ impl Leasing {
     /// `all_members` includes those without the feature, and `has_others` says if there are any.
     pub(super) async fn record_proposal(
         &self,
-        proposal: &Groups,
+        proposal: &VoterGroups,
         (all_members, has_others): (&BTreeMap<Uuid, Voter>, bool),
         responders: &[&Voter],
     ) -> Result<Vec<Voter>, LeaseError> {
@@ -107,16 +107,16 @@ impl Leasing {
 /// Returns the members that have proposed a group which `proposal` neither replaces nor follows.
 fn unknown_proposers(
     records: &ProposalRecords,
-    proposal: &Groups,
+    proposal: &VoterGroups,
     all_members: &BTreeMap<Uuid, Voter>,
 ) -> Vec<Voter> {
-    let is_known = |id: GroupId| {
+    let is_known = |id: VoterGroupId| {
         proposal
             .former()
             .any(|group| group.id == id || group.id.epoch > id.epoch)
     };
     let unknown = records.iter().filter(|(_, record)| {
-        let id: Option<GroupId> = codec::decode(record).ok().flatten();
+        let id: Option<VoterGroupId> = codec::decode(record).ok().flatten();
         !id.is_some_and(is_known)
     });
     unknown

@@ -18,7 +18,7 @@ use super::{
     messages::{Call, Reply, Response},
     running_voter::RunningVoter,
 };
-use crate::token::Token;
+use crate::token::FencingToken;
 
 /// The timeout for a change of the voters.
 pub(super) const RECONFIGURE_TIMEOUT: Duration = Duration::from_secs(40);
@@ -32,7 +32,7 @@ impl RunningVoter {
         &self,
         node: &Leasing,
         voters: Vec<Voter>,
-        above: Token,
+        above: FencingToken,
     ) -> Reply {
         let changed = timeout(RECONFIGURE_TIMEOUT, async {
             let next = self.seat_all(node, voters).await?;
@@ -83,7 +83,7 @@ impl RunningVoter {
         &self,
         node: &Leasing,
         next: Voters,
-        above: Token,
+        above: FencingToken,
     ) -> Result<VoterGroup, String> {
         let raised = self.raft.client_write(Change::Raise(above)).await;
         let raised = raised.map_err(|error| error.to_string())?.log_id;

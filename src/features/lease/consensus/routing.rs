@@ -10,7 +10,7 @@ use tokio::time::{Instant, sleep, timeout_at};
 
 use super::{
     LeaseError, Leasing,
-    group::{GroupId, Voter, VoterGroup},
+    group::{Voter, VoterGroup, VoterGroupId},
     messages::{Call, CommandError, LeaderCommand, Reply, Response},
     reconfiguration::RECONFIGURE_TIMEOUT,
 };
@@ -72,7 +72,7 @@ impl Leasing {
     /// Runs a command if this node leads, or relays it.
     pub(super) async fn handle_command(
         &self,
-        groups: BTreeSet<GroupId>,
+        groups: BTreeSet<VoterGroupId>,
         command: LeaderCommand,
         may_relay: bool,
     ) -> Response {
@@ -150,7 +150,7 @@ impl Leasing {
         }
     }
 
-    async fn poll_for_leader(&self, via: &Voter, group: GroupId) -> Route {
+    async fn poll_for_leader(&self, via: &Voter, group: VoterGroupId) -> Route {
         loop {
             if let Some(report) = self.exchange(via).await
                 && let (Some(id), Some(group)) = (report.leader, report.state.groups.get(group))

@@ -27,7 +27,7 @@ use tokio_util::sync::{CancellationToken, DropGuard};
 use super::{
     board::Board,
     bootstrap::Seat,
-    group::{GroupId, Groups, Voter, VoterGroup, VoterId, Voters},
+    group::{Voter, VoterGroup, VoterGroupId, VoterGroups, VoterId, Voters},
     leases::Leases,
     messages::{CommandError, RaftCall, RaftResponse, Response},
     peers::Peers,
@@ -174,7 +174,7 @@ impl RunningVoter {
         self.network.witness.reverted.is_cancelled()
     }
 
-    pub(super) fn groups(&self) -> Groups {
+    pub(super) fn groups(&self) -> VoterGroups {
         self.record.borrow().state.groups.clone()
     }
 
@@ -230,7 +230,7 @@ impl RunningVoter {
     }
 
     /// Returns the former groups for whose leases this group waits.
-    pub(super) fn awaited(&self) -> BTreeSet<GroupId> {
+    pub(super) fn awaited(&self) -> BTreeSet<VoterGroupId> {
         let record = self.record.borrow().clone();
         let awaited = |leases: &Leases| record.state.groups.awaited(|id| leases.has_taken_over(id));
         self.board.read(awaited)

@@ -10,9 +10,9 @@ use serde::{Deserialize, Serialize};
 #[derive(
     Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize,
 )]
-pub struct Token(pub(crate) u64);
+pub struct FencingToken(pub(crate) u64);
 
-impl Token {
+impl FencingToken {
     /// The token with this number.
     #[must_use]
     pub const fn new(number: u64) -> Self {
@@ -33,7 +33,7 @@ impl Token {
     }
 }
 
-impl fmt::Display for Token {
+impl fmt::Display for FencingToken {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         self.0.fmt(f)
     }

@@ -13,19 +13,19 @@ use super::{
     LeaseError, Leasing,
     bootstrap::{self, Plan, Quorum, Request, Survey},
     data::Fences,
-    group::{Groups, VOTER_COUNTS, Voter},
+    group::{VOTER_COUNTS, Voter, VoterGroups},
     members::stores_without_leases,
     messages::{Call, LeaderCommand, Reply, Report, Response},
     proposers::check_proposers,
 };
-use crate::token::{FENCE_LIMIT, Token};
+use crate::token::{FENCE_LIMIT, FencingToken};
 
 /// How long a node may take to read its fences, or to store a proposal.
 const DISK_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The voters, as this node sees them.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct GroupStatus {
+pub struct VoterGroupStatus {
     /// The id of the group; `None` until somebody has named voters.
     pub id: Option<Uuid>,
     /// The voters, in the order of their names.
@@ -61,10 +61,10 @@ pub struct RivalStatus {
 impl Leasing {
     /// Asks the voters for their state.
     #[must_use = "futures do nothing unless they are awaited"]
-    pub fn status(&self) -> BoxFuture<'_, GroupStatus> {
+    pub fn status(&self) -> BoxFuture<'_, VoterGroupStatus> {
         Box::pin(async move {
             let Some(known) = self.current_group().await else {
-                return GroupStatus::default();
+                return VoterGroupStatus::default();
             };
             let mut reports = self
                 .exchange_all(known.all_voters().map(|(_, voter)| voter))
@@ -94,7 +94,7 @@ impl Leasing {
                     .values()
                     .any(|report| report.voter.is_some() && !report.awaited.contains(&rival.id)),
             });
-            GroupStatus {
+            VoterGroupStatus {
                 id: Some(group.id.uuid.0),
                 voters,
                 is_working: reports
@@ -114,7 +114,7 @@ impl Leasing {
         &'a self,
         names: &'a [String],
         anew: bool,
-        min_token: Token,
+        min_token: FencingToken,
     ) -> BoxFuture<'a, Result<Vec<String>, LeaseError>> {
         Box::pin(async move {
             if min_token.get() >= FENCE_LIMIT {
@@ -242,7 +242,7 @@ impl Leasing {
     /// Asks the members to accept `proposal`, and founds it if enough do, with all `proposers`.
     async fn propose(
         &self,
-        proposal: &Groups,
+        proposal: &VoterGroups,
         quorum: &Quorum,
         proposers: &[Voter],
         responders: &[&Voter],
@@ -277,7 +277,7 @@ impl Leasing {
     }
 
     /// Lets the voters replace themselves.
-    async fn reconfigure(&self, request: Request, above: Token) -> Result<(), LeaseError> {
+    async fn reconfigure(&self, request: Request, above: FencingToken) -> Result<(), LeaseError> {
         self.wait_for_leader().await?;
         let voters = request.voters.into_values().collect();
         let changed = self

@@ -60,18 +60,18 @@ enum Progress {
     NotStarted,
     /// The proposal, and the stores that have accepted it. The flag is true if node 0 has lost
     /// its file since the survey.
-    Proposing(Groups, Quorum, BTreeSet<Uuid>, bool),
+    Proposing(VoterGroups, Quorum, BTreeSet<Uuid>, bool),
     /// The groups with a pending change of the voters, and the voters that have stored it.
-    Preparing(Groups, BTreeSet<VoterId>),
+    Preparing(VoterGroups, BTreeSet<VoterId>),
     /// The group was founded, or its voters were changed.
-    Founded(Groups),
+    Founded(VoterGroups),
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 struct World {
     nodes: [NodeState; NODES],
     /// The seats in which each node has stopped for another group.
-    handovers: [BTreeMap<VoterId, GroupId>; NODES],
+    handovers: [BTreeMap<VoterId, VoterGroupId>; NODES],
     members: Range<usize>,
     loss_is_due: bool,
     commands: Vec<Progress>,
@@ -103,7 +103,7 @@ fn request(number: usize, (voters, anew): CommandLine) -> Request {
         voters: voters.iter().map(voter).collect(),
         uuid: store(number),
         anew,
-        min_token: Token::default(),
+        min_token: FencingToken::default(),
     }
 }
 
@@ -155,12 +155,12 @@ impl World {
     }
 
     /// Returns the groups in which a majority votes, each with the voters that are in charge.
-    fn working(&self) -> BTreeMap<GroupId, VoterGroup> {
+    fn working(&self) -> BTreeMap<VoterGroupId, VoterGroup> {
         let votes = |id: &VoterId, _: &Voter| {
             let mut seats = self.nodes.iter().filter_map(NodeState::active_seat);
             seats.any(|seat| seat.id == *id)
         };
-        let mut all = Groups::default();
+        let mut all = VoterGroups::default();
         self.nodes.iter().for_each(|node| all.merge(&node.groups));
         for progress in &self.commands {
             if let Progress::Founded(groups) = progress {
@@ -178,8 +178,8 @@ impl World {
 
     /// Returns the newest groups that the nodes know, with a pending change to `voters`. Returns
     /// `None` unless the voters are in charge, and no other change has begun.
-    fn pending(&self, voters: &Voters) -> Option<Groups> {
-        let mut groups = Groups::default();
+    fn pending(&self, voters: &Voters) -> Option<VoterGroups> {
+        let mut groups = VoterGroups::default();
         self.nodes
             .iter()
             .for_each(|node| groups.merge(&node.groups));
@@ -328,7 +328,7 @@ impl Model for Bootstrap {
                 let state = &mut world.nodes[node];
                 match self.fault {
                     Some(Fault::ForgetsProposals) => state.proposal = None,
-                    Some(Fault::IgnoresRevisions) => state.groups = Groups::default(),
+                    Some(Fault::IgnoresRevisions) => state.groups = VoterGroups::default(),
                     Some(Fault::SkipsPreparation | Fault::CountsLostVoters) | None => {}
                 }
                 state.accept(store(node), proposal).then_some(())?;

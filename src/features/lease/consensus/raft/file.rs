@@ -19,7 +19,7 @@ use serde::{Deserialize, Serialize, de::DeserializeOwned};
 
 use crate::{
     bootstrap::NodeState,
-    group::{GroupId, VoterId},
+    group::{VoterGroupId, VoterId},
     messages::Handover,
 };
 
@@ -58,7 +58,7 @@ pub(crate) struct Record {
 
 impl Record {
     /// Returns the former seats of this node whose leases wait.
-    pub(crate) fn handing_over(&self) -> BTreeMap<VoterId, GroupId> {
+    pub(crate) fn handing_over(&self) -> BTreeMap<VoterId, VoterGroupId> {
         self.handovers
             .iter()
             .map(|handover| (handover.voter, handover.group))
@@ -254,7 +254,7 @@ mod tests {
         let copy = directory.path().join("two");
         let (file, mut record) = LeaseFile::open(&path).expect("a new file");
         let seat = Seat {
-            group: GroupId {
+            group: VoterGroupId {
                 epoch: 0,
                 uuid: Reverse(Uuid::nil()),
             },
