@@ -16,6 +16,7 @@ use grapevine_api::{RebalanceBody, Replacement};
 use grapevine_cluster::ShardMap;
 use grapevine_model::{PartitionId, PartitionSet};
 use grapevine_service::Service;
+use grapevine_util::backoff::Backoff;
 use tokio::time::{Instant, sleep};
 
 /// The pause after a refused takeover doubles from the first value to the second.
@@ -54,7 +55,7 @@ impl Takeover {
     /// Follows the shard map until the driver stops.
     pub(super) async fn run(self: Arc<Self>, service: Arc<Service>) {
         let mut maps = service.shard_maps();
-        let mut delay = MIN_RETRY_DELAY;
+        let mut backoff = Backoff::new(MIN_RETRY_DELAY, MAX_RETRY_DELAY);
         loop {
             let map = maps.borrow_and_update().clone();
             if let Some(name) = map.and_then(|map| self.follow(&map)) {
@@ -71,8 +72,7 @@ impl Takeover {
                 if let Err(error) = result {
                     tracing::warn!(%error, "cannot take over the partitions of the replaced member yet");
                     self.progress().refusal = Some(error.to_string());
-                    sleep(delay).await;
-                    delay = MAX_RETRY_DELAY.min(delay * 2);
+                    sleep(backoff.next_delay()).await;
                 }
             } else if maps.changed().await.is_err() {
                 return;

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use grapevine_client::{ClientError, Feed, ProblemKind};
+use grapevine_util::backoff::Backoff;
 use tokio::time::sleep;
 
 use super::output::printable;
@@ -14,16 +15,15 @@ const MAX_PAUSE: Duration = Duration::from_secs(10);
 
 /// Returns the next event. It retries without end, and says so once on standard error.
 pub(crate) async fn next<T>(feed: &mut Feed<T>) -> Result<T, ClientError> {
-    let mut pause = FIRST_PAUSE;
+    let mut backoff = Backoff::new(FIRST_PAUSE, MAX_PAUSE);
     loop {
         match feed.next().await.ok_or(ClientError::Stopped)? {
             Err(error) if error.is_retryable() => {
-                if pause == FIRST_PAUSE {
+                if backoff.delay() == FIRST_PAUSE {
                     let error = printable(&error.to_string());
                     eprintln!("grapevine: {error}; trying again until a node answers");
                 }
-                sleep(pause).await;
-                pause = (pause * 2).min(MAX_PAUSE);
+                sleep(backoff.next_delay()).await;
             }
             Err(error) if error.is(ProblemKind::Gone) => {
                 let error = printable(&error.to_string());

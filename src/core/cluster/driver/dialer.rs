@@ -7,6 +7,7 @@ use std::{
 };
 
 use grapevine_crdt::raw::ReplicaId;
+use grapevine_util::backoff::Backoff;
 use tokio::{
     sync::mpsc,
     time::{Instant, sleep_until, timeout},
@@ -37,7 +38,7 @@ struct Candidate {
     /// The time of the next attempt.
     due: Instant,
     /// The longest wait after the next failure.
-    backoff: Duration,
+    backoff: Backoff,
     /// The number of attempts refused at the handshake since the last successful one.
     refused: usize,
     /// The peer that was last found at this address.
@@ -75,7 +76,7 @@ pub(super) async fn run(shared: Arc<Shared>) {
             changed = up.changed() => if changed.is_err() { return },
             Some((address, attempt)) = ended.recv() => {
                 if let Some(candidate) = candidates.get_mut(&address) {
-                    candidate.record(&attempt, &shared.config);
+                    candidate.record(&attempt);
                 }
             }
             () = sleep_until(next.unwrap_or(now)), if next.is_some() => {}
@@ -115,7 +116,7 @@ fn update_candidates(
             let candidate = Candidate {
                 busy: false,
                 due: Instant::now(),
-                backoff: config.min_redial_period,
+                backoff: Backoff::new(config.min_redial_period, config.max_redial_period),
                 refused: 0,
                 known_as: None,
             };
@@ -164,22 +165,22 @@ impl Candidate {
             .is_some_and(|replica| connected.contains_key(&replica))
     }
 
-    fn record(&mut self, attempt: &SessionEnd, config: &DriverConfig) {
+    fn record(&mut self, attempt: &SessionEnd) {
         self.busy = false;
         let wait = match attempt {
             SessionEnd::Closed { peer, lasted } => {
                 self.known_as = Some(*peer);
                 self.refused = 0;
                 if *lasted >= GOOD_AFTER {
-                    self.backoff = config.min_redial_period;
+                    self.backoff.reset();
                 }
-                self.next_wait(config)
+                self.next_wait()
             }
             SessionEnd::Refused => {
                 self.refused = self.refused.wrapping_add(1);
-                self.next_wait(config)
+                self.next_wait()
             }
-            SessionEnd::Unreachable => self.next_wait(config),
+            SessionEnd::Unreachable => self.next_wait(),
             SessionEnd::Ourselves => OURSELVES_RETRIED_AFTER,
         };
         self.due = Instant::now() + wait;
@@ -187,9 +188,9 @@ impl Candidate {
 
     /// Returns a random time between half of the backoff and all of it, so that nodes do not retry
     /// at the same moment.
-    fn next_wait(&mut self, config: &DriverConfig) -> Duration {
-        let wait = self.backoff.mul_f64(rand::random_range(0.5..=1.0));
-        self.backoff = (self.backoff * 2).min(config.max_redial_period);
-        wait
+    fn next_wait(&mut self) -> Duration {
+        self.backoff
+            .next_delay()
+            .mul_f64(rand::random_range(0.5..=1.0))
     }
 }

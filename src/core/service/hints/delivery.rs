@@ -4,6 +4,7 @@ use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use grapevine_crdt::raw::Timestamp;
 use grapevine_model::EditOutcome;
+use grapevine_util::backoff::Backoff;
 use tokio::time::sleep;
 use tokio_util::sync::CancellationToken;
 
@@ -57,7 +58,7 @@ pub(crate) async fn deliver_hints(service: &Service, stopping: &CancellationToke
 async fn keep_delivering(service: &Service) {
     let mut totals = service.hints.totals.subscribe();
     let mut shards = service.router.changes();
-    let mut pause = MIN_RETRY_AFTER;
+    let mut backoff = Backoff::new(MIN_RETRY_AFTER, MAX_RETRY_AFTER);
     while totals
         .wait_for(|totals| totals.range.is_some())
         .await
@@ -70,10 +71,10 @@ async fn keep_delivering(service: &Service) {
         }
         sleep(MIN_RETRY_AFTER).await;
         let new_hint = totals.wait_for(|totals| totals.range.map(|(_, id)| id) != newest);
-        pause = tokio::select! {
-            () = sleep(pause.saturating_sub(MIN_RETRY_AFTER)) => MAX_RETRY_AFTER.min(pause * 2),
-            Ok(()) = shards.changed() => MIN_RETRY_AFTER,
-            true = async { new_hint.await.is_ok() } => MIN_RETRY_AFTER,
+        tokio::select! {
+            () = sleep(backoff.next_delay().saturating_sub(MIN_RETRY_AFTER)) => {}
+            Ok(()) = shards.changed() => backoff.reset(),
+            true = async { new_hint.await.is_ok() } => backoff.reset(),
         };
     }
 }

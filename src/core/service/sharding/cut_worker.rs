@@ -8,6 +8,7 @@ use std::{collections::BTreeMap, future::pending, time::Duration};
 use futures_util::future::{BoxFuture, join_all};
 use grapevine_model::{PartitionId, PartitionSet};
 use grapevine_positions::{CutRefresher, LOWER_AFTER};
+use grapevine_util::backoff::Backoff;
 use tokio::time::sleep;
 use uuid::Uuid;
 
@@ -48,13 +49,13 @@ impl Coordinator<'_> {
         let known = &self.router.known;
         let mut shards = self.router.changes();
         let mut reroutings = known.reroutings();
-        let mut delay = MIN_RETRY_DELAY;
+        let mut backoff = Backoff::new(MIN_RETRY_DELAY, MAX_RETRY_DELAY);
         loop {
             shards.mark_unchanged();
             reroutings.mark_unchanged();
             let unsettled = self.unsettled();
             if unsettled.is_empty() {
-                delay = MIN_RETRY_DELAY;
+                backoff.reset();
                 tokio::select! {
                     Ok(()) = shards.changed() => continue,
                     Ok(()) = reroutings.changed() => continue,
@@ -68,8 +69,7 @@ impl Coordinator<'_> {
             {
                 tracing::warn!(%error, "cannot begin a new incarnation for a lower known cut");
             }
-            sleep(delay).await;
-            delay = (delay * 2).min(MAX_RETRY_DELAY);
+            sleep(backoff.next_delay()).await;
         }
     }
 
@@ -119,19 +119,21 @@ impl Coordinator<'_> {
     }
 
     async fn poll_source(&self, source: Uuid, partitions: PartitionSet) {
-        let mut delay = MIN_RETRY_DELAY;
+        let mut backoff = Backoff::new(MIN_RETRY_DELAY, MAX_RETRY_DELAY);
         loop {
             let stale = self.update_from(source, partitions, true).await;
             if stale.is_empty() {
-                delay = MIN_RETRY_DELAY;
+                backoff.reset();
                 continue;
             }
             // Another replica may become the source.
             self.refresh(stale.unreachable).await;
+            let delay = if stale.lagging.is_empty() {
+                backoff.next_delay()
+            } else {
+                backoff.delay()
+            };
             sleep(delay).await;
-            if stale.lagging.is_empty() {
-                delay = (delay * 2).min(MAX_RETRY_DELAY);
-            }
         }
     }
 }

@@ -4,6 +4,7 @@ use std::{collections::BTreeMap, time::Duration};
 
 use futures_util::future::join_all;
 use grapevine_crdt::raw::ReplicaId;
+use grapevine_util::backoff::Backoff;
 use tokio::time::{sleep, timeout};
 
 use super::{
@@ -45,10 +46,9 @@ impl Leasing {
     async fn watch_floor(&self) {
         let mut changes = self.0.participant.changes();
         loop {
-            let mut pause = CHECK_PERIOD;
+            let mut backoff = Backoff::new(CHECK_PERIOD, MAX_RETRY_PAUSE);
             while self.record_floor().await.is_err() {
-                sleep(pause).await;
-                pause = MAX_RETRY_PAUSE.min(pause * 2);
+                sleep(backoff.next_delay()).await;
             }
             let _never_closed = changes.changed().await;
         }
@@ -64,7 +64,7 @@ impl Leasing {
         let mut notified: BTreeMap<ReplicaId, VoterGroups> = BTreeMap::new();
         let mut record = self.0.participant.changes();
         let mut peers = self.0.driver.up_changes();
-        let mut pause = MIN_RETRY_PAUSE;
+        let mut backoff = Backoff::new(MIN_RETRY_PAUSE, MAX_RETRY_PAUSE);
         loop {
             let groups = self.0.participant.groups();
             let mut connected = self.connected().await;
@@ -89,9 +89,9 @@ impl Leasing {
                     .map(|store| (store, groups.clone())),
             );
             tokio::select! {
-                Ok(()) = record.changed() => pause = MIN_RETRY_PAUSE,
-                Ok(()) = peers.changed() => pause = MIN_RETRY_PAUSE,
-                () = sleep(pause), if !is_done => pause = MAX_RETRY_PAUSE.min(pause * 2),
+                Ok(()) = record.changed() => backoff.reset(),
+                Ok(()) = peers.changed() => backoff.reset(),
+                () = sleep(backoff.next_delay()), if !is_done => {}
                 else => return,
             }
         }
