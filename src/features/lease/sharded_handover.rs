@@ -1,10 +1,10 @@
 //! The handover of a lease in a cluster with a layout.
 //!
-//! The last holder may have written through any replica. So the node asks all replicas of each
-//! partition, not only its source. The last release counts only for the writes of live members
-//! that this node has no connection to.
+//! A new holder must see the writes of the earlier ones, which may be on any replica. So this node
+//! asks all replicas that it has a connection to. Other members may be alive, but reachable only
+//! through relays. The session token of the last release names their writes.
 //!
-//! Invariant: nothing waits for writes that only a member has which is not alive.
+//! Invariant: if the only member with a write is down, the new holder does not wait for that write.
 
 use std::collections::BTreeSet;
 
@@ -13,8 +13,8 @@ use grapevine_crdt::raw::{Dot, Origin};
 use grapevine_model::{PartitionSet, SessionToken};
 use grapevine_service::{Caller, Coordinator, RequiredWrites, Service};
 
-/// Raises the known cut to the writes of all reachable replicas. Returns the further writes of
-/// the last holder, whose release has recorded `released`.
+/// Lets this node learn of the writes of all connected replicas. `released` is the session token of
+/// the last release. Returns the writes in it that other live members have made.
 pub(crate) async fn gather_for_new_holder(
     service: &Service,
     caller: &Caller,
@@ -22,7 +22,7 @@ pub(crate) async fn gather_for_new_holder(
 ) -> SessionToken {
     Coordinator::new(service).raise_known_cut().await;
     let released = Box::pin(async { released });
-    released_elsewhere(service, caller, released, PartitionSet::USER).await
+    writes_of_unconnected_members(service, caller, released, PartitionSet::USER).await
 }
 
 /// Returns the writes to `partitions` that earlier holders may have made.
@@ -35,13 +35,14 @@ pub(crate) async fn writes_of_earlier_holders(
     let mut writes = Coordinator::new(service)
         .writes_of_all_replicas(partitions)
         .await;
-    let elsewhere = released_elsewhere(service, caller, released, partitions).await;
+    let elsewhere = writes_of_unconnected_members(service, caller, released, partitions).await;
     writes.add(elsewhere.writes());
     writes
 }
 
-/// Returns the writes in the last release that live members made which this node cannot ask.
-fn released_elsewhere<'a>(
+/// This node cannot ask a live member that it has no connection to. Returns the writes of such
+/// members that the session token of the last release names.
+fn writes_of_unconnected_members<'a>(
     service: &'a Service,
     caller: &'a Caller,
     released: BoxFuture<'a, Option<String>>,

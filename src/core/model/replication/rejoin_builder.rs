@@ -1,5 +1,9 @@
 //! Builds a [`Rejoin`] from the whole state of a partition, whether that comes from a peer or from
 //! a bundle.
+//!
+//! A node that was away for too long may have missed deletions that the others have already
+//! garbage-collected. No delta has them any more. So the node compares the names of all its cells
+//! with those of the other side, and finds the deleted ones that way.
 
 use grapevine_crdt::raw::VersionVector;
 
@@ -12,7 +16,7 @@ use crate::{
 /// more cannot be rejoined.
 pub const MAX_REJOIN_BYTES: usize = 32 * 1024 * 1024;
 
-/// The size of a dot.
+/// The approximate size of the name of a cell.
 const DOT_BYTES: usize = 32;
 
 /// Why a partition is rejoined.
@@ -25,9 +29,11 @@ pub enum RejoinCause {
     /// Two halves of the cluster evicted each other, and the peer is in the other half. It is about
     /// to rejoin too.
     MutualEviction,
-    /// This node was evicted, and the state is from a bundle. Its writer has gone on for days, and
-    /// may have removed an entity since. So cells that only the writer has are written again only in
-    /// entities of which this node has collected a part: the new cells would undo such a removal.
+    /// This node was evicted, and the state is from a bundle, which may be days old.
+    ///
+    /// The writer of the bundle may have removed an entity since. If this node wrote the cells of
+    /// that entity again, it would come back. So the node does that only where it must: in entities
+    /// of which it has garbage-collected a part.
     EvictedByBundle,
 }
 
@@ -73,7 +79,8 @@ impl RejoinBuilder {
                     cells: entity.cells,
                 });
             }
-            // A rejoin compares no local deletions, and one busy counter has millions of records.
+            // Each node deletes its idempotency records by itself, so a missing one means nothing.
+            // A busy counter also has too many of them for this list.
             if entity.id.collection().rules().deletions != Deletions::Local {
                 self.bytes += entity.id.key().len() + DOT_BYTES * entity.names.len();
                 self.names.push((entity.id, entity.names));
