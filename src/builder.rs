@@ -43,6 +43,9 @@ impl Node {
     /// Starts a node for a test. Its data is deleted when it stops.
     ///
     /// Cancel safe.
+    ///
+    /// # Errors
+    /// If the system gives it no temporary directory or no port.
     pub async fn temporary() -> Result<Self, SetupError> {
         Self::builder("temporary").temporary().start().await
     }

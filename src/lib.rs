@@ -34,6 +34,8 @@
 //! With `default-features = false`, the build has no clap, ICU, phonenumber or openraft. Such a node
 //! still stores and passes on all data of its cluster.
 
+#![warn(clippy::missing_errors_doc)]
+
 mod builder;
 mod embedded;
 

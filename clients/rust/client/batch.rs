@@ -24,6 +24,10 @@ impl Client {
     /// have happened.
     ///
     /// If cancelled, the change may still happen.
+    ///
+    /// # Errors
+    /// A write that fails has its problem in its result.
+    /// The [common errors](crate::ClientError#common-errors).
     pub async fn batch(&self, writes: &[Value]) -> Result<Vec<WriteResult>> {
         let mut call = Call::post("/v1/batch").json(&json!({ "writes": writes }))?;
         call.idempotent = writes.iter().all(is_idempotent);

@@ -31,6 +31,9 @@ impl Bundles<'_> {
     /// Returns a token that names all data of the node.
     ///
     /// Cancel safe.
+    ///
+    /// # Errors
+    /// The [common errors](crate::ClientError#common-errors).
     pub async fn token(&self) -> Result<String> {
         let response = self.0.send(Call::get("/v1/bundle/token")).await?;
         let BundleToken { token } = response.json()?;
@@ -41,6 +44,11 @@ impl Bundles<'_> {
     /// `since`. Calls `progress` with the number of bytes so far. Does not check or sync the file.
     ///
     /// If cancelled, a part of the data may have been written.
+    ///
+    /// # Errors
+    /// [`Target`](crate::ClientError::Target) if the output cannot be written.
+    /// [`Damaged`](crate::ProblemKind::Damaged) if it would lack damaged data.
+    /// Also the [common errors](crate::ClientError#common-errors).
     pub async fn export(
         &self,
         since: Option<&str>,
@@ -58,6 +66,11 @@ impl Bundles<'_> {
     /// [`Self::export`].
     ///
     /// If cancelled, a part of the data may have been written.
+    ///
+    /// # Errors
+    /// [`Target`](crate::ClientError::Target) if the output cannot be written.
+    /// [`Damaged`](crate::ProblemKind::Damaged) if it would lack damaged data.
+    /// Also the [common errors](crate::ClientError#common-errors).
     pub async fn backup(
         &self,
         file: &mut (impl AsyncWrite + Unpin + Send),
@@ -72,6 +85,10 @@ impl Bundles<'_> {
     /// request: a node that lacks the writes of the first try would add to counters again.
     ///
     /// If cancelled, a part of the data may have been written.
+    ///
+    /// # Errors
+    /// [`Conflict`](crate::ProblemKind::Conflict) if the node cannot accept this file.
+    /// Also the [common errors](crate::ClientError#common-errors).
     pub async fn recover(
         &self,
         backup: impl Into<Bytes>,
@@ -84,6 +101,11 @@ impl Bundles<'_> {
     /// Like [`Self::recover`], from a file.
     ///
     /// If cancelled, a part of the data may have been written.
+    ///
+    /// # Errors
+    /// [`Source`](crate::ClientError::Source) if the file cannot be read.
+    /// [`Conflict`](crate::ProblemKind::Conflict) if the node cannot accept this file.
+    /// Also the [common errors](crate::ClientError#common-errors).
     pub async fn recover_file(
         &self,
         file: &Path,
@@ -113,6 +135,11 @@ impl Bundles<'_> {
     /// nothing.
     ///
     /// If cancelled, a part of the data may have been written.
+    ///
+    /// # Errors
+    /// [`Source`](crate::ClientError::Source) if the file cannot be read.
+    /// [`Conflict`](crate::ProblemKind::Conflict) if the node cannot accept this file.
+    /// Also the [common errors](crate::ClientError#common-errors).
     pub async fn import(&self, file: &Path) -> Result<BundleImported> {
         self.import_with_key(file, None).await
     }
@@ -121,6 +148,11 @@ impl Bundles<'_> {
     /// imports the data, but no access tokens and members.
     ///
     /// If cancelled, a part of the data may have been written.
+    ///
+    /// # Errors
+    /// [`Source`](crate::ClientError::Source) if the file cannot be read.
+    /// [`Conflict`](crate::ProblemKind::Conflict) if the node cannot accept this file.
+    /// Also the [common errors](crate::ClientError#common-errors).
     pub async fn import_with_key(&self, file: &Path, key: Option<&str>) -> Result<BundleImported> {
         let mut call = Call::post("/v1/bundle")
             .repeatable()

@@ -67,6 +67,10 @@ struct Inner {
 
 impl ClientOptions {
     /// Creates the client. It connects with the first request.
+    ///
+    /// # Errors
+    /// [`NoNode`](crate::ClientError::NoNode) without a node, and
+    /// [`Options`](crate::ClientError::Options) if TLS cannot be set up.
     pub fn connect(self) -> Result<Client> {
         if self.nodes.is_empty() {
             return Err(ClientError::NoNode);
@@ -171,6 +175,9 @@ impl Client {
     }
 
     /// Returns one client for each node, each with its own session.
+    ///
+    /// # Errors
+    /// It does not fail.
     pub fn each_node(&self) -> Result<Vec<Self>> {
         let client_of = |node: &NodeAddress| {
             let mut options = self.0.options.clone();
@@ -184,6 +191,9 @@ impl Client {
     /// Checks that a node answers, and returns its address.
     ///
     /// Cancel safe.
+    ///
+    /// # Errors
+    /// The [common errors](crate::ClientError#common-errors).
     pub async fn ping(&self) -> Result<String> {
         Ok(self.send(Call::get("/ping")).await?.node)
     }
@@ -191,6 +201,9 @@ impl Client {
     /// Checks that a node responds and that its store works.
     ///
     /// Cancel safe.
+    ///
+    /// # Errors
+    /// The [common errors](crate::ClientError#common-errors).
     pub async fn check_health(&self) -> Result<()> {
         self.send(Call::get("/healthz")).await.map(drop)
     }

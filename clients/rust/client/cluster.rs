@@ -51,6 +51,9 @@ impl Cluster<'_> {
     /// Returns the status of the cluster, as the node that answers sees it.
     ///
     /// Cancel safe.
+    ///
+    /// # Errors
+    /// The [common errors](crate::ClientError#common-errors).
     pub async fn status(&self) -> Result<ClusterStatus> {
         self.0.send(Call::get("/v1/cluster")).await?.json()
     }
@@ -58,6 +61,9 @@ impl Cluster<'_> {
     /// Returns the partitions of each member, and the progress of a rebalance.
     ///
     /// Cancel safe.
+    ///
+    /// # Errors
+    /// The [common errors](crate::ClientError#common-errors).
     pub async fn layout(&self) -> Result<ClusterLayout> {
         self.0.send(Call::get("/v1/cluster/layout")).await?.json()
     }
@@ -65,6 +71,9 @@ impl Cluster<'_> {
     /// Returns the partition of a key, and the nodes that store it.
     ///
     /// Cancel safe.
+    ///
+    /// # Errors
+    /// The [common errors](crate::ClientError#common-errors).
     pub async fn locate(&self, key: &str) -> Result<KeyLocation> {
         let call = Call::get("/v1/cluster/locate").parameter("key", key);
         self.0.send(call).await?.json()
@@ -74,6 +83,9 @@ impl Cluster<'_> {
     /// [`Self::layout`] is `settled`.
     ///
     /// If cancelled, the change may still happen.
+    ///
+    /// # Errors
+    /// The [common errors](crate::ClientError#common-errors).
     pub async fn rebalance(&self, body: &RebalanceBody) -> Result<RebalancePlan> {
         let call = Call::post("/v1/cluster/rebalance").json(body)?;
         self.0.send(call.timeout(REBALANCE_TIMEOUT)).await?.json()
@@ -89,6 +101,10 @@ impl Cluster<'_> {
     /// Drops a hint of the node that responds. Its write is lost.
     ///
     /// If cancelled, the change may still happen.
+    ///
+    /// # Errors
+    /// [`NotFound`](crate::ProblemKind::NotFound) if it does not exist.
+    /// Also the [common errors](crate::ClientError#common-errors).
     pub async fn drop_hint(&self, id: &str) -> Result<()> {
         let path = format!("/v1/cluster/hints/{}", escaped(id));
         self.0.send(Call::delete(path)).await.map(drop)
@@ -98,6 +114,10 @@ impl Cluster<'_> {
     /// to 60 s). It also waits for members that are not alive.
     ///
     /// Cancel safe.
+    ///
+    /// # Errors
+    /// [`NotConverged`](crate::ProblemKind::NotConverged) if the time is not enough.
+    /// Also the [common errors](crate::ClientError#common-errors).
     pub async fn converged(&self, wait: Duration) -> Result<Convergence> {
         self.compare(wait, None).await
     }
@@ -106,6 +126,10 @@ impl Cluster<'_> {
     /// that the node lacks.
     ///
     /// Cancel safe.
+    ///
+    /// # Errors
+    /// [`NotConverged`](crate::ProblemKind::NotConverged) if the time is not enough.
+    /// Also the [common errors](crate::ClientError#common-errors).
     pub async fn live_converged(&self, wait: Duration) -> Result<Convergence> {
         self.compare(wait, Some("true")).await
     }
@@ -143,6 +167,10 @@ impl Cluster<'_> {
     /// error `NotConverged`, so repeat the call.
     ///
     /// If cancelled, the change may still happen.
+    ///
+    /// # Errors
+    /// [`NotConverged`](crate::ProblemKind::NotConverged) if the time is not enough.
+    /// Also the [common errors](crate::ClientError#common-errors).
     pub async fn leave(&self, wait: Duration) -> Result<()> {
         let call =
             Call::post("/v1/cluster/leave").parameter("wait", format!("{}ms", wait.as_millis()));
@@ -156,6 +184,11 @@ impl Cluster<'_> {
     /// come back.
     ///
     /// If cancelled, the change may still happen.
+    ///
+    /// # Errors
+    /// [`NotFound`](crate::ProblemKind::NotFound) if it does not exist.
+    /// [`Conflict`](crate::ProblemKind::Conflict) if the member is alive.
+    /// Also the [common errors](crate::ClientError#common-errors).
     pub async fn forget(&self, replica: &str) -> Result<()> {
         let path = format!("/v1/cluster/members/{}", escaped(replica));
         self.0.send(Call::delete(path)).await.map(drop)

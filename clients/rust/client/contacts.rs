@@ -48,6 +48,9 @@ impl Contacts<'_> {
     /// Creates a contact. Retries do not create it twice.
     ///
     /// If cancelled, the change may still happen.
+    ///
+    /// # Errors
+    /// The [common errors](crate::ClientError#common-errors).
     pub async fn create(&self, contact: &ContactBody) -> Result<Contact> {
         let call = Call::post("/v1/contacts")
             .with_idempotency_key(&unique_key())?
@@ -58,6 +61,10 @@ impl Contacts<'_> {
     /// Returns the contact `id`.
     ///
     /// Cancel safe.
+    ///
+    /// # Errors
+    /// [`NotFound`](crate::ProblemKind::NotFound) if it does not exist.
+    /// Also the [common errors](crate::ClientError#common-errors).
     pub async fn get(&self, id: &str) -> Result<Tagged<Contact>> {
         self.0.send(Call::get(path(id))).await?.tagged()
     }
@@ -65,6 +72,11 @@ impl Contacts<'_> {
     /// Creates or replaces the contact `id`.
     ///
     /// If cancelled, the change may still happen.
+    ///
+    /// # Errors
+    /// [`PreconditionFailed`](crate::ProblemKind::PreconditionFailed) if the condition does not
+    /// hold.
+    /// Also the [common errors](crate::ClientError#common-errors).
     pub async fn put(
         &self,
         id: &str,
@@ -80,6 +92,12 @@ impl Contacts<'_> {
     /// Changes some fields of the contact `id` with a JSON merge patch (RFC 7396).
     ///
     /// If cancelled, the change may still happen.
+    ///
+    /// # Errors
+    /// [`PreconditionFailed`](crate::ProblemKind::PreconditionFailed) if the condition does not
+    /// hold.
+    /// [`NotFound`](crate::ProblemKind::NotFound) if it does not exist.
+    /// Also the [common errors](crate::ClientError#common-errors).
     pub async fn patch(
         &self,
         id: &str,
@@ -96,6 +114,10 @@ impl Contacts<'_> {
     /// Removes the contact `id`.
     ///
     /// If cancelled, the change may still happen.
+    ///
+    /// # Errors
+    /// [`NotFound`](crate::ProblemKind::NotFound) if it does not exist.
+    /// Also the [common errors](crate::ClientError#common-errors).
     pub async fn delete(&self, id: &str) -> Result<()> {
         self.0.send(Call::delete(path(id))).await.map(drop)
     }
@@ -103,6 +125,10 @@ impl Contacts<'_> {
     /// Returns the photo of the contact `id`. If the nodes do not store one, the problem says why.
     ///
     /// Cancel safe.
+    ///
+    /// # Errors
+    /// [`NotFound`](crate::ProblemKind::NotFound) if it does not exist.
+    /// Also the [common errors](crate::ClientError#common-errors).
     pub async fn photo(&self, id: &str) -> Result<Tagged<PhotoBytes>> {
         let response = self.0.send(Call::get(photo_path(id))).await?;
         Ok(response.tagged_bytes(|media_type, bytes| PhotoBytes { media_type, bytes }))
@@ -111,6 +137,12 @@ impl Contacts<'_> {
     /// Sets or replaces the photo of the contact `id`.
     ///
     /// If cancelled, the change may still happen.
+    ///
+    /// # Errors
+    /// [`PreconditionFailed`](crate::ProblemKind::PreconditionFailed) if the condition does not
+    /// hold.
+    /// [`NotFound`](crate::ProblemKind::NotFound) if a contact does not exist.
+    /// Also the [common errors](crate::ClientError#common-errors).
     pub async fn put_photo(
         &self,
         id: &str,
@@ -127,6 +159,10 @@ impl Contacts<'_> {
     /// Removes the photo of the contact `id`.
     ///
     /// If cancelled, the change may still happen.
+    ///
+    /// # Errors
+    /// [`NotFound`](crate::ProblemKind::NotFound) if it does not exist.
+    /// Also the [common errors](crate::ClientError#common-errors).
     pub async fn delete_photo(&self, id: &str) -> Result<()> {
         self.0.send(Call::delete(photo_path(id))).await.map(drop)
     }
@@ -167,6 +203,11 @@ impl Contacts<'_> {
     /// number of bytes so far. After an error, `target` holds an incomplete export.
     ///
     /// If cancelled, a part of the data may have been written.
+    ///
+    /// # Errors
+    /// [`Target`](crate::ClientError::Target) if the output cannot be written.
+    /// [`Damaged`](crate::ProblemKind::Damaged) if it would lack damaged data.
+    /// Also the [common errors](crate::ClientError#common-errors).
     pub async fn export(
         &self,
         format: ExportFormat,
@@ -189,6 +230,10 @@ impl Contacts<'_> {
     /// Merges the contact `other` into the contact `id`.
     ///
     /// If cancelled, the change may still happen.
+    ///
+    /// # Errors
+    /// [`NotFound`](crate::ProblemKind::NotFound) if a contact does not exist.
+    /// Also the [common errors](crate::ClientError#common-errors).
     pub async fn merge(&self, id: &str, other: &str) -> Result<Contact> {
         let path = format!("{}/merge/{}", path(id), escaped(other));
         let call = Call::post(path).repeatable();
@@ -199,6 +244,10 @@ impl Contacts<'_> {
     /// known. Importing the same file again changes nothing, also after an error in the middle.
     ///
     /// If cancelled, a part of the data may have been written.
+    ///
+    /// # Errors
+    /// [`Source`](crate::ClientError::Source) if the file cannot be read.
+    /// Also the [common errors](crate::ClientError#common-errors).
     pub async fn import_file(
         &self,
         file: ContactsFile,
@@ -211,6 +260,9 @@ impl Contacts<'_> {
     /// changes nothing.
     ///
     /// If cancelled, a part of the data may have been written.
+    ///
+    /// # Errors
+    /// The [common errors](crate::ClientError#common-errors).
     pub async fn import(
         &self,
         content_type: &str,
@@ -233,6 +285,11 @@ impl Contacts<'_> {
     /// first.
     ///
     /// If cancelled, the change may still happen.
+    ///
+    /// # Errors
+    /// [`PreconditionFailed`](crate::ProblemKind::PreconditionFailed) if the condition does not
+    /// hold.
+    /// Also the [common errors](crate::ClientError#common-errors).
     pub async fn undo(&self, id: &str, condition: &Condition) -> Result<Option<Tagged<Contact>>> {
         let call = Call::post(format!("{}/undo", path(id))).with_condition(condition)?;
         let response = self.0.send(call).await?;
@@ -245,6 +302,9 @@ impl Contacts<'_> {
     /// Restores a removed contact.
     ///
     /// If cancelled, the change may still happen.
+    ///
+    /// # Errors
+    /// The [common errors](crate::ClientError#common-errors).
     pub async fn restore(&self, id: &str) -> Result<Tagged<Contact>> {
         let call = Call::post(format!("{}/restore", path(id))).repeatable();
         self.0.send(call).await?.tagged()
@@ -266,6 +326,10 @@ impl Contacts<'_> {
     /// Settles all conflicts of a field with the value of this conflict.
     ///
     /// If cancelled, the change may still happen.
+    ///
+    /// # Errors
+    /// [`NotFound`](crate::ProblemKind::NotFound) if a contact does not exist.
+    /// Also the [common errors](crate::ClientError#common-errors).
     pub async fn choose(&self, id: &str, conflict: &str) -> Result<Contact> {
         self.settle(id, conflict, "choose").await
     }
@@ -273,6 +337,10 @@ impl Contacts<'_> {
     /// Settles all conflicts of a field with the current value.
     ///
     /// If cancelled, the change may still happen.
+    ///
+    /// # Errors
+    /// [`NotFound`](crate::ProblemKind::NotFound) if a contact does not exist.
+    /// Also the [common errors](crate::ClientError#common-errors).
     pub async fn dismiss(&self, id: &str, conflict: &str) -> Result<Contact> {
         self.settle(id, conflict, "dismiss").await
     }

@@ -27,6 +27,9 @@ impl Counters<'_> {
     /// Returns a counter. The value of a new counter is 0.
     ///
     /// Cancel safe.
+    ///
+    /// # Errors
+    /// The [common errors](crate::ClientError#common-errors).
     pub async fn get(&self, name: &str) -> Result<Tagged<Counter>> {
         self.0.send(Call::get(path(name, ""))).await?.tagged()
     }
@@ -35,6 +38,10 @@ impl Counters<'_> {
     /// the client repeats it on another node.
     ///
     /// If cancelled, the change may still happen.
+    ///
+    /// # Errors
+    /// [`Conflict`](crate::ProblemKind::Conflict) if the counter would overflow.
+    /// Also the [common errors](crate::ClientError#common-errors).
     pub async fn increment(&self, name: &str, by: u64) -> Result<Counter> {
         self.count(name, "increment", by, &unique_key()).await
     }
@@ -42,6 +49,10 @@ impl Counters<'_> {
     /// Decrements a counter by `by`: see [`Self::increment`].
     ///
     /// If cancelled, the change may still happen.
+    ///
+    /// # Errors
+    /// [`Conflict`](crate::ProblemKind::Conflict) if the counter would overflow.
+    /// Also the [common errors](crate::ClientError#common-errors).
     pub async fn decrement(&self, name: &str, by: u64) -> Result<Counter> {
         self.count(name, "decrement", by, &unique_key()).await
     }
@@ -50,6 +61,10 @@ impl Counters<'_> {
     /// remember it for an hour by default.
     ///
     /// If cancelled, the change may still happen.
+    ///
+    /// # Errors
+    /// [`Conflict`](crate::ProblemKind::Conflict) if the key was used for another request.
+    /// Also the [common errors](crate::ClientError#common-errors).
     pub async fn increment_once(&self, name: &str, by: u64, key: &str) -> Result<Counter> {
         self.count(name, "increment", by, key).await
     }
@@ -57,6 +72,10 @@ impl Counters<'_> {
     /// Decrements a counter by `by`, exactly once for each `key`. See [`Self::increment_once`].
     ///
     /// If cancelled, the change may still happen.
+    ///
+    /// # Errors
+    /// [`Conflict`](crate::ProblemKind::Conflict) if the key was used for another request.
+    /// Also the [common errors](crate::ClientError#common-errors).
     pub async fn decrement_once(&self, name: &str, by: u64, key: &str) -> Result<Counter> {
         self.count(name, "decrement", by, key).await
     }
@@ -64,6 +83,10 @@ impl Counters<'_> {
     /// Lets a counter expire in `ttl_s` seconds, or never.
     ///
     /// If cancelled, the change may still happen.
+    ///
+    /// # Errors
+    /// [`NotFound`](crate::ProblemKind::NotFound) if it does not exist.
+    /// Also the [common errors](crate::ClientError#common-errors).
     pub async fn expire(&self, name: &str, ttl_s: Option<u64>) -> Result<Counter> {
         let call = Call::patch(path(name, "")).optional("ttl", ttl_s);
         self.0.send(call).await?.json()
@@ -72,6 +95,11 @@ impl Counters<'_> {
     /// Resets a counter to 0. Counts that the node that answers has not received yet are kept.
     ///
     /// If cancelled, the change may still happen.
+    ///
+    /// # Errors
+    /// [`PreconditionFailed`](crate::ProblemKind::PreconditionFailed) if the condition does not
+    /// hold.
+    /// Also the [common errors](crate::ClientError#common-errors).
     pub async fn reset(&self, name: &str, condition: &Condition) -> Result<Counter> {
         let call = Call::post(path(name, "/reset")).with_condition(condition)?;
         self.0.send(call).await?.json()
@@ -80,6 +108,10 @@ impl Counters<'_> {
     /// Resets a counter, and hides it until the next count.
     ///
     /// If cancelled, the change may still happen.
+    ///
+    /// # Errors
+    /// [`NotFound`](crate::ProblemKind::NotFound) if it does not exist.
+    /// Also the [common errors](crate::ClientError#common-errors).
     pub async fn delete(&self, name: &str) -> Result<()> {
         // A retry through another node could delete newer counts.
         let mut call = Call::delete(path(name, ""));
@@ -91,6 +123,9 @@ impl Counters<'_> {
     /// their way. It needs the role `admin`.
     ///
     /// If cancelled, the change may still happen.
+    ///
+    /// # Errors
+    /// The [common errors](crate::ClientError#common-errors).
     pub async fn purge(&self, name: &str) -> Result<()> {
         let call = Call::post(path(name, "/purge"));
         self.0.send(call).await.map(drop)
@@ -107,6 +142,10 @@ impl Counters<'_> {
     /// to report it again.
     ///
     /// If cancelled, the change may still happen.
+    ///
+    /// # Errors
+    /// [`Conflict`](crate::ProblemKind::Conflict) if the counter would overflow.
+    /// Also the [common errors](crate::ClientError#common-errors).
     pub async fn tally(&self, name: &str, writer: &str, value: u64) -> Result<Tally> {
         let path = path(name, &format!("/tallies/{}", escaped(writer)));
         let call = Call::put(path).json(&json!({ "value": value }))?;

@@ -64,6 +64,9 @@ impl RawData<'_> {
     /// Writes an item of [`Self::metadata`]. It needs the role `admin`.
     ///
     /// If cancelled, the change may still happen.
+    ///
+    /// # Errors
+    /// The [common errors](crate::ClientError#common-errors).
     pub async fn load_metadata(&self, item: &Value) -> Result<()> {
         self.write(Call::post("/v1/metadata").repeatable().json(item)?)
             .await
@@ -72,6 +75,9 @@ impl RawData<'_> {
     /// Merges one offline edit, as if it was made now. Returns its result.
     ///
     /// If cancelled, the change may still happen.
+    ///
+    /// # Errors
+    /// The [common errors](crate::ClientError#common-errors).
     pub async fn merge_edit(&self, mut edit: Value) -> Result<Value> {
         edit["at"] = 0.into();
         let body = serde_json::json!({ "now": 0, "edits": [edit] });
@@ -84,6 +90,9 @@ impl RawData<'_> {
     /// [`Self::contacts`].
     ///
     /// If cancelled, the change may still happen.
+    ///
+    /// # Errors
+    /// The [common errors](crate::ClientError#common-errors).
     pub async fn put_contact(&self, id: &str, contact: &Value) -> Result<()> {
         let path = format!("/v1/contacts/{}", escaped(id));
         self.write(Call::put(path).json(contact)?).await
@@ -93,6 +102,9 @@ impl RawData<'_> {
     /// if there is no such contact.
     ///
     /// Cancel safe.
+    ///
+    /// # Errors
+    /// The [common errors](crate::ClientError#common-errors).
     pub async fn card_data(&self, id: &str) -> Result<Option<Value>> {
         let call = Call::get(format!("/v1/contacts/{}/card", escaped(id)));
         found(self.0.send(call).await.and_then(|response| response.json()))
@@ -101,6 +113,10 @@ impl RawData<'_> {
     /// Replaces the data that [`Self::card_data`] returns.
     ///
     /// If cancelled, the change may still happen.
+    ///
+    /// # Errors
+    /// [`NotFound`](crate::ProblemKind::NotFound) if a contact does not exist.
+    /// Also the [common errors](crate::ClientError#common-errors).
     pub async fn put_card_data(&self, id: &str, data: &Value) -> Result<()> {
         let path = format!("/v1/contacts/{}/card", escaped(id));
         self.write(Call::put(path).json(data)?).await
@@ -109,6 +125,11 @@ impl RawData<'_> {
     /// Stores `bytes` under `key`, for `ttl_s` seconds or without a TTL.
     ///
     /// If cancelled, the change may still happen.
+    ///
+    /// # Errors
+    /// [`LeaseNotHeld`](crate::ProblemKind::LeaseNotHeld) if the key is bound to a lease that this
+    /// client does not hold.
+    /// Also the [common errors](crate::ClientError#common-errors).
     pub async fn put_kv(
         &self,
         key: &str,
@@ -125,6 +146,9 @@ impl RawData<'_> {
     /// the node.
     ///
     /// If cancelled, the change may still happen.
+    ///
+    /// # Errors
+    /// The [common errors](crate::ClientError#common-errors).
     pub async fn put_topic(
         &self,
         topic: &str,

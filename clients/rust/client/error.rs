@@ -9,6 +9,16 @@ pub(crate) type Result<T, E = ClientError> = std::result::Result<T, E>;
 
 /// An error of the client. [`ClientError::may_have_happened`] says whether a write may have
 /// happened.
+///
+/// # Common errors
+///
+/// Each request can fail in these ways, after the client has tried all nodes that it safely can:
+///
+/// - [`Self::Unreachable`], [`Self::NoResponse`] or [`Self::Stopped`] if no node responds.
+/// - [`Self::Problem`] if a node refuses: the access token lacks the right, an argument is invalid
+///   or too large, or the node cannot serve it now. [`Self::is`] tests for a [`ProblemKind`].
+/// - [`Self::Request`] if it cannot be encoded, and [`Self::Unexpected`] if the response cannot be
+///   decoded.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum ClientError {

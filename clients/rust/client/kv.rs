@@ -39,6 +39,9 @@ impl KeyValues<'_> {
     /// Returns the value of `key`, or `None` if the key does not exist.
     ///
     /// Cancel safe.
+    ///
+    /// # Errors
+    /// The [common errors](crate::ClientError#common-errors).
     pub async fn get(&self, key: &str) -> Result<Option<Tagged<Value>>> {
         let response = found(self.0.send(Call::get(path(key))).await)?;
         let value = |content_type, bytes| Value {
@@ -51,6 +54,11 @@ impl KeyValues<'_> {
     /// Stores `bytes` under `key` and returns the new tag.
     ///
     /// If cancelled, the change may still happen.
+    ///
+    /// # Errors
+    /// [`LeaseNotHeld`](crate::ProblemKind::LeaseNotHeld) if the key is bound to a lease that this
+    /// client does not hold.
+    /// Also the [common errors](crate::ClientError#common-errors).
     pub async fn put(
         &self,
         key: &str,
@@ -65,6 +73,13 @@ impl KeyValues<'_> {
     /// tag.
     ///
     /// If cancelled, the change may still happen.
+    ///
+    /// # Errors
+    /// [`PreconditionFailed`](crate::ProblemKind::PreconditionFailed) if the condition does not
+    /// hold.
+    /// [`LeaseNotHeld`](crate::ProblemKind::LeaseNotHeld) if the key is bound to a lease that this
+    /// client does not hold.
+    /// Also the [common errors](crate::ClientError#common-errors).
     pub async fn put_if(
         &self,
         key: &str,
@@ -82,6 +97,13 @@ impl KeyValues<'_> {
     /// seconds.
     ///
     /// If cancelled, the change may still happen.
+    ///
+    /// # Errors
+    /// [`PreconditionFailed`](crate::ProblemKind::PreconditionFailed) if the condition does not
+    /// hold.
+    /// [`LeaseNotHeld`](crate::ProblemKind::LeaseNotHeld) if the key is bound to a lease that this
+    /// client does not hold.
+    /// Also the [common errors](crate::ClientError#common-errors).
     pub async fn put_for(
         &self,
         key: &str,
@@ -101,6 +123,12 @@ impl KeyValues<'_> {
     /// client does not retry this request: if there is no response, the result is unknown.
     ///
     /// If cancelled, the change may still happen.
+    ///
+    /// # Errors
+    /// [`Conflict`](crate::ProblemKind::Conflict) if the value is not a number, or would overflow.
+    /// [`LeaseNotHeld`](crate::ProblemKind::LeaseNotHeld) if the key is bound to a lease that this
+    /// client does not hold.
+    /// Also the [common errors](crate::ClientError#common-errors).
     pub async fn add(&self, key: &str, by: i64) -> Result<Number> {
         let call = Call::post(path(key)).json(&AddBody { by })?;
         self.0.send(call).await?.json()
@@ -109,6 +137,11 @@ impl KeyValues<'_> {
     /// Deletes `key`. A missing key is not an error.
     ///
     /// If cancelled, the change may still happen.
+    ///
+    /// # Errors
+    /// [`LeaseNotHeld`](crate::ProblemKind::LeaseNotHeld) if the key is bound to a lease that this
+    /// client does not hold.
+    /// Also the [common errors](crate::ClientError#common-errors).
     pub async fn delete(&self, key: &str) -> Result<()> {
         self.0.send(Call::delete(path(key))).await.map(drop)
     }

@@ -55,6 +55,10 @@ impl Leases<'_> {
     /// From then on, the session of this client observes what the last holder wrote.
     ///
     /// If cancelled, the lease may stay taken until its time ends.
+    ///
+    /// # Errors
+    /// [`NoMajority`](crate::ProblemKind::NoMajority) if too few voters can be reached.
+    /// Also the [common errors](crate::ClientError#common-errors).
     pub async fn acquire(
         &self,
         name: &str,
@@ -77,6 +81,11 @@ impl Leases<'_> {
     /// called.
     ///
     /// If cancelled, the change may still happen.
+    ///
+    /// # Errors
+    /// [`LeaseNotHeld`](crate::ProblemKind::LeaseNotHeld) if the lease has ended.
+    /// [`NoMajority`](crate::ProblemKind::NoMajority) if too few voters can be reached.
+    /// Also the [common errors](crate::ClientError#common-errors).
     pub async fn renew(&self, name: &str, token: u64) -> Result<Lease> {
         self.renew_through(name, token, 0).await
     }
@@ -93,6 +102,10 @@ impl Leases<'_> {
     /// this session.
     ///
     /// If cancelled, the lease may stay taken until its time ends.
+    ///
+    /// # Errors
+    /// [`NoMajority`](crate::ProblemKind::NoMajority) if too few voters can be reached.
+    /// Also the [common errors](crate::ClientError#common-errors).
     pub async fn release(&self, name: &str, token: u64) -> Result<()> {
         let call = Call::post(path(name, "/release")).json(&TokenBody { token })?;
         self.0.send(call.repeatable()).await.map(drop)
@@ -102,6 +115,9 @@ impl Leases<'_> {
     /// values. It needs the role `admin`.
     ///
     /// If cancelled, the change may still happen.
+    ///
+    /// # Errors
+    /// The [common errors](crate::ClientError#common-errors).
     pub async fn unbind(&self, body: &UnbindBody) -> Result<UnbindReport> {
         let call = Call::post("/v1/unbind").json(body)?;
         self.0.send(call.timeout(UNBIND_TIMEOUT)).await?.json()
@@ -110,6 +126,10 @@ impl Leases<'_> {
     /// Returns a lease, or `None` if nobody holds it.
     ///
     /// Cancel safe.
+    ///
+    /// # Errors
+    /// [`NoMajority`](crate::ProblemKind::NoMajority) if too few voters can be reached.
+    /// Also the [common errors](crate::ClientError#common-errors).
     pub async fn get(&self, name: &str) -> Result<Option<Lease>> {
         let response = self.0.send(Call::get(path(name, ""))).await;
         found(response.and_then(|response| response.json()))
@@ -125,6 +145,9 @@ impl Leases<'_> {
     /// change.
     ///
     /// Cancel safe.
+    ///
+    /// # Errors
+    /// The [common errors](crate::ClientError#common-errors).
     pub async fn follow(&self, name: &str) -> Result<Feed<LeaseState>> {
         let call = Call::get(path(name, "/stream"));
         Feed::open(self.0, [call.clone(), call], None).await
@@ -149,6 +172,9 @@ impl Leases<'_> {
     /// ```
     ///
     /// If cancelled, the lease may stay taken until its time ends.
+    ///
+    /// # Errors
+    /// The [common errors](crate::ClientError#common-errors).
     pub async fn elect(&self, name: &str, holder: &str, ttl: Duration) -> Result<Leadership> {
         self.0.in_runtime(self.campaign(name, holder, ttl)).await
     }
@@ -175,6 +201,9 @@ impl Leases<'_> {
     /// Returns the voters, which keep the leases.
     ///
     /// Cancel safe.
+    ///
+    /// # Errors
+    /// The [common errors](crate::ClientError#common-errors).
     pub async fn voters(&self) -> Result<Voters> {
         self.0.send(Call::get("/v1/cluster/voters")).await?.json()
     }
@@ -183,6 +212,9 @@ impl Leases<'_> {
     /// for good, and all leases end.
     ///
     /// If cancelled, the change may still happen.
+    ///
+    /// # Errors
+    /// The [common errors](crate::ClientError#common-errors).
     pub async fn set_voters(&self, names: &[String], anew: bool) -> Result<Voters> {
         let body = VotersBody {
             voters: names.to_vec(),
@@ -195,6 +227,9 @@ impl Leases<'_> {
     /// Like [`Self::set_voters`], with all options.
     ///
     /// If cancelled, the change may still happen.
+    ///
+    /// # Errors
+    /// The [common errors](crate::ClientError#common-errors).
     pub async fn set_voters_with(&self, body: &VotersBody) -> Result<Voters> {
         let mut call = Call::put("/v1/cluster/voters").json(body)?;
         // A second new group would end the leases of the first.
@@ -274,6 +309,10 @@ impl Leadership {
     /// Releases the lease, so that another holder gets it at once.
     ///
     /// If cancelled, the lease may stay taken until its time ends.
+    ///
+    /// # Errors
+    /// [`NoMajority`](crate::ProblemKind::NoMajority) if too few voters can be reached.
+    /// Also the [common errors](crate::ClientError#common-errors).
     pub async fn resign(self) -> Result<()> {
         self.renewing.abort();
         let leases = self.client.leases();

@@ -22,6 +22,8 @@
 //! A future that is *cancel safe* then has had no effect, and loses nothing. A cancelled write may
 //! still happen, and the session may not include it.
 
+#![warn(clippy::missing_errors_doc)]
+
 mod address;
 mod batch;
 mod body;

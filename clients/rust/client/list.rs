@@ -40,6 +40,9 @@ impl<T: DeserializeOwned> List<T> {
     /// Returns the next item, or `None` at the end.
     ///
     /// Cancel safe.
+    ///
+    /// # Errors
+    /// The [common errors](crate::ClientError#common-errors).
     pub async fn next(&mut self) -> Result<Option<T>> {
         Ok(self.take(1).await?.pop())
     }
@@ -47,6 +50,9 @@ impl<T: DeserializeOwned> List<T> {
     /// Returns the next items, at most `max`.
     ///
     /// Cancel safe.
+    ///
+    /// # Errors
+    /// The [common errors](crate::ClientError#common-errors).
     pub async fn take(&mut self, max: usize) -> Result<Vec<T>> {
         while self.items.len() < max && !self.ended {
             let call = self.call.clone().optional("cursor", self.cursor.as_deref());

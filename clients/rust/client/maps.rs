@@ -31,6 +31,9 @@ impl Maps<'_> {
     /// Returns the fields of a map, or `None` if it does not exist.
     ///
     /// Cancel safe.
+    ///
+    /// # Errors
+    /// The [common errors](crate::ClientError#common-errors).
     pub async fn get(&self, key: &str) -> Result<Option<Tagged<Fields>>> {
         let response = self.0.send(Call::get(path(key, ""))).await;
         found(response.and_then(|response| response.tagged()))
@@ -40,6 +43,13 @@ impl Maps<'_> {
     /// given.
     ///
     /// If cancelled, the change may still happen.
+    ///
+    /// # Errors
+    /// [`PreconditionFailed`](crate::ProblemKind::PreconditionFailed) if the condition does not
+    /// hold.
+    /// [`LeaseNotHeld`](crate::ProblemKind::LeaseNotHeld) if the key is bound to a lease that this
+    /// client does not hold.
+    /// Also the [common errors](crate::ClientError#common-errors).
     pub async fn put(
         &self,
         key: &str,
@@ -55,6 +65,13 @@ impl Maps<'_> {
     /// Changes some fields of a map, or creates it. A field with the value null is deleted.
     ///
     /// If cancelled, the change may still happen.
+    ///
+    /// # Errors
+    /// [`PreconditionFailed`](crate::ProblemKind::PreconditionFailed) if the condition does not
+    /// hold.
+    /// [`LeaseNotHeld`](crate::ProblemKind::LeaseNotHeld) if the key is bound to a lease that this
+    /// client does not hold.
+    /// Also the [common errors](crate::ClientError#common-errors).
     pub async fn patch(
         &self,
         key: &str,
@@ -68,6 +85,13 @@ impl Maps<'_> {
     /// Like [`Self::patch`], but an object in `fields` replaces the stored one as a whole.
     ///
     /// If cancelled, the change may still happen.
+    ///
+    /// # Errors
+    /// [`PreconditionFailed`](crate::ProblemKind::PreconditionFailed) if the condition does not
+    /// hold.
+    /// [`LeaseNotHeld`](crate::ProblemKind::LeaseNotHeld) if the key is bound to a lease that this
+    /// client does not hold.
+    /// Also the [common errors](crate::ClientError#common-errors).
     pub async fn put_fields(
         &self,
         key: &str,
@@ -81,6 +105,11 @@ impl Maps<'_> {
     /// Replaces the value of one field, and settles its conflicts.
     ///
     /// If cancelled, the change may still happen.
+    ///
+    /// # Errors
+    /// [`LeaseNotHeld`](crate::ProblemKind::LeaseNotHeld) if the key is bound to a lease that this
+    /// client does not hold.
+    /// Also the [common errors](crate::ClientError#common-errors).
     pub async fn set(&self, key: &str, field: &str, value: &Value) -> Result<()> {
         let path = path(key, &format!("/fields/{}", escaped(field)));
         let call = Call::put(path).json(value)?;
@@ -91,6 +120,12 @@ impl Maps<'_> {
     /// client does not retry this request: if there is no response, the result is unknown.
     ///
     /// If cancelled, the change may still happen.
+    ///
+    /// # Errors
+    /// [`Conflict`](crate::ProblemKind::Conflict) if the value is not a number, or would overflow.
+    /// [`LeaseNotHeld`](crate::ProblemKind::LeaseNotHeld) if the key is bound to a lease that this
+    /// client does not hold.
+    /// Also the [common errors](crate::ClientError#common-errors).
     pub async fn add(&self, key: &str, field: &str, by: i64) -> Result<FieldNumber> {
         let path = path(key, &format!("/fields/{}/increment", escaped(field)));
         let call = Call::post(path).json(&AddBody { by })?;
@@ -100,6 +135,12 @@ impl Maps<'_> {
     /// Deletes a map.
     ///
     /// If cancelled, the change may still happen.
+    ///
+    /// # Errors
+    /// [`NotFound`](crate::ProblemKind::NotFound) if it does not exist.
+    /// [`LeaseNotHeld`](crate::ProblemKind::LeaseNotHeld) if the key is bound to a lease that this
+    /// client does not hold.
+    /// Also the [common errors](crate::ClientError#common-errors).
     pub async fn delete(&self, key: &str) -> Result<()> {
         self.0.send(Call::delete(path(key, ""))).await.map(drop)
     }

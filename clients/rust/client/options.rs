@@ -56,6 +56,9 @@ impl Default for ClientOptions {
 
 impl ClientOptions {
     /// Adds a node. If a node does not answer, the client uses the next one. At most [`MAX_NODES`].
+    ///
+    /// # Errors
+    /// [`Address`](crate::ClientError::Address) if the address is not valid, or is one too many.
     pub fn node(mut self, address: &str) -> Result<Self> {
         if self.nodes.len() == MAX_NODES {
             return Err(ClientError::Address {
@@ -100,6 +103,9 @@ impl ClientOptions {
 
     /// Sends this access token with every request. With plain `http`, anyone on the network path
     /// can read it.
+    ///
+    /// # Errors
+    /// If the token has characters that a header cannot contain.
     pub fn access_token(mut self, token: &str) -> Result<Self> {
         let value = HeaderValue::try_from(format!("Bearer {}", token.trim()));
         let mut value = value.map_err(|_| {

@@ -28,6 +28,9 @@ impl Sets<'_> {
     /// Returns the size of a set.
     ///
     /// Cancel safe.
+    ///
+    /// # Errors
+    /// The [common errors](crate::ClientError#common-errors).
     pub async fn get(&self, key: &str) -> Result<SetEntry> {
         self.0.send(Call::get(path(key, ""))).await?.json()
     }
@@ -35,6 +38,9 @@ impl Sets<'_> {
     /// Adds members, at most 1,000. It is safe to add them again.
     ///
     /// If cancelled, the change may still happen.
+    ///
+    /// # Errors
+    /// The [common errors](crate::ClientError#common-errors).
     pub async fn add(&self, key: &str, members: &[Value]) -> Result<SetChange> {
         self.add_with_ttl(key, members, None).await
     }
@@ -42,6 +48,9 @@ impl Sets<'_> {
     /// Like [`Self::add`]. With `ttl_s`, the whole set expires after so many seconds.
     ///
     /// If cancelled, the change may still happen.
+    ///
+    /// # Errors
+    /// The [common errors](crate::ClientError#common-errors).
     pub async fn add_with_ttl(
         &self,
         key: &str,
@@ -57,6 +66,9 @@ impl Sets<'_> {
     /// Removes members, at most 1,000.
     ///
     /// If cancelled, the change may still happen.
+    ///
+    /// # Errors
+    /// The [common errors](crate::ClientError#common-errors).
     pub async fn remove(&self, key: &str, members: &[Value]) -> Result<SetChange> {
         let call = Call::post(path(key, "/remove"));
         let call = call.json(&json!({ "members": members }))?;
@@ -66,6 +78,9 @@ impl Sets<'_> {
     /// Returns true if `member` is in the set.
     ///
     /// Cancel safe.
+    ///
+    /// # Errors
+    /// The [common errors](crate::ClientError#common-errors).
     pub async fn has(&self, key: &str, member: &str) -> Result<bool> {
         let call = Call::get(path(key, &format!("/members/{}", escaped(member))));
         Ok(found(self.0.send(call).await)?.is_some())
@@ -74,6 +89,9 @@ impl Sets<'_> {
     /// Removes all members.
     ///
     /// If cancelled, the change may still happen.
+    ///
+    /// # Errors
+    /// The [common errors](crate::ClientError#common-errors).
     pub async fn delete(&self, key: &str) -> Result<()> {
         // A retry through another node could remove newer members.
         let mut call = Call::delete(path(key, ""));

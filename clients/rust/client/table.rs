@@ -61,6 +61,9 @@ impl<T: Serialize + DeserializeOwned + 'static> Table<T> {
     /// Returns a record, if it exists.
     ///
     /// Cancel safe.
+    ///
+    /// # Errors
+    /// The [common errors](crate::ClientError#common-errors).
     pub async fn get(&self, key: &str) -> Result<Option<Record<T>>> {
         let stored = self.client.maps().get(&self.map_key(key)).await?;
         Ok(stored.map(|stored| stored.value.into()))
@@ -69,6 +72,9 @@ impl<T: Serialize + DeserializeOwned + 'static> Table<T> {
     /// Creates a record, or replaces all its fields.
     ///
     /// If cancelled, the change may still happen.
+    ///
+    /// # Errors
+    /// The [common errors](crate::ClientError#common-errors).
     pub async fn put(&self, key: &str, record: &T) -> Result<()> {
         let maps = self.client.maps();
         let fields = fields_of(record)?;
@@ -83,6 +89,10 @@ impl<T: Serialize + DeserializeOwned + 'static> Table<T> {
     /// For a number that several nodes change, take [`Self::add`].
     ///
     /// If cancelled, the change may still happen.
+    ///
+    /// # Errors
+    /// [`PartialRecord`](crate::ClientError::PartialRecord) if the stored record lacks fields.
+    /// Also the [common errors](crate::ClientError#common-errors).
     pub async fn update(&self, key: &str, mut change: impl FnMut(&mut T)) -> Result<Option<T>> {
         let maps = self.client.maps();
         let key = self.map_key(key);
@@ -111,6 +121,10 @@ impl<T: Serialize + DeserializeOwned + 'static> Table<T> {
     /// give the field a signed type. A missing field stands at 0.
     ///
     /// If cancelled, the change may still happen.
+    ///
+    /// # Errors
+    /// [`Conflict`](crate::ProblemKind::Conflict) if the value is not a number, or would overflow.
+    /// Also the [common errors](crate::ClientError#common-errors).
     pub async fn add(&self, key: &str, field: &str, by: i64) -> Result<i64> {
         let key = self.map_key(key);
         Ok(self.client.maps().add(&key, field, by).await?.value)
@@ -119,6 +133,9 @@ impl<T: Serialize + DeserializeOwned + 'static> Table<T> {
     /// Deletes a record. Returns true if it existed.
     ///
     /// If cancelled, the change may still happen.
+    ///
+    /// # Errors
+    /// The [common errors](crate::ClientError#common-errors).
     pub async fn delete(&self, key: &str) -> Result<bool> {
         Ok(found(self.client.maps().delete(&self.map_key(key)).await)?.is_some())
     }
@@ -134,6 +151,9 @@ impl<T: Serialize + DeserializeOwned + 'static> Table<T> {
     /// Returns the values of a record that lost a merge. A new value of a field settles its conflicts.
     ///
     /// Cancel safe.
+    ///
+    /// # Errors
+    /// The [common errors](crate::ClientError#common-errors).
     pub async fn conflicts(&self, key: &str) -> Result<Vec<LostField>> {
         let mut conflicts = self.client.maps().conflicts(&self.map_key(key));
         conflicts.take(usize::MAX).await
@@ -142,6 +162,10 @@ impl<T: Serialize + DeserializeOwned + 'static> Table<T> {
     /// Follows the changes of all records, as [`Client::watch`] does.
     ///
     /// Cancel safe.
+    ///
+    /// # Errors
+    /// [`Gone`](crate::ProblemKind::Gone) if the position is no longer valid.
+    /// Also the [common errors](crate::ClientError#common-errors).
     pub async fn watch(&self, since: Option<&str>) -> Result<Feed<RecordChange<T>>> {
         let feed = self
             .client

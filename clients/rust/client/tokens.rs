@@ -26,6 +26,9 @@ impl Tokens<'_> {
     /// revoke the new token in the list.
     ///
     /// If cancelled, the change may still happen.
+    ///
+    /// # Errors
+    /// The [common errors](crate::ClientError#common-errors).
     pub async fn create(&self, draft: &TokenDraft) -> Result<NewToken> {
         let call = Call::post("/v1/tokens").json(draft)?;
         self.0.send(call).await?.json()
@@ -34,6 +37,10 @@ impl Tokens<'_> {
     /// Creates the first token of a cluster. This works only while the cluster has no token.
     ///
     /// If cancelled, the change may still happen.
+    ///
+    /// # Errors
+    /// [`Conflict`](crate::ProblemKind::Conflict) if the cluster has a token.
+    /// Also the [common errors](crate::ClientError#common-errors).
     pub async fn create_first(&self) -> Result<NewToken> {
         let call = Call::post("/v1/tokens/first");
         self.0.send(call).await?.json()
@@ -43,6 +50,9 @@ impl Tokens<'_> {
     /// also covers tokens that the node does not know yet.
     ///
     /// If cancelled, the change may still happen.
+    ///
+    /// # Errors
+    /// The [common errors](crate::ClientError#common-errors).
     pub async fn revoke_all(&self, keep: Vec<String>) -> Result<NewToken> {
         let call = Call::post("/v1/tokens/revoke-all");
         let call = call.json(&RevokeAllBody { keep })?;
@@ -52,6 +62,10 @@ impl Tokens<'_> {
     /// Returns a token without its secret, also a suspended one.
     ///
     /// Cancel safe.
+    ///
+    /// # Errors
+    /// [`NotFound`](crate::ProblemKind::NotFound) if it does not exist.
+    /// Also the [common errors](crate::ClientError#common-errors).
     pub async fn get(&self, id: &str) -> Result<TokenInfo> {
         let path = format!("/v1/tokens/{}", escaped(id));
         self.0.send(Call::get(path)).await?.json()
@@ -60,6 +74,10 @@ impl Tokens<'_> {
     /// Makes a token valid again after [`Self::revoke_all`], if it has exactly these rights.
     ///
     /// If cancelled, the change may still happen.
+    ///
+    /// # Errors
+    /// [`NotFound`](crate::ProblemKind::NotFound) if it does not exist.
+    /// Also the [common errors](crate::ClientError#common-errors).
     pub async fn confirm(&self, id: &str, rights: &TokenRights) -> Result<TokenInfo> {
         let path = format!("/v1/tokens/{}/confirm", escaped(id));
         let call = Call::post(path).json(rights)?.repeatable();
@@ -75,6 +93,10 @@ impl Tokens<'_> {
     /// Revokes a token. Each node refuses it as soon as it receives the revocation.
     ///
     /// If cancelled, the change may still happen.
+    ///
+    /// # Errors
+    /// [`NotFound`](crate::ProblemKind::NotFound) if it does not exist.
+    /// Also the [common errors](crate::ClientError#common-errors).
     pub async fn revoke(&self, id: &str) -> Result<()> {
         let path = format!("/v1/tokens/{}", escaped(id));
         self.0.send(Call::delete(path)).await.map(drop)

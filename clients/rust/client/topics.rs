@@ -20,6 +20,10 @@ impl Client {
     /// list then, you miss nothing.
     ///
     /// Cancel safe.
+    ///
+    /// # Errors
+    /// [`Gone`](crate::ProblemKind::Gone) if the position is no longer valid.
+    /// Also the [common errors](crate::ClientError#common-errors).
     pub async fn watch(
         &self,
         collection: Option<&str>,
@@ -43,6 +47,9 @@ impl Topics<'_> {
     /// Posts a message. Retries do not post it twice.
     ///
     /// If cancelled, the change may still happen.
+    ///
+    /// # Errors
+    /// The [common errors](crate::ClientError#common-errors).
     pub async fn post(&self, topic: &str, author: &str, body: &str) -> Result<Message> {
         self.post_once(topic, author, body, &unique_key()).await
     }
@@ -50,6 +57,10 @@ impl Topics<'_> {
     /// Posts a message, exactly once for each `key`.
     ///
     /// If cancelled, the change may still happen.
+    ///
+    /// # Errors
+    /// [`Conflict`](crate::ProblemKind::Conflict) if the key was used for another request.
+    /// Also the [common errors](crate::ClientError#common-errors).
     pub async fn post_once(
         &self,
         topic: &str,
@@ -64,6 +75,10 @@ impl Topics<'_> {
     /// Like [`Self::post_once`], for a message that may have an encoding or a channel.
     ///
     /// If cancelled, the change may still happen.
+    ///
+    /// # Errors
+    /// [`Conflict`](crate::ProblemKind::Conflict) if the key was used for another request.
+    /// Also the [common errors](crate::ClientError#common-errors).
     pub async fn post_message(
         &self,
         topic: &str,
@@ -79,6 +94,9 @@ impl Topics<'_> {
     /// Removes a message. A missing message is not an error.
     ///
     /// If cancelled, the change may still happen.
+    ///
+    /// # Errors
+    /// The [common errors](crate::ClientError#common-errors).
     pub async fn remove(&self, topic: &str, id: &str) -> Result<()> {
         let path = format!("{}/{}", path(topic, "messages"), escaped(id));
         found(self.0.send(Call::delete(path)).await).map(drop)
@@ -102,6 +120,9 @@ impl Topics<'_> {
     /// if it is given, and then each new message.
     ///
     /// Cancel safe.
+    ///
+    /// # Errors
+    /// The [common errors](crate::ClientError#common-errors).
     pub async fn follow(&self, topic: &str, since: Option<&str>) -> Result<Feed<Message>> {
         let again = Call::get(path(topic, "stream"));
         let first = again.clone().optional("since", since);

@@ -31,6 +31,9 @@ impl Trash<'_> {
     /// Returns how long deletions are remembered.
     ///
     /// Cancel safe.
+    ///
+    /// # Errors
+    /// The [common errors](crate::ClientError#common-errors).
     pub async fn retention(&self) -> Result<Duration> {
         let call = Call::get("/v1/trash").parameter("limit", "1");
         let page: TrashPage = self.0.send(call).await?.json()?;
@@ -40,6 +43,9 @@ impl Trash<'_> {
     /// Restores the contacts and groups with these ids, at most 1,000.
     ///
     /// If cancelled, the change may still happen.
+    ///
+    /// # Errors
+    /// The [common errors](crate::ClientError#common-errors).
     pub async fn restore(&self, ids: Vec<String>) -> Result<RestoreResult> {
         let body = RestoreBody {
             ids: Some(ids),
@@ -52,6 +58,9 @@ impl Trash<'_> {
     /// with the totals so far. After an error, call it again to restore the rest.
     ///
     /// If cancelled, the change may still happen.
+    ///
+    /// # Errors
+    /// The [common errors](crate::ClientError#common-errors).
     pub async fn restore_since(
         &self,
         since: SystemTime,

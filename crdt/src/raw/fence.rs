@@ -70,6 +70,9 @@ impl Fence {
     }
 
     /// Checks that the fence has an allowed size.
+    ///
+    /// # Errors
+    /// [`Malformed`] if it has not.
     pub const fn check(&self) -> Result<(), Malformed> {
         if self.lease.len() > MAX_LEASE_BYTES {
             return Err(Malformed::LongLease);

@@ -26,6 +26,9 @@ impl FieldCell {
     /// removal[0].cell.dot.replica = b;
     /// assert_eq!(removal[0].check(), Err(Malformed::ForeignSlot));
     /// ```
+    ///
+    /// # Errors
+    /// [`Malformed`] says which rule the cell breaks.
     pub fn check(&self) -> Result<(), Malformed> {
         let Self { field, cell } = self;
         if cell.dot.seq == Seq::ZERO {

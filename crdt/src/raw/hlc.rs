@@ -109,6 +109,9 @@ impl HybridClock {
     }
 
     /// Returns the next time, which is above every earlier one. `now_unix_ms` is the wall clock.
+    ///
+    /// # Errors
+    /// [`ClockError`] if no later time can be represented.
     pub fn tick(&mut self, now_unix_ms: u64) -> Result<Timestamp, ClockError> {
         let next = self.last.0.checked_add(1).ok_or(ClockError::Exhausted)?;
         self.last = Timestamp(next.max(Timestamp::from_unix_ms(now_unix_ms).0));

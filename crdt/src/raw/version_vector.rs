@@ -206,6 +206,9 @@ impl VersionVector {
 
     /// Creates a vector in which all entries are settled. Fails unless the entries are sorted by
     /// replica, without duplicates and without [`Seq::ZERO`].
+    ///
+    /// # Errors
+    /// [`Malformed`] for any other entries.
     pub fn from_settled(entries: Vec<(ReplicaId, Seq)>) -> Result<Self, Malformed> {
         if entries.iter().any(|(_, seq)| *seq == Seq::ZERO) {
             return Err(Malformed::ZeroSeq);

@@ -53,6 +53,9 @@ impl core::error::Error for CounterError {}
 
 impl PnCounter<'_> {
     /// Adds `by`, which may be negative. With `expires_ms`, it also sets the deadline.
+    ///
+    /// # Errors
+    /// [`CounterError::OutOfRange`] if the counter would overflow.
     pub fn add(
         &self,
         by: i128,
@@ -72,6 +75,9 @@ impl PnCounter<'_> {
 
     /// Raises the external count of `writer` to `count`. Returns no cells if the stored count is
     /// already as high, because a late request says nothing new. `writer` must not be empty.
+    ///
+    /// # Errors
+    /// A [`CounterError`] if the counter would overflow, or would have too many writers.
     pub fn raise_tally(
         &self,
         writer: &str,
