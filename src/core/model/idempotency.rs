@@ -14,7 +14,7 @@ use grapevine_crdt::raw::{Acceptance, Dot, Entity, FieldCell, FieldKey, Origin, 
 use grapevine_util::codec;
 use serde::{Deserialize, Serialize};
 
-use crate::{Collection, EntityId, GrantId, IndexRules, register_cell, short_hash};
+use crate::{Collection, EntityId, GrantId, IndexRules, PartitionSet, register_cell, short_hash};
 
 const FORMAT: u8 = 2;
 /// The length of the key of an entity: its partition and a hash, in hexadecimal digits.
@@ -108,6 +108,12 @@ impl IdempotencyRecord {
         // The digest as the name of a counter spreads the batches over all partitions.
         let name = EntityId::new(Collection::Counters, short_hash(&key).to_string());
         Self::id(&name.expect("the name is short"), 0, token, key)
+    }
+
+    /// Returns true if `id` has the form of a result of [`Self::id`].
+    #[must_use]
+    pub fn is_valid_id(id: &EntityId) -> bool {
+        id.key().len() == KEY_BYTES && PartitionSet::USER.contains(id.partition())
     }
 
     /// Returns the records of each request that has used the key of `entity`, the oldest first.

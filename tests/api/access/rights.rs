@@ -43,7 +43,8 @@ const READ_BY_POST: [&str; 2] = ["exportBundleSince", "createTicket"];
 /// The operations that the role `add` allows beyond `read`. A batch refuses each write on its own.
 const ADD: [&str; 2] = ["postMessage", "batch"];
 /// The operations that the role `read` allows, and `add` does not.
-const HIDDEN_FROM_PAGES: [&str; 11] = [
+const HIDDEN_FROM_PAGES: [&str; 12] = [
+    "listMetadata",
     "exportBundle",
     "exportBundleSince",
     "getCluster",

@@ -48,7 +48,9 @@ pub(super) fn load(
                 is_transient,
             },
         ) => load_post(id, request, is_transient, writer)?,
-        (Collection::IdempotencyKeys, Metadata::Request(record)) => {
+        (Collection::IdempotencyKeys, Metadata::Request(record))
+            if IdempotencyRecord::is_valid_id(id) =>
+        {
             load_request(id, &record, writer)?;
         }
         (collection, Metadata::Attributes(encoded)) => {

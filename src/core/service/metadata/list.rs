@@ -21,6 +21,7 @@ impl Service {
         page: PageRequest,
     ) -> Result<Page, ServiceError> {
         caller.require_everything()?;
+        caller.check_sees_cluster()?;
         let collection = collection(name)?;
         self.features.require(collection)?;
         let rules = self.features.collection(collection);
