@@ -30,7 +30,10 @@ pub(crate) fn add_usage(state: &HttpState, method: &str, route: &str, response: 
         };
         problem["example"] = example.clone();
     } else {
-        let is_child = |path: &str| path.rsplit_once('/').is_some_and(|parts| parts.0 == route);
+        let is_child = |path: &str| {
+            path.rsplit_once('/')
+                .is_some_and(|(parent, _)| parent == route)
+        };
         let alternatives: Vec<_> = usages
             .iter()
             .filter(|usage| {

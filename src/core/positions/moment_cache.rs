@@ -132,7 +132,7 @@ mod tests {
         }
         let count = (0..moments)
             .rev()
-            .take_while(|moment| cache.contains(*moment));
+            .take_while(|group| cache.contains(*group));
         let count = count.count();
         assert_eq!(count, cache.older.len() + 1, "the latest moments stay");
         count

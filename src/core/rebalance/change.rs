@@ -130,7 +130,7 @@ fn earlier_leavers(survey: &Survey) -> Result<Vec<Uuid>, ServiceError> {
         let stored = survey
             .layout()
             .and_then(|layout| layout.member(member.entry.store_id));
-        if let Some(leaver) = stored.filter(|member| member.weight == 0) {
+        if let Some(leaver) = stored.filter(|stored| stored.weight == 0) {
             if member.capacity.is_some() && !member.present.is_empty() {
                 return Err(refusal(format!(
                     "the member {} is leaving; wait until it has left, or run `grapevine cluster \

@@ -58,7 +58,7 @@ pub(crate) fn find_group(
         for id in ids(rows, &IndexList::FormerGroupNames.start(name, false))? {
             let entity = stored_contact(rows, &id)?;
             let is_meant =
-                former_names(&entity).any(|former| former.0 == name && former.1 >= unknown_since);
+                former_names(&entity).any(|(former, time)| former == name && time >= unknown_since);
             if let Some(current) = group_of_card(&entity).filter(|_| is_meant) {
                 return Ok((id, current));
             }

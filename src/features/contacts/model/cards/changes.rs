@@ -231,7 +231,7 @@ fn read_elements(attributes: &Attributes, kind: Kind) -> Vec<Element> {
     Element::from_attributes(
         attributes
             .iter()
-            .map(|attribute| (&attribute.0[..], &attribute.1[..])),
+            .map(|(name, bytes)| (&name[..], &bytes[..])),
         kind,
     )
 }

@@ -229,7 +229,10 @@ impl CardWrite {
             let raw = RawProperty::from_attribute(attribute, bytes);
             let is_typed = !is_bookkeeping(attribute) && !raw.as_ref().is_some_and(is_derived);
             let is_moved = || {
-                new.cell.bytes().and_then(|bytes| fact(attribute, bytes)) == fact(attribute, bytes)
+                new.cell
+                    .bytes()
+                    .and_then(|new_bytes| fact(attribute, new_bytes))
+                    == fact(attribute, bytes)
             };
             let is_dropped = || is_deletion && self.may_have_dropped(attribute, bytes, last_sent);
             is_typed && !is_moved() && (!is_seen || is_dropped())

@@ -101,7 +101,7 @@ impl CardParser {
             return;
         }
         let mut read = core::mem::take(&mut self.read);
-        for (index, name, mapped) in read.iter_mut().filter(|entry| entry.2.is_none()) {
+        for (index, name, mapped) in read.iter_mut().filter(|(_, _, mapped)| mapped.is_none()) {
             let property = properties[*index].as_ref();
             *mapped = property.and_then(|property| self.address_label(property));
             self.taken_names
