@@ -265,7 +265,8 @@ export class Grapevine {
   async #send(method, path, call, read) {
     // After a write has happened, its own condition no longer holds.
     const hasCondition = Object.keys(call.headers ?? {}).some((name) => /^if-/i.test(name));
-    const repeatable = call.repeatable ?? (method === "GET" || (method !== "POST" && !hasCondition));
+    const repeatable =
+      call.repeatable ?? (method === "GET" || (method !== "POST" && !hasCondition));
     let inDoubt = false;
     for (
       let round = 1, backoffMs = MIN_BACKOFF_MS;
