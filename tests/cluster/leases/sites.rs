@@ -391,7 +391,7 @@ impl Sites {
 
     pub(super) fn set_round_trip(&self, some: &[usize], others: &[usize], ms: u64) {
         self.change(some, others, |link| {
-            link.delay = Duration::from_millis(ms / 2)
+            link.delay = Duration::from_millis(ms / 2);
         });
     }
 
