@@ -1,6 +1,7 @@
 //! Recorded traffic does not let anybody in.
 
 use grapevine_cluster::transport::{HANDSHAKE_MESSAGE_BYTES, PREFACE_BYTES};
+use grapevine_node::Node;
 use tokio::{
     io::{AsyncReadExt as _, AsyncWriteExt as _},
     net::{TcpListener, TcpStream, UdpSocket},
@@ -74,7 +75,14 @@ async fn a_recorded_handshake_or_datagram_is_refused() {
     assert_eq!(ann.sync_totals().handshakes, 1);
     assert!(ann.sync_totals().refusals > before);
 
-    // A datagram that Ann accepted comes again, from the same address and from another.
+    drop((bobs, tcp));
+    replay_a_datagram(&ann, bob, &udp).await;
+    close(vec![ann]).await;
+}
+
+/// Relays gossip through `udp` until Ann accepts a datagram of Bob. Then sends it again, from the
+/// same address and from another.
+async fn replay_a_datagram(ann: &Node, bob: Node, udp: &UdpSocket) {
     let mut buffer = vec![0; 70_000];
     let mut recorded = Vec::new();
     let received = ann.gossip_totals().received;
@@ -92,6 +100,17 @@ async fn a_recorded_handshake_or_datagram_is_refused() {
             .expect("the message is sent");
         tokio::task::yield_now().await;
     }
+    // From here on, Ann must get no new gossip. Bob stops, because he may know her address by now.
+    close(vec![bob]).await;
+    // Ann reads her socket in order, so she counts this marker after Bob's last datagram.
+    let strangers = ann.gossip_totals().strangers;
+    let sent = udp.send_to(b"marker", ann.peer_addr()).await;
+    sent.expect("the marker is sent");
+    eventually("Ann has read the marker", async || {
+        (ann.gossip_totals().strangers > strangers).then_some(())
+    })
+    .await;
+
     let repeated = ann.gossip_totals().repeated;
     let received_before = ann.gossip_totals().received;
     let eve = UdpSocket::bind("127.0.0.1:0").await.expect("a free port");
@@ -111,5 +130,4 @@ async fn a_recorded_handshake_or_datagram_is_refused() {
     .await;
     assert!(eve.try_recv(&mut buffer).is_err(), "Eve gets no answer");
     assert_eq!(ann.gossip_totals().received, received_before);
-    close(vec![ann, bob]).await;
 }
