@@ -22,8 +22,8 @@ async fn an_edit_names_its_node_after_that_node_has_restarted() {
         let request = node.http.request("GET", "/v1/contacts/ada/conflicts");
         let conflict = &expect(send(request).await, 200).await["items"][0];
         let lost = &conflict["node"];
-        let shown = &conflict["shown"]["node"];
+        let winner = &conflict["shown"]["node"];
         // The clock of the first node is ahead, so its edit wins.
-        assert_eq!((lost, shown), (&json!("1"), &json!("0")), "{conflict}");
+        assert_eq!((lost, winner), (&json!("1"), &json!("0")), "{conflict}");
     }
 }

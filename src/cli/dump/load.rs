@@ -94,7 +94,7 @@ impl Load {
     }
 }
 
-/// What the write of an item must know of the other lines of its dump.
+/// The facts from other lines of a dump that the write of an item needs.
 #[derive(Default)]
 struct Overview {
     /// The id of the dump.

@@ -1,4 +1,4 @@
-//! Who may use a route, and within which limits.
+//! The access rules and limits of a route.
 
 use std::time::Duration;
 

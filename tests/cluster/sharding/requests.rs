@@ -187,7 +187,7 @@ async fn without_a_replica_only_the_requests_for_its_partitions_fail() {
     let mut cluster = Cluster::start(1).await;
     let http = &cluster.http;
     let lost = key_on(2);
-    let kept = key_on(0);
+    let available = key_on(0);
     cluster.replicas.remove(2).shutdown().await;
     for path in [&format!("/v1/kv/{lost}"), "/v1/kv", "/v1/contacts?q=ada"] {
         let response = send(http, Method::GET, path, &Value::Null).await;
@@ -196,10 +196,10 @@ async fn without_a_replica_only_the_requests_for_its_partitions_fail() {
     }
     let count = |key| json!({"collection": "counters", "op": "increment", "key": key});
     let contact = json!({"name": "Ada", "groups": ["friends"]});
-    let put = json!({"collection": "contacts", "op": "put", "key": kept, "contact": contact});
-    let statuses = batch(http, vec![count(&lost), count(&kept), put]).await;
+    let put = json!({"collection": "contacts", "op": "put", "key": available, "contact": contact});
+    let statuses = batch(http, vec![count(&lost), count(&available), put]).await;
     assert_eq!(statuses, [503, 200, 201]);
-    let merge = format!("/v1/contacts/{kept}/merge/{lost}");
+    let merge = format!("/v1/contacts/{available}/merge/{lost}");
     expect_problem(
         send(http, Method::POST, &merge, &Value::Null).await,
         503,
@@ -208,7 +208,7 @@ async fn without_a_replica_only_the_requests_for_its_partitions_fail() {
     .await;
 
     let now = cluster.gateway.service().now_ms();
-    let edits = [&lost, &kept].map(|key| {
+    let edits = [&lost, &available].map(|key| {
         let id = uuid::Uuid::now_v7();
         json!({"id": id, "at": now, "collection": "kv", "key": key, "op": "put", "text": "x"})
     });
@@ -219,7 +219,7 @@ async fn without_a_replica_only_the_requests_for_its_partitions_fail() {
         None,
     )
     .await;
-    let stored = http.get_kv(&kept).await.expect("its replica is up");
+    let stored = http.get_kv(&available).await.expect("its replica is up");
     assert_eq!(stored.as_deref(), Some("x"));
 
     let reply = redis(&cluster.gateway)

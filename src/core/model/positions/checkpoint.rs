@@ -71,11 +71,11 @@ impl StoredWrites {
                 .by_hash
                 .iter()
                 .filter(|(hash, _)| others.binary_search(hash).is_err());
-            let mut held: BTreeMap<_, _> = unknown
+            let mut by_replica: BTreeMap<_, _> = unknown
                 .map(|(_, replica)| (*replica, Writes::new()))
                 .collect();
-            held.extend(active);
-            for (replica, writes) in held {
+            by_replica.extend(active);
+            for (replica, writes) in by_replica {
                 let (least, count) = differing
                     .entry(replica)
                     .or_insert_with(|| (writes.clone(), 0));
