@@ -2,7 +2,7 @@
 import { grapevine, mayWrite } from "../data.js";
 import { t } from "../texts.js";
 import { Failure, go, html, link, notify, useAction, useData } from "../ui.js";
-import { useState } from "../vendor/hooks.js";
+import { useRef, useState } from "../vendor/hooks.js";
 import { Avatar } from "../views/avatar.js";
 import { Value } from "./conflicts.js";
 import { Details, occupation } from "./contact_details.js";
@@ -19,8 +19,9 @@ export default function Merge({ route: [, ...ids] }) {
   const others = ids.filter((other) => other !== id);
   const { run, isRunning, error: failure } = useAction();
   const read = () => Promise.all([grapevine.contacts.previewMerge(id, others), ...ids.map((id) => grapevine.contacts.get(id))]);
-  // A merge deletes the others, so there is nothing to read again while it runs.
-  const { data, error } = useData(async () => (isRunning ? undefined : read()), [id, ids.join(), isRunning]);
+  // A merge deletes the others. So they are not read again, also if this view stays for a moment after it.
+  const hasMergeBegun = useRef(false);
+  const { data, error } = useData(async () => (hasMergeBegun.current ? undefined : read()), [id, ids.join(), isRunning]);
   if (!data) return html`<h2>${t.merge.title}</h2><${Failure} error=${failure ?? error} />`;
   const [preview, ...contacts] = data;
   const undo = async () => {
@@ -28,10 +29,12 @@ export default function Merge({ route: [, ...ids] }) {
     notify(t.merge.undone);
   };
   const merge = async () => {
+    hasMergeBegun.current = true;
     try {
       for (const other of others) await grapevine.contacts.merge(id, other);
     } catch (error) {
       await undo().catch(() => {});
+      hasMergeBegun.current = false;
       throw error;
     }
     notify(t.merge.merged(preview.name), { label: t.common.undo, act: undo });

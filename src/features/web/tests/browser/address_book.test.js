@@ -63,6 +63,19 @@ function untilListed(page, names, list = ".list") {
   return until(async () => (await read()).map((name) => name.trim()).join() === names.join(), `the list has ${names}`);
 }
 
+/** Keeps a view for ten frames after the address has changed, as a busy browser does. @param {Page} page */
+async function delayNavigation(page) {
+  await page.addInitScript(() =>
+    addEventListener("hashchange", async (event) => {
+      if (!event.isTrusted) return;
+      event.stopImmediatePropagation();
+      for (let frame = 0; frame < 10; frame++) await new Promise(requestAnimationFrame);
+      dispatchEvent(new Event("hashchange"));
+    }),
+  );
+  await page.reload();
+}
+
 /** Adds contacts whose ids are their names. @param {string[]} names @param {object} [fields] */
 async function add(names, fields) {
   for (const name of names) await phone.contacts.put(name, { name, ...fields });
@@ -205,6 +218,7 @@ pageTest(
   "colleagues are no duplicates, and a merge has a preview and an undo",
   { view: "contacts/duplicates" },
   async ({ page }) => {
+    await delayNavigation(page);
     await page.getByText("No duplicates").waitFor();
     const phones = [{ number: "+47 22 00 00 00" }, { number: "+47 900 00 000" }];
     await phone.contacts.put("ida2", { name: "I. Holm", title: "Clerk", phones });
