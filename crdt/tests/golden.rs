@@ -233,7 +233,7 @@ fn entity() {
 #[test]
 fn entity_with_a_fence() {
     let mut entity = Entity::default();
-    entity.meet(Some(&Fence::new("report", 300)));
+    entity.merge_fence(Some(&Fence::new("report", 300)));
     check(&entity, "01 fb2c01 067265706f7274 00");
 }
 

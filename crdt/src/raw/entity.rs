@@ -1,16 +1,21 @@
 //! An entity is what a key names in a collection. It is a map from fields to cells.
 //!
-//! Entities merge field by field, and fields merge cell by cell. A removal is a field too, with one
-//! slot for each replica. The slot has the dots that the replica held when it removed the entity.
-//! So an edit that the remover had not seen outlives the removal.
+//! Entities merge field by field, and fields merge cell by cell: see [`Entity::merge_cell`].
+//!
+//! A deletion is a cell too. It lists the dots that its replica had of the entity, so an edit that
+//! the replica had not seen survives it. There are two kinds:
+//!
+//! - A *clearing* deletes the cells with these dots. Maps use it.
+//! - A *removal* only hides them, so that the whole entity can come back (`entity_removal`).
+//!   Contacts use it.
 //!
 //! All cells of an entity were written under the same [`Fence`], or under none.
 
 use serde::{Deserialize, Serialize};
 
 use crate::raw::{
-    CausalContext, Cell, Chunk, Dot, Fence, Field, FieldCell, FieldKey, LARGE_ENTITY_FIELDS, Rank,
-    ReplicaId, Timestamp, Value, VersionVector,
+    CausalContext, Cell, Chunk, Dot, Fence, Field, FieldCell, FieldKey, LARGE_ENTITY_FIELDS,
+    ReplicaId, Value, VersionVector,
     shared_fields::{Iter, SharedFields},
 };
 
@@ -19,17 +24,17 @@ use crate::raw::{
 /// ```
 /// use grapevine_crdt::raw::{Dot, Entity, LwwMap, ReplicaId, Seq, Timestamp, VersionVector};
 ///
-/// let (a, at) = (ReplicaId::from_bytes([1; 16]), Timestamp::from_unix_ms);
+/// let replica = ReplicaId::from_bytes([1; 16]);
 /// let mut here = Entity::default();
 /// for seq in 1..=2 {
-///     let dot = Dot::new(a, Seq::new(seq));
+///     let dot = Dot::new(replica, Seq::new(seq));
 ///     let name = format!("field {seq}");
-///     for cell in LwwMap::new(&here).set(&name, b"", dot, at(seq)) {
+///     for cell in LwwMap::new(&here).set(&name, b"", dot, Timestamp::from_unix_ms(seq)) {
 ///         here.merge_cell(cell);
 ///     }
 /// }
 /// // A peer that has received the first write lacks exactly the second.
-/// let theirs: VersionVector = [(a, Seq::new(1))].into_iter().collect();
+/// let theirs: VersionVector = [(replica, Seq::new(1))].into_iter().collect();
 /// assert_eq!(here.delta(&theirs).len(), 1);
 /// ```
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -39,6 +44,88 @@ pub struct Entity {
 }
 
 impl Entity {
+    /// Merges one cell, which was written under the fence of this entity. For any other cell, use
+    /// [`Self::merge_under`]. Returns true if anything changed. A cell that a clearing of the
+    /// entity covers is ignored. A new clearing deletes the cells that it covers.
+    ///
+    /// Law: the same cells give the same result in any order and grouping, and with any repetition.
+    /// This also holds for clearings, because the dots that a clearing covers are closed: if it
+    /// covers a cell, it covers everything that this cell had seen. If it covers another clearing,
+    /// it covers everything that the other one covers.
+    pub fn merge_cell(&mut self, FieldCell { field: key, cell }: FieldCell) -> bool {
+        if self.is_cleared(cell.dot) {
+            return false;
+        }
+        let cleared = match (&key, &cell.value) {
+            (FieldKey::Clearing(_), Value::Dots(dots)) => Some(dots.clone()),
+            _ => None,
+        };
+        let changed = self.fields.merge(key, cell);
+        if changed && let Some(cleared) = cleared {
+            self.retain(|_, cell| !cleared.covers(cell.dot));
+        }
+        changed
+    }
+
+    /// Merges cells that were written under `fence`, unless it is lesser than that of the entity:
+    /// see [`Self::merge_fence`]. Returns true if anything changed.
+    pub fn merge_under(
+        &mut self,
+        fence: Option<&Fence>,
+        cells: impl IntoIterator<Item = FieldCell>,
+    ) -> bool {
+        let mut changed = false;
+        if self.merge_fence(fence) {
+            for cell in cells {
+                changed |= self.merge_cell(cell);
+            }
+        }
+        changed
+    }
+
+    /// Prepares the entity for cells that were written under `fence`. A greater fence than that of
+    /// the entity removes all its cells. Returns false if the fence is lesser: then the cells must
+    /// not be merged.
+    ///
+    /// ```
+    /// use grapevine_crdt::raw::{Dot, Entity, Fence, LwwMap, ReplicaId, Seq, Timestamp};
+    ///
+    /// let fence = |token| Some(Fence::new("report", token));
+    /// let mut entity = Entity::default();
+    /// let dot = Dot::new(ReplicaId::from_bytes([7; 16]), Seq::new(1));
+    /// let cells = LwwMap::new(&entity).set("state", b"done", dot, Timestamp::MAX);
+    /// entity.merge_under(fence(17).as_ref(), cells);
+    /// assert!(!entity.merge_fence(fence(16).as_ref()));
+    /// assert!(!entity.is_empty());
+    /// assert!(entity.merge_fence(fence(18).as_ref()));
+    /// assert!(entity.is_empty());
+    /// ```
+    pub fn merge_fence(&mut self, fence: Option<&Fence>) -> bool {
+        if fence > self.fence() {
+            self.fence = fence.cloned();
+            self.fields = SharedFields::default();
+        }
+        fence == self.fence()
+    }
+
+    /// Merges all cells of `other`. Returns true if anything changed.
+    pub fn merge(&mut self, other: &Self) -> bool {
+        let cells = other.delta(&VersionVector::default());
+        !other.is_empty() && self.merge_under(other.fence(), cells)
+    }
+
+    /// Returns exactly the cells whose dots `vector` does not cover.
+    #[must_use]
+    pub fn delta(&self, vector: &VersionVector) -> Vec<FieldCell> {
+        self.cells()
+            .filter(|(_, cell)| !vector.covers(cell.dot))
+            .map(|(key, cell)| FieldCell {
+                field: key.clone(),
+                cell: cell.clone(),
+            })
+            .collect()
+    }
+
     /// Returns the fence under which the cells of this entity were written.
     #[must_use]
     pub const fn fence(&self) -> Option<&Fence> {
@@ -62,31 +149,6 @@ impl Entity {
     #[must_use]
     pub fn epoch(&self) -> u64 {
         self.fence().map_or(0, |fence| fence.epoch)
-    }
-
-    /// Prepares the entity for cells that were written under `fence`. A greater fence than that of
-    /// the entity removes all its cells. Returns false if the fence is lesser: then the cells must
-    /// not be merged.
-    ///
-    /// ```
-    /// use grapevine_crdt::raw::{Dot, Entity, Fence, LwwMap, ReplicaId, Seq, Timestamp};
-    ///
-    /// let fence = |token| Some(Fence::new("report", token));
-    /// let mut entity = Entity::default();
-    /// let dot = Dot::new(ReplicaId::from_bytes([7; 16]), Seq::new(1));
-    /// let cells = LwwMap::new(&entity).set("state", b"done", dot, Timestamp::MAX);
-    /// entity.merge_under(fence(17).as_ref(), cells);
-    /// assert!(!entity.meet(fence(16).as_ref()));
-    /// assert!(!entity.is_empty());
-    /// assert!(entity.meet(fence(18).as_ref()));
-    /// assert!(entity.is_empty());
-    /// ```
-    pub fn meet(&mut self, fence: Option<&Fence>) -> bool {
-        if fence > self.fence() {
-            self.fence = fence.cloned();
-            self.fields = SharedFields::default();
-        }
-        fence == self.fence()
     }
 
     /// Returns the field `key`, or `None` if the entity holds no cell of it.
@@ -122,8 +184,8 @@ impl Entity {
         self.fields.chunks()
     }
 
-    /// Returns the fields from `first` on, which is neither a register nor an attribute. Most
-    /// entities have no such field, and need no search.
+    /// Returns the fields from the key `first` on. That key must be neither a register nor an
+    /// attribute: most entities have only those two kinds of fields, and then need no search.
     #[inline]
     pub(crate) fn untimed_from(&self, first: &FieldKey) -> Iter<'_> {
         match self.fields.totals().untimed {
@@ -135,8 +197,8 @@ impl Entity {
     /// Returns the attributes whose names begin with `prefix`, sorted by name. The others are not
     /// visited.
     pub fn attributes(&self, prefix: &str) -> impl Iterator<Item = (&str, &Field)> + use<'_> {
-        let fields = self.fields_with_prefix(prefix.to_owned());
-        fields.filter_map(|(key, field)| Some((key.attribute()?, field)))
+        self.fields_with_prefix(prefix.to_owned())
+            .filter_map(|(key, field)| Some((key.attribute()?, field)))
     }
 
     /// Like [`Self::attributes`], with their keys.
@@ -144,11 +206,12 @@ impl Entity {
         &self,
         prefix: String,
     ) -> impl Iterator<Item = (&FieldKey, &Field)> {
-        let fields = self.fields.iter_from(&FieldKey::Attribute(prefix.clone()));
-        fields.take_while(move |(key, _)| {
-            key.attribute()
-                .is_some_and(|name| name.starts_with(&prefix))
-        })
+        self.fields
+            .iter_from(&FieldKey::Attribute(prefix.clone()))
+            .take_while(move |(key, _)| {
+                key.attribute()
+                    .is_some_and(|name| name.starts_with(&prefix))
+            })
     }
 
     /// Returns true if the entity holds no cell.
@@ -181,29 +244,32 @@ impl Entity {
         if !self.is_large() {
             return self.cells().any(|(_, cell)| cell.dot == dot);
         }
-        let mut chunks = self.chunks().iter();
-        chunks.any(|chunk| chunk.index().has_dot(dot))
+        self.chunks().iter().any(|chunk| chunk.index().has_dot(dot))
     }
 
     /// Returns the last dot of `replica`.
     #[must_use]
     pub fn last_dot(&self, replica: ReplicaId) -> Option<Dot> {
         if self.is_large() {
-            let chunks = self.chunks().iter();
-            return chunks
+            return self
+                .chunks()
+                .iter()
                 .filter_map(|chunk| chunk.index().last_dot(replica))
                 .max();
         }
-        let dots = self.cells().map(|(_, cell)| cell.dot);
-        dots.filter(|dot| dot.replica == replica).max()
+        self.cells()
+            .map(|(_, cell)| cell.dot)
+            .filter(|dot| dot.replica == replica)
+            .max()
     }
 
     /// Returns the last dot of each replica.
     #[must_use]
     pub fn last_dots(&self) -> CausalContext {
         if self.is_large() {
-            let chunks = self.chunks().iter();
-            return chunks
+            return self
+                .chunks()
+                .iter()
                 .flat_map(|chunk| chunk.index().last_dots.iter())
                 .collect();
         }
@@ -221,29 +287,6 @@ impl Entity {
     #[must_use]
     pub fn may_need_clean_up(&self) -> bool {
         self.fields.totals().temporary > 0
-    }
-
-    /// Merges one cell, which was written under the fence of this entity. For any other cell, use
-    /// [`Self::merge_under`]. Returns true if anything changed. A cell that a clearing of the
-    /// entity covers is ignored. A new clearing deletes the cells that it covers.
-    ///
-    /// Law: the same cells give the same result in any order and grouping, and with any repetition.
-    /// This also holds for clearings, because the dots that a clearing covers are closed: if it
-    /// covers a cell, it covers everything that this cell had seen. If it covers another clearing,
-    /// it covers everything that the other one covers.
-    pub fn merge_cell(&mut self, FieldCell { field: key, cell }: FieldCell) -> bool {
-        if self.is_cleared(cell.dot) {
-            return false;
-        }
-        let cleared = match (&key, &cell.value) {
-            (FieldKey::Clearing(_), Value::Dots(dots)) => Some(dots.clone()),
-            _ => None,
-        };
-        let changed = self.fields.merge(key, cell);
-        if let (true, Some(cleared)) = (changed, cleared) {
-            self.retain(|_, cell| !cleared.covers(cell.dot));
-        }
-        changed
     }
 
     /// Keeps only the cells for which `keep` returns true.
@@ -264,183 +307,11 @@ impl Entity {
     /// Returns the dots that each clearing covers.
     pub fn clearings(&self) -> impl Iterator<Item = &CausalContext> {
         let first = FieldKey::Clearing(ReplicaId::from_bytes([0; 16]));
-        let fields = self.untimed_from(&first);
-        fields.filter_map(|(key, field)| match (key, &field.winner().value) {
-            (FieldKey::Clearing(_), Value::Dots(dots)) => Some(dots),
-            _ => None,
-        })
-    }
-
-    /// Merges cells that were written under `fence`, unless it is lesser than that of the entity:
-    /// see [`Self::meet`]. Returns true if anything changed.
-    pub fn merge_under(
-        &mut self,
-        fence: Option<&Fence>,
-        cells: impl IntoIterator<Item = FieldCell>,
-    ) -> bool {
-        let mut changed = false;
-        if self.meet(fence) {
-            for cell in cells {
-                changed |= self.merge_cell(cell);
-            }
-        }
-        changed
-    }
-
-    /// Merges all cells of `other`. Returns true if anything changed.
-    pub fn merge(&mut self, other: &Self) -> bool {
-        let cells = other.delta(&VersionVector::default());
-        !other.is_empty() && self.merge_under(other.fence(), cells)
-    }
-
-    /// Returns exactly the cells whose dots `vector` does not cover.
-    #[must_use]
-    pub fn delta(&self, vector: &VersionVector) -> Vec<FieldCell> {
-        self.cells()
-            .filter(|(_, cell)| !vector.covers(cell.dot))
-            .map(|(key, cell)| FieldCell {
-                field: key.clone(),
-                cell: cell.clone(),
-            })
-            .collect()
-    }
-
-    /// Returns all dots that a removal covers.
-    #[must_use]
-    pub fn removed(&self) -> CausalContext {
-        self.removals().flat_map(|(_, dots)| dots.iter()).collect()
-    }
-
-    /// Returns the causal context for a new edit of the attribute `key`: what this replica has seen
-    /// of the field, and the dots of the removals that it holds. The removals show whether an edit
-    /// brought the entity back on purpose, or because its writer did not know of the removal.
-    #[must_use]
-    pub fn seen(&self, key: &FieldKey) -> CausalContext {
-        let mut seen = self.field(key).map(Field::seen).unwrap_or_default();
-        for (removal, _) in self.removals() {
-            seen.insert(removal.dot);
-        }
-        seen
-    }
-
-    /// Returns the removals, each with the dots that it covers.
-    pub(crate) fn removals(&self) -> impl Iterator<Item = (&Cell, &CausalContext)> {
-        self.untimed_from(&FieldKey::Removal(ReplicaId::from_bytes([0; 16])))
-            .map_while(|(key, field)| match (key, &field.winner().value) {
-                (FieldKey::Removal(_), Value::Dots(dots)) => Some((field.winner(), dots)),
+        self.untimed_from(&first)
+            .filter_map(|(key, field)| match (key, &field.winner().value) {
+                (FieldKey::Clearing(_), Value::Dots(dots)) => Some(dots),
                 _ => None,
             })
-    }
-
-    /// Returns the dots that a new removal must cover: those of all cells that are not bookkeeping,
-    /// and those that earlier removals cover. The dots in `seen` are not among them.
-    #[must_use]
-    pub fn removal(&self) -> CausalContext {
-        let contents = self.cells().filter(|(key, _)| key.is_content());
-        let dots = contents.map(|(_, cell)| cell.dot);
-        dots.chain(self.removed().iter()).collect()
-    }
-
-    /// Returns true if the entity is visible: it has content that no removal covers. A tombstone is
-    /// not content, because each replica garbage-collects it at a different time. An external count
-    /// is not content if it only repeats, through another replica, what a reset has already
-    /// removed.
-    #[must_use]
-    pub fn is_visible(&self) -> bool {
-        let totals = self.fields.totals();
-        if totals.deletions == 0 {
-            return totals.contents > 0;
-        }
-        let removed = self.removed();
-        self.cells().any(|(key, cell)| {
-            key.is_content()
-                && cell.value != Value::Tombstone
-                && !self.is_hidden(key, cell, &removed)
-        })
-    }
-
-    /// Returns true if the removals `removed` of this entity hide `cell`.
-    pub(crate) fn is_hidden(&self, key: &FieldKey, cell: &Cell, removed: &CausalContext) -> bool {
-        removed.covers(cell.dot) || (!removed.is_empty() && self.repeats_what_was_reset(key, cell))
-    }
-
-    /// Returns true if `cell` is an external count, and a reset covers all of it. After a removal
-    /// of the entity, a count that the remover knew must not bring the entity back when its writer
-    /// repeats it.
-    fn repeats_what_was_reset(&self, key: &FieldKey, cell: &Cell) -> bool {
-        let FieldKey::Tally(writer) = key else {
-            return false;
-        };
-        let baseline = self.field(&FieldKey::TallyBaseline(writer.clone()));
-        let reset = baseline.map_or(Rank::default(), |baseline| baseline.winner().rank);
-        cell.rank <= reset
-    }
-
-    /// Returns true if the entity is visible although somebody removed it: an edit that the remover
-    /// had not seen brought all of it back. This stays true until a writer that knows of the
-    /// removal has written or deleted everything that is shown.
-    #[must_use]
-    pub fn is_revived(&self) -> bool {
-        let removed = self.removed();
-        !removed.is_empty()
-            && self.is_visible()
-            && (self.shows_removed(&removed) || self.outlives_unaware(&removed))
-    }
-
-    /// Returns true if a removal covers a value that is shown.
-    fn shows_removed(&self, removed: &CausalContext) -> bool {
-        self.fields.iter().any(|(key, field)| {
-            let winner = field.winner();
-            key.is_content() && winner.value != Value::Tombstone && removed.covers(winner.dot)
-        })
-    }
-
-    /// Returns true if there is a removal that none of the remaining edits had seen. A removal that
-    /// covers nothing does not count.
-    fn outlives_unaware(&self, removed: &CausalContext) -> bool {
-        let outliving: Vec<&Cell> = self
-            .cells()
-            .filter(|(key, cell)| {
-                matches!(key, FieldKey::Attribute(_)) && !removed.covers(cell.dot)
-            })
-            .map(|(_, cell)| cell)
-            .collect();
-        let is_unknown =
-            |removal: &Cell| outliving.iter().all(|cell| !cell.seen.covers(removal.dot));
-        !outliving.is_empty()
-            && self
-                .removals()
-                .any(|(removal, dots)| !dots.is_empty() && is_unknown(removal))
-    }
-
-    /// Returns the cells that the digest covers; none if the entity is hidden. Removals, clearings
-    /// and tombstones are left out, because each replica garbage-collects them at a different time.
-    /// But a tombstone that hides a value is included: it is not collected, and a replica without
-    /// it would show that value. Records of requests are left out if they can be forgotten and the
-    /// value of the counter does not depend on them.
-    pub fn digested(&self) -> impl Iterator<Item = (&FieldKey, &Cell)> {
-        let is_digested = self.digest_filter();
-        self.fields()
-            .flat_map(|(key, field)| field.cells().map(move |cell| (key, field, cell)))
-            .filter(move |(key, field, cell)| is_digested(key, field, cell))
-            .map(|(key, _, cell)| (key, cell))
-    }
-
-    /// Returns a function that says if a cell is one of [`Self::digested`]. In a visible entity
-    /// that is no [legacy counter](Self::is_legacy_counter), that depends only on its field.
-    pub fn digest_filter(&self) -> impl Fn(&FieldKey, &Field, &Cell) -> bool {
-        let is_visible = self.is_visible();
-        let needed = self.is_legacy_counter().then(|| self.needed_records());
-        move |key, field, cell| match (key, &cell.value) {
-            _ if !is_visible => false,
-            (FieldKey::Removal(_) | FieldKey::Clearing(_), _) => false,
-            (_, Value::Request(count)) => {
-                count.until == Timestamp::MAX
-                    || needed.as_ref().is_some_and(|keys| keys.contains(key))
-            }
-            (_, Value::Tombstone) => core::ptr::eq(cell, field.winner()) && field.hides_a_value(),
-            _ => true,
-        }
     }
 
     /// Returns true if the entity holds something that can be garbage-collected later: a removal, a

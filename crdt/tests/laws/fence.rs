@@ -80,7 +80,7 @@ proptest! {
             entity.collect(&stable);
             prop_assert_eq!(entity.is_visible(), was_visible);
             prop_assert_eq!(!entity.is_empty(), had_cells);
-            prop_assert!(!had_cells || !entity.meet(fence(1).as_ref()));
+            prop_assert!(!had_cells || !entity.merge_fence(fence(1).as_ref()));
             prop_assert!(entity.collect(&stable).is_empty(), "a second collection finds nothing");
             prop_assert!(was_visible || !entity.is_garbage());
         }

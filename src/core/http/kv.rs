@@ -1,5 +1,7 @@
-//! `/v1/kv`: stores raw bytes under keys. These are the most frequent requests, so their handlers
-//! do only what is necessary.
+//! `/v1/kv`: stores raw bytes under keys.
+//!
+//! A handler only translates. For a write, it checks the form of the request, and gives a command to
+//! [`ApiRequest::write`]. The service decides what the command means.
 
 use axum::http::{HeaderMap, HeaderValue, StatusCode, header};
 use base64::{Engine as _, prelude::BASE64_STANDARD};
@@ -7,7 +9,7 @@ use grapevine_api::{AddBody, KeyEntry, Number, Page};
 use grapevine_crdt::raw::Timestamp;
 use grapevine_model::{
     Collection, EntityId,
-    kv::{DEFAULT_CONTENT_TYPE, InvalidValue, MAX_VALUE_BYTES},
+    kv::{DEFAULT_CONTENT_TYPE, InvalidValue, KeyValue, MAX_VALUE_BYTES},
     rfc3339,
 };
 use grapevine_service::{KvCommand, MAX_TTL_S, ServiceError, value_tag};
@@ -64,20 +66,31 @@ pub(super) async fn list(request: ApiRequest<ListQuery>) -> ApiResult {
     page_request.prefix.clone_from(&query.prefix);
     let with_values = flag("values", query.values.as_deref())?;
     let reader = request.read().await?;
-    let values = reader.values(page_request, move |key, value| {
-        let text = with_values.then(|| std::str::from_utf8(&value.bytes));
-        let expires = value.expires_ms.map(Timestamp::from_unix_ms);
-        to_json(&KeyEntry {
-            key: key.to_owned(),
-            content_type: value.content_type.to_owned(),
-            size: value.bytes.len() as u64,
-            updated_at: rfc3339(value.updated),
-            expires_at: expires.map(rfc3339),
-            text: text.and_then(Result::ok).map(str::to_owned),
-            base64: matches!(text, Some(Err(_))).then(|| BASE64_STANDARD.encode(&value.bytes)),
+    let entries = reader
+        .values(page_request, move |key, value| {
+            to_json(&list_entry(key, value, with_values))
         })
-    });
-    page(kind, values.await?)
+        .await?;
+    page(kind, entries)
+}
+
+fn list_entry(key: &str, value: &KeyValue<'_>, with_value: bool) -> KeyEntry {
+    let mut entry = KeyEntry {
+        key: key.to_owned(),
+        content_type: value.content_type.to_owned(),
+        size: value.bytes.len() as u64,
+        updated_at: rfc3339(value.updated),
+        expires_at: value.expires_ms.map(Timestamp::from_unix_ms).map(rfc3339),
+        text: None,
+        base64: None,
+    };
+    if with_value {
+        match str::from_utf8(&value.bytes) {
+            Ok(text) => entry.text = Some(text.to_owned()),
+            Err(_) => entry.base64 = Some(BASE64_STANDARD.encode(&value.bytes)),
+        }
+    }
+    entry
 }
 
 /// Get the value of a key
@@ -148,9 +161,8 @@ pub(super) async fn put(Path(key): Path<String>, mut request: ApiRequest<TtlQuer
     let preconditions = request.preconditions()?;
     let max_bytes = request.state.limits.max_body_bytes.min(MAX_VALUE_BYTES);
     let bytes = request.bytes(max_bytes).await?;
-    let command = request
-        .state
-        .put_value(content_type(request.headers())?, &bytes, ttl_s)?;
+    let content_type = content_type(request.headers())?;
+    let command = request.state.put_value(content_type, &bytes, ttl_s)?;
     request.write(id, command, preconditions).await
 }
 
@@ -196,22 +208,21 @@ pub(super) async fn add(Path(key): Path<String>, mut request: ApiRequest) -> Api
 
 /// Returns the id of the key-value `key`.
 pub(super) fn kv_id(key: String) -> Result<EntityId, ServiceError> {
-    let id = EntityId::new(Collection::Kv, key);
-    id.map_err(|error| ServiceError::key("key", error))
+    EntityId::new(Collection::Kv, key).map_err(|error| ServiceError::key("key", error))
 }
 
 /// Parses a lifetime in seconds.
 fn parse_ttl(text: &str) -> Result<u64, Problem> {
-    let seconds = text.parse().ok();
-    let seconds = seconds.filter(|seconds| (1..=MAX_TTL_S).contains(seconds));
-    seconds.ok_or_else(|| {
+    let Ok(seconds @ 1..=MAX_TTL_S) = text.parse() else {
         let detail = format!("ttl must be a whole number of seconds from 1 to {MAX_TTL_S}");
-        Problem::invalid("ttl", detail)
-    })
+        return Err(Problem::invalid("ttl", detail));
+    };
+    Ok(seconds)
 }
 
-fn content_type(headers: &HeaderMap) -> Result<&str, Problem> {
-    let content_type = headers.get(header::CONTENT_TYPE);
-    let content_type = content_type.map_or(Ok(DEFAULT_CONTENT_TYPE), HeaderValue::to_str);
-    Ok(content_type.map_err(|_not_ascii| ServiceError::from(InvalidValue::ContentType))?)
+fn content_type(headers: &HeaderMap) -> Result<&str, ServiceError> {
+    match headers.get(header::CONTENT_TYPE) {
+        Some(value) => value.to_str().map_err(|_| InvalidValue::ContentType.into()),
+        None => Ok(DEFAULT_CONTENT_TYPE),
+    }
 }

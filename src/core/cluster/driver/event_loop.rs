@@ -1,4 +1,9 @@
-//! The event loop: the one task that owns the engine.
+//! The event loop: the one task that owns the sync engine.
+//!
+//! The engine does no I/O. This loop waits for an event, such as a message of a peer, a local commit
+//! or a tick of the timer. It gives the event to the engine ([`EventLoop::step`]), and executes the
+//! commands that come back ([`EventLoop::execute`]). Other tasks do the work that waits for the disk
+//! or for a socket, so one slow peer cannot stop the loop.
 
 use std::{
     collections::VecDeque,
@@ -35,11 +40,11 @@ use crate::transport::Frame;
 /// The time between two tick events for the engine.
 const TICK_PERIOD: Duration = Duration::from_millis(50);
 
-/// The same for a node without peers, after this time without any other event.
+/// The time between two ticks of an idle node: one without peers, and without events for this long.
 const IDLE_TICK_PERIOD: Duration = Duration::from_secs(2);
 
-/// The pause after a tick is at least this many times as long as the tick. So a node that lacks CPU
-/// time still handles the messages that end its differences with its peers.
+/// The pause after a tick is at least this many times as long as the tick. Otherwise an overloaded
+/// node would spend all its time on ticks, and none on messages.
 const TICK_PAUSE_FACTOR: u32 = 9;
 
 /// Maximum number of results of operations and of background tasks that wait for the event loop.
@@ -55,11 +60,13 @@ pub(super) struct EventLoop {
     pub(super) peers: Peers,
     /// The local commits, while a peer is up. Without peers, a commit need not wake this task.
     pub(super) commits: Option<mpsc::Receiver<Arc<[CommitRecord]>>>,
-    steps: mpsc::Sender<PendingOp>,
-    /// Operations that did not fit into `steps`. While there are any, no messages are read from the
-    /// links, so this holds at most the operations of one message and of the running pulls.
+    /// The queue of the task that applies the operations of peers to the store.
+    apply_queue: mpsc::Sender<PendingOp>,
+    /// Operations that did not fit into that queue. While there are any, the loop reads no messages.
+    /// So this holds at most the operations of one message and of the running pulls.
     backlog: VecDeque<PendingOp>,
-    requests: mpsc::Sender<PageRequest>,
+    /// The queue of the task that reads the pages of deltas for peers.
+    page_requests: mpsc::Sender<PageRequest>,
     /// The background tasks of the engine that read the store.
     pub(super) tasks: TaskQueue,
     pub(super) stalls_checked: Instant,
@@ -67,6 +74,7 @@ pub(super) struct EventLoop {
     last_event: Instant,
     /// The results of operations and of background tasks.
     results: mpsc::Receiver<Event>,
+    /// An empty buffer, which each step reuses.
     commands: Vec<EngineCommand>,
     /// True if the log says that our clock is wrong.
     pub(super) clock_is_off: bool,
@@ -89,9 +97,9 @@ impl EventLoop {
             rng: StdRng::from_rng(&mut rand::rng()),
             peers: Peers::default(),
             commits: None,
-            steps: apply::start(shared, result_sender.clone()),
+            apply_queue: apply::start(shared, result_sender.clone()),
             backlog: VecDeque::new(),
-            requests: serve::start(shared),
+            page_requests: serve::start(shared),
             tasks: tasks::start(shared, result_sender),
             stalls_checked: Instant::now(),
             last_event: Instant::now(),
@@ -104,8 +112,7 @@ impl EventLoop {
         }
     }
 
-    /// Runs until the driver stops. Then it pushes what is already committed, and every link sends
-    /// its queue.
+    /// Runs until the driver stops.
     pub(super) async fn run(
         mut self,
         mut controls: mpsc::Receiver<Control>,
@@ -114,7 +121,7 @@ impl EventLoop {
         let mut next_tick = pin!(sleep(Duration::ZERO));
         let mut is_idle = false;
         let shared = Arc::clone(&self.shared);
-        let steps = self.steps.clone();
+        let apply_queue = self.apply_queue.clone();
         let mut phase = shared.phase.subscribe();
         let mut results = Vec::new();
         self.publish_conditions();
@@ -126,16 +133,15 @@ impl EventLoop {
                 is_idle = false;
                 next_tick.as_mut().reset(time::Instant::now() + TICK_PERIOD);
             }
-            let committed = async { self.commits.as_mut()?.recv().await };
+            let next_commit = async { self.commits.as_mut()?.recv().await };
             tokio::select! {
                 biased;
                 () = shared.stopping.cancelled() => break,
                 () = &mut next_tick => {
-                    let began = Instant::now();
+                    let start = Instant::now();
                     self.tick();
                     is_idle = self.is_idle();
-                    let least = if is_idle { IDLE_TICK_PERIOD } else { TICK_PERIOD };
-                    let pause = (began.elapsed() * TICK_PAUSE_FACTOR).clamp(least, IDLE_TICK_PERIOD);
+                    let pause = pause_after_tick(start.elapsed(), is_idle);
                     next_tick.as_mut().reset(time::Instant::now() + pause);
                 }
                 Ok(()) = phase.changed() => self.update_condition(),
@@ -143,10 +149,10 @@ impl EventLoop {
                 1.. = self.results.recv_many(&mut results, MAX_RESULTS_WAITING) => {
                     self.step_all(results.drain(..), None);
                 }
-                Some(records) = committed => self.step(Event::Committed(records)),
-                Ok(permit) = steps.reserve(), if !self.backlog.is_empty() => {
-                    if let Some(step) = self.backlog.pop_front() {
-                        permit.send(step);
+                Some(records) = next_commit => self.step(Event::Committed(records)),
+                Ok(permit) = apply_queue.reserve(), if !self.backlog.is_empty() => {
+                    if let Some(op) = self.backlog.pop_front() {
+                        permit.send(op);
                     }
                 }
                 Some(inbound) = inbound.recv(), if self.backlog.is_empty() => {
@@ -154,6 +160,11 @@ impl EventLoop {
                 }
             }
         }
+        self.shut_down();
+    }
+
+    /// Pushes the remaining commits, and lets every link send its queue before it closes.
+    fn shut_down(mut self) {
         while let Some(Ok(records)) = self.commits.as_mut().map(mpsc::Receiver::try_recv) {
             self.step(Event::Committed(records));
         }
@@ -167,6 +178,7 @@ impl EventLoop {
         self.peers.is_empty() && self.last_event.elapsed() > IDLE_TICK_PERIOD
     }
 
+    /// Returns the state of each peer, for `cluster status` and the metrics.
     pub(super) fn reports(&self) -> Vec<PeerReport> {
         let now = self.shared.now();
         let report = |status: PeerStatus| {
@@ -178,10 +190,14 @@ impl EventLoop {
                 status,
             }
         };
-        let peers = self.engine.peers(&StoreView::new(&self.shared), now);
-        peers.into_iter().map(report).collect()
+        self.engine
+            .peers(&StoreView::new(&self.shared), now)
+            .into_iter()
+            .map(report)
+            .collect()
     }
 
+    /// Wakes the tasks that wait for a peer to come or go.
     pub(super) fn peers_changed(&mut self) {
         self.publish_conditions();
         self.shared.up.send_replace(self.peers.up());
@@ -193,7 +209,9 @@ impl EventLoop {
         self.step_all([event], None);
     }
 
-    /// The same for several events, such as the results of one commit. They share one snapshot.
+    /// Like [`Self::step`], for several events, such as the results of one commit. They share one
+    /// snapshot. `memory` is the budget of a received message: its operations keep it until they
+    /// are stored.
     pub(super) fn step_all(
         &mut self,
         events: impl IntoIterator<Item = Event>,
@@ -210,7 +228,7 @@ impl EventLoop {
                 .step(now, event, &view, &mut self.rng, &mut commands);
         }
         let state = view.snapshot.state();
-        let clock = view.snapshot.state().clock();
+        let clock = state.clock();
         self.shard_map.update(&self.shared, &self.engine, state);
         for command in commands.drain(..) {
             self.execute(command, clock, memory);
@@ -218,6 +236,7 @@ impl EventLoop {
         self.commands = commands;
     }
 
+    /// Executes one command of the engine, without waiting. A push announces `clock` to the peers.
     fn execute(
         &mut self,
         command: EngineCommand,
@@ -231,7 +250,7 @@ impl EventLoop {
                 let Some(sender) = self.peers.sender(replica).cloned() else {
                     return;
                 };
-                if self.requests.try_send((request, sender)).is_err() {
+                if self.page_requests.try_send((request, sender)).is_err() {
                     self.shared.counters().pages_dropped += 1;
                 }
             }
@@ -249,7 +268,10 @@ impl EventLoop {
                 });
             }
             EngineCommand::NewIncarnation => {
-                self.shared.warn("a peer has writes under this replica id that this node never made; starting a new incarnation");
+                self.shared.warn(
+                    "a peer has writes under this replica id that this node never made; \
+                     starting a new incarnation",
+                );
                 self.shared.store.begin_new_incarnation();
             }
             EngineCommand::RenewIncarnation(replica) => {
@@ -262,7 +284,8 @@ impl EventLoop {
             EngineCommand::Diverged(replica, partition) => {
                 self.shared.counters().divergences += 1;
                 let warning = format!(
-                    "partition {partition} differs from the copy of {replica} although both have the same writes; repairing it"
+                    "partition {partition} differs from the copy of {replica} although both have \
+                     the same writes; repairing it"
                 );
                 self.shared.warn(&warning);
             }
@@ -302,24 +325,35 @@ impl EventLoop {
 
     /// Passes an operation to the store. It waits behind those in the backlog, so the order is
     /// kept.
-    fn apply(&mut self, step: PendingOp) {
+    fn apply(&mut self, op: PendingOp) {
         if self.backlog.is_empty()
-            && let Ok(permit) = self.steps.try_reserve()
+            && let Ok(permit) = self.apply_queue.try_reserve()
         {
-            permit.send(step);
+            permit.send(op);
         } else {
-            self.backlog.push_back(step);
+            self.backlog.push_back(op);
         }
     }
 
     fn disconnect(&mut self, replica: ReplicaId, reason: &str) {
         self.shared.counters().disconnects += 1;
-        let name = self.peers.info(replica).map(|info| info.name.clone());
-        let name = name.unwrap_or_default();
+        let name = self
+            .peers
+            .info(replica)
+            .map(|info| info.name.clone())
+            .unwrap_or_default();
         self.shared.warn(&format!(
             "disconnected the peer {name} ({replica}): {reason}"
         ));
         self.peers.disconnect(replica);
         self.peers_changed();
+    }
+}
+
+fn pause_after_tick(tick_duration: Duration, is_idle: bool) -> Duration {
+    if is_idle {
+        IDLE_TICK_PERIOD
+    } else {
+        (tick_duration * TICK_PAUSE_FACTOR).clamp(TICK_PERIOD, IDLE_TICK_PERIOD)
     }
 }

@@ -1,12 +1,16 @@
 //! Changes of key-values.
+//!
+//! A command runs on the writer thread. It reads the stored entity, checks the preconditions, and
+//! returns the cells of its change. No other write can come between these steps.
 
 use grapevine_api::Number;
-use grapevine_crdt::raw::Entity;
+use grapevine_crdt::raw::{Entity, FieldCell};
 use grapevine_model::{
     EntityId,
     kv::{self, EncodedValue, KeyValue},
     merged,
 };
+use grapevine_store::Edit;
 use serde::{Deserialize, Serialize};
 
 use super::{Reply, Writer};
@@ -28,6 +32,7 @@ pub enum KvCommand {
 }
 
 impl KvCommand {
+    /// Returns the name of the command in the audit log.
     pub(super) const fn name(&self) -> &'static str {
         match self {
             Self::Put(_) => "kv put",
@@ -36,6 +41,7 @@ impl KvCommand {
         }
     }
 
+    /// Adds the write of this command to the current commit.
     pub(super) fn run(
         self,
         id: &EntityId,
@@ -43,70 +49,84 @@ impl KvCommand {
         writer: &mut Writer<'_, '_>,
     ) -> Result<Reply, ServiceError> {
         let now_ms = writer.context.now_ms;
-        // An expired value counts as missing.
-        let tag = |entity: &Entity| Ok(KeyValue::read(entity, now_ms).as_ref().map(value_tag));
+        let check_preconditions = |entity: &Entity| {
+            // An expired value counts as missing.
+            preconditions.check_write(|| Ok(KeyValue::read(entity, now_ms).as_ref().map(value_tag)))
+        };
         match self {
-            Self::Put(encoded) => {
-                let expires_ms = encoded.expires_ms;
-                let dot = writer.write(id, |edit| {
-                    preconditions.check_write(|| tag(edit.entity))?;
-                    let cells = kv::put(edit.entity, encoded, edit.dot, edit.time);
-                    Ok((cells, edit.dot))
-                })?;
-                let tag = Tag::from_dot(dot);
-                Ok(Reply::Stored { tag, expires_ms })
-            }
-            Self::Delete => {
-                delete(id, writer, |entity| {
-                    preconditions.check_write(|| tag(entity))
-                })?;
-                Ok(Reply::Deleted)
-            }
-            Self::Add(by) => writer.write(id, |edit| {
-                preconditions.check_write(|| tag(edit.entity))?;
-                let (mut cells, number) = kv::add(edit.entity, by, now_ms, edit.dot, edit.time)?;
-                let after = merged(edit.entity, &cells);
-                let mut value = KeyValue::read(&after, now_ms).ok_or_else(|| {
-                    ServiceError::internal("a number is absent after an increment")
-                })?;
-                if preconditions.lease.is_some() {
-                    // Only one client writes, so the number is set and not counted.
-                    let encoded = kv::encode(value.content_type, &value.bytes, value.expires_ms)?;
-                    cells = kv::put(edit.entity, encoded, edit.dot, edit.time);
-                    value.dot = edit.dot;
-                    value.counted = 0;
-                }
-                let reply = Reply::Number {
-                    number: Number {
-                        key: id.key().to_owned(),
-                        value: number,
-                    },
-                    tag: value_tag(&value),
+            Self::Put(value) => writer.write(id, |edit| {
+                check_preconditions(edit.entity)?;
+                let reply = Reply::Stored {
+                    tag: Tag::from_dot(edit.dot),
                     expires_ms: value.expires_ms,
                 };
+                let cells = kv::put(edit.entity, value, edit.dot, edit.time);
                 Ok((cells, reply))
+            }),
+            Self::Delete => {
+                delete(id, writer, check_preconditions)?;
+                Ok(Reply::Deleted)
+            }
+            Self::Add(amount) => writer.write(id, |edit| {
+                check_preconditions(edit.entity)?;
+                add(id, edit, amount, preconditions, now_ms)
             }),
         }
     }
 }
 
-/// Deletes a key-value if it passes `check`. A full disk takes no tombstone for an unknown key.
+/// Returns the cells that add `amount` to a number, and the reply with the new number.
+fn add(
+    id: &EntityId,
+    edit: &Edit<'_>,
+    amount: i64,
+    preconditions: &Preconditions,
+    now_ms: u64,
+) -> Result<(Vec<FieldCell>, Reply), ServiceError> {
+    let (mut cells, sum) = kv::add(edit.entity, amount, now_ms, edit.dot, edit.time)?;
+    let new_entity = merged(edit.entity, &cells);
+    let mut value = KeyValue::read(&new_entity, now_ms)
+        .ok_or_else(|| ServiceError::internal("a number is absent after an increment"))?;
+    if preconditions.lease.is_some() {
+        // The holder of a lease is the only writer, so no other increments must merge with this
+        // one. The sum is stored as an ordinary value.
+        let encoded = kv::encode(value.content_type, &value.bytes, value.expires_ms)?;
+        cells = kv::put(edit.entity, encoded, edit.dot, edit.time);
+        value.dot = edit.dot;
+        value.counted = 0;
+    }
+    let reply = Reply::Number {
+        number: Number {
+            key: id.key().to_owned(),
+            value: sum,
+        },
+        tag: value_tag(&value),
+        expires_ms: value.expires_ms,
+    };
+    Ok((cells, reply))
+}
+
+/// Deletes a key-value if it passes `check`.
+///
+/// A key that this node does not have gets a tombstone too, because another node may have it. That
+/// tombstone needs new space, so it is left out while the disk is full.
 pub fn delete(
     id: &EntityId,
     writer: &mut Writer<'_, '_>,
     check: impl FnOnce(&Entity) -> Result<(), ServiceError>,
 ) -> Result<(), ServiceError> {
-    let may_skip = !writer.batch.has_space() && writer.fence.is_none();
+    let skips_unknown_key = !writer.batch.has_space() && writer.fence.is_none();
     writer.write(id, |edit| {
         check(edit.entity)?;
-        if may_skip && edit.entity.is_empty() {
+        if skips_unknown_key && edit.entity.is_empty() {
             return Ok((Vec::new(), ()));
         }
         Ok((kv::delete(edit.entity, edit.dot, edit.time), ()))
     })
 }
 
-/// Returns the tag of a value. It is the same on every node.
+/// Returns the `ETag` of a value: the dot of its write, and the sum of the later increments. It is
+/// the same on every node.
 #[must_use]
 pub fn value_tag(value: &KeyValue<'_>) -> Tag {
     match value.counted {

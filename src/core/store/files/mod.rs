@@ -22,4 +22,5 @@ mod shard;
 pub(crate) mod state_table;
 pub(crate) mod wal;
 mod wal_file;
+pub(crate) mod wal_format;
 mod write_back;

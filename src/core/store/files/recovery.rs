@@ -232,7 +232,7 @@ impl Opener {
             }
             Ok(())
         })?;
-        wal.settle()?;
+        wal.rewrite_tail()?;
         tracing::debug!(
             group = mark.number,
             replayed,

@@ -100,10 +100,10 @@ impl WriteBatch<'_> {
 
     /// Deletes some versions that were already too old when this group began.
     fn sweep_history(&mut self) -> Result<(), StoreError> {
-        let cutoff = self.history.forgotten_before(self.began);
+        let cutoff = self.history.forgotten_before(self.start_time);
         let end = cutoff.as_u64().to_be_bytes();
         let mut old = Vec::new();
-        let range = Table::HistoryTimes.range_after(&self.swept, &end);
+        let range = Table::HistoryTimes.range_after(&self.history_cursor, &end);
         self.rows.scan(range, &mut |key, _| {
             old.push(key.to_vec());
             break_if(old.len() == MAX_SWEPT_VERSIONS)
@@ -112,7 +112,7 @@ impl WriteBatch<'_> {
             if let Some((time, version)) = layout::parse_history_time(&key) {
                 self.forget_version(version, time);
             }
-            self.swept = key;
+            self.history_cursor = key;
         }
         Ok(())
     }

@@ -3,7 +3,7 @@
 use std::{collections::BTreeSet, ops::ControlFlow};
 
 use grapevine_crdt::raw::{
-    Dot, Entity, Fence, Field, FieldCell, FieldKey, ReplicaId, Seq, VersionVector,
+    Cell, Dot, Entity, Fence, Field, FieldCell, FieldKey, ReplicaId, Seq, VersionVector,
 };
 use grapevine_model::{EntityCells, EntityId, PartitionId, PartitionSet, PartitionState};
 
@@ -22,9 +22,10 @@ pub(crate) const ONLY_DELETIONS: &str =
 const MAX_AFFECTED_DOTS: usize = 64;
 
 impl WriteBatch<'_> {
-    /// Advances the version vector to include `claimed`. The new vector may cover stored dots that
-    /// the old one did not cover. Their rows in the log are counted, and `unclaimed` is lowered by
-    /// that number. The log is read only if `unclaimed` is not 0.
+    /// Advances the version vector to include `claimed`.
+    ///
+    /// The cells of a long delta are stored before the vector covers them, and `state.unclaimed`
+    /// counts their dots. The dots that the vector now covers are subtracted from that count.
     pub(super) fn claim(
         &self,
         id: PartitionId,
@@ -41,55 +42,55 @@ impl WriteBatch<'_> {
         Ok(())
     }
 
-    /// Merges the cells that `before` does not cover into their entities. Returns true if anything
-    /// changed.
+    /// Merges the cells of an operation into their entities. Returns true if anything changed.
+    ///
+    /// `before` is the state before the operation. A cell that its vector covers has arrived
+    /// earlier, and may have been deleted since, so it is ignored (invariant 5). `first_entity` is
+    /// the first of `entities`, if the caller has read it already.
     pub(super) fn merge_all(
         &mut self,
-        id: PartitionId,
+        partition: PartitionId,
         before: &PartitionState,
         state: &mut PartitionState,
         entities: &[EntityCells],
-        mut loaded: Option<StoredEntity>,
+        mut first_entity: Option<StoredEntity>,
     ) -> Result<bool, StoreError> {
         let mut changed = false;
-        for cells in entities {
-            let stored = match loaded.take() {
+        for EntityCells { id, fence, cells } in entities {
+            let stored = match first_entity.take() {
                 Some(stored) => stored,
-                None => self.load(id, &cells.id)?,
+                None => self.load(partition, id)?,
             };
-            let new = |cell: &&FieldCell| !before.vector.covers(cell.cell.dot);
-            let cells_new = cells.cells.iter().filter(new);
-            let fence = cells.fence.as_ref();
-            changed |= self.merge(id, state, (&cells.id, fence), cells_new, stored)?;
+            let new_cells = cells
+                .iter()
+                .filter(|change| !before.vector.covers(change.cell.dot));
+            changed |= self.merge(partition, state, id, fence.as_ref(), new_cells, stored)?;
         }
         Ok(changed)
     }
 
-    /// Merges cells that were written under `fence` into the entity `id`. Returns true if the
-    /// entity changed.
+    /// Merges cells that were written under `fence` into the entity `id`, and writes its rows.
+    /// Returns true if the entity changed. After an error, the caller undoes the operation.
     pub(super) fn merge<'c>(
         &mut self,
         partition: PartitionId,
         state: &mut PartitionState,
-        (id, fence): (&EntityId, Option<&Fence>),
+        id: &EntityId,
+        fence: Option<&Fence>,
         cells: impl Iterator<Item = &'c FieldCell> + Clone,
         stored: StoredEntity,
     ) -> Result<bool, StoreError> {
-        let mut cells = cells.peekable();
-        if cells.peek().is_none() {
+        if cells.clone().next().is_none() {
             return Ok(false);
         }
         let affected = affected_dots(&stored.entity, fence, cells.clone());
-        let old = PreviousRows::with_affected(id, &stored, self.schema, affected);
-
+        let old_rows = PreviousRows::with_affected(id, &stored, self.schema, affected);
         let mut entity = stored.entity;
         let is_new = entity.is_empty();
-        let before_bytes = entity.value_bytes();
-        let history = self.schema.hooks(id.collection()).history;
-        let before = history
-            .filter(|_| self.history.versions > 0)
-            .map(|replaced| (replaced, entity.clone()));
-        if !entity.meet(fence) {
+        let old_value_bytes = entity.value_bytes();
+        let old_entity = self.keeps_history(id).then(|| entity.clone());
+
+        if !entity.merge_fence(fence) {
             return Ok(false);
         }
         let mut changed = false;
@@ -99,23 +100,17 @@ impl WriteBatch<'_> {
         if !changed {
             return Ok(false);
         }
-        let adds_values = entity.value_bytes() > before_bytes;
-        if !self.has_space && PartitionSet::USER.contains(partition) && (adds_values || is_new) {
+
+        // The limits of space apply only to growth, so that a user can always delete.
+        let has_grown = entity.value_bytes() > old_value_bytes;
+        if !self.has_space && PartitionSet::USER.contains(partition) && (has_grown || is_new) {
             return Err(StoreError::NoSpace(ONLY_DELETIONS.to_owned()));
         }
-        self.check_names(partition, id, &old, &entity)?;
-        let row_bytes = self.replace(partition, state, id, &old, &entity)?;
-        if let Some((replaced, before)) = before
-            && let Some(replaced) = replaced(&before, &entity)?
-        {
-            self.remember(partition, id, &replaced)?;
-        } else if history.is_none() && id.collection().feature().is_some() {
-            self.forget_history(partition, id)?;
-        }
-        let limit = self.source.max_bytes();
-        // A write that adds no bytes of values is always allowed, because a deletion or a shorter
-        // value makes the entity smaller.
-        if row_bytes > limit && adds_values {
+        self.check_unique_dots(partition, id, &old_rows, &entity)?;
+        let row_bytes = self.replace(partition, state, id, &old_rows, &entity)?;
+        self.update_history(partition, id, old_entity.as_ref(), &entity)?;
+        let limit = self.origin.max_bytes();
+        if row_bytes > limit && has_grown {
             return Err(StoreError::EntityTooLarge {
                 entity: Box::new(id.clone()),
                 bytes: row_bytes,
@@ -125,50 +120,73 @@ impl WriteBatch<'_> {
         Ok(true)
     }
 
-    /// Merges one cell. Returns true if the entity changed. If a stored cell has the same dot but a
-    /// different content, the greater cell wins on every node, and the clash is counted: correct
-    /// writers never create such cells. The lesser cell is dropped only if the greater one is
-    /// stored afterwards. Otherwise a cell that clears its own write would leave nothing.
+    fn keeps_history(&self, id: &EntityId) -> bool {
+        self.history.versions > 0 && self.schema.hooks(id.collection()).history.is_some()
+    }
+
+    /// Adds the values that a change has replaced to the history of the entity.
+    fn update_history(
+        &mut self,
+        partition: PartitionId,
+        id: &EntityId,
+        old: Option<&Entity>,
+        new: &Entity,
+    ) -> Result<(), StoreError> {
+        if let Some(replaced_values) = self.schema.hooks(id.collection()).history {
+            if let Some(old) = old
+                && let Some(values) = replaced_values(old, new)?
+            {
+                self.remember(partition, id, &values)?;
+            }
+        } else if id.collection().feature().is_some() {
+            // This node runs without the feature, so an earlier history would lack this change.
+            self.forget_history(partition, id)?;
+        }
+        Ok(())
+    }
+
+    /// Merges one cell. Returns true if the entity changed.
+    ///
+    /// Two different cells with one dot are a *clash*, which correct writers never cause. The clash
+    /// is counted, and the greater cell wins, so that all nodes still agree.
     fn merge_cell(&mut self, entity: &mut Entity, incoming: &FieldCell) -> bool {
         let FieldCell { field, cell } = incoming;
-        let clash = entity.field(field).and_then(|stored| {
-            let mut cells = stored.cells();
-            cells.find(|stored| stored.dot == cell.dot && *stored != cell)
-        });
-        if let Some(stored) = clash {
-            self.clashes += 1;
-            if stored > cell {
-                return false;
-            }
-            let mut greater = entity.clone();
-            greater.retain(|key, stored| key != field || stored.dot != cell.dot);
-            greater.merge_cell(incoming.clone());
-            let holds = |stored: &Field| stored.cells().any(|stored| stored == cell);
-            if !greater.field(field).is_some_and(holds) {
-                return false;
-            }
-            *entity = greater;
-            return true;
+        let clash =
+            cells_of(entity, field).find(|stored| stored.dot == cell.dot && *stored != cell);
+        let Some(stored) = clash else {
+            return entity.merge_cell(incoming.clone());
+        };
+        self.clashes += 1;
+        if stored > cell {
+            return false;
         }
-        entity.merge_cell(incoming.clone())
+        let mut candidate = entity.clone();
+        candidate.retain(|key, stored| key != field || stored.dot != cell.dot);
+        candidate.merge_cell(incoming.clone());
+        // The greater cell can be a clearing that covers its own dot. Then neither cell would stay.
+        let is_stored = cells_of(&candidate, field).any(|stored| stored == cell);
+        if is_stored {
+            *entity = candidate;
+        }
+        is_stored
     }
 
     /// Returns an error if a new dot already belongs to another entity, because a write changes
     /// only one entity.
-    fn check_names(
+    fn check_unique_dots(
         &self,
         partition: PartitionId,
         id: &EntityId,
         old: &PreviousRows,
         entity: &Entity,
     ) -> Result<(), StoreError> {
-        if self.source != CellOrigin::Peer {
+        if self.origin != CellOrigin::Peer {
             return Ok(());
         }
         let before = self.state().partition(partition);
         for dot in difference(&old.dots_after(entity), &old.dots) {
             let key = layout::log_key(partition, *dot);
-            // Usually, the state proves that only this operation can have stored the dot.
+            // Without unclaimed dots, the vector covers every dot on the disk. This saves a read.
             let is_new = before.unclaimed == 0 && !before.vector.covers(*dot);
             if is_new && !self.dirty[Table::Log.index()].contains_key(&key) {
                 continue;
@@ -208,8 +226,14 @@ impl WriteBatch<'_> {
     }
 }
 
-/// Returns the only dots that a merge of `cells` can add to a large entity, or remove from it. They
-/// save sorting all its dots. `None` for a small entity, or if the merge can change any field.
+fn cells_of<'a>(entity: &'a Entity, field: &FieldKey) -> impl Iterator<Item = &'a Cell> {
+    entity.field(field).into_iter().flat_map(Field::cells)
+}
+
+/// Returns the dots that a merge of `cells` can add to a large entity, or remove from it.
+///
+/// Each dot has a row in the log. With this list, the merge checks only these rows. `None` means
+/// that it must compare all dots: the entity is small, or the merge can change any field.
 fn affected_dots<'c>(
     entity: &Entity,
     fence: Option<&Fence>,
@@ -223,8 +247,7 @@ fn affected_dots<'c>(
         if matches!(field, FieldKey::Clearing(_)) {
             return None;
         }
-        let stored = entity.field(field).into_iter().flat_map(Field::cells);
-        dots.extend(stored.chain([cell]).map(|cell| cell.dot));
+        dots.extend(cells_of(entity, field).chain([cell]).map(|cell| cell.dot));
     }
     (dots.len() <= MAX_AFFECTED_DOTS).then(|| dots.into_iter().collect())
 }

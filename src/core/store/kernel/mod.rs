@@ -6,6 +6,7 @@
 //! write-ahead log and the [`Changes`] to publish. A replay of the logged group over the same rows
 //! and state yields the same changes: nothing here reads a clock or draws a random number.
 //!
+//! `local_write` turns a write of this node into an operation.
 //! Each kind of operation has its own file: `merge` (writes, deltas, pushes), `gc`, `rejoin` (with
 //! `unseen_edits` and `rewrite`), `repair`, and `transition` (bootstraps and releases).
 //! `replace` is the only place where the row of an entity changes, together with its log rows,
@@ -17,6 +18,7 @@ mod gc;
 mod gc_stats;
 mod group;
 mod history;
+mod local_write;
 mod merge;
 mod origin;
 mod rejoin;

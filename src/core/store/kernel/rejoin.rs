@@ -37,7 +37,7 @@ impl WriteBatch<'_> {
     ) -> Result<bool, StoreError> {
         let mut issue = rejoin.issue.ok_or(StoreError::NotIssued)?;
         if let Err(damaged) = require_intact(self, |id| id.partition() == partition) {
-            if self.source != CellOrigin::Wal {
+            if self.origin != CellOrigin::Wal {
                 return Err(damaged);
             }
             // The damage came after the rejoin. A replay would give its dots to other cells now.

@@ -75,7 +75,7 @@ impl WriteBatch<'_> {
             }
             (Transition::Bootstrap, Presence::Absent) => state.presence = Presence::Bootstrapping,
             // With other limits of the history, a replay has more rows than the purges deleted.
-            (Transition::Bootstrap, Presence::Deleting) if self.source == CellOrigin::Wal => {
+            (Transition::Bootstrap, Presence::Deleting) if self.origin == CellOrigin::Wal => {
                 while self.has_rows(partition)? {
                     self.purge(partition)?;
                 }
@@ -113,7 +113,7 @@ impl WriteBatch<'_> {
             layout: stored.id,
             steps: self.state().partition(partition).steps,
         });
-        let holds = self.source == CellOrigin::Wal || condition.is_none() || condition == current;
+        let holds = self.origin == CellOrigin::Wal || condition.is_none() || condition == current;
         holds && PartitionSet::USER.contains(partition)
     }
 

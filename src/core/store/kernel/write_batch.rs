@@ -1,46 +1,34 @@
 //! A write batch: operations that are applied one after another on top of the stored rows.
 
-use std::{
-    collections::{BTreeMap, BTreeSet},
-    sync::Arc,
-};
+use std::{collections::BTreeMap, sync::Arc};
 
 use bytes::Bytes;
-use grapevine_crdt::raw::{
-    CausalContext, Dot, Entity, Fence, FieldCell, HybridClock, PnCounter, ReplicaId, Seq,
-    Timestamp, Value,
-};
-use grapevine_model::{
-    Claim, EntityCells, EntityId, Issue, IssueKind, Op, Outcome, PartitionId, PartitionState,
-    Schema,
-};
+use grapevine_crdt::raw::{ReplicaId, Timestamp};
+use grapevine_model::{Claim, Issue, IssueKind, Op, Outcome, PartitionId, PartitionState, Schema};
 
 use super::{
-    Changes, CommitGroup, Edit, GcStats, HistoryLimits,
+    Changes, CommitGroup, GcStats, HistoryLimits,
     frontier::{raise_frontier, without_known_entries},
     origin::CellOrigin,
     rewrite::tick_after,
     weight::op_bytes,
 };
-use crate::{
-    RowValue, Rows, State, StoreError, StoredEntity, Table, require_intact, rows::require,
-};
+use crate::{RowValue, Rows, State, StoreError, StoredEntity, Table};
 
 /// The stored rows and state, with the operations of one group on top.
 pub struct WriteBatch<'a> {
     pub(super) rows: &'a dyn Rows,
     pub(super) schema: &'static Schema,
+    /// The changed rows of each table; `None` for a deleted row.
     pub(super) dirty: [BTreeMap<Vec<u8>, Option<RowValue>>; Table::ALL.len()],
-    /// The changes of the current operation, or of all operations of the current unit, in a form
-    /// that can be undone. An operation or a unit that fails leaves no trace.
+    /// The undo log of the current operation or transaction. One that fails leaves no trace.
     undo: Vec<Undo>,
-    /// The operations that belong together now: see [`Self::begin_unit`].
-    unit: Option<Unit>,
+    savepoint: Option<Savepoint>,
     bytes: usize,
     pub(super) state: State,
     ops: Vec<Op>,
     /// The origin of the current operation.
-    pub(super) source: CellOrigin,
+    pub(super) origin: CellOrigin,
     /// The number of received cells that differ from a stored cell with the same dot.
     pub(super) clashes: u64,
     /// The number of cells that garbage collection deleted.
@@ -48,16 +36,16 @@ pub struct WriteBatch<'a> {
     /// The limits of the history of entities.
     pub(super) history: HistoryLimits,
     /// The clock before the first operation.
-    pub(super) began: Timestamp,
+    pub(super) start_time: Timestamp,
     /// The last row of the history that this batch has deleted because of its age.
-    pub(super) swept: Vec<u8>,
+    pub(super) history_cursor: Vec<u8>,
     /// Whether the disk has space for new data. If not, only deletions are accepted.
     pub(crate) has_space: bool,
 }
 
-/// The beginning of a unit.
+/// The size of the batch at the beginning of a transaction.
 #[derive(Clone, Copy, Debug)]
-struct Unit {
+struct Savepoint {
     ops: usize,
     bytes: usize,
 }
@@ -82,19 +70,19 @@ impl<'a> WriteBatch<'a> {
             schema,
             dirty: [const { BTreeMap::new() }; Table::ALL.len()],
             undo: Vec::new(),
-            unit: None,
+            savepoint: None,
             bytes: 0,
             state,
             ops: Vec::new(),
-            source: CellOrigin::Wal,
+            origin: CellOrigin::Wal,
             clashes: 0,
             collected: GcStats::default(),
             history: HistoryLimits {
                 versions: 0,
                 age_ms: 0,
             },
-            began: Timestamp::ZERO,
-            swept: Vec::new(),
+            start_time: Timestamp::ZERO,
+            history_cursor: Vec::new(),
             has_space: true,
         }
     }
@@ -111,7 +99,7 @@ impl<'a> WriteBatch<'a> {
     #[must_use]
     pub(crate) fn with_history(mut self, limits: HistoryLimits) -> Self {
         self.history = limits;
-        self.began = self.state.clock();
+        self.start_time = self.state.clock();
         self
     }
 
@@ -123,7 +111,7 @@ impl<'a> WriteBatch<'a> {
 
     /// Returns the number of operations that changed something.
     #[must_use]
-    pub(crate) const fn steps(&self) -> usize {
+    pub(crate) const fn op_count(&self) -> usize {
         self.ops.len()
     }
 
@@ -153,123 +141,27 @@ impl<'a> WriteBatch<'a> {
         &self.state
     }
 
-    /// Begins a unit: operations of which all stay, or none.
-    pub(crate) fn begin_unit(&mut self) {
+    /// Begins a transaction: operations of which all stay, or none.
+    pub(crate) fn set_savepoint(&mut self) {
         self.undo.clear();
-        self.unit = Some(Unit {
+        self.savepoint = Some(Savepoint {
             ops: self.ops.len(),
             bytes: self.bytes,
         });
     }
 
-    /// Ends the unit. Undoes its operations unless `stays` is true.
-    pub(crate) fn end_unit(&mut self, stays: bool) {
-        if let Some(began) = self.unit.take()
-            && !stays
-        {
+    /// Ends the transaction, and keeps its operations.
+    pub(crate) const fn release_savepoint(&mut self) {
+        self.savepoint = None;
+    }
+
+    /// Ends the transaction, and undoes its operations.
+    pub(crate) fn roll_back_to_savepoint(&mut self) {
+        if let Some(savepoint) = self.savepoint.take() {
             self.roll_back(0);
-            self.ops.truncate(began.ops);
-            self.bytes = began.bytes;
+            self.ops.truncate(savepoint.ops);
+            self.bytes = savepoint.bytes;
         }
-    }
-
-    /// Makes one local write under `replica`: asks `decide` for the cells, merges them, and
-    /// advances the vector. An entity with a fence keeps it.
-    ///
-    /// If `decide` returns an error or no cells, nothing changes and the next write gets the same
-    /// dot. The result for no cells is `Ok(None)`.
-    pub fn write<E>(
-        &mut self,
-        id: &EntityId,
-        replica: ReplicaId,
-        now_unix_ms: u64,
-        decide: impl FnOnce(Edit<'_>) -> Result<Vec<FieldCell>, E>,
-    ) -> Result<Result<Option<Dot>, E>, StoreError> {
-        self.write_under(None, id, replica, now_unix_ms, decide)
-    }
-
-    /// Like [`Self::write`], under `fence`, which must not be below that of the entity. If it is
-    /// greater, the cells must be the whole entity.
-    pub fn write_under<E>(
-        &mut self,
-        fence: Option<&Fence>,
-        id: &EntityId,
-        replica: ReplicaId,
-        now_unix_ms: u64,
-        decide: impl FnOnce(Edit<'_>) -> Result<Vec<FieldCell>, E>,
-    ) -> Result<Result<Option<Dot>, E>, StoreError> {
-        let partition = id.partition();
-        require(self, partition)?;
-        require_intact(self, |damaged| damaged == id)?;
-        let after = self.state.partition(partition).vector.get(replica);
-        let upto = after.next().ok_or(StoreError::Exhausted)?;
-        let mut clock = HybridClock::resume(self.state.clock());
-        let time = clock.tick(now_unix_ms).map_err(|_| StoreError::Exhausted)?;
-        let dot = Dot::new(replica, upto);
-        let stored = self.load(partition, id)?;
-        let state = self.state.partition(partition);
-        let edit = Edit {
-            entity: &stored.entity,
-            dot,
-            time,
-            frontier: &state.frontier,
-            vector: &state.vector,
-            rows: &*self,
-        };
-        let cells = match decide(edit) {
-            Ok(cells) => cells,
-            Err(error) => return Ok(Err(error)),
-        };
-        if cells.is_empty() {
-            return Ok(Ok(None));
-        }
-        self.add_write((id, fence), stored, cells, after, dot)?;
-        self.state.observe(time);
-        Ok(Ok(Some(dot)))
-    }
-
-    /// Merges the `cells` of the local write `dot`, which follows the write `after`.
-    fn add_write(
-        &mut self,
-        (id, fence): (&EntityId, Option<&Fence>),
-        stored: StoredEntity,
-        cells: Vec<FieldCell>,
-        after: Seq,
-        dot: Dot,
-    ) -> Result<(), StoreError> {
-        let partition = id.partition();
-        let replica = dot.replica;
-        let upto = dot.seq;
-        let stored_fence = stored.entity.fence();
-        let fence = fence.or(stored_fence);
-        debug_assert!(fence >= stored_fence, "the writer has compared the fences");
-        debug_assert!(cells.iter().all(|cell| cell.cell.dot == dot));
-        debug_assert!(
-            cells
-                .iter()
-                .map(|cell| &cell.field)
-                .collect::<BTreeSet<_>>()
-                .len()
-                == cells.len(),
-            "a write has at most one cell for each field"
-        );
-        let needs = dependencies(id, &stored.entity, &cells, replica);
-        let op = Op {
-            partition,
-            entities: vec![EntityCells {
-                id: id.clone(),
-                fence: fence.cloned(),
-                cells,
-            }],
-            claim: Claim::Advance {
-                replica,
-                after,
-                upto,
-                needs,
-            },
-        };
-        self.source = CellOrigin::Local;
-        self.execute(op, Some(stored)).map(drop)
     }
 
     /// Applies an operation from a peer. `announced` is the clock of the sender, and no time in the
@@ -284,11 +176,11 @@ impl<'a> WriteBatch<'a> {
                 upto,
                 needs,
             } => {
-                let have = ours.get(*replica);
-                if have >= *upto {
+                let last_seq = ours.get(*replica);
+                if last_seq >= *upto {
                     return Ok(Outcome::Covered);
                 }
-                if have < *after || !needs.iter().all(|dot| ours.covers(dot)) {
+                if last_seq < *after || !needs.iter().all(|dot| ours.covers(dot)) {
                     return Ok(Outcome::Gap);
                 }
             }
@@ -304,7 +196,7 @@ impl<'a> WriteBatch<'a> {
         if let Claim::Rejoin(rejoin) = &op.claim {
             self.state.observe(rejoin.frontier.rank.time());
         }
-        self.source = CellOrigin::Peer;
+        self.origin = CellOrigin::Peer;
         let changed = self.execute(op, None)?;
         self.state.observe(announced);
         Ok(if changed {
@@ -355,7 +247,7 @@ impl<'a> WriteBatch<'a> {
 
     /// Applies a group from the write-ahead log again.
     pub fn replay(&mut self, group: CommitGroup) -> Result<(), StoreError> {
-        self.source = CellOrigin::Wal;
+        self.origin = CellOrigin::Wal;
         for op in group.ops {
             self.execute(op, None)?;
         }
@@ -368,11 +260,15 @@ impl<'a> WriteBatch<'a> {
     ///
     /// An operation that changes nothing is not logged. Otherwise two peers could send each other
     /// the same cells for ever.
-    fn execute(&mut self, op: Op, loaded: Option<StoredEntity>) -> Result<bool, StoreError> {
-        if self.unit.is_none() {
+    pub(super) fn execute(
+        &mut self,
+        op: Op,
+        loaded: Option<StoredEntity>,
+    ) -> Result<bool, StoreError> {
+        if self.savepoint.is_none() {
             self.undo.clear();
         }
-        let began = self.undo.len();
+        let undo_length = self.undo.len();
         match self.try_execute(&op, loaded) {
             Ok(Some(partition)) => {
                 let id = op.partition;
@@ -386,12 +282,13 @@ impl<'a> WriteBatch<'a> {
             }
             Ok(None) => Ok(false),
             Err(error) => {
-                self.roll_back(began);
+                self.roll_back(undo_length);
                 Err(error)
             }
         }
     }
 
+    /// Changes the rows, and returns the new state of the partition; `None` if nothing changed.
     fn try_execute(
         &mut self,
         op: &Op,
@@ -484,35 +381,4 @@ impl<'a> WriteBatch<'a> {
     pub(crate) fn observe(&mut self, time: Timestamp) {
         self.state.observe(time);
     }
-}
-
-/// Returns the writes that a peer must have before it may apply a write of `replica` to this
-/// entity. `stored` is the entity before the write.
-///
-/// These are its own earlier writes. Entities with conflicts, increments or changed lifetimes also
-/// need those of other replicas: several cells together determine what such an entity shows, and an
-/// edit replaces the cells that its writer had seen.
-fn dependencies(
-    id: &EntityId,
-    stored: &Entity,
-    cells: &[FieldCell],
-    replica: ReplicaId,
-) -> CausalContext {
-    let has_parts = || {
-        let new = cells.iter().map(|change| (&change.field, &change.cell));
-        let mut all = new.chain(stored.cells());
-        all.any(|(key, cell)| key.attribute().is_some() && matches!(cell.value, Value::Part(_)))
-    };
-    // Many nodes count at the same time. A count that changes only its own slot needs none of theirs.
-    let is_count =
-        id.collection().rules().has_independent_counts && PnCounter::is_plain_count(cells);
-    if id.collection().rules().keeps_conflicts || (!is_count && has_parts()) {
-        return stored.last_dots();
-    }
-
-    let replaced = cells
-        .iter()
-        .filter(|_| is_count)
-        .flat_map(|change| change.cell.seen.iter());
-    replaced.chain(stored.last_dot(replica)).collect()
 }

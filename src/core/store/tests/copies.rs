@@ -46,12 +46,12 @@ fn mixed(wal: &Path, data: &Path) -> Result<TempDir, std::io::Error> {
 }
 
 fn wal_numbers(directory: &Path) -> Result<Vec<u64>, Box<dyn std::error::Error>> {
-    let found = open_wal(directory)?.found();
+    let found = open_wal(directory)?.record_index();
     Ok(found.into_iter().map(|(number, _)| number).collect())
 }
 
 fn remove_groups(directory: &Path, remove: impl Fn(u64) -> bool) -> TestResult {
-    let found = open_wal(directory)?.found();
+    let found = open_wal(directory)?.record_index();
     let path = directory.join("wal.log");
     let mut bytes = std::fs::read(&path)?;
     for (number, offset) in found {

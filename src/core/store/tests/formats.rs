@@ -9,7 +9,7 @@ use grapevine_model::{Claim, EntityCells, Op};
 use super::fixture::{TestResult, kv};
 use crate::{
     CommitGroup, entity_hash,
-    files::{data::Mark, wal::encode_record},
+    files::{data::Mark, wal_format::encode_record},
     layout,
 };
 

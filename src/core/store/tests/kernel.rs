@@ -482,14 +482,14 @@ fn a_unit_that_does_not_stay_changes_nothing() {
         };
         write(&mut write_batch, first, 1);
         if has_failed_unit {
-            write_batch.begin_unit();
+            write_batch.set_savepoint();
             write(&mut write_batch, first, 2);
             write(&mut write_batch, second, 3);
-            write_batch.end_unit(false);
+            write_batch.roll_back_to_savepoint();
         }
-        write_batch.begin_unit();
+        write_batch.set_savepoint();
         write(&mut write_batch, second, 4);
-        write_batch.end_unit(true);
+        write_batch.release_savepoint();
         let (group, changes) = write_batch.finish(1);
         let dots = group.ops.iter().flat_map(|op| &op.entities);
         let dots = dots.flat_map(|entity| entity.cells.iter().map(|cell| cell.cell.dot));

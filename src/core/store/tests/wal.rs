@@ -62,7 +62,7 @@ fn old_records_of_a_reused_segment_are_told_from_new_ones() -> TestResult {
         chains.push(wal.append(&large_group(number), before, applied)?);
         drop(wal);
         wal = open_wal(directory.path())?;
-        let positions: Vec<_> = wal.found();
+        let positions: Vec<_> = wal.record_index();
         let live = positions.iter().filter(|(number, _)| *number > applied);
         went_back |= !live.is_sorted_by_key(|(_, offset)| offset);
         let mut replayed = Vec::new();
@@ -99,7 +99,7 @@ async fn a_flipped_bit_in_any_part_of_a_record_is_found() -> TestResult {
     for number in 1..=3 {
         put(&store, &format!("k{number}"), b"v").await?;
     }
-    let found = open_wal(copy_of(directory.path())?.path())?.found();
+    let found = open_wal(copy_of(directory.path())?.path())?.record_index();
     let [_, (2, second), (3, last)] = found[..] else {
         panic!("{found:?}");
     };

@@ -101,16 +101,20 @@ impl<'w> BatchWriter<'_, 'w> {
         &mut self,
         build: impl FnOnce(&mut Self) -> Result<T, E>,
     ) -> Result<T, E> {
-        self.write_batch.begin_unit();
+        self.write_batch.set_savepoint();
         let result = build(self);
-        self.write_batch.end_unit(result.is_ok());
+        if result.is_ok() {
+            self.write_batch.release_savepoint();
+        } else {
+            self.write_batch.roll_back_to_savepoint();
+        }
         result
     }
 
     /// Undoes the writes that the current [`Self::atomically`] has made so far.
     pub fn roll_back(&mut self) {
-        self.write_batch.end_unit(false);
-        self.write_batch.begin_unit();
+        self.write_batch.roll_back_to_savepoint();
+        self.write_batch.set_savepoint();
     }
 
     /// Makes one write, like [`Store::write`](crate::Store::write). It is durable when the whole

@@ -5,4 +5,5 @@ pub(crate) mod prefetch;
 pub(crate) mod publication;
 pub(crate) mod queued_write;
 pub(crate) mod writer;
+mod writer_recovery;
 pub(super) mod writer_thread;

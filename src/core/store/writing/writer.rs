@@ -2,18 +2,14 @@
 //!
 //! It takes the waiting writes from its queue as a group, and decides each one against the state
 //! that includes the writes before it. Then it appends the group to the write-ahead log as one
-//! record. Only when that record is durable does it publish the changes, answer the callers, and
+//! record. Only when that record is durable does it publish the changes, reply to the callers, and
 //! send the local commits to the subscribers. All writes of a group share one commit.
 //!
-//! If a commit fails, no write of the group is acknowledged, and a new incarnation begins. The
-//! writer reopens the failed files and replays the log, as after a crash. It does that at once,
-//! unless it would only fail again, for example because the disk is full. Then it waits before it
-//! tries. Meanwhile, writes are refused, and reads continue.
+//! The module `writer_recovery` handles a commit that fails.
 
 use std::{
-    fs::File,
+    iter,
     sync::Arc,
-    thread,
     time::{Duration, Instant},
 };
 
@@ -31,11 +27,10 @@ use crate::{
     error::Fault,
     files::{
         data::{Data, Mark},
-        flusher::{Flusher, FlusherExit},
-        recovery::{Files, Opener, RecoveredState, WAL, close_damaged},
+        flusher::Flusher,
+        recovery::Opener,
         wal::Wal,
     },
-    kernel::ONLY_DELETIONS,
     layout,
     maintenance::watched_clock::WatchedClock,
 };
@@ -47,14 +42,8 @@ const MAX_GROUP_WRITES: usize = 4_096;
 /// One write may exceed the limit, but it is never larger than a frame or a request body.
 const MAX_GROUP_BYTES: usize = 4 * 1024 * 1024;
 
-/// The shortest time between two attempts to reopen failed files, even if the options say less.
-const MIN_RETRY_DELAY: Duration = Duration::from_millis(1);
-
 /// The disk counts as fast while a commit takes less than this on average.
 const FAST_COMMIT: Duration = Duration::from_millis(1);
-
-/// After a rebuild, older snapshots can read the replaced file for this long.
-const REPLACED_FILE_LIFETIME: Duration = Duration::from_secs(10);
 
 /// The state of the writer.
 pub(crate) struct Writer {
@@ -90,8 +79,8 @@ pub(crate) enum Storage {
 
 /// The write-ahead log, and the flusher, which owns `data.redb`.
 pub(crate) struct OpenStorage {
-    wal: Wal,
-    flusher: Flusher,
+    pub(super) wal: Wal,
+    pub(super) flusher: Flusher,
 }
 
 impl OpenStorage {
@@ -100,11 +89,17 @@ impl OpenStorage {
     }
 }
 
+/// The writes that share one commit.
+#[derive(Default)]
+struct WriteGroup {
+    writes: Vec<Box<dyn QueuedWrite>>,
+    /// For each operation that the writes made, whether it is a write of this node.
+    is_local: Vec<bool>,
+}
+
 /// A group that is durable.
 struct DurableGroup {
     group: CommitGroup,
-    /// For each operation of the group, whether it is a write of this node.
-    local: Vec<bool>,
     /// The entities that the group changed. They are collected even if there are no watchers: one
     /// that subscribes while the group is being published must get them.
     ids: Vec<EntityId>,
@@ -113,377 +108,155 @@ struct DurableGroup {
 impl Writer {
     /// Returns true if the next commit will probably be short: the disk is fast, and the memtable
     /// has space.
-    pub(super) fn is_quick(&self) -> bool {
+    pub(super) fn commits_quickly(&self) -> bool {
         matches!(self.storage, Storage::Open(_))
             && self.commit_time < FAST_COMMIT
             && !self.publication.delays_writes()
     }
 
-    /// Commits `first`, and as many writes from `more` as fit in the group.
+    /// Commits `first`, and as many writes from `queue` as fit in the group.
     pub(super) fn commit_group(
         &mut self,
         first: Box<dyn QueuedWrite>,
-        more: &mut dyn FnMut() -> Option<Box<dyn QueuedWrite>>,
+        queue: impl Iterator<Item = Box<dyn QueuedWrite>>,
     ) {
-        let publication = Arc::clone(&self.publication);
-        let prepare = || self.prepare_storage().map(|()| self.refresh_space());
-        let has_space = match publication.disk.time(prepare) {
-            Ok(has_space) => has_space,
-            Err(fault) => return first.complete(Err(&|| fault.to_failed_error())),
-        };
-        let snapshot = self.publication.snapshot();
-        let mut write_batch = WriteBatch::new(
-            &*snapshot,
-            snapshot.state().clone(),
-            self.opener.options.schema,
-        )
-        .with_history(self.opener.options.history)
-        .with_space(has_space);
-        let (now, leapt) = self.clock.unix_ms();
-        if leapt {
-            tracing::warn!(
-                "the time of day jumped: the machine slept, its clock was set, or it was restored to a snapshot; \
-                 the next write begins a new incarnation"
-            );
-            self.incarnation.end_at_next_write();
+        if let Err(fault) = self.prepare_commit() {
+            first.complete(Err(&|| fault.to_failed_error()));
+            return;
         }
-        let mut writes: Vec<Box<dyn QueuedWrite>> = Vec::new();
-        let mut local = Vec::new();
-        let mut next = Some(first);
-        while let Some(mut write) = next.take() {
-            let before = write_batch.steps();
-            write_batch.observe(self.clock.observed());
-            write.decide(&mut write_batch, &mut self.incarnation, now);
-            local.resize(local.len() + write_batch.steps() - before, write.is_local());
-            writes.push(write);
-            if writes.len() < MAX_GROUP_WRITES && write_batch.bytes() < MAX_GROUP_BYTES {
-                next = more();
+        let snapshot = self.publication.snapshot();
+        let options = &self.opener.options;
+        let mut batch = WriteBatch::new(&*snapshot, snapshot.state().clone(), options.schema)
+            .with_history(options.history)
+            .with_space(self.has_space);
+
+        let group = self.fill_batch(&mut batch, iter::once(first).chain(queue));
+        if batch.is_empty() {
+            self.acknowledge(group.writes);
+            return;
+        }
+        match self.commit(batch) {
+            Ok(durable) => {
+                self.acknowledge(group.writes);
+                self.announce(durable, &group.is_local);
+            }
+            Err(error) => self.fail(group.writes, &error),
+        }
+    }
+
+    /// Runs writes from `queue` until the batch is full. Each one sees the changes of those before
+    /// it, but readers see none of them yet.
+    fn fill_batch(
+        &mut self,
+        batch: &mut WriteBatch<'_>,
+        queue: impl Iterator<Item = Box<dyn QueuedWrite>>,
+    ) -> WriteGroup {
+        let now_ms = self.read_clock();
+        let mut group = WriteGroup::default();
+        for mut write in queue.take(MAX_GROUP_WRITES) {
+            batch.observe(self.clock.observed());
+            write.decide(batch, &mut self.incarnation, now_ms);
+            group.is_local.resize(batch.op_count(), write.is_local());
+            group.writes.push(write);
+            if batch.bytes() >= MAX_GROUP_BYTES {
+                break;
             }
         }
-        self.publication.stats().steps += writes.len() as u64;
-        if write_batch.clashes() > 0 {
-            let clashes = write_batch.clashes();
+        self.publication.stats().steps += group.writes.len() as u64;
+        let clashes = batch.clashes();
+        if clashes > 0 {
             self.publication.stats().clashes += clashes;
             tracing::error!(
                 clashes,
                 "a peer sent cells that differ from stored cells with the same dot"
             );
         }
-        let collected = write_batch.collected();
-        let result = if write_batch.is_empty() {
-            Ok(None)
-        } else {
-            self.commit(write_batch, local).map(Some)
-        };
-        match result {
-            Ok(committed) => {
-                self.publication.stats().collected += collected;
-                self.publication.set_replica(self.incarnation.replica());
-                for write in writes {
-                    write.complete(Ok(()));
-                }
-                if let Some(committed) = committed {
-                    self.announce(committed);
-                }
-            }
-            Err(error) => {
-                self.publication.stats().failed_commits += 1;
-                let fault = Fault::from(&error);
-                for write in writes {
-                    write.complete(Err(&|| fault.to_commit_error()));
-                }
-                if !matches!(error, StoreError::Codec(_)) {
-                    self.end_incarnation();
-                    self.recover(fault);
-                }
-            }
+        group
+    }
+
+    /// Returns the time in milliseconds since 1970.
+    ///
+    /// After a jump of the clock, this process may be the restored snapshot of a virtual machine.
+    /// Its next dots may then be in use already, so the incarnation ends.
+    fn read_clock(&mut self) -> u64 {
+        let (now_ms, has_jumped) = self.clock.unix_ms();
+        if has_jumped {
+            tracing::warn!(
+                "the time of day jumped: the machine slept, its clock was set, or it was restored \
+                 to a snapshot; the next write begins a new incarnation"
+            );
+            self.incarnation.end_at_next_write();
         }
+        now_ms
     }
 
     /// Makes the group durable and then visible. After an error it is not visible, and may or may
     /// not be durable.
-    fn commit(
-        &mut self,
-        write_batch: WriteBatch<'_>,
-        local: Vec<bool>,
-    ) -> Result<DurableGroup, StoreError> {
+    fn commit(&mut self, batch: WriteBatch<'_>) -> Result<DurableGroup, StoreError> {
         let Storage::Open(storage) = &mut self.storage else {
             return Err(StoreError::Closed);
         };
-        let (mark, applied) = self.publication.progress();
-        let number = mark.number + 1;
-        let (group, changes) = write_batch.finish(number);
-        let steps = u32::try_from(local.len()).unwrap_or(u32::MAX);
-        let began = Instant::now();
-        let append = || storage.wal.append(&group, mark.chain, applied);
+        let (previous, last_flushed) = self.publication.progress();
+        let gc_stats = batch.collected();
+        let (group, changes) = batch.finish(previous.number + 1);
+
+        let start = Instant::now();
+        let append = || storage.wal.append(&group, previous.chain, last_flushed);
         let chain = self.publication.disk.time(append)?;
-        let histograms = &self.publication.histograms;
-        let took = began.elapsed();
-        self.commit_time = (self.commit_time * 7 + took) / 8;
-        histograms.commit_seconds.observe(took.as_secs_f64());
-        histograms.commit_steps.observe(f64::from(steps));
+        self.record_commit_time(start.elapsed(), group.ops.len());
+
         let mark = Mark {
-            number,
+            number: group.number,
             chain,
             clock: group.clock,
         };
         let ids = changed_ids(&changes);
         self.publication.publish(changes, mark);
         self.publication.stats().commits += 1;
-        Ok(DurableGroup { group, local, ids })
+        self.publication.stats().collected += gc_stats;
+        Ok(DurableGroup { group, ids })
     }
 
-    /// Sends the commit to the watchers, and its local writes to the subscribers.
-    fn announce(&self, committed: DurableGroup) {
+    fn record_commit_time(&mut self, duration: Duration, op_count: usize) {
+        self.commit_time = (self.commit_time * 7 + duration) / 8;
+        let op_count = u32::try_from(op_count).unwrap_or(u32::MAX);
+        let histograms = &self.publication.histograms;
+        histograms.commit_seconds.observe(duration.as_secs_f64());
+        histograms.commit_steps.observe(f64::from(op_count));
+    }
+
+    /// Sends each caller the result of its write.
+    fn acknowledge(&self, writes: Vec<Box<dyn QueuedWrite>>) {
+        self.publication.set_replica(self.incarnation.replica());
+        for write in writes {
+            write.complete(Ok(()));
+        }
+    }
+
+    /// Sends the commit to the watchers, and its local writes to the subscribers. The sync engine
+    /// is a subscriber.
+    fn announce(&self, durable: DurableGroup, is_local: &[bool]) {
         self.publication.send_to_watchers(&Commit {
-            ids: committed.ids.into(),
+            ids: durable.ids.into(),
             snapshot: self.publication.snapshot(),
         });
         self.publication
-            .send_to_subscribers(|| records(committed.group, &committed.local));
+            .send_to_subscribers(|| local_records(durable.group, is_local));
         self.publication.send_change();
     }
 
-    /// Waits until a group can be committed, or returns the reason why none can.
-    fn prepare_storage(&mut self) -> Result<(), Fault> {
-        match &self.storage {
-            Storage::Open(_) => {
-                if let Err(fault) = self.publication.wait_for_space() {
-                    self.recover(fault);
-                }
-            }
-            Storage::Failed { tried_at, .. } if self.is_due(*tried_at) => self.reopen(),
-            Storage::Failed { .. } | Storage::Unrepairable(_) => {}
+    /// Sends each caller the error of the commit, and reopens the files.
+    fn fail(&mut self, writes: Vec<Box<dyn QueuedWrite>>, error: &StoreError) {
+        self.publication.stats().failed_commits += 1;
+        let fault = Fault::from(error);
+        for write in writes {
+            write.complete(Err(&|| fault.to_commit_error()));
         }
-        match &self.storage {
-            Storage::Open(_) => Ok(()),
-            Storage::Failed { fault, .. } | Storage::Unrepairable(fault) => Err(fault.clone()),
+        // A group that cannot be encoded never reaches the files.
+        if !matches!(error, StoreError::Codec(_)) {
+            self.end_incarnation();
+            self.recover(fault);
         }
-    }
-
-    /// Finds out whether the disk has space for new data, and reports a change.
-    fn refresh_space(&mut self) -> bool {
-        let before = self.has_space;
-        self.has_space = self.opener.has_space(self.publication.pending_bytes());
-        self.publication.set_has_space(self.has_space);
-        if self.has_space && !before {
-            tracing::info!("the disk has space again");
-            self.publication.set_write_fault(None);
-        } else if before && !self.has_space {
-            tracing::error!("the disk is nearly full: {ONLY_DELETIONS}");
-            let fault = StoreError::NoSpace(ONLY_DELETIONS.to_owned());
-            self.publication.set_write_fault(Some(Fault::from(&fault)));
-            self.retry_later();
-        }
-        self.has_space
-    }
-
-    /// Tests the disk without a write of a client: writes and syncs the metadata of the log.
-    pub(super) fn probe_disk(&mut self) {
-        if !matches!(self.storage, Storage::Open(_)) {
-            return;
-        }
-        let synced = Arc::clone(&self.publication).disk.time(|| {
-            self.refresh_space();
-            // For example, the process has too many open files. That says nothing about the disk.
-            let Ok(log) = File::open(self.opener.options.directory.join(WAL)) else {
-                return Ok(());
-            };
-            let _not_the_owner = log
-                .metadata()
-                .and_then(|metadata| log.set_modified(metadata.modified()?));
-            log.sync_all()
-        });
-        if let Err(error) = synced {
-            self.recover(Fault::from(&StoreError::storage(error)));
-        }
-    }
-
-    /// Wakes the writer after a while.
-    fn retry_later(&self) {
-        let period = self.reopen_period().max(MIN_RETRY_DELAY);
-        self.opener.alarm.retry_after(period);
-    }
-
-    pub(super) fn handle_alarm(&mut self) {
-        let failed = self.opener.alarm.lower();
-        // A reader may have met damage.
-        self.publication.wake_flusher();
-        match &self.storage {
-            Storage::Open(_) if failed => {
-                let fault = self.publication.fault();
-                self.recover(fault.unwrap_or_else(|| Fault::new("a read failed")));
-            }
-            Storage::Failed { tried_at, .. } if self.is_due(*tried_at) => self.reopen(),
-            Storage::Open(_) if !self.has_space => {
-                if !self.refresh_space() {
-                    self.retry_later();
-                }
-            }
-            // The storage is already open again, or it is too early for the next attempt.
-            Storage::Open(_) | Storage::Failed { .. } | Storage::Unrepairable(_) => {}
-        }
-    }
-
-    fn reopen_period(&self) -> Duration {
-        Duration::from_millis(self.opener.options.reopen_period_ms)
-    }
-
-    /// Returns true if it is time to reopen the files again. The last attempt was at `tried_at`.
-    fn is_due(&self, tried_at: Instant) -> bool {
-        tried_at.elapsed() >= self.reopen_period()
-    }
-
-    /// Makes the next write begin a new incarnation. A commit failed, and it is unknown whether the
-    /// write-ahead log has it.
-    fn end_incarnation(&mut self) {
-        self.incarnation = Incarnation::new(self.store_id);
-        self.publication.set_replica(None);
-    }
-
-    /// Closes the failed files and reopens them: at once, unless that would only fail again.
-    fn recover(&mut self, fault: Fault) {
-        // The reserve can give a full disk space again.
-        let at_once = self.reopened_at.is_none_or(|before| self.is_due(before))
-            && (!fault.is_no_space()
-                || !self.opener.has_space(0) && self.opener.check_space().is_ok());
-        let failed = Storage::Failed {
-            fault: fault.clone(),
-            data: None,
-            tried_at: Instant::now(),
-        };
-        let before = core::mem::replace(&mut self.storage, failed);
-        let retained = match before {
-            Storage::Open(OpenStorage { wal, flusher }) => {
-                let exit = flusher.end(false);
-                drop(wal);
-                match exit {
-                    Some(FlusherExit::Rebuilt(replaced)) => {
-                        self.reopen();
-                        return close_later(replaced);
-                    }
-                    Some(FlusherExit::Stopped(data)) => Some(data).filter(Data::is_good),
-                    Some(FlusherExit::Failed(data)) => {
-                        close_damaged(data.database);
-                        None
-                    }
-                    None => None,
-                }
-            }
-            Storage::Failed { data, .. } => data,
-            Storage::Unrepairable(_) => None,
-        };
-        tracing::error!(%fault, "the storage failed");
-        self.publication.disk.record(fault.condition());
-        if at_once {
-            if let Storage::Failed { data, .. } = &mut self.storage {
-                *data = retained;
-            }
-            self.reopen();
-        } else {
-            self.refuse_writes(fault, retained);
-        }
-    }
-
-    /// Refuses writes because of `fault` until the next attempt. Reads go on from `retained`, or
-    /// from a reopened `data.redb`. Acknowledged writes that are not in that file are in the
-    /// memtable.
-    fn refuse_writes(&mut self, fault: Fault, retained: Option<Data>) {
-        let tried_at = Instant::now();
-        let data = retained
-            .filter(Data::is_good)
-            .or_else(|| match self.reopen_for_reads() {
-                Ok(data) => Some(data),
-                Err(error) => {
-                    tracing::error!(%error, "data.redb cannot be reopened, so reads fail too");
-                    None
-                }
-            });
-        self.opener.alarm.lower();
-        self.publication.set_write_fault(Some(fault.clone()));
-        self.storage = Storage::Failed {
-            fault,
-            data,
-            tried_at,
-        };
-        self.retry_later();
-    }
-
-    fn reopen_for_reads(&self) -> Result<Data, StoreError> {
-        let data = self.opener.open_for_reads(self.store_id)?;
-        self.publication.replace_view(data.view()?);
-        Ok(data)
-    }
-
-    fn reopen(&mut self) {
-        self.opener.alarm.lower();
-        let Storage::Failed { data, fault, .. } = &mut self.storage else {
-            return;
-        };
-        let retained = data.take();
-        let before = fault.clone();
-        let checked = if before.is_no_space() {
-            self.opener.check_space()
-        } else {
-            Ok(())
-        };
-        let opened = match checked {
-            // Only a closed file is rebuilt.
-            Ok(()) if self.opener.rebuild().is_pending() => {
-                drop(retained);
-                self.try_reopen(None)
-            }
-            Ok(()) => self.try_reopen(retained.filter(Data::is_good)),
-            Err(error) => Err((error, retained)),
-        };
-        match opened {
-            Ok(storage) => {
-                self.storage = Storage::Open(storage);
-                self.publication.set_write_fault(None);
-                self.has_space = true;
-                self.reopened_at = Some(Instant::now());
-                self.publication.stats().recoveries += 1;
-                tracing::info!("the storage is open again");
-            }
-            Err((ref error @ StoreError::Unrepairable(ref reason), _)) => {
-                tracing::error!("{error}");
-                let fault = Fault::from(error);
-                self.publication.refuse_reads(reason);
-                self.publication.set_write_fault(Some(fault.clone()));
-                self.storage = Storage::Unrepairable(fault);
-            }
-            Err((error, mut retained)) => {
-                if matches!(error, StoreError::Corrupted(_))
-                    && self.opener.rebuild().request().is_ok()
-                {
-                    retained = None;
-                }
-                let fault = Fault::from(&error);
-                if fault == before {
-                    tracing::debug!(%fault, "the storage still fails");
-                } else {
-                    tracing::error!(%fault, "the storage could not be reopened");
-                }
-                self.refuse_writes(fault, retained);
-            }
-        }
-    }
-
-    fn try_reopen(
-        &self,
-        retained: Option<Data>,
-    ) -> Result<OpenStorage, (StoreError, Option<Data>)> {
-        let mut files = self.opener.reopen(retained)?;
-        let recovered = match self.opener.recover(&mut files) {
-            Ok(recovered) => recovered,
-            Err(error) => return Err((error, Some(files.data))),
-        };
-        let RecoveredState { live, base } = recovered;
-        let Files { wal, data } = files;
-        self.publication.replace(live);
-        let flusher = Flusher::start(self.publication.clone(), data, base, self.opener.rebuild())
-            .map_err(|error| (error, None))?;
-        Ok(OpenStorage::new(wal, flusher))
     }
 
     /// Writes the memtable to `data.redb` and closes the files.
@@ -497,21 +270,13 @@ impl Writer {
     }
 }
 
-/// Closes a replaced file when the reads that use it have ended.
-fn close_later(replaced: Data) {
-    let timer = thread::Builder::new().name("store-close".to_owned());
-    let _closed_now = timer.spawn(move || {
-        thread::sleep(REPLACED_FILE_LIFETIME);
-        close_damaged(replaced.database);
-    });
-}
-
 /// Returns the local writes of a group: one record for each unbroken run of writes by one replica
 /// to one partition, in order. A rejoin writes under the same replica id, but is not pushed to
 /// peers.
-fn records(group: CommitGroup, local: &[bool]) -> Arc<[CommitRecord]> {
-    let ops = group.ops.into_iter().zip(local);
-    let mut local_ops: Vec<_> = ops.filter_map(|(op, local)| local.then_some(op)).collect();
+fn local_records(group: CommitGroup, is_local: &[bool]) -> Arc<[CommitRecord]> {
+    let mut local_ops: Vec<_> = iter::zip(group.ops, is_local)
+        .filter_map(|(op, is_local)| is_local.then_some(op))
+        .collect();
     local_ops.sort_by_cached_key(|op| op.partition);
     let mut runs: Vec<CommitRecord> = Vec::with_capacity(local_ops.len());
     for op in local_ops {
@@ -530,6 +295,7 @@ fn records(group: CommitGroup, local: &[bool]) -> Arc<[CommitRecord]> {
         {
             Some(run) => {
                 run.upto = upto;
+                // A peer applies the run at once, so it needs none of its writes beforehand.
                 let is_inside = |dot: &Dot| dot.replica == replica && dot.seq > run.after;
                 let outside = needs.iter().filter(|dot| !is_inside(dot));
                 run.needs.merge(&outside.collect());
@@ -552,10 +318,12 @@ fn records(group: CommitGroup, local: &[bool]) -> Arc<[CommitRecord]> {
 fn changed_ids(changes: &Changes) -> Vec<EntityId> {
     let present = changes.state.present();
     let is_present = |number: &u8| present.contains(PartitionId::new(*number));
-    let rows = changes.rows.iter();
-    rows.filter(|((table, key), _)| {
-        *table == Table::Entities && key.first().is_some_and(is_present)
-    })
-    .filter_map(|((_, key), _)| layout::parse_entity_key(key).ok())
-    .collect()
+    changes
+        .rows
+        .iter()
+        .filter(|((table, key), _)| {
+            *table == Table::Entities && key.first().is_some_and(is_present)
+        })
+        .filter_map(|((_, key), _)| layout::parse_entity_key(key).ok())
+        .collect()
 }

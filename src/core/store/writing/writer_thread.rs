@@ -4,6 +4,7 @@
 //! switches.
 
 use std::{
+    iter,
     panic::{AssertUnwindSafe, catch_unwind},
     sync::{Arc, Mutex, Weak},
     thread,
@@ -50,9 +51,9 @@ impl WriterThread {
     ) -> Result<(), Box<dyn QueuedWrite>> {
         if let Some(shared) = self.0.upgrade()
             && let Ok(mut guard) = shared.try_lock()
-            && let Some(writer) = guard.as_mut().filter(|writer| writer.is_quick())
+            && let Some(writer) = guard.as_mut().filter(|writer| writer.commits_quickly())
         {
-            let commit = AssertUnwindSafe(|| writer.commit_group(write, &mut || None));
+            let commit = AssertUnwindSafe(|| writer.commit_group(write, iter::empty()));
             if catch_unwind(commit).is_err() {
                 // The store ends, as after a panic on the writer thread.
                 writer.opener.alarm.raise();
@@ -71,7 +72,9 @@ fn run(shared: &Mutex<Option<Writer>>, mut queue: mpsc::Receiver<Job>) {
             return;
         };
         match job {
-            Job::QueuedWrite(write) => writer.commit_group(write, &mut || next_write(&mut queue)),
+            Job::QueuedWrite(write) => {
+                writer.commit_group(write, iter::from_fn(|| next_write(&mut queue)));
+            }
             Job::Wake => {}
             Job::Probe => writer.probe_disk(),
             Job::Close => queue.close(),

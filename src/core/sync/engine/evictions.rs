@@ -91,7 +91,7 @@ impl Engine {
     }
 
     /// Returns true if deltas and pushes of a partition are exchanged with a peer.
-    pub(super) fn exchanges(&mut self, replica: ReplicaId, partition: PartitionId) -> bool {
+    pub(super) fn syncs_with(&mut self, replica: ReplicaId, partition: PartitionId) -> bool {
         partition == PartitionId::member_list() || self.relation(replica) == Relation::Normal
     }
 
@@ -106,7 +106,7 @@ impl Engine {
         if self.shards.is_bootstrapping(partition) {
             return self.bootstrap_source(replica).contains(partition);
         }
-        if !self.takes(replica, partition) {
+        if !self.accepts_from(replica, partition) {
             return false;
         }
         // With a layout, each rejoin of user data ends with a pull of the horizon.

@@ -140,7 +140,7 @@ impl Peer {
     /// Returns true if a vector of the peer has covered our GC frontier of `partition` since the
     /// peer came up. This stays true, because an incarnation does not lose data. `reported` is the
     /// vector in its report.
-    pub(super) fn clears(
+    pub(super) fn covers_frontier(
         &mut self,
         partition: PartitionId,
         frontier: &Arc<Frontier>,

@@ -1,15 +1,16 @@
 //! Pushes: a node sends its writes to its peers as soon as they are durable, and stores theirs.
 //!
-//! The writer thread decides whether writes are missing before a record. The engine cannot decide
-//! this, because the earlier records may still wait to be committed. While this node pulls a
-//! partition from the same peer, pushed records of that partition wait for the end of the pull. The
-//! pull probably brings the writes before them. Records from a peer that may be behind our GC
-//! frontier are ignored. The partition is pulled instead, and the pull shows whether the peer is
-//! behind.
+//! A push has *records*, each with the consecutive writes of one replica to one partition. Pushes
+//! are only the fast path: a node that misses or ignores one gets the same writes by a pull.
 //!
-//! A new write must not wait for a long catch-up. So its partition is pulled first. If the write
-//! depends on nothing that is missing here, its cells are also stored at once, without a claim, like
-//! a page with one entity.
+//! - **Usually**, the record goes straight to the store. If earlier writes are missing, the store
+//!   reports a *gap*, and the partition is pulled. Only the store can see a gap, because the earlier
+//!   records may still wait in its queue.
+//! - **During a pull** of its partition from the same peer, the record is *parked* until the pull
+//!   has brought the earlier writes. That can take long. So if the record depends on nothing that is
+//!   missing, its cells are stored *early*: clients see them, but the vector does not advance.
+//! - **A peer that may be behind our GC frontier** could bring deleted data back. Its record is
+//!   ignored, and a pull shows whether it is behind.
 //!
 //! A stored record is forwarded to the peers that have no link to its writer (`topology`). With a
 //! layout, that is so only for the partitions of the system.
@@ -52,32 +53,47 @@ impl Engine {
         records: Vec<CommitRecord>,
     ) -> Result<(), Violation> {
         validate::push(announced, &records, step)?;
-        let limit = self.config.max_parked_records;
         for record in records {
-            let partition = record.partition;
-            if let Some(peer) = self.peers.up(sender)
-                && peer.pending.contains_key(&partition)
-                && step.view.partition(partition).vector.get(record.replica) < record.after
-            {
-                peer.schedule_pull(partition, PullReason::Gap);
-                self.start_transfers(step);
-            }
+            self.prioritize_pull(step, sender, &record);
+            let is_pulling = self
+                .peers
+                .up(sender)
+                .is_some_and(|peer| peer.pulls.contains_key(&record.partition));
             let push = ReceivedPush {
                 sender,
                 announced,
                 record,
             };
-            let peer = self.peers.up(sender);
-            if !peer.is_some_and(|peer| peer.pulls.contains_key(&partition)) {
+            if is_pulling {
+                self.apply_early(step, &push);
+                self.park(push);
+            } else {
                 self.apply_push(step, push);
-                continue;
-            }
-            self.apply_early(step, &push);
-            if let Some(peer) = self.peers.up(sender) {
-                peer.recheck |= !peer.parked.park(push, limit);
             }
         }
         Ok(())
+    }
+
+    /// Moves the waiting pull of the record's partition to the front, if the record needs it. So a
+    /// new write does not wait until this node has caught up with all other partitions.
+    fn prioritize_pull(&mut self, step: &mut Step<'_>, sender: ReplicaId, record: &CommitRecord) {
+        let partition = record.partition;
+        if let Some(peer) = self.peers.up(sender)
+            && peer.pending.contains_key(&partition)
+            && step.view.partition(partition).vector.get(record.replica) < record.after
+        {
+            peer.schedule_pull(partition, PullReason::Gap);
+            self.start_transfers(step);
+        }
+    }
+
+    /// Keeps a record until the running pull ends. If too many wait, a later pull brings it.
+    fn park(&mut self, push: ReceivedPush) {
+        if let Some(peer) = self.peers.up(push.sender)
+            && !peer.parked.park(push, self.config.max_parked_records)
+        {
+            peer.recheck = true;
+        }
     }
 
     /// Stores the cells of a record whose partition is being pulled from its sender.
@@ -86,13 +102,13 @@ impl Engine {
         let record = &push.record;
         let partition = record.partition;
         let ours = step.view.partition(record.partition);
-        let is_complete = record.needs.iter().all(|dot| ours.vector.covers(dot));
+        let has_dependencies = record.needs.iter().all(|dot| ours.vector.covers(dot));
         // The writes of the system depend on their order. For example, a node enters its new
         // incarnation into the member list before it removes the old one.
-        let is_independent = is_complete && PartitionSet::USER.contains(partition);
+        let is_independent = has_dependencies && PartitionSet::USER.contains(partition);
         if (is_independent || !self.config.rules.checks_early_pushes)
             && !self.is_rejoining(partition)
-            && self.accepts(step, sender, record)
+            && self.begin_push(step, sender, record)
         {
             let op = Op {
                 partition,
@@ -103,6 +119,7 @@ impl Engine {
         }
     }
 
+    /// Gives a record to the store, which also advances the vector.
     pub(super) fn apply_push(&mut self, step: &mut Step<'_>, push: ReceivedPush) {
         let sender = push.sender;
         let record = push.record;
@@ -112,7 +129,7 @@ impl Engine {
             // again.
             return self.schedule_gap(sender, partition);
         }
-        if !self.accepts(step, sender, &record) {
+        if !self.begin_push(step, sender, &record) {
             return;
         }
         if !self.shards.is_sharded(partition)
@@ -125,24 +142,27 @@ impl Engine {
         self.apply(step, purpose, record.into_op(), push.announced);
     }
 
-    /// Returns true if a record is new and may be stored. It then counts until [`Self::end_push`].
-    fn accepts(&mut self, step: &Step<'_>, sender: ReplicaId, record: &CommitRecord) -> bool {
+    /// Returns true if a record is new and may be stored. Each peer may have only a limited number
+    /// of records in the queue of the store. This one counts until [`Self::end_push`].
+    fn begin_push(&mut self, step: &Step<'_>, sender: ReplicaId, record: &CommitRecord) -> bool {
         let partition = record.partition;
         let ours = step.view.partition(record.partition);
-        if !self.exchanges(sender, partition) || ours.vector.get(record.replica) >= record.upto {
-            return false;
-        }
-        if !self.takes(sender, partition) {
+        let is_known = ours.vector.get(record.replica) >= record.upto;
+        if !self.syncs_with(sender, partition) || is_known || !self.accepts_from(sender, partition)
+        {
             return false;
         }
         let Some(peer) = self.peers.up(sender) else {
             return false;
         };
-        let reported = self.reports.stored.get(&sender);
-        let reported =
-            reported.and_then(|stored| Some(stored.current_vectors()?[partition.index()].vector()));
-        let checks = self.config.rules.checks_frontier_of_pushes;
-        if checks && !peer.clears(partition, &ours.frontier, reported) {
+        let reported = self
+            .reports
+            .stored
+            .get(&sender)
+            .and_then(|stored| Some(stored.current_vectors()?[partition.index()].vector()));
+        if self.config.rules.checks_frontier_of_pushes
+            && !peer.covers_frontier(partition, &ours.frontier, reported)
+        {
             peer.schedule_pull(partition, PullReason::Gap);
             return false;
         }
@@ -171,7 +191,7 @@ impl Engine {
         }
     }
 
-    /// Records that a record no longer waits for the store. If it could not be stored, the peer's
+    /// Ends what [`Self::begin_push`] began. If it could not be stored, the peer's
     /// report shows what is missing.
     pub(super) fn end_push(&mut self, sender: ReplicaId) {
         if let Some(peer) = self.peers.known(sender) {

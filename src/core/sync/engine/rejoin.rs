@@ -126,7 +126,7 @@ impl Engine {
                 } else {
                     self.has_rejoined_since_eviction(partition)
                 };
-                if is_over || !self.takes(replica, partition) {
+                if is_over || !self.accepts_from(replica, partition) {
                     continue;
                 }
                 self.pulls.forget_interrupted(partition);

@@ -39,7 +39,7 @@ impl Engine {
         peer: ReplicaId,
         partition: PartitionId,
     ) {
-        if self.repair.is_some() || !self.takes(peer, partition) {
+        if self.repair.is_some() || !self.accepts_from(peer, partition) {
             return;
         }
         self.repair = Some(RepairSession::new(self.pulls.next_id(), peer, partition));
@@ -60,7 +60,7 @@ impl Engine {
             .retain(|(peer, partition), _| peers.contains(peer) && partitions.contains(*partition));
         for peer in peers {
             for partition in partitions.iter() {
-                if self.repair.is_some() || !self.takes(peer, partition) {
+                if self.repair.is_some() || !self.accepts_from(peer, partition) {
                     continue;
                 }
                 if self

@@ -36,7 +36,7 @@ impl Engine {
     }
 
     /// Returns true if this node takes data of a present partition from a peer.
-    pub(super) fn takes(&self, replica: ReplicaId, partition: PartitionId) -> bool {
+    pub(super) fn accepts_from(&self, replica: ReplicaId, partition: PartitionId) -> bool {
         self.scope(replica).contains(partition) && !self.shards.releasing.contains(partition)
     }
 

@@ -69,7 +69,7 @@ impl Engine {
         let checks_frontier = self.config.rules.checks_frontier_of_pulls;
         // An evicted store needs our horizon to end a rejoin.
         let is_horizon = partition == PartitionId::checkpoints() && step.view.layout().is_some();
-        let is_suspended = !self.exchanges(sender, partition) && !is_horizon;
+        let is_suspended = !self.syncs_with(sender, partition) && !is_horizon;
         if !fresh && (is_suspended || (is_behind_frontier && checks_frontier)) {
             step.send(sender, request.behind(&ours));
         } else {

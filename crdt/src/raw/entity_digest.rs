@@ -1,0 +1,39 @@
+//! The cells that replicas compare to check that their copies of an entity are equal.
+//!
+//! Each replica collects garbage at its own time. So the digest leaves out all that garbage
+//! collection may delete:
+//!
+//! - the cells of a hidden entity;
+//! - removals and clearings;
+//! - tombstones, except one that hides a value;
+//! - records of idempotency keys that expire, unless the value of the counter depends on them.
+
+use crate::raw::{Cell, Entity, Field, FieldKey, Timestamp, Value};
+
+impl Entity {
+    /// Returns the cells that the digest covers. Garbage collection does not change them.
+    pub fn digested(&self) -> impl Iterator<Item = (&FieldKey, &Cell)> {
+        let is_digested = self.digest_filter();
+        self.fields()
+            .flat_map(|(key, field)| field.cells().map(move |cell| (key, field, cell)))
+            .filter(move |(key, field, cell)| is_digested(key, field, cell))
+            .map(|(key, _, cell)| (key, cell))
+    }
+
+    /// Returns a function that says if a cell is one of [`Self::digested`]. In a visible entity
+    /// that is no [legacy counter](Self::is_legacy_counter), that depends only on its field.
+    pub fn digest_filter(&self) -> impl Fn(&FieldKey, &Field, &Cell) -> bool {
+        let is_visible = self.is_visible();
+        let needed = self.is_legacy_counter().then(|| self.needed_records());
+        move |key, field, cell| match (key, &cell.value) {
+            _ if !is_visible => false,
+            (FieldKey::Removal(_) | FieldKey::Clearing(_), _) => false,
+            (_, Value::Request(count)) => {
+                count.until == Timestamp::MAX
+                    || needed.as_ref().is_some_and(|keys| keys.contains(key))
+            }
+            (_, Value::Tombstone) => core::ptr::eq(cell, field.winner()) && field.hides_a_value(),
+            _ => true,
+        }
+    }
+}

@@ -1,0 +1,133 @@
+//! The bytes of `wal.log`: its header and its records. Numbers are big-endian.
+//!
+//! Each record begins with the *marker* of the file: 16 random bytes that no client knows. So no
+//! stored value can look like a record.
+//!
+//! Each record also has a *chain*: a hash over its own bytes and the chain of the previous record.
+//! `data.redb` stores the chain of its last group. So the chain proves that a record is undamaged,
+//! and that it was written on top of that very file.
+
+use std::{ops::Range, path::Path};
+
+use grapevine_model::short_hash;
+use grapevine_util::codec;
+use uuid::Uuid;
+
+use crate::{CommitGroup, StoreError};
+
+const MAGIC: &[u8; 8] = b"GRAPEWAL";
+
+/// The format of the whole data directory. Raise it whenever the format of the data in either file
+/// changes, so that the store refuses directories of other versions.
+pub(super) const DIRECTORY_FORMAT: u8 = 15;
+/// The format of version 0.2.0. A start converts such a directory.
+const OLDEST_FORMAT: u8 = 13;
+
+// The fields of the header of the file.
+const FORMAT: usize = MAGIC.len();
+const STORE_ID: Range<usize> = 9..25;
+const FILE_MARKER: Range<usize> = 25..41;
+
+/// The length of a record before its group.
+pub(super) const RECORD_HEADER_BYTES: usize = 60;
+
+// The fields of the header of a record.
+const MARKER: Range<usize> = 0..16;
+const NUMBER: Range<usize> = 16..24;
+const LENGTH: Range<usize> = 24..28;
+const PREVIOUS_CHAIN: Range<usize> = 28..44;
+const CHAIN: Range<usize> = 44..60;
+
+pub(super) type Marker = [u8; 16];
+
+/// A record that was read back unchanged.
+pub(super) struct Record {
+    pub(super) bytes: Vec<u8>,
+    pub(super) previous_chain: u128,
+    pub(super) chain: u128,
+}
+
+impl Record {
+    /// Returns `None` if the bytes are not as they were written.
+    pub(super) fn verify(mut bytes: Vec<u8>) -> Option<Self> {
+        let chain = u128::from_be_bytes(field(&bytes, CHAIN));
+        bytes[CHAIN].fill(0);
+        (short_hash(&bytes) == chain).then(|| Self {
+            previous_chain: u128::from_be_bytes(field(&bytes, PREVIOUS_CHAIN)),
+            chain,
+            bytes,
+        })
+    }
+
+    pub(super) fn decode(&self) -> Result<CommitGroup, StoreError> {
+        codec::decode(&self.bytes[RECORD_HEADER_BYTES..]).map_err(|source| StoreError::Row {
+            table: "wal.log",
+            source,
+        })
+    }
+}
+
+/// Returns the number of the group, if a record begins with `header`.
+pub(super) fn record_number(header: &[u8], marker: &Marker) -> Option<u64> {
+    (header[MARKER] == *marker).then(|| u64::from_be_bytes(field(header, NUMBER)))
+}
+
+/// Returns the length of the record with `header`. The header may be damaged.
+pub(super) fn record_length(header: &[u8]) -> usize {
+    usize::try_from(u32::from_be_bytes(field(header, LENGTH))).unwrap_or(usize::MAX)
+}
+
+/// Writes the record of `group` into `record`, and returns its chain.
+pub(crate) fn encode_record(
+    record: &mut Vec<u8>,
+    marker: &Marker,
+    group: &CommitGroup,
+    previous_chain: u128,
+) -> Result<u128, StoreError> {
+    record.clear();
+    record.resize(RECORD_HEADER_BYTES, 0);
+    codec::encode_into(group, record)?;
+    let length = u32::try_from(record.len()).map_err(|_| StoreError::Exhausted)?;
+    record[MARKER].copy_from_slice(marker);
+    record[NUMBER].copy_from_slice(&group.number.to_be_bytes());
+    record[LENGTH].copy_from_slice(&length.to_be_bytes());
+    record[PREVIOUS_CHAIN].copy_from_slice(&previous_chain.to_be_bytes());
+    let chain = short_hash(record);
+    record[CHAIN].copy_from_slice(&chain.to_be_bytes());
+    Ok(chain)
+}
+
+/// Encodes the header: the magic bytes, the format of the directory, the store id, the marker, and
+/// a hash.
+///
+/// The hash is always that of the oldest format. So an upgrade changes one byte, and a power
+/// failure cannot leave half of the change.
+pub(super) fn encode_header(format: u8, store_id: Uuid, marker: &Marker) -> Vec<u8> {
+    let mut header = [MAGIC, &[OLDEST_FORMAT][..], store_id.as_bytes(), marker].concat();
+    let hash = short_hash(&header);
+    header.extend_from_slice(&hash.to_be_bytes());
+    header[FORMAT] = format;
+    header
+}
+
+/// Decodes a header. Returns `None` if it is damaged or was never written.
+pub(super) fn parse_header(
+    header: &[u8],
+    directory: &Path,
+) -> Result<Option<(Uuid, Marker)>, StoreError> {
+    if header.starts_with(MAGIC) && !(OLDEST_FORMAT..=DIRECTORY_FORMAT).contains(&header[FORMAT]) {
+        return Err(StoreError::OtherVersion {
+            directory: directory.to_owned(),
+        });
+    }
+    let store_id = Uuid::from_bytes(field(header, STORE_ID));
+    let marker = field(header, FILE_MARKER);
+    let is_valid = header.starts_with(&encode_header(header[FORMAT], store_id, &marker));
+    Ok(is_valid.then_some((store_id, marker)))
+}
+
+fn field<const N: usize>(bytes: &[u8], range: Range<usize>) -> [u8; N] {
+    bytes[range]
+        .try_into()
+        .expect("the range of a field is as long as the field")
+}
