@@ -3,49 +3,104 @@
 //! Decoding such an entity costs far more than reading one field. A view never changes, so an
 //! entry is never stale.
 
-use std::{collections::VecDeque, sync::Mutex};
+use std::sync::Mutex;
 
 use grapevine_util::mutex::lock;
+use lru::LruCache;
 
 use crate::{StoreError, StoredEntity};
 
 /// Maximum size of the rows of the cached entities, which take up to six times as much memory.
 const MAX_ROW_BYTES: usize = 16 * 1024 * 1024;
 
-/// The key of a row, its length and its entity. The most recently used is the first.
 #[derive(Default)]
-pub(super) struct EntityCache(Mutex<VecDeque<(Vec<u8>, usize, StoredEntity)>>);
+pub(super) struct EntityCache(Mutex<Entries>);
 
 impl EntityCache {
-    /// Returns the entity in the row `key`, which has `length` bytes.
+    /// Returns the entity in the row `key`, which has `row_bytes` bytes.
     pub(super) fn get_or_read(
         &self,
         key: &[u8],
-        length: usize,
+        row_bytes: usize,
         read: impl FnOnce() -> Result<StoredEntity, StoreError>,
     ) -> Result<StoredEntity, StoreError> {
-        let cached = lock(&self.0)
-            .iter()
-            .find(|(cached, ..)| cached == key)
-            .map(|(.., stored)| stored.clone());
-        let stored = cached.map_or_else(read, Ok)?;
-        if stored.entity.is_large() && length <= MAX_ROW_BYTES {
-            let mut entries = lock(&self.0);
-            let mut bytes = 0;
-            entries.retain(|(other, ..)| other != key);
-            entries.push_front((key.to_vec(), length, stored.clone()));
-            let fitting = entries
-                .iter()
-                .take_while(|(_, length, _)| {
-                    bytes += length;
-                    bytes <= MAX_ROW_BYTES
-                })
-                .count();
-            let evicted = entries.split_off(fitting);
-            // Freeing takes milliseconds.
-            drop(entries);
+        if let Some(entry) = lock(&self.0).by_key.get(key) {
+            return Ok(entry.stored.clone());
+        }
+        let stored = read()?;
+        if stored.entity.is_large() && row_bytes <= MAX_ROW_BYTES {
+            let entry = Entry {
+                stored: stored.clone(),
+                row_bytes,
+            };
+            let evicted = lock(&self.0).insert(key, entry);
+            // Freeing takes milliseconds, so it happens without the lock.
             drop(evicted);
         }
         Ok(stored)
+    }
+}
+
+struct Entry {
+    stored: StoredEntity,
+    row_bytes: usize,
+}
+
+struct Entries {
+    by_key: LruCache<Vec<u8>, Entry>,
+    /// The sum over all entries.
+    row_bytes: usize,
+}
+
+impl Default for Entries {
+    fn default() -> Self {
+        Self {
+            by_key: LruCache::unbounded(),
+            row_bytes: 0,
+        }
+    }
+}
+
+impl Entries {
+    /// Adds an entry, and returns those that it has evicted.
+    fn insert(&mut self, key: &[u8], entry: Entry) -> Vec<Entry> {
+        // Two threads can read the same row at the same time.
+        if !self.by_key.contains(key) {
+            self.row_bytes += entry.row_bytes;
+            self.by_key.put(key.to_vec(), entry);
+        }
+        let mut evicted = Vec::new();
+        while self.row_bytes > MAX_ROW_BYTES
+            && let Some((_, oldest)) = self.by_key.pop_lru()
+        {
+            self.row_bytes -= oldest.row_bytes;
+            evicted.push(oldest);
+        }
+        evicted
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_full_cache_evicts_the_least_recently_used_entity() {
+        let half = || Entry {
+            stored: StoredEntity::default(),
+            row_bytes: MAX_ROW_BYTES / 2,
+        };
+        let cache = EntityCache::default();
+        let is_cached = |key| {
+            cache
+                .get_or_read(key, 0, || Err(StoreError::Closed))
+                .is_ok()
+        };
+        for key in [b"a", b"b", b"b"] {
+            lock(&cache.0).insert(key, half());
+        }
+        assert!(is_cached(b"a"));
+        lock(&cache.0).insert(b"c", half());
+        assert!(is_cached(b"a") && !is_cached(b"b") && is_cached(b"c"));
     }
 }
