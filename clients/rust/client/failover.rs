@@ -13,6 +13,7 @@ use std::{
 };
 
 use futures_util::future::select_all;
+use grapevine_util::backoff::Backoff;
 use hyper::Request;
 use tokio::{
     runtime::Handle,
@@ -64,7 +65,7 @@ impl Failover {
     pub(super) async fn unless_frozen<F: Future>(
         self: &Arc<Self>,
         node: usize,
-        mut pause: Duration,
+        pause: Duration,
         may_give_up: bool,
         response: F,
     ) -> Option<F::Output> {
@@ -72,12 +73,12 @@ impl Failover {
             return Some(response.await);
         }
         let frozen = async {
+            let mut backoff = Backoff::new(pause, MAX_CHECK_TIME);
             loop {
-                sleep(pause).await;
+                sleep(backoff.next_delay()).await;
                 if Box::pin(self.is_frozen(node)).await && may_give_up {
                     return;
                 }
-                pause = MAX_CHECK_TIME.min(pause * 2);
             }
         };
         let mut guard = CancelGuard(self, Some(node));

@@ -7,6 +7,7 @@
 
 use std::time::Duration;
 
+use grapevine_util::backoff::Backoff;
 use hyper::Method;
 use tokio::time::sleep;
 
@@ -55,7 +56,7 @@ pub(super) struct RetryState<'a> {
     call: &'a Call,
     first: usize,
     attempt: usize,
-    pause: Duration,
+    backoff: Backoff,
     unreached: Vec<(String, String)>,
     /// The nodes on which an earlier attempt may have happened.
     in_doubt: Vec<usize>,
@@ -71,7 +72,7 @@ impl<'a> RetryState<'a> {
             call,
             first,
             attempt: 0,
-            pause: FIRST_ROUND_PAUSE,
+            backoff: Backoff::new(FIRST_ROUND_PAUSE, MAX_ROUND_PAUSE),
             unreached: Vec::new(),
             in_doubt: Vec::new(),
             last: None,
@@ -96,8 +97,7 @@ impl<'a> RetryState<'a> {
             return None;
         }
         if self.attempt > 0 && self.attempt.is_multiple_of(nodes) {
-            sleep(self.pause).await;
-            self.pause = (self.pause * 2).min(MAX_ROUND_PAUSE);
+            sleep(self.backoff.next_delay()).await;
             self.unreached.clear();
         }
         self.attempt += 1;
@@ -125,8 +125,8 @@ impl<'a> RetryState<'a> {
             Failure::Fatal(error) => (error, false, false),
             Failure::NoResponse(why) => (ClientError::NoResponse { node, why, write }, write, true),
             Failure::Refused(problem) => {
-                let after = problem.retry_after.unwrap_or_default();
-                self.pause = self.pause.max(after).min(MAX_ROUND_PAUSE);
+                self.backoff
+                    .raise_to(problem.retry_after.unwrap_or_default());
                 let may_be_done = write && problem.may_have_happened();
                 let is_retryable = problem.is_retryable();
                 (ClientError::Problem(problem), may_be_done, is_retryable)

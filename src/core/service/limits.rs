@@ -6,6 +6,7 @@ use std::{
 };
 
 use grapevine_cluster::ClusterView;
+use grapevine_util::{backoff::Backoff, mutex::lock};
 use tokio::sync::Semaphore;
 
 use crate::{
@@ -29,9 +30,9 @@ pub(crate) struct Limits {
     /// For requests that wait for writes from other nodes.
     sessions: FairSemaphore,
     /// Limits how often these requests make the node ask its peers.
-    sync_backoff: Mutex<Option<Backoff>>,
+    sync_throttle: Mutex<SyncThrottle>,
     /// Public tokens have their own, so that a visitor cannot slow down other clients.
-    public_sync_backoff: Mutex<Option<Backoff>>,
+    public_sync_throttle: Mutex<SyncThrottle>,
     /// For reads that wait for a counter to reach a value.
     pub(crate) counters: FairSemaphore,
     /// Allows one import of a bundle at a time.
@@ -44,8 +45,8 @@ impl Default for Limits {
     fn default() -> Self {
         Self {
             sessions: FairSemaphore::new(MAX_WAITING_REQUESTS),
-            sync_backoff: Mutex::default(),
-            public_sync_backoff: Mutex::default(),
+            sync_throttle: Mutex::default(),
+            public_sync_throttle: Mutex::default(),
             counters: FairSemaphore::new(MAX_WAITING_FOR_COUNTERS),
             bundle_imports: Semaphore::new(1),
             backups: Arc::new(Semaphore::new(1)),
@@ -53,11 +54,19 @@ impl Default for Limits {
     }
 }
 
-/// The last question to the peers, and the least time until the next.
-#[derive(Clone, Copy, Debug)]
-struct Backoff {
-    last: Instant,
-    pause: Duration,
+/// Limits how often this node asks its peers for new writes.
+struct SyncThrottle {
+    last_request: Option<Instant>,
+    backoff: Backoff,
+}
+
+impl Default for SyncThrottle {
+    fn default() -> Self {
+        Self {
+            last_request: None,
+            backoff: Backoff::new(SYNC_REQUEST_PERIOD, MAX_METERED_SYNC_PERIOD),
+        }
+    }
 }
 
 impl Limits {
@@ -69,43 +78,38 @@ impl Limits {
     /// Asks the peers for new writes, once for all waiting requests. A client can wait for writes
     /// that do not exist, so a node that pays for each byte asks less and less often.
     pub(super) fn request_sync(&self, cluster: &dyn ClusterView, caller: Option<&Caller>) {
-        let mut backoff = self.backoff(caller);
-        let is_metered = || {
-            cluster
-                .driver()
-                .is_some_and(|driver| driver.local().metered)
-        };
-        let pause = match *backoff {
-            Some(Backoff { last, pause }) if last.elapsed() < pause => return,
-            Some(Backoff { last, pause })
-                if is_metered() && last.elapsed() < BACKOFF_RESET_AFTER =>
-            {
-                MAX_METERED_SYNC_PERIOD.min(2 * pause)
-            }
-            Some(_) | None => SYNC_REQUEST_PERIOD,
-        };
-        let last = Instant::now();
-        *backoff = Some(Backoff { last, pause });
+        let mut throttle = self.throttle(caller);
+        let elapsed = throttle
+            .last_request
+            .map_or(Duration::MAX, |time| time.elapsed());
+        if elapsed < throttle.backoff.delay() {
+            return;
+        }
+        let is_metered = cluster
+            .driver()
+            .is_some_and(|driver| driver.local().metered);
+        if is_metered && elapsed < BACKOFF_RESET_AFTER {
+            throttle.backoff.next_delay();
+        } else {
+            throttle.backoff.reset();
+        }
+        throttle.last_request = Some(Instant::now());
         cluster.probe_peers();
     }
 
     /// Notes that the writes for which a client has waited did exist. A visitor could cause that
     /// with its own counts, so public tokens are left out.
     pub(super) fn reset_backoff(&self, caller: &Caller) {
-        if !caller.is_public()
-            && let Some(backoff) = &mut *self.backoff(None)
-        {
-            backoff.pause = SYNC_REQUEST_PERIOD;
+        if !caller.is_public() {
+            lock(&self.sync_throttle).backoff.reset();
         }
     }
 
-    fn backoff(&self, caller: Option<&Caller>) -> MutexGuard<'_, Option<Backoff>> {
-        let is_public = caller.is_some_and(Caller::is_public);
-        let backoff = if is_public {
-            &self.public_sync_backoff
+    fn throttle(&self, caller: Option<&Caller>) -> MutexGuard<'_, SyncThrottle> {
+        if caller.is_some_and(Caller::is_public) {
+            lock(&self.public_sync_throttle)
         } else {
-            &self.sync_backoff
-        };
-        backoff.lock().expect("no holder of the lock panics")
+            lock(&self.sync_throttle)
+        }
     }
 }

@@ -34,6 +34,11 @@ impl Backoff {
         delay
     }
 
+    /// Makes the current delay at least `delay`, within the limit.
+    pub fn raise_to(&mut self, delay: Duration) {
+        self.delay = self.delay.max(delay).min(self.max);
+    }
+
     /// Goes back to the first delay.
     pub const fn reset(&mut self) {
         self.delay = self.first;

@@ -10,8 +10,9 @@ use super::{
     divergence::{Attempts, Divergences},
     peer::Peers,
     state::{
-        backoff::Backoff, evictions::Evictions, gc::GcState, pulls::Pulls, rejoin::RejoinSession,
-        repair::RepairSession, reports::Reports, shards::Shards, tickets::Tickets,
+        evictions::Evictions, gc::GcState, pauses::TransferPauses, pulls::Pulls,
+        rejoin::RejoinSession, repair::RepairSession, reports::Reports, shards::Shards,
+        tickets::Tickets,
     },
     topology::Topology,
 };
@@ -22,7 +23,7 @@ pub struct Engine {
     pub(super) config: EngineConfig,
     pub(super) peers: Peers,
     pub(super) pulls: Pulls,
-    pub(super) backoff: Backoff,
+    pub(super) pauses: TransferPauses,
     /// The time of the next random probe.
     pub(super) next_probe_ms: Option<u64>,
     pub(super) reports: Reports,

@@ -341,7 +341,7 @@ impl Engine {
         }
         if self.repair.is_none()
             && let Some(partition) = self.divergences.due(step, sender)
-            && !self.backoff.is_paused(partition, step.now.monotonic_ms)
+            && !self.pauses.is_paused(partition, step.now.monotonic_ms)
         {
             self.begin_repair(step, sender, partition);
         }
@@ -350,7 +350,7 @@ impl Engine {
 
     fn tick(&mut self, step: &mut Step<'_>, rng: &mut dyn Rng) {
         self.shards.wake();
-        if self.backoff.waits_for_space() && step.view.has_space() {
+        if self.pauses.waits_for_space() && step.view.has_space() {
             self.catch_up(step);
         }
         self.interrupt_stalled(step);

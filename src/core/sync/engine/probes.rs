@@ -7,7 +7,7 @@
 use grapevine_crdt::raw::ReplicaId;
 use rand::{Rng, RngExt};
 
-use super::{Now, core::Engine, peer::Peer, state::backoff::Backoff, step::Step};
+use super::{Now, core::Engine, peer::Peer, state::pauses::TransferPauses, step::Step};
 use crate::Message;
 
 /// After a pull, a peer is probed again only if its last probe is at least this old, in
@@ -44,7 +44,7 @@ impl Engine {
 
     /// Ends all pauses, and compares the data with that of each peer again.
     pub(super) fn catch_up(&mut self, step: &mut Step<'_>) {
-        self.backoff = Backoff::default();
+        self.pauses = TransferPauses::default();
         for peer in self.peers.iter_up() {
             peer.has_compared = false;
         }

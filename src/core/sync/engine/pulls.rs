@@ -98,7 +98,7 @@ impl Engine {
         reason: PullReason,
     ) -> bool {
         let holds_nothing = self.holds_nothing(step.view, partition);
-        if self.backoff.is_paused(partition, step.now.monotonic_ms)
+        if self.pauses.is_paused(partition, step.now.monotonic_ms)
             || !self.may_pull(replica, partition, holds_nothing)
         {
             return false;

@@ -109,7 +109,7 @@ impl Engine {
             let relation = self.relation(replica);
             let is_mutual = self.is_in_other_half(replica);
             while let Some((partition, frontier)) = self.next_rejoin(replica) {
-                if self.backoff.is_paused(partition, step.now.monotonic_ms) {
+                if self.pauses.is_paused(partition, step.now.monotonic_ms) {
                     continue;
                 }
                 let ours = step.view.partition(partition);

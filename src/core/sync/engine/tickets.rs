@@ -45,7 +45,7 @@ impl Engine {
             return self.start_transfers(step);
         };
         if let Purpose::Claim(_) | Purpose::Rejoin(_) = purpose {
-            self.backoff.record_success(partition);
+            self.pauses.record_success(partition);
             if partition == PartitionId::member_list() {
                 self.record_member_contact();
             }
@@ -82,7 +82,7 @@ impl Engine {
         };
         // Only pulls, rejoins and repairs can be paused, because this node requests their cells.
         if purpose.brings_older() {
-            self.backoff
+            self.pauses
                 .record_failure(partition, step.now.monotonic_ms, step.view.has_space());
         }
         match purpose {

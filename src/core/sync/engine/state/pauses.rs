@@ -1,0 +1,78 @@
+//! The pauses of transfers whose data the store has refused. Without them, a node with a full disk
+//! would download the same pages again and again.
+
+use std::{collections::BTreeMap, time::Duration};
+
+use grapevine_model::{PartitionId, PartitionSet};
+use grapevine_util::backoff::Backoff;
+
+/// The pauses after a repeated failure.
+const BACKOFF: Backoff = Backoff::new(Duration::from_secs(1), Duration::from_secs(300));
+/// The pauses while the store has no space. It still takes a page that has only deletions.
+const NO_SPACE_BACKOFF: Backoff = Backoff::new(Duration::from_secs(60), Duration::from_secs(3_600));
+
+/// The pauses of all partitions.
+#[derive(Debug, Default)]
+pub(crate) struct TransferPauses {
+    partitions: BTreeMap<PartitionId, Pause>,
+    /// The pause of all user data, until the store has space again.
+    no_space: Option<Pause>,
+}
+
+#[derive(Debug)]
+struct Pause {
+    backoff: Backoff,
+    until: Duration,
+}
+
+impl Pause {
+    const fn new(backoff: Backoff) -> Self {
+        Self {
+            backoff,
+            until: Duration::ZERO,
+        }
+    }
+
+    fn is_active(&self, now_ms: u64) -> bool {
+        Duration::from_millis(now_ms) < self.until
+    }
+
+    /// Begins the next, longer pause. Failures during a pause are those of earlier transfers.
+    fn begin(&mut self, now_ms: u64) {
+        if !self.is_active(now_ms) {
+            self.until = Duration::from_millis(now_ms) + self.backoff.next_delay();
+        }
+    }
+}
+
+impl TransferPauses {
+    pub(crate) fn record_failure(&mut self, partition: PartitionId, now_ms: u64, has_space: bool) {
+        if !has_space {
+            self.no_space
+                .get_or_insert(Pause::new(NO_SPACE_BACKOFF))
+                .begin(now_ms);
+        }
+        // The first failure of a partition causes no pause.
+        self.partitions
+            .entry(partition)
+            .and_modify(|pause| pause.begin(now_ms))
+            .or_insert(Pause::new(BACKOFF));
+    }
+
+    pub(crate) fn record_success(&mut self, partition: PartitionId) {
+        self.partitions.remove(&partition);
+    }
+
+    pub(crate) const fn waits_for_space(&self) -> bool {
+        self.no_space.is_some()
+    }
+
+    pub(crate) fn is_paused(&self, partition: PartitionId, now_ms: u64) -> bool {
+        let shared = self
+            .no_space
+            .iter()
+            .filter(|_| PartitionSet::USER.contains(partition));
+        let mut pauses = shared.chain(self.partitions.get(&partition));
+        pauses.any(|pause| pause.is_active(now_ms))
+    }
+}
