@@ -15,7 +15,7 @@ use std::{
 use grapevine_api::{RebalanceBody, Replacement};
 use grapevine_cluster::ShardMap;
 use grapevine_model::{PartitionId, PartitionSet};
-use grapevine_service::Service;
+use grapevine_service::{Service, rebalance};
 use grapevine_util::backoff::Backoff;
 use tokio::time::{Instant, sleep};
 
@@ -67,8 +67,7 @@ impl Takeover {
                     replace,
                     ..RebalanceBody::default()
                 };
-                let result =
-                    grapevine_rebalance::rebalance(&service, &service.admit_owner(), &body).await;
+                let result = rebalance::rebalance(&service, &service.admit_owner(), &body).await;
                 if let Err(error) = result {
                     tracing::warn!(%error, "cannot take over the partitions of the replaced member yet");
                     self.progress().refusal = Some(error.to_string());

@@ -4,8 +4,8 @@
 //! or a status code.
 //!
 //! Writes are [`commands`], and reads begin in `reads`. `live` has the listeners, and `concern` waits
-//! for copies. A cluster with a layout adds `sharding` and `hints`. A feature plugs in by the traits
-//! [`Feature`] and [`FeatureCommand`].
+//! for copies. A cluster with a layout adds `sharding`, `hints` and [`rebalance`]. A feature plugs
+//! in by the traits [`Feature`] and [`FeatureCommand`].
 
 mod audit;
 mod bundles;
@@ -31,6 +31,7 @@ mod page;
 mod preconditions;
 mod reader;
 mod reads;
+pub mod rebalance;
 mod recovery;
 #[allow(
     clippy::module_inception,

@@ -1,6 +1,7 @@
 //! `/v1/cluster/layout`, `locate` and `rebalance`: the owners of the partitions.
 
 use grapevine_api::{ClusterLayout, KeyLocation, RebalanceBody, RebalancePlan};
+use grapevine_service::rebalance;
 use serde::Deserialize;
 use utoipa::IntoParams;
 
@@ -14,7 +15,7 @@ use crate::request::{ApiRequest, ApiResult, ok_json};
     responses((status = 200, description = "The layout as this node sees it", body = ClusterLayout))
 )]
 pub(crate) async fn get(request: ApiRequest) -> ApiResult {
-    let layout = grapevine_rebalance::cluster_layout(&request.state, &request.caller).await?;
+    let layout = rebalance::cluster_layout(&request.state, &request.caller).await?;
     ok_json(&layout)
 }
 
@@ -34,7 +35,7 @@ pub(crate) struct LocateQuery {
     responses((status = 200, description = "Its partition and its owners", body = KeyLocation))
 )]
 pub(crate) async fn locate(request: ApiRequest<LocateQuery>) -> ApiResult {
-    let location = grapevine_rebalance::locate(&request.state, &request.caller, &request.query.key);
+    let location = rebalance::locate(&request.state, &request.caller, &request.query.key);
     ok_json(&location.await?)
 }
 
@@ -54,6 +55,6 @@ pub(crate) async fn locate(request: ApiRequest<LocateQuery>) -> ApiResult {
 )]
 pub(crate) async fn rebalance(mut request: ApiRequest) -> ApiResult {
     let body: RebalanceBody = request.json().await?;
-    let plan = grapevine_rebalance::rebalance(&request.state, &request.caller, &body).await?;
+    let plan = rebalance::rebalance(&request.state, &request.caller, &body).await?;
     ok_json(&plan)
 }

@@ -5,7 +5,7 @@ use std::time::Duration;
 use axum::http::StatusCode;
 use grapevine_api::{ClusterStatus, Converged, LeaveResult, Nothing};
 use grapevine_crdt::raw::ReplicaId;
-use grapevine_service::Convergence;
+use grapevine_service::{Convergence, rebalance};
 use serde::Deserialize;
 use serde_json::json;
 use utoipa::IntoParams;
@@ -176,6 +176,6 @@ pub(crate) async fn leave(mut request: ApiRequest<LeaveQuery>) -> ApiResult {
     let wait = request.query.wait.at_most(MAX_LEAVE_WAIT)?;
     let Nothing {} = request.json_or_default().await?;
     let wait = wait.unwrap_or(DEFAULT_LEAVE_WAIT);
-    grapevine_rebalance::leave_cluster(&request.state, &request.caller, wait).await?;
+    rebalance::leave_cluster(&request.state, &request.caller, wait).await?;
     ok_json(&LeaveResult { left: true })
 }

@@ -9,14 +9,14 @@ use futures_util::future::BoxFuture;
 use grapevine_api::{RebalanceBody, RebalancePlan, Replacement};
 use grapevine_cluster::MemberList;
 use grapevine_model::{Layout, PartitionSet, Role, StoredLayout};
-use grapevine_service::{Caller, Service, ServiceError};
 use tokio::time::{Instant, timeout, timeout_at};
 use uuid::Uuid;
 
-use crate::{
+use super::{
     plan,
     survey::{LAYOUT_TIMEOUT, Survey, refusal},
 };
+use crate::{Caller, Service, ServiceError};
 
 /// The number of times that a replacement stores its layout. Of two changes at the same time, only
 /// the later one stays.

@@ -4,10 +4,10 @@ use grapevine_api::{MemberMoves, RebalancePlan, Replacement};
 use grapevine_model::{
     FeatureSet, Layout, LayoutMember, PartitionId, PartitionSet, PlacementError, PlacementLimits,
 };
-use grapevine_service::{Capacity, ServiceError, long_read};
 use uuid::Uuid;
 
-use crate::survey::{Survey, layout_member, numbers, refusal};
+use super::survey::{Survey, layout_member, numbers, refusal};
+use crate::{Capacity, ServiceError, long_read};
 
 const BYTES_PER_MIB: u64 = 1 << 20;
 
@@ -15,7 +15,7 @@ const BYTES_PER_MIB: u64 = 1 << 20;
 ///
 /// If owners were only removed, or one is absent, this is a *repair*: it makes the missing copies
 /// and moves nothing else.
-pub(crate) async fn spread(
+pub(super) async fn spread(
     survey: &Survey,
     replication_factor: Option<u8>,
     leaving: &[Uuid],
@@ -88,7 +88,7 @@ fn only_loses_owners(previous: &Layout, members: &[(LayoutMember, PartitionSet)]
 }
 
 /// Returns the store that is replaced, and the layout after that.
-pub(crate) fn replace(
+pub(super) fn replace(
     survey: &Survey,
     Replacement { old, new }: &Replacement,
 ) -> Result<(Uuid, Layout), ServiceError> {
@@ -137,7 +137,7 @@ pub(crate) fn replace(
 }
 
 /// Returns the moves that lead to `layout`. Fails if a member has too little space for them.
-pub(crate) fn moves(
+pub(super) fn moves(
     survey: &Survey,
     layout: &Layout,
     lost: PartitionSet,
@@ -193,7 +193,7 @@ pub(crate) fn moves(
 }
 
 /// Names the members that lack a zone although others have one.
-pub(crate) fn zone_warnings(members: &[LayoutMember]) -> Vec<String> {
+pub(super) fn zone_warnings(members: &[LayoutMember]) -> Vec<String> {
     let has_zones = members.iter().any(|member| !member.zone.is_empty());
     let lacking = members
         .iter()
@@ -229,7 +229,7 @@ fn check_space(moves: &MemberMoves, write_fault: Option<String>) -> Result<(), S
 
 /// Refuses an owner that lacks a feature of another member, because that member would send it
 /// requests that it cannot serve.
-pub(crate) fn check_features(survey: &Survey, leaving: &[Uuid]) -> Result<(), ServiceError> {
+pub(super) fn check_features(survey: &Survey, leaving: &[Uuid]) -> Result<(), ServiceError> {
     let entries = survey.members.iter().map(|member| &member.entry);
     let members = entries.filter(|member| !leaving.contains(&member.store_id));
     for owner in members.clone().filter(|member| member.weight > 0) {
@@ -249,7 +249,7 @@ pub(crate) fn check_features(survey: &Survey, leaving: &[Uuid]) -> Result<(), Se
     Ok(())
 }
 
-pub(crate) fn check_loss(lost: PartitionSet, accepted: &[u8]) -> Result<(), ServiceError> {
+pub(super) fn check_loss(lost: PartitionSet, accepted: &[u8]) -> Result<(), ServiceError> {
     let accepted = accepted.iter().copied().map(PartitionId::new).collect();
     let lost = lost.difference(accepted);
     if lost.is_empty() {

@@ -5,11 +5,12 @@ use std::{sync::Arc, time::Duration};
 use futures_util::future::try_join_all;
 use grapevine_cluster::{Member, MemberList, MemberStatus, Route};
 use grapevine_model::{Condition, Layout, LayoutMember, PartitionId, PartitionSet, StoredLayout};
-use grapevine_service::{Capacity, CapacityCall, Service, ServiceError, long_read};
 use tokio::time::{Instant, sleep};
 
+use crate::{Capacity, CapacityCall, Service, ServiceError, long_read};
+
 /// The longest wait until a stored layout is on all members, or in the shard map of this node.
-pub(crate) const LAYOUT_TIMEOUT: Duration = Duration::from_secs(5);
+pub(super) const LAYOUT_TIMEOUT: Duration = Duration::from_secs(5);
 /// The longest wait for the response of a member.
 const CAPACITY_TIMEOUT: Duration = Duration::from_secs(5);
 /// A survey that lacks a member is repeated for this long: it may have just started.
@@ -18,27 +19,27 @@ const LINK_TIMEOUT: Duration = Duration::from_secs(2);
 const SURVEY_PERIOD: Duration = Duration::from_millis(100);
 
 /// The state of the cluster before a change of its layout.
-pub(crate) struct Survey {
+pub(super) struct Survey {
     /// The layout that all responding members have.
-    pub(crate) stored: Option<Arc<StoredLayout>>,
+    pub(super) stored: Option<Arc<StoredLayout>>,
     /// All members, by name.
-    pub(crate) members: Vec<SurveyedMember>,
+    pub(super) members: Vec<SurveyedMember>,
 }
 
-pub(crate) struct SurveyedMember {
-    pub(crate) entry: Member,
+pub(super) struct SurveyedMember {
+    pub(super) entry: Member,
     /// The status of each of its incarnations on the member list.
-    pub(crate) statuses: Vec<MemberStatus>,
+    pub(super) statuses: Vec<MemberStatus>,
     /// `None` if it is *absent*: it is down, or its disk cannot store a layout.
-    pub(crate) capacity: Option<Capacity>,
+    pub(super) capacity: Option<Capacity>,
     /// The partitions that it has. For an absent member, those that it may have.
-    pub(crate) present: PartitionSet,
+    pub(super) present: PartitionSet,
 }
 
 impl Survey {
     /// Asks the members until those that respond have the layout of this node. Without it, a new node
     /// would report its empty partitions as replicas.
-    pub(crate) async fn take(service: &Service) -> Result<Self, ServiceError> {
+    pub(super) async fn take(service: &Service) -> Result<Self, ServiceError> {
         let began = Instant::now();
         loop {
             let survey = Self::ask_all(service).await;
@@ -92,18 +93,18 @@ impl Survey {
         Ok(Self { stored, members })
     }
 
-    pub(crate) fn layout(&self) -> Option<&Layout> {
+    pub(super) fn layout(&self) -> Option<&Layout> {
         self.stored.as_ref().map(|stored| &*stored.layout)
     }
 
-    pub(crate) fn absent(&self) -> impl Iterator<Item = &SurveyedMember> {
+    pub(super) fn absent(&self) -> impl Iterator<Item = &SurveyedMember> {
         self.members
             .iter()
             .filter(|member| member.capacity.is_none())
     }
 
     /// Returns the partitions that no member has, not even an absent one.
-    pub(crate) fn lost(&self) -> PartitionSet {
+    pub(super) fn lost(&self) -> PartitionSet {
         let present = self.members.iter().map(|member| member.present);
         present.fold(PartitionSet::USER, PartitionSet::difference)
     }
@@ -167,11 +168,11 @@ fn indirect(name: &str, reason: &str) -> ServiceError {
     ))
 }
 
-pub(crate) fn refusal(detail: String) -> ServiceError {
+pub(super) fn refusal(detail: String) -> ServiceError {
     ServiceError::conflict(None, detail)
 }
 
-pub(crate) fn layout_member(entry: Member) -> LayoutMember {
+pub(super) fn layout_member(entry: Member) -> LayoutMember {
     LayoutMember {
         store: entry.store_id,
         name: entry.name,
@@ -180,6 +181,6 @@ pub(crate) fn layout_member(entry: Member) -> LayoutMember {
     }
 }
 
-pub(crate) fn numbers(partitions: PartitionSet) -> Vec<u8> {
+pub(super) fn numbers(partitions: PartitionSet) -> Vec<u8> {
     partitions.iter().map(PartitionId::get).collect()
 }

@@ -8,13 +8,13 @@ use grapevine_api::{
 };
 use grapevine_cluster::{ShardMap, ShardNode};
 use grapevine_model::{Collection, EntityId, Layout, LayoutMember, PartitionId, PartitionSet};
-use grapevine_service::{Caller, CapacityCall, Service, ServiceError, count_partitions};
 use uuid::Uuid;
 
-use crate::{
+use super::{
     plan::zone_warnings,
     survey::{layout_member, numbers},
 };
+use crate::{Caller, CapacityCall, Service, ServiceError, count_partitions};
 
 /// The longest wait for the sizes of a member's partitions.
 const SIZES_TIMEOUT: Duration = Duration::from_secs(1);
