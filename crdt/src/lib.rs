@@ -1,5 +1,6 @@
 #![doc = include_str!("../README.md")]
 #![warn(clippy::missing_errors_doc)]
+#![deny(clippy::disallowed_methods, clippy::disallowed_types)]
 
 mod g_counter;
 mod lww_map;

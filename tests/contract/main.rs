@@ -15,3 +15,4 @@ mod merging;
 mod openapi;
 mod peer_messages;
 mod releases;
+mod source_text;

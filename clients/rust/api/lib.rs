@@ -3,6 +3,8 @@
 //! The server, the client and the API description all use them. They only hold data: the service
 //! decides what the fields mean.
 
+#![deny(clippy::disallowed_methods, clippy::disallowed_types)]
+
 mod batch;
 mod bundles;
 mod card_data;

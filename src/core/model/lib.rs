@@ -3,6 +3,8 @@
 //! `counter`, `kv`, `topic` and `message` are typed views of [`grapevine_crdt::raw::Entity`]. These
 //! modules know nothing of storage, the network or HTTP, and get the time as an argument.
 
+#![deny(clippy::disallowed_methods, clippy::disallowed_types)]
+
 mod address;
 mod attributes;
 mod bearer;

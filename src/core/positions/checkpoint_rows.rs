@@ -1,6 +1,8 @@
 //! Reads the stored checkpoints. All functions are pure and work on anything that can be read as
 //! rows, so the simulation uses them too.
 
+#![deny(clippy::disallowed_methods, clippy::disallowed_types)]
+
 use std::{
     collections::{BTreeMap, BTreeSet},
     ops::ControlFlow,

@@ -5,6 +5,8 @@
 //! So an entity without later writes is the same for all pages, and the cursor cannot pass it
 //! unsent. Every other entity comes with the next reading. The cursor continues on any node.
 
+#![deny(clippy::disallowed_methods, clippy::disallowed_types)]
+
 use grapevine_crdt::raw::Entity;
 use grapevine_model::{
     Cut, EntityId, LogCursor, Moment, PageCursor, PartitionId, Position, Since, short_hash,

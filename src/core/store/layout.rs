@@ -1,6 +1,8 @@
 //! The encoding of rows. Keys sort in the order in which they are read, and values begin with a
 //! format byte.
 
+#![deny(clippy::disallowed_methods, clippy::disallowed_types)]
+
 use std::{collections::BTreeMap, sync::Arc};
 
 use bytes::Bytes;

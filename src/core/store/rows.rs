@@ -1,6 +1,8 @@
 //! Rows: sorted keys and values in a few tables. The layers above see only rows, wherever they are
 //! stored.
 
+#![deny(clippy::disallowed_methods, clippy::disallowed_types)]
+
 use std::{
     cmp::Ordering,
     collections::BTreeMap,

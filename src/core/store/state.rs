@@ -1,6 +1,8 @@
 //! The state that is kept in memory: one state for each partition, the root digest, and the
 //! high-water mark of the clock.
 
+#![deny(clippy::disallowed_methods, clippy::disallowed_types)]
+
 use std::{
     array,
     sync::{Arc, OnceLock},

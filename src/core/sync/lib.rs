@@ -3,6 +3,8 @@
 //! The [`engine`] is a pure state machine: events in, commands out. The crate `grapevine-cluster`
 //! runs it with real connections and the store. `docs/protocol.md` explains every message.
 
+#![deny(clippy::disallowed_methods, clippy::disallowed_types)]
+
 pub mod engine;
 mod messages;
 mod report;

@@ -5,6 +5,8 @@
 //! `tests` record the bytes, so that a compatible replacement stays possible. No other module uses
 //! bincode.
 
+#![deny(clippy::disallowed_methods, clippy::disallowed_types)]
+
 use bincode::config::{Configuration, Limit};
 use serde::{Serialize, de::DeserializeOwned};
 

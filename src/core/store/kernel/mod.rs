@@ -12,6 +12,8 @@
 //! `replace` is the only place where the row of an entity changes, together with its log rows,
 //! index rows and digest. `history` stores the earlier versions of entities.
 
+#![deny(clippy::disallowed_methods, clippy::disallowed_types)]
+
 mod counts;
 mod frontier;
 mod gc;

@@ -4,6 +4,8 @@
 //! A check reads every row, so it is too slow for a start. It keeps one entity at a time in memory,
 //! and changes nothing.
 
+#![deny(clippy::disallowed_methods, clippy::disallowed_types)]
+
 use std::{collections::BTreeMap, ops::ControlFlow};
 
 use grapevine_crdt::raw::{Dot, Timestamp};

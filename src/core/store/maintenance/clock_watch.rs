@@ -9,6 +9,8 @@
 //!
 //! This module is pure: the caller passes both clocks.
 
+#![deny(clippy::disallowed_methods, clippy::disallowed_types)]
+
 /// The smallest jump of the time of day against the monotonic clock that counts, in milliseconds. A
 /// smaller change is an adjustment.
 pub const CLOCK_LEAP_MS: u64 = 5_000;

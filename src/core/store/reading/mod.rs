@@ -1,5 +1,7 @@
 //! Reads of a snapshot, page by page.
 
+#![deny(clippy::disallowed_methods, clippy::disallowed_types)]
+
 pub(crate) mod census;
 pub(crate) mod changes;
 pub(crate) mod delta;

@@ -4,6 +4,8 @@
 //! A contact is a typed view of a [`grapevine_crdt::raw::Entity`]. `vcard` and `csv` read and write
 //! address book files. Everything here is pure, and gets the time as an argument.
 
+#![deny(clippy::disallowed_methods, clippy::disallowed_types)]
+
 mod address_parts;
 mod attributes;
 mod authors;

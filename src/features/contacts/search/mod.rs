@@ -9,6 +9,8 @@
 //!
 //! This module must not know HTTP, nor how rows are stored.
 
+#![deny(clippy::disallowed_methods, clippy::disallowed_types)]
+
 mod card_owner;
 mod duplicates;
 mod groups;

@@ -14,6 +14,8 @@
 //! all members. In the first case, one of them has stored each change or replacement of its group.
 //! In the second case, no member is left to vote elsewhere. Removed members must have stopped.
 
+#![deny(clippy::disallowed_methods, clippy::disallowed_types)]
+
 use std::{
     cmp::Reverse,
     collections::{BTreeMap, BTreeSet},

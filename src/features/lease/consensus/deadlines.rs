@@ -7,6 +7,8 @@
 //!
 //! The caller hands in the time, in milliseconds.
 
+#![deny(clippy::disallowed_methods, clippy::disallowed_types)]
+
 use std::collections::BTreeMap;
 
 use super::leases::Lease;

@@ -3,6 +3,8 @@
 //! A cluster has one group. It can come to know several: after its voters were lost, or when two
 //! clusters meet. Then every node chooses the group with the greatest [`VoterGroupId`].
 
+#![deny(clippy::disallowed_methods, clippy::disallowed_types)]
+
 use std::{
     cmp::Reverse,
     collections::{BTreeMap, BTreeSet},

@@ -7,6 +7,8 @@
 //! Invariants: a lease has at most one holder. Each new holder, of any lease, gets a greater
 //! [`FencingToken`] than all before.
 
+#![deny(clippy::disallowed_methods, clippy::disallowed_types)]
+
 use std::{
     collections::{BTreeMap, BTreeSet},
     fmt,

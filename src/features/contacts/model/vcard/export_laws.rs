@@ -1,5 +1,7 @@
 //! The laws of export: an exported contact is the same after it is imported again.
 
+#![allow(clippy::disallowed_methods, reason = "the tests read sample files")]
+
 use std::{fs, path::Path};
 
 use grapevine_crdt::raw::{Dot, Entity, ReplicaId, Seq, Timestamp};

@@ -1,5 +1,7 @@
 //! Tests with cards that real programs write, and with damaged ones.
 
+#![allow(clippy::disallowed_methods, reason = "the tests read sample files")]
+
 use std::{fs, path::Path};
 
 use proptest::{collection::vec, prelude::*};
