@@ -1,8 +1,11 @@
-//! Stores the token floors, and reads them with the fences. Each floor is an entity beside the
-//! fences, so every node and every backup has it, with the time at which it was set.
+//! Stores the token floors, and reads them with the fences.
 //!
-//! Only `voters set` makes a new floor. Earlier ones stay, because an old floor with its margin can
-//! be above a new one.
+//! The voters give out only fencing tokens above their *token floor*. A restored cluster needs the
+//! floors to continue above its earlier tokens. So each floor is an entity beside the fences, and
+//! every node and every backup has it, with the time at which it was set.
+//!
+//! Only `voters set` makes a new floor. Earlier floors stay, because a restore adds a margin that
+//! grows with the age of each floor. So an old floor can give a greater result than a new one.
 
 use std::{convert::Infallible, error::Error, ops::ControlFlow};
 
@@ -38,8 +41,10 @@ pub(crate) fn read(store: &Store) -> Result<Fences, Box<dyn Error + Send + Sync>
         }
         ControlFlow::Continue(())
     })?;
-    // A backup has no floor if it is of 0.2.0, or older than the first voters. So data that is
-    // older than the stores of all members counts as restored, with tokens since its first write.
+    // A backup has no floor if version 0.2.0 made it, or if it is older than the first voters.
+    // Tokens may have been given out all the same. If the first writer of the data is older than
+    // the stores of all members, the data counts as restored. It then gets the floor 0, dated at
+    // the start of that writer.
     let members = MemberList::new(store.clone()).members()?;
     let writers = &snapshot
         .state()

@@ -1,9 +1,9 @@
 //! Carries the writes of one holder of a lease to the next.
 //!
-//! A new holder must observe what the last one wrote. That is what the last release has recorded,
-//! and what the neighbours of this node have: the members from which writes arrive directly. The
-//! node asks them for the version vectors that differ from its own. With a layout, it asks the
-//! replicas: see `sharded_handover`.
+//! A new holder must observe the writes of the last one. This node finds them in two sources: the
+//! session token that the last release recorded, and its neighbours (the unmetered members with a
+//! direct connection). It asks the neighbours for the version vectors that differ from its own.
+//! With a layout, it asks the replicas: see `sharded_handover`.
 //!
 //! Invariant: nothing waits for a write that exists only on dead members. So a lost member
 //! blocks no lease, and its last writes may be lost to the next holder.
@@ -47,7 +47,7 @@ const CONVERGENCE_WAIT: Duration = Duration::from_secs(5);
 enum NeighbourQuery {
     /// Which of your version vectors do not have these hashes? The response is [`Vectors`].
     Vectors(Vec<(PartitionId, u64)>),
-    /// Which session token stands for all that you have? The response is its text.
+    /// Requests a session token that covers all writes of the neighbour. The response is its text.
     Everything,
 }
 
@@ -126,7 +126,8 @@ impl LocalData for StoredData {
     }
 }
 
-/// Another version of the program may hash differently. It then only sends more vectors.
+/// Hashes a vector for comparison with a neighbour. Another version of the program may hash
+/// differently. That is harmless: the neighbour then also sends the vectors that are equal.
 fn hash(vector: &VersionVector) -> u64 {
     let mut hasher = DefaultHasher::new();
     for (replica, seq) in vector.iter() {
@@ -154,7 +155,8 @@ impl EarlierWrites {
     }
 }
 
-/// Returns what the service needs of the leases, for its options.
+/// Returns the hook through which the service verifies fencing tokens and waits for the writes of
+/// earlier holders. Put it into the options of the service.
 #[must_use]
 pub fn service_hook(leasing: Leasing) -> Arc<dyn LeaseHook> {
     Arc::new(ServiceHook(leasing))
@@ -246,7 +248,8 @@ impl Handover<'_> {
         if let Some(text) = self.covering(token).await.to_short_text() {
             return Ok(text);
         }
-        // Too much is on its way to name each write.
+        // This node lacks so many writes that a token which lists them is too long. So each
+        // neighbour that is ahead is asked for a short token that covers all its writes.
         let mut token = earlier.released;
         token.join(&session);
         for (member, writes) in &earlier.neighbours {
@@ -259,12 +262,12 @@ impl Handover<'_> {
         short_text(&self.covering(token).await)
     }
 
-    /// Returns the session token that a release records: `session`, and all that this node holds.
-    /// So it also covers a client that keeps no session, and writes through this node.
+    /// Returns the session token that a release records. It covers `session` and all writes that
+    /// this node has. So a client that writes and releases through this node needs no session.
     ///
-    /// A client can invent a session, and all later holders would wait for it. So if its writes do
-    /// not arrive, the release records what the neighbours have, and what the last release
-    /// recorded.
+    /// A client can send a session token with writes that do not exist, and all later holders would
+    /// wait for them. So if the writes do not arrive in time, `session` is not recorded. The result
+    /// then covers the writes of the neighbours and of the last release.
     pub(super) async fn session_of_release(
         &self,
         caller: &Caller,
@@ -283,16 +286,18 @@ impl Handover<'_> {
                 .unwrap_or_default());
         }
         let covering = self.covering(session.clone()).await;
-        // If this node is lost, the next holder ignores its moment. It must still wait for the
-        // writes that other members have taken.
+        // `covering` replaces single writes by one moment (a commit) of this node. If this node is
+        // lost, the next holder ignores that moment. It must still wait for the writes that other
+        // members took, so `session` is added again if it fits.
         let mut both = covering.clone();
         both.join(session);
         let text = both.to_short_text().or_else(|| covering.to_short_text());
         Ok(text.unwrap_or_else(|| session.to_text()))
     }
 
-    /// Refuses a session with missing writes of live members that this node cannot ask. They may
-    /// exist, so the client must release through a node that has them.
+    /// `session` may name missing writes of a live member that has no direct connection to this
+    /// node. This node cannot check that they exist. So it fails with `behind`, and the client must
+    /// release through a node that has them. Writes that the last release recorded cause no error.
     async fn refuse_distant_writes(
         &self,
         mut session: SessionToken,
@@ -401,7 +406,8 @@ impl Handover<'_> {
         })
     }
 
-    /// Removes from `token` the writes that only dead or `silent` members can send.
+    /// If this node lacks a write of `token`, removes the entries of all dead or `silent` members.
+    /// Otherwise the new holder could wait for writes that never arrive.
     async fn without_lost(
         &self,
         mut token: SessionToken,

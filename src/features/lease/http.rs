@@ -32,7 +32,7 @@ pub fn routes(leases: Arc<Leases>) -> FeatureRoutes {
     let read = Policy::READ.with_extra_time(MAX_LEASE_WAIT);
     let admin = Policy::ADMIN.with_extra_time(MAX_LEASE_WAIT);
     let write = Policy {
-        // Leases have a session too, but their own majority.
+        // A write concern does not apply, because a majority of the voters confirms each change.
         has_write_concern: false,
         ..Policy::WRITE.with_extra_time(MAX_LEASE_WAIT)
     };

@@ -6,7 +6,7 @@
 //!   routes.
 //! * `handover` makes a new holder observe the writes of the last one, and `sharded_handover` does
 //!   the same in a cluster with a layout.
-//! * `floors` keeps what a restored cluster needs to go on above the earlier tokens.
+//! * `floors` stores the token floors, so that a restored cluster repeats no fencing token.
 //!
 //! Fences are a part of the core, because every node must merge the data that holders have written.
 

@@ -1,5 +1,5 @@
 //! Stores records about members for the command that names the voters. Each kind is one entity
-//! beside the fences, so every node has it. Its registers are named after the stores of the members.
+//! beside the fences, so every node has it. It has one register for the store of each member.
 
 use std::convert::Infallible;
 
@@ -8,7 +8,8 @@ use grapevine_model::{Collection, EntityId, register_cell};
 use grapevine_store::{Edit, Store};
 use uuid::Uuid;
 
-/// A kind of record, by its key. No lease has such a name, because it has a control character.
+/// A kind of record, identified by the key of its entity. The key has a control character, so it
+/// cannot collide with the name of a lease.
 #[derive(Clone, Copy)]
 pub(crate) struct MemberRecords(&'static str);
 

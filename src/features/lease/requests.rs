@@ -1,4 +1,4 @@
-//! Leases: who may use them, and what their names and times can be.
+//! Authorizes and validates the requests of clients about leases, and passes them to the voters.
 //!
 //! An access token that is limited to a part of the data may use no leases.
 
@@ -28,13 +28,13 @@ pub struct LeaseListener {
     leases: Arc<Leases>,
     caller: Caller,
     name: String,
-    /// Whether the client has the state of the lease, and the token of the holder in it.
+    /// True once the client has received a state. `seen` is the fencing token in the last one.
     has_begun: bool,
     seen: Option<FencingToken>,
     _permit: ListenerPermit,
 }
 
-/// What a [`LeaseListener`] gets next.
+/// An event of a [`LeaseListener`].
 #[derive(Clone, Debug)]
 pub enum LeaseEvent {
     /// The lease has another holder, or none.
@@ -107,12 +107,13 @@ impl Leases {
         let audited = caller.begin(Role::Write, "leases acquire");
         let last = read_holder(&*self.service.store().snapshot(), &name)?;
         let acquisition = AcquireRequest {
-            // A token that a client has invented must not move the counter that all leases share.
+            // The voters continue above this fence, with one counter for all leases. A client may
+            // have invented an unverified fence, so only a verified one counts.
             fence: FencingToken::new(if last.is_verified() { last.token() } else { 0 }),
             name,
             holder: body.holder,
             ttl_ms: body.ttl * 1_000,
-            // Another access token makes it another request.
+            // Clients with different access tokens may send the same id. That is not a retry.
             request: request ^ u128::from(u16::from_be_bytes(caller.writer())),
         };
         let acquiring = self.acquire_with_session(caller, session, acquisition, wait, last.token());
@@ -135,7 +136,8 @@ impl Leases {
         let released = acquired.last_release;
         let name = active.name.clone();
         let token = active.lease.token;
-        // The holder cannot renew the lease yet, and a member that hangs takes 2 s.
+        // The TTL is already running, and the handover can wait 2 s for a member that hangs. The
+        // client does not have its fencing token yet, so this node renews the lease meanwhile.
         let renewing = async {
             loop {
                 sleep(Duration::from_millis(active.lease.ttl_ms / 3)).await;
@@ -151,7 +153,8 @@ impl Leases {
             lost = renewing => return Err(lost),
         };
         let mut session = caller.check_valid().map_err(Into::into).and(session);
-        // An invented fence from version 0.2.0 would refuse every write of this holder.
+        // Version 0.2.0 did not verify fences, so the data may have one above the new token. Every
+        // fenced write of this holder would be refused, so the request fails now.
         if token.get() < fence {
             session = Err(self.lease_error(LeaseError::NoRoom(name.clone())));
         }
@@ -325,7 +328,8 @@ impl Leases {
     }
 
     fn lease_error(&self, error: LeaseError) -> ServiceError {
-        // Its cluster may have voters.
+        // A node that has not reached its cluster cannot know whether there are voters. It reports
+        // that, because an error such as `NoVoters` could be wrong.
         if let Err(unmet) = self.service.require_cluster() {
             return unmet;
         }

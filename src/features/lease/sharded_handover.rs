@@ -13,8 +13,9 @@ use grapevine_crdt::raw::{Dot, Origin};
 use grapevine_model::{PartitionSet, SessionToken};
 use grapevine_service::{Caller, Coordinator, RequiredWrites, Service};
 
-/// Lets this node learn of the writes of all connected replicas. `released` is the session token of
-/// the last release. Returns the writes in it that other live members have made.
+/// Asks all connected replicas for their writes, so that the next session token of this node covers
+/// them. Live members without a connection cannot be asked. Returns their writes, as far as the
+/// session token of the last release (`last_release`) names them.
 pub(crate) async fn gather_for_new_holder(
     service: &Service,
     caller: &Caller,

@@ -29,7 +29,7 @@ struct Entries {
     deadlines: Deadlines,
 }
 
-/// The leases of one voter. `machine` writes them, and the voter reads them for its clients.
+/// The leases of one voter, in memory. The Raft state machine writes them, and requests read them.
 #[derive(Debug)]
 pub(super) struct Board {
     entries: Mutex<Entries>,
@@ -52,7 +52,7 @@ impl Board {
         u64::try_from(self.started.elapsed().as_millis()).unwrap_or(u64::MAX)
     }
 
-    /// Applies a change from the log. [`Self::announce`] has to follow.
+    /// Applies a change from the log. Call [`Self::announce`] afterwards to wake the waiters.
     pub(super) fn apply(&self, change: &Change, term: u64) -> Outcome {
         let now_ms = self.now_ms();
         let Entries { leases, deadlines } = &mut *lock(&self.entries);

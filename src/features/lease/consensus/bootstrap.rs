@@ -9,10 +9,14 @@
 //! 4. Before a group changes its voters, most of them store the pending change as a revision
 //!    ([`NodeState::prepare`]). So each later proposal hears of it, and has to stop both sets.
 //!
-//! Invariant: of the groups that one set of members founds, at most one has a majority of its
-//! voters voting. A proposal succeeds only if most voters of each earlier group accept it, or else
-//! all members. In the first case, one of them has stored each change or replacement of its group.
-//! In the second case, no member is left to vote elsewhere. Removed members must have stopped.
+//! Invariant: one set of members can found several groups, but at most one of them has a working
+//! majority. The reason is that a proposal succeeds in only two cases:
+//!
+//! * Most voters of each earlier group accept it. If that group was changed or replaced, at least
+//!   one of them has stored that, so the proposal cannot miss it.
+//! * All members accept it. Then no member is left to vote in another group.
+//!
+//! This assumes that removed members have stopped.
 
 #![deny(clippy::disallowed_methods, clippy::disallowed_types)]
 
@@ -27,12 +31,14 @@ use uuid::Uuid;
 use super::group::{VoterGroup, VoterGroupId, VoterGroups, VoterId, Voters};
 use crate::{data::Fences, token::FencingToken};
 
-/// The right of a node to vote. It belongs to the log in its lease file, and ends with that log.
+/// The right of a node to vote in one group, under one id. It is valid only with the Raft log in
+/// the lease file: a node that loses the log also loses the seat.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub(super) struct Seat {
     pub(super) group: VoterGroupId,
     pub(super) id: VoterId,
-    /// The revisions of the group up to this one need not name the voter. 0 for the first voters.
+    /// A new voter gets its seat before the group lists it. So revisions up to this one may lack
+    /// the voter, and only a later revision without it ends the seat. 0 for the first voters.
     pub(super) since: u64,
 }
 
@@ -47,7 +53,8 @@ pub(super) struct NodeState {
 }
 
 impl NodeState {
-    /// Returns the seat in which this node votes now, or learns the log to vote soon.
+    /// Returns the seat of this node if it is in the current group. The node may still be a
+    /// learner.
     pub(super) fn active_seat(&self) -> Option<Seat> {
         let current = self.groups.current_id();
         self.seat.filter(|seat| Some(seat.group) == current)
@@ -77,7 +84,8 @@ impl NodeState {
         if own.current_id() == Some(group.id) {
             return true;
         }
-        // An accepted proposal has failed if another group of its epoch was founded.
+        // This node may have accepted a proposal that lost, because another group of the same or a
+        // later epoch was founded. The new proposal need not replace such a failed one.
         let has_beaten = |other: &VoterGroup| other.revision > 0 && !is_later(own, other.id);
         let replaces_own = proposal.includes(own) || proposal.former().any(has_beaten);
         if !replaces_own || !proposal.includes(&self.groups) {
@@ -99,8 +107,10 @@ impl NodeState {
         self.active_seat().is_some_and(|seat| seat.id == voter)
     }
 
-    /// Takes a seat that the leader of a working group offers, in place of `expected`. Returns false
-    /// if it declines. So a late offer cannot end a seat that the node has taken since.
+    /// Takes a seat that the leader of the current group offers. Returns false if it declines.
+    ///
+    /// `expected` is the seat that the leader last saw on this node. If the node has another one by
+    /// now, the offer is out of date, and the node declines it.
     pub(super) fn join(&mut self, seat: Seat, expected: Option<Seat>) -> bool {
         let may_join = self.proposal.is_none()
             && self.groups.current_id() == Some(seat.group)
@@ -141,7 +151,7 @@ pub(super) struct Survey {
     pub(super) serving: BTreeSet<VoterGroupId>,
     /// The groups that have a voter which knows the leases of all former groups.
     pub(super) complete: BTreeSet<VoterGroupId>,
-    /// The former voters that have not handed over their leases yet.
+    /// The former voters that have not handed over their leases yet, each with its group.
     pub(super) handovers: BTreeMap<VoterId, VoterGroupId>,
     pub(super) fences: Fences,
     /// The time of the survey, in milliseconds since 1970. It only matters after a restore.
@@ -165,8 +175,8 @@ impl Survey {
 pub(super) struct Quorum {
     members: BTreeSet<Uuid>,
     possible_voters: BTreeMap<Uuid, String>,
-    /// The voters that remember each change which they have stored. A node whose lease file was
-    /// lost or copied is the same member, but no witness.
+    /// The voters that still have their state, and so can report each change of their group that
+    /// they stored. A node whose lease file was lost or copied is not among them.
     witnesses: BTreeSet<VoterId>,
 }
 
@@ -204,8 +214,11 @@ impl Quorum {
         Ok(())
     }
 
-    /// Returns true if the witnesses among `agreeing` show that `proposal` stops all voters. A
-    /// removed voter does not count, because it may have been the only one that knew of a change.
+    /// Some members have not agreed, and unknown voters could run there. Returns true if that is
+    /// impossible: each former group is already replaced, or most of its voters agree and are
+    /// witnesses. Returns false if no group was founded before.
+    ///
+    /// A removed voter does not count, because it may have been the only one that knew of a change.
     fn rules_out_other_voters(&self, proposal: &VoterGroups, agreeing: &BTreeSet<Uuid>) -> bool {
         let founded = || proposal.former().filter(|group| group.revision > 0);
         let stops = |group: &VoterGroup| {
@@ -277,8 +290,9 @@ pub(super) fn plan(request: &Request, survey: &Survey) -> Result<Plan, String> {
     Ok(Plan::Propose(proposal))
 }
 
-/// Checks that no member is missing for whose leases the current group may still wait. The group
-/// that replaces it would not wait for them.
+/// The current group may still wait for the leases of former voters. A group that replaces it would
+/// not wait for those that do not respond now. So this fails if such a voter is still a member and
+/// has not responded.
 fn check_survivors(survey: &Survey, known: &VoterGroups) -> Result<(), String> {
     if known
         .current_id()
@@ -300,10 +314,12 @@ fn check_survivors(survey: &Survey, known: &VoterGroups) -> Result<(), String> {
     }
 }
 
-/// Returns the token above which a group begins that replaces all in `known`.
+/// Returns the token floor of a new group that replaces all groups in `known`. All fencing tokens
+/// of the new group are greater than its floor.
 fn floor(request: &Request, survey: &Survey, known: &VoterGroups) -> Result<FencingToken, String> {
     let fence = Some(survey.fences.greatest).filter(|token| *token > FencingToken::default());
-    // Tokens were given out that no fence shows.
+    // A holder that makes no fenced write leaves no fence. So greater tokens than the known ones
+    // may exist, and the new group skips a margin.
     let floor = known
         .floor()
         .max(fence)

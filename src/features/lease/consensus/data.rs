@@ -1,4 +1,4 @@
-//! The view that the leases have of a node's data. The layer above knows its meaning.
+//! The interface through which this crate reads and writes the replicated data of its node.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -7,7 +7,7 @@ use uuid::Uuid;
 
 use crate::token::{FENCE_LIMIT, FencingToken, MAX_TOKENS_PER_MS, TOKENS_PER_RESTORE};
 
-/// Maximum number of leases without room that are named.
+/// Maximum number of leases in `Fences::without_room`.
 const MAX_NAMED: usize = 100;
 /// How far a correct clock may be behind a write of another member.
 const MAX_CLOCK_BEHIND_MS: u64 = 5_000;
@@ -43,12 +43,14 @@ pub trait LocalData: Send + Sync + 'static {
     async fn respond(&self, query: &[u8]) -> Result<Vec<u8>, String>;
 }
 
-/// A summary of fences and token floors: what the data shows of earlier tokens.
+/// A summary of the fences and token floors in the data. New voters use it to begin above all
+/// earlier fencing tokens.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub struct Fences {
-    /// The greatest floor, or fence that leaves room for more tokens.
+    /// The greatest token floor or fence, apart from the fences in `without_room`.
     pub(super) greatest: FencingToken,
-    /// The leases whose fences leave no room.
+    /// The leases with a fence of `FENCE_LIMIT` or more. Too few tokens are left above such a
+    /// fence.
     pub(super) without_room: BTreeMap<String, FencingToken>,
     /// No token at the time `t` is above `intercept + t * MAX_TOKENS_PER_MS`. `None` if the data
     /// shows no tokens.
@@ -67,7 +69,7 @@ impl Fences {
         }
     }
 
-    /// Adds a token above which voters went on at the time `unix_ms`.
+    /// Adds a token floor: from the time `unix_ms` on, the voters gave out only greater tokens.
     pub fn insert_floor(&mut self, token: FencingToken, unix_ms: u64) {
         let intercept = i128::from(token.get()) - i128::from(unix_ms) * MAX_TOKENS_PER_MS;
         self.intercept = self.intercept.max(Some(intercept));
@@ -92,9 +94,11 @@ impl Fences {
         }
     }
 
-    /// Returns a token above all that can have been given out since the backup of this data. It
-    /// rises with `now_ms`, so it also covers an earlier restore of the same backup. The error says
-    /// why the clock cannot tell.
+    /// The data may come from a backup, and the voters may have given out more tokens since then.
+    /// Returns a token above all of those, by assuming the maximum rate of tokens until `now_ms`.
+    /// So a second restore of the same backup also begins above the tokens of the first.
+    ///
+    /// Fails if the clock is behind the data, or if the result is too close to 2^53.
     pub(super) fn after_restore(&self, now_ms: u64) -> Result<FencingToken, &'static str> {
         let Some(intercept) = self.intercept else {
             return Ok(FencingToken::default());

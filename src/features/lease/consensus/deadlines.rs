@@ -28,8 +28,8 @@ struct Deadline {
 pub(super) struct Deadlines(BTreeMap<String, Deadline>);
 
 impl Deadlines {
-    /// Begins the time of a new lease. Does nothing if it has begun already: only a renewal can
-    /// make a lease longer.
+    /// Starts the TTL of a new lease. Does nothing if this token has a deadline already, because
+    /// only a renewal may extend a lease.
     pub(super) fn begin(&mut self, name: &str, lease: &Lease, now_ms: u64) {
         let known = self.0.get(name);
         if known.is_some_and(|known| known.token == lease.token) {

@@ -19,12 +19,12 @@ use crate::token::FencingToken;
 /// The allowed numbers of voters. A group works while more than half of them are connected.
 pub const VOTER_COUNTS: [usize; 3] = [1, 3, 5];
 
-/// Maximum number of groups that a node remembers. It forgets the least ones.
+/// Maximum number of groups that a node remembers. It forgets those with the smallest ids.
 const MAX_GROUPS: usize = 16;
 /// Maximum number of pending sets of voters: that of an interrupted change, and the next one.
 const MAX_PENDING: usize = 2;
-/// Maximum number of epochs that a node can have missed. So one wrong message cannot use up the
-/// epochs.
+/// A node ignores a group that is more than this number of epochs ahead of its current one.
+/// Otherwise one wrong message with the epoch `u32::MAX` would leave no epoch for later groups.
 const MAX_EPOCH_STEP: u32 = 4_096;
 
 /// The id of a voter. A node gets a new one each time it becomes a voter.
@@ -61,13 +61,15 @@ pub(super) struct VoterGroup {
     /// 0 while the group is only proposed. From 1 on, it rises with each change of the voters.
     pub(super) revision: u64,
     pub(super) voters: Voters,
-    /// The further sets of voters of a change that has begun. Each may be in charge already.
+    /// The other sets of voters while a change is unfinished. Raft may already use any of them, so
+    /// a majority of this group means a majority of each set.
     pub(super) pending: Vec<Voters>,
-    /// All further tokens of this group are greater.
+    /// The token floor: all fencing tokens that this group gives out from now on are greater.
     pub(super) above: FencingToken,
     /// The groups that the bootstrap of this one has stopped, or found to be lost.
     pub(super) replaces: BTreeSet<VoterGroupId>,
-    /// The voters of those groups that were still there. This group waits for their leases.
+    /// The voters of those groups that responded during the bootstrap. This group waits for them to
+    /// hand over their leases.
     pub(super) survivors: BTreeMap<VoterId, VoterGroupId>,
 }
 
@@ -134,7 +136,7 @@ impl VoterGroups {
         self.0.keys().copied().collect()
     }
 
-    /// Returns the token floor: the greatest token above which one of the groups goes on.
+    /// Returns the greatest token floor of all groups.
     pub(super) fn floor(&self) -> Option<FencingToken> {
         self.0.values().map(|group| group.above).max()
     }
@@ -144,7 +146,9 @@ impl VoterGroups {
         self.0.values().rev().skip(1)
     }
 
-    /// Returns the groups that the current one has met. They may have worked at the same time.
+    /// Returns the former groups that no bootstrap has replaced, for example that of another
+    /// cluster which joined this one. They may have given out leases at the same time as the
+    /// current group.
     pub(super) fn rivals(&self) -> impl Iterator<Item = &VoterGroup> {
         self.former().filter(|group| !self.is_replaced(group.id))
     }
@@ -154,13 +158,17 @@ impl VoterGroups {
         self.0.values().any(|group| group.replaces.contains(&id))
     }
 
-    /// Returns the voters of replaced groups that still have to hand over their leases, or had to.
+    /// Returns the survivors of the current group and of its rivals, including those that have
+    /// already handed over their leases.
     pub(super) fn survivors(&self) -> impl Iterator<Item = (&VoterId, &VoterGroupId)> {
         let groups = self.current().into_iter().chain(self.rivals());
         groups.flat_map(|group| &group.survivors)
     }
 
-    /// Returns the former groups whose leases the current one may not know yet.
+    /// Returns the former groups for whose leases the current one must still wait.
+    ///
+    /// The wait for a group ends when most of its voters have handed over. For a replaced group, it
+    /// also ends when all of its survivors have.
     pub(super) fn awaited(
         &self,
         has_handed_over: impl Fn(&VoterId) -> bool,

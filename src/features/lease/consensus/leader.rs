@@ -25,7 +25,7 @@ use crate::token::FencingToken;
 
 /// Maximum number of leases that end in one change.
 const MAX_ENDED_AT_ONCE: usize = 500;
-/// How often somebody who waits for a lease makes sure that the leader still leads.
+/// How often a waiting request checks that this voter is still the leader.
 const CONFIRMED_EVERY: Duration = Duration::from_secs(1);
 
 fn count(total: &AtomicU64, number: usize) {
@@ -60,7 +60,8 @@ impl RunningVoter {
                 token,
                 session,
             } => {
-                // The token of a former group may be equal to that of another holder here.
+                // A holder from a former group may have the same token as a holder in this group.
+                // Before the handover, its release would end the lease of that other holder.
                 self.check_not_paused()?;
                 let release = Change::Release {
                     name,
@@ -200,7 +201,8 @@ impl RunningVoter {
         }
     }
 
-    /// Waits until the lease has another holder than `seen`, or for a while.
+    /// Waits until the token of the lease differs from `seen`. Returns earlier at `deadline`, or
+    /// when the leadership must be confirmed again.
     async fn wait_for_another(&self, name: &str, seen: Option<FencingToken>, deadline: Instant) {
         let mut changes = self.board.changes();
         let another = changes.wait_for(|_| {
@@ -211,7 +213,7 @@ impl RunningVoter {
         let _later = timeout_at(until, another).await;
     }
 
-    /// Makes sure that this voter may serve a client.
+    /// Checks that this voter is still the leader, and that it waits for no former group.
     async fn confirm(&self) -> Result<(), CommandError> {
         self.confirm_leading().await?;
         self.note_contact(false);
@@ -231,8 +233,8 @@ impl RunningVoter {
         }
     }
 
-    /// Ends the leases whose time is over, if this voter leads. `led` is the last term in which it
-    /// has begun to lead.
+    /// Ends the expired leases, if this voter leads. In a new term, it first restarts all TTLs.
+    /// `leader_term` is the last term in which it did that.
     pub(super) async fn end_expired(&self, led: &mut Option<u64>) {
         let (state, term) = self.metrics(|metrics| (metrics.state, metrics.current_term));
         if state != ServerState::Leader {
@@ -240,7 +242,7 @@ impl RunningVoter {
         }
         if *led != Some(term) {
             if self.confirm_leading().await.is_ok() {
-                // The holders may have renewed their leases at the leader before.
+                // Renewals are not in the log, so this leader does not know those of the last one.
                 self.board.restart();
                 *led = Some(term);
                 tracing::info!(term, "this node leads the voters for leases");
@@ -268,7 +270,9 @@ impl RunningVoter {
         let is_complete = self.board.read(|leases| {
             former.is_none_or(|former| former.has_majority(|id, _| leases.has_taken_over(id)))
         });
-        // A lost voter that starts again after weeks must not end the leases of today.
+        // A voter that was declared lost may start again weeks later. Taking over its old leases
+        // would end those of the current holders. So they are ignored, unless it has had a leader
+        // since its start.
         let is_awaited = !groups.is_replaced(handover.group)
             || groups.survivors().any(|(id, _)| *id == handover.voter);
         let (leases, earlier) = if !is_complete && (is_awaited || handover.had_leader) {

@@ -43,7 +43,7 @@ pub struct Lease {
     pub request: u128,
 }
 
-/// What a holder asks for.
+/// A request to acquire a lease.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct AcquireRequest {
     /// The name of the lease.
@@ -52,14 +52,14 @@ pub struct AcquireRequest {
     pub holder: String,
     /// How long it lasts without a renewal, in milliseconds.
     pub ttl_ms: u64,
-    /// Identifies the request, together with the holder and the time.
+    /// The id of the request. A request with the same id, holder and TTL is a retry.
     pub request: u128,
     /// The greatest fence of this lease in the data. The new token is greater.
     pub fence: FencingToken,
 }
 
 impl AcquireRequest {
-    /// Returns true if this request has got `lease`, and is sent again.
+    /// Returns true if an earlier attempt of this request acquired `lease`.
     pub(super) fn is_retry_of(&self, lease: &Lease) -> bool {
         (self.request, &self.holder, self.ttl_ms) == (lease.request, &lease.holder, lease.ttl_ms)
     }
@@ -70,7 +70,7 @@ impl AcquireRequest {
 pub(super) enum Change {
     /// Gives a lease to a holder, if nobody has it.
     Acquire {
-        /// What the holder asked for.
+        /// The request of the client.
         acquisition: AcquireRequest,
         /// The time, for [`Lease::since_ms`].
         now_ms: u64,
@@ -86,13 +86,15 @@ pub(super) enum Change {
     /// Ends leases that were not renewed, if they still have these tokens.
     Expire {
         leases: Vec<(String, FencingToken)>,
-        /// The term in which the leader saw it. A later leader may have renewed them.
+        /// The term in which the leader saw them expire. If the change enters the log in another
+        /// term, it does nothing, because the leases may have been renewed in between.
         term: u64,
     },
     /// Makes all later tokens greater than this one.
     Raise(FencingToken),
-    /// Takes over from a voter of another group. Each of its leases is blocked for its time. If
-    /// this group has a holder of the same lease, that one loses it too: their tokens may be equal.
+    /// Takes over the leases that a voter of another group knows. Their holders may still work, so
+    /// each lease is blocked for its TTL. A holder of the same lease in this group loses it,
+    /// because the two holders may have equal tokens.
     TakeOver {
         voter: VoterId,
         /// The voters of still earlier groups whose leases that voter had taken over.
@@ -111,7 +113,7 @@ impl fmt::Display for Change {
     }
 }
 
-/// What a change has done.
+/// The result of applying a [`Change`].
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) enum Outcome {
     /// The holder has the lease.
@@ -122,7 +124,7 @@ pub(super) enum Outcome {
     Full,
     /// No token is left above the fence of the lease.
     NoRoom,
-    /// So many leases have ended.
+    /// The number of leases that have ended.
     Ended(usize),
     /// There is nothing to report.
     Nothing,
@@ -245,7 +247,8 @@ impl Leases {
         }
     }
 
-    /// Gives a lease to nobody, under a token that no holder has.
+    /// Blocks a lease by giving it to a placeholder, under a new token. Earlier holders cannot
+    /// renew it, and clients cannot acquire it until it ends.
     fn block(&mut self, name: &str, ttl_ms: u64, now_ms: u64) {
         self.last = FencingToken(self.last.0.saturating_add(1));
         let lease = Lease {

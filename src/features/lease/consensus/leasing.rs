@@ -37,7 +37,7 @@ use crate::{messages::milliseconds, peers::ASK_TIMEOUT, token::FencingToken};
 /// How long the metrics show that two groups have met.
 const CONFLICT_VISIBLE_FOR: Duration = Duration::from_secs(60 * 60);
 
-/// What the leases need of their node.
+/// The settings and parts of a node that [`Leasing::start`] needs.
 pub struct LeaseOptions {
     /// The path of the lease file. It is created when the node first learns of a group.
     pub file: PathBuf,
@@ -203,7 +203,8 @@ impl Leasing {
         self.observe(name, None, Duration::ZERO).await
     }
 
-    /// Returns a lease as soon as its holder is another one than `seen`, at most after `wait`.
+    /// Waits until the fencing token of a lease differs from `seen`, or until `wait` is over. Then
+    /// returns the lease. In `seen` and in the result, `None` means that the lease is free.
     pub async fn observe(
         &self,
         name: String,
@@ -369,7 +370,8 @@ impl fmt::Debug for Leasing {
 #[derive(Clone, Debug)]
 pub(crate) struct Route {
     pub(crate) leader: Voter,
-    /// The voter that has named it.
+    /// The voter that reported this leader. It relays commands while this node has no connection to
+    /// the leader.
     pub(crate) via: Voter,
 }
 

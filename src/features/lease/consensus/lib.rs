@@ -1,15 +1,26 @@
 //! Leases: at most one holder at a time, in the whole cluster.
 //!
-//! Everything else in this crate accepts writes on both sides of a network partition, so it cannot
-//! promise that. Here, a few members, the *voters*, agree on each new holder (by Raft, with the
-//! library `openraft`). While more than half of them are connected, leases can be acquired and
-//! renewed. Without them, only leases stop working.
+//! All other data accepts writes on both sides of a network partition, so it cannot promise that.
+//! Here, a few members, the *voters*, agree on each new holder (by Raft, with the library
+//! `openraft`). While more than half of them are connected, leases can be acquired and renewed.
+//! Without them, only leases stop working.
+//!
+//! Terms in this crate:
+//!
+//! * A *group* is one Raft cluster of voters. It is first *proposed*, and is *founded* when enough
+//!   members have accepted it.
+//! * A *token* is a fencing token, unless the text says session token. All new tokens of a group
+//!   are greater than its *token floor*.
+//! * In a *handover*, a voter of a stopped group sends its leases to the current group.
+//! * The *store* of a member is the id of its database. It identifies the member across restarts.
+//!
+//! Modules:
 //!
 //! * `leases` has the leases that are held, and `deadlines` when they end. Both are pure. `board`
 //!   holds them in memory.
 //! * `group` says who the voters are, and `bootstrap` how a group begins. Both are pure. `voters`
-//!   shows and sets the voters, `seeds` checks the seeds first, `proposers` the earlier proposals,
-//!   and `participant`   stores the part of this node.
+//!   shows and sets the voters. Before a new group begins, `seeds` and `proposers` look for groups
+//!   that this node may not know. `participant` stores the state of this node.
 //! * `raft` connects `openraft` with the lease file and the network.
 //! * `running_voter` is a voter, and `leader` what it does if it leads. `reconfiguration` changes
 //!   the voters of a working group.

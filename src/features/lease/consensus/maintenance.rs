@@ -42,7 +42,8 @@ impl Leasing {
         data.record_floor(floor).await
     }
 
-    /// Records each floor, also that of an interrupted command or of a lease file of 0.2.0.
+    /// Records the token floor at the start and after each change. `voters set` records it too, but
+    /// that command can be interrupted, and version 0.2.0 did not record it.
     async fn watch_floor(&self) {
         let mut changes = self.0.participant.changes();
         loop {
@@ -58,7 +59,7 @@ impl Leasing {
     /// the same groups, also those that were away or belonged to another cluster.
     async fn announce(&self) {
         if self.0.peers.is_metered() {
-            // It learns them when it uses a lease.
+            // A metered node learns the groups when it uses a lease.
             return;
         }
         let mut notified: BTreeMap<ReplicaId, VoterGroups> = BTreeMap::new();
@@ -124,7 +125,8 @@ impl Leasing {
         }
     }
 
-    /// Stores what the voter of this node has found out.
+    /// Watches the voter of this node. Stores each committed change of the voters, and gives up the
+    /// vote if the log has lost entries. Also closes idle connections.
     async fn watch_voter(&self) {
         let participant = &self.0.participant;
         let mut changes = participant.changes();

@@ -1,7 +1,8 @@
 //! Decides which members this node talks to about leases, and calls them.
 //!
 //! A member whose program lacks the feature `lease` is not called and counts in no majority, unless
-//! it was a voter before. Then it counts like a voter that is down. `proposers` says why that is safe.
+//! it was a voter before. Then it counts like a voter that is down. `proposers` says why that is
+//! safe.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -82,8 +83,8 @@ impl Leasing {
         all.map(|member| (member.store, member)).collect()
     }
 
-    /// Returns the names of the members that could vote. Those that are not in `with_leases` count
-    /// unless they are connected, because they may have started again with the feature.
+    /// Returns the names of the members on which a voter could run. A disconnected member counts
+    /// even if it is not in `with_leases`, because it may have restarted with the feature `lease`.
     pub(super) async fn possible_voters(
         &self,
         all_members: &BTreeMap<Uuid, Voter>,
@@ -119,10 +120,13 @@ impl Leasing {
         }
     }
 
-    /// Refuses voters of which a silent member may not know a majority. If all nodes that know them
-    /// were lost, that member would begin anew without waiting for them.
+    /// Fails if a member does not respond, and most of `voters` may be unknown to it.
     ///
-    /// If no member is silent, it records which members all of them know, for later commands.
+    /// For example, Ann is disconnected while Joe and Kim join and become two of three voters. If
+    /// the members that Ann knows are then lost, `--anew` on Ann would not wait for Joe and Kim.
+    /// Two groups would give out leases.
+    ///
+    /// If all members respond, this records the members that all of them list, for later commands.
     pub(super) async fn check_known_voters(
         &self,
         voters: &Voters,
@@ -137,14 +141,15 @@ impl Leasing {
             let mut known = survey.members.clone();
             for responder in responders {
                 let list = self.list_of(responder).await.unwrap_or_default();
-                // A member that this node does not list yet was not asked.
+                // A responder may list a member that this node does not know. That member was not
+                // asked for its list, so nothing is recorded.
                 let is_complete = list.keys().all(|store| all_members.contains_key(store));
                 known.retain(|store| is_complete && list.contains_key(store));
             }
             return data.record_known_members(known).await;
         };
         let known = data.known_members().await?;
-        // Version 0.2.0 kept no such record.
+        // Version 0.2.0 did not record known members. Without a record, the voters count as known.
         let is_known = |store| known.contains(&store) || (known.is_empty() && self.is_voter(store));
         let unknown = voters.values().filter(|voter| !is_known(voter.store));
         let unknown: Vec<&str> = unknown.map(|voter| voter.name.as_str()).collect();
@@ -159,8 +164,8 @@ impl Leasing {
         ))
     }
 
-    /// Checks that the `responders` list no further member. It could be a voter that has joined
-    /// during a network partition, and would count as removed here.
+    /// Fails if a responder lists a member that this node does not. That member could be a voter
+    /// that joined during a network partition, and this node would mistake it for a removed one.
     pub(super) async fn check_member_lists(
         &self,
         all_members: &BTreeMap<Uuid, Voter>,
@@ -199,8 +204,8 @@ impl Leasing {
         voters.any(|(_, voter)| voter.store == store)
     }
 
-    /// Returns the other members from which writes can arrive directly, now or in a moment. Members
-    /// without leases are left out, because they respond to no call.
+    /// Returns the neighbours: the other members that have a direct connection to this node, or may
+    /// have one soon. Members without the feature `lease` are left out, because they take no calls.
     #[must_use = "futures do nothing unless they are awaited"]
     pub fn neighbours(&self) -> BoxFuture<'_, Vec<Voter>> {
         Box::pin(async move {

@@ -21,7 +21,7 @@ use super::{
 };
 use crate::token::FencingToken;
 
-/// What a node asks of another node.
+/// A request from one node to another.
 #[derive(Debug, Serialize, Deserialize)]
 pub(super) enum Call {
     /// Learn these groups, expect the leases of these former voters, and report your state.
@@ -32,7 +32,7 @@ pub(super) enum Call {
     Accept(VoterGroups),
     /// Store these groups with their pending change, if you still vote under this id.
     Prepare(VoterGroups, VoterId),
-    /// Learn the log of the current one of these groups, to vote in this seat.
+    /// Take this seat in the current group of `groups`, and receive its log as a Raft learner.
     Join {
         groups: VoterGroups,
         seat: Seat,
@@ -113,7 +113,8 @@ pub(super) struct Report {
     pub(super) leader: Option<VoterId>,
     /// The former groups for whose leases this voter still waits.
     pub(super) awaited: BTreeSet<VoterGroupId>,
-    /// The former ids of this node, under which it still has to hand over leases.
+    /// The former voter ids of this node whose leases it has not handed over yet, with their
+    /// groups.
     pub(super) handovers: BTreeMap<VoterId, VoterGroupId>,
 }
 
@@ -163,7 +164,8 @@ pub(super) enum LeaderCommand {
     },
     /// Returns the session token that the last release has recorded.
     LastRelease { name: String },
-    /// Returns the lease as soon as its holder is another one than `seen`, at most after `wait_ms`.
+    /// Waits until the token of the lease differs from `seen`, at most for `wait_ms`. Then returns
+    /// the lease.
     Observe {
         name: String,
         seen: Option<FencingToken>,
@@ -184,14 +186,14 @@ pub(super) enum LeaderCommand {
     TakeOver(Handover),
 }
 
-/// What the leader has done.
+/// The reply of the leader to a [`LeaderCommand`].
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(super) enum Reply {
     /// The holder has got the lease. The last release has recorded this session token.
     Acquired(Acquisition),
     /// The holder still has the lease.
     Renewed(HeldLease),
-    /// The holder does not have the lease. If another one has it, this is what that one has.
+    /// The client does not hold the lease. Contains the lease of the other holder, if there is one.
     Refused(Option<HeldLease>),
     /// Too many leases are held.
     Full,

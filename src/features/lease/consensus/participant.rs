@@ -1,8 +1,11 @@
 //! The part of this node in the groups of voters: its durable state, and its voter if it has one.
 //!
-//! Invariants: a voter runs only in the active seat of the state. It has stopped before a state
-//! without this seat is stored. If its group was stopped, the same write stores its leases, until
-//! the current group has taken them over.
+//! Invariants:
+//!
+//! * A voter runs only while the state has an active seat for it.
+//! * When the node loses that seat, it stops the voter before it stores the new state.
+//! * If the whole group stops, the same write stores the leases of the voter as a handover. The
+//!   handover stays until the current group has taken it over.
 
 use std::{
     collections::{BTreeMap, VecDeque},
@@ -131,7 +134,8 @@ impl Participant {
         }
     }
 
-    /// Like [`Self::report`], but a voter that is starting does not look as if it had no vote.
+    /// Like [`Self::report`], but waits if the voter is just starting. Otherwise the report would
+    /// say that this node has lost its vote.
     pub(super) async fn settled_report(&self) -> Report {
         let report = self.report();
         if report.voter.is_some() || report.state.active_seat().is_none() {
@@ -156,8 +160,10 @@ impl Participant {
         }
     }
 
-    /// Waits a moment for the leases that are on their way to `voter`. A new group does not pause
-    /// for voters that were declared lost, but their holders may still work when they return.
+    /// Waits until `voter` has the handovers that were announced, at most `HANDOVER_WAIT` for each.
+    ///
+    /// A new group does not pause for voters that were declared lost. If such a voter returns, its
+    /// holders may still work. The wait lets it block their leases before a new holder gets one.
     pub(super) async fn wait_for_handovers(&self, voter: &RunningVoter) {
         let expected = lock(&self.expected).clone();
         let mut changes = voter.board.changes();
@@ -182,8 +188,8 @@ impl Participant {
         }
         let participant = self.clone();
         let groups = groups.clone();
-        // The leases pause when the groups are stored, so the alarm follows that, even if the
-        // caller has gone by then.
+        // Storing the groups can pause the leases, and the alarm explains why. A separate task does
+        // both, so the alarm is raised even if the caller is cancelled.
         let _panicked = tokio::spawn(async move {
             let learned = participant.update(move |record| record.state.learn(&groups));
             if let Err(error) = learned.await {
@@ -208,8 +214,8 @@ impl Participant {
         }
     }
 
-    /// Returns the voters of the winner and of the loser, if two nodes follow groups that may both
-    /// have given out leases.
+    /// Two nodes may have different current groups that both gave out leases. In that case, returns
+    /// the voter names of the group that continues, and of the group that stops.
     fn find_conflict(&self, ours: &VoterGroups, theirs: &VoterGroups) -> Option<[String; 2]> {
         let ours = ours.current()?;
         let theirs = theirs.current()?;
@@ -266,7 +272,8 @@ impl Participant {
         }
         let clears_log = record.state.seat != before.state.seat;
         if !clears_log && record.state.proposal == before.state.proposal {
-            // So a node whose disk fails still finds the voters.
+            // The seat and the proposal stay the same, so the record can be used before it is
+            // durable. Then a node whose disk fails still finds the voters.
             self.is_dirty.store(true, Ordering::Relaxed);
             self.record.send_replace(Arc::new(record.clone()));
         }
@@ -318,13 +325,18 @@ impl Participant {
     }
 }
 
-/// Returns true if another group takes the place of that of `seat`.
+/// Returns true if the group of `seat` must stop: this node has accepted a proposal, or another
+/// group is current.
 fn is_stopped(seat: Seat, state: &NodeState) -> bool {
     state.proposal.is_some() || state.groups.current_id() != Some(seat.group)
 }
 
-/// Reads the leases of a voter that has stopped. `silence` is the time since it had a leader. A
-/// renewal needs a majority, so a majority of the handovers covers every lease that still lasts.
+/// Builds the handover of a stopped voter from its log. `silence` is the time since its last
+/// contact with a leader.
+///
+/// If the silence is longer than the TTL of a lease plus a margin, that lease is left out. It may
+/// have been renewed without this voter. But a renewal needs a majority, so in any majority of the
+/// voters at least one still hands it over.
 fn handover(
     file: &LeaseFile,
     seat: Seat,

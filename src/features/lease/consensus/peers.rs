@@ -81,5 +81,5 @@ fn callee(node: &Voter) -> Callee<'_> {
     }
 }
 
-/// How long a node may take to say what it knows, with a new connection.
+/// The timeout for a simple query to another node, including the time to connect.
 pub(crate) const ASK_TIMEOUT: Duration = Duration::from_secs(2);

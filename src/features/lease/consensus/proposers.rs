@@ -1,12 +1,12 @@
-//! Keeps members without the feature `lease` from hiding a group.
+//! Prevents two groups of voters in a cluster where some members lack the feature `lease`.
 //!
-//! `bootstrap` relies on two proposals having a member in common that has accepted both. But a member
-//! without the feature accepts nothing, and it may have the feature after its next start. So two
-//! proposals could be accepted by different members.
+//! `bootstrap` assumes that any two proposals reach a common member. But a member without the
+//! feature is not asked, and a restart can add or remove the feature. For example, only Ann has it
+//! and founds a group. Later only Bob has it, and no member tells him about that group.
 //!
-//! Such a member still stores all data. So a node records each proposal in the replicated data, and
-//! goes on only if most of all members have that record. A later proposal then finds it. Unless its
-//! members know the recorded group, it needs the consent of the node that proposed it.
+//! A member without the feature still replicates data. So a node records each proposal in the data,
+//! and continues only when most of all members have the record. A later command finds the record.
+//! If it knows neither that group nor a later one, it needs the consent of the earlier proposer.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -104,7 +104,8 @@ impl Leasing {
     }
 }
 
-/// Returns the members that have proposed a group which `proposal` neither replaces nor follows.
+/// Returns the members that may have founded a group which `proposal` overlooks. Such a member has
+/// proposed a group, and `proposal` replaces neither that group nor one of a later epoch.
 fn unknown_proposers(
     records: &ProposalRecords,
     proposal: &VoterGroups,

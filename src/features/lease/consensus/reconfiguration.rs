@@ -1,7 +1,8 @@
 //! The leader replaces the voters of its group.
 //!
-//! Invariant: before the log names a new set of voters, most voters have stored that set as pending,
-//! and still voted then. So no bootstrap overlooks it: see rule 4 of `bootstrap`.
+//! Invariant: a new set of voters enters the log only after most old and most new voters have
+//! stored it as pending. A voter that has stopped voting does not count. So a later bootstrap
+//! always learns of the new set: see rule 4 of `bootstrap`.
 
 use std::{collections::BTreeSet, time::Duration};
 
@@ -47,7 +48,7 @@ impl RunningVoter {
     /// Gives each node that does not vote now a new id, and lets it learn the log.
     async fn seat_all(&self, node: &Leasing, voters: Vec<Voter>) -> Result<Voters, String> {
         let stored = self.metrics(|metrics| metrics.membership_config.clone());
-        // They are left from a change that was interrupted.
+        // An interrupted change may have left learners behind.
         let learners: BTreeSet<VoterId> = stored.membership().non_write_voter_ids().collect();
         let mut since = self.metrics(|metrics| metrics.last_log_index.map_or(0, |index| index + 1));
         if !learners.is_empty() {
@@ -63,7 +64,7 @@ impl RunningVoter {
         }
         let mut next = Voters::new();
         for voter in voters {
-            // The command may be a repetition, so only a new report tells who votes.
+            // An earlier attempt of this command may have made the node a voter, so ask it again.
             let report = node.exchange(&voter).await;
             let report = report.ok_or_else(|| format!("{} does not respond", voter.name))?;
             let id = match report
@@ -170,7 +171,8 @@ impl RunningVoter {
         };
         let added = self.raft.add_learner(seat.id, voter.clone(), false).await;
         let added = added.map_err(|error| failed(error.to_string()))?.log_id;
-        // Without its votes, the group could lose its majority for good.
+        // A voter without the log cannot help to commit. If the learner became a voter and never
+        // caught up, the group could lose its majority for good.
         let wait = self.raft.wait(Some(RECONFIGURE_TIMEOUT));
         let caught_up = wait.metrics(
             |metrics| {

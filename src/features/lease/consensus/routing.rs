@@ -49,10 +49,12 @@ impl Leasing {
                     Ok(Response::CommandError(CommandError::Paused(group))) => {
                         paused_by = Some(group);
                     }
-                    // The search for the leader exchanges the groups too.
+                    // Search for the leader again. The search exchanges the groups, so it also
+                    // resolves `CommandError::OtherGroups`.
                     Ok(_) | Err(_) => *lock(&self.0.route) = None,
                 }
-                // The time that the command has waited at a leader does not count.
+                // A command may wait at the leader, for example for a free lease. That time does
+                // not count against the timeout for finding a leader.
                 deadline += Instant::now()
                     .min(wait_ends)
                     .saturating_duration_since(sent);
@@ -117,7 +119,7 @@ impl Leasing {
             if let Some(voter) = self.known_route() {
                 return voter;
             }
-            // One request searches for all.
+            // Only one request searches at a time. The others wait here, and use its result.
             let _one = self.0.searching.lock().await;
             if self.known_route().is_none() {
                 let found = self.find_route().await;
@@ -163,7 +165,7 @@ impl Leasing {
         }
     }
 
-    /// Names the voters that do not vote.
+    /// Builds the `NoMajority` error, with the voters that are unreachable or have lost their vote.
     async fn no_majority(&self) -> LeaseError {
         // The voters may have changed while this node was away.
         let (_, status) = tokio::join!(

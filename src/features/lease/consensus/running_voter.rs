@@ -1,5 +1,5 @@
-//! A voter while it runs: its part of Raft, and what it knows of the leader. `leader` has what it
-//! does if it leads.
+//! A running voter: its Raft instance, and its contact with the leader. The module `leader` has the
+//! methods that only the leader runs.
 //!
 //! The times allow a round trip of 300 ms. Heartbeats go out one after another, so the last one
 //! that a follower has acknowledged can be two round trips old.
@@ -44,8 +44,8 @@ const HEARTBEAT_PERIOD: Duration = Duration::from_millis(150);
 /// How long the leader waits for the response to a heartbeat. `openraft` has one setting for this
 /// and for their period, so [`RunningVoter::tick`] triggers the heartbeats in between.
 const HEARTBEAT_TIMEOUT_MS: u64 = 550;
-/// A follower protects its leader for this time after a heartbeat. A leader has its majority for
-/// this time after a heartbeat that the majority has acknowledged.
+/// After a heartbeat, a follower refuses to vote for another leader for this time. So when a
+/// majority acknowledges a heartbeat, the leader can count on that majority for this time.
 const LEADER_LEASE_MS: u64 = 1_000;
 const LEADER_LEASE: Duration = Duration::from_millis(LEADER_LEASE_MS);
 /// After the leader lease, a follower waits between this time and one more lease. Then it asks the
@@ -68,7 +68,7 @@ const BEGIN_AFTER: Duration = Duration::from_secs(3);
 const EXPIRY_PERIOD: Duration = Duration::from_millis(50);
 /// Maximum number of requests that wait for the next confirmation.
 const MAX_UNCONFIRMED: usize = 16_384;
-/// The shortest time between two questions to the other voters whether this one still leads.
+/// The minimum time between two confirmations that this voter is still the leader.
 const CONFIRM_PERIOD: Duration = Duration::from_millis(5);
 
 /// Counts since this node started.
@@ -80,7 +80,7 @@ pub(super) struct Totals {
     pub(super) expired: AtomicU64,
 }
 
-/// What a voter needs of its node.
+/// The parts of the node that a voter uses.
 #[derive(Clone)]
 pub(super) struct VoterContext {
     pub(super) peers: Peers,
@@ -92,7 +92,7 @@ pub(super) struct VoterContext {
 #[derive(Clone, Copy, Debug, Default)]
 struct Contact {
     any: Option<Instant>,
-    /// Only leaders that had a majority.
+    /// The last message from a leader that had a majority.
     with_quorum: Option<Instant>,
 }
 
@@ -169,7 +169,8 @@ impl RunningVoter {
         !self.is_reverted() && self.metrics(|metrics| metrics.running_state.is_ok())
     }
 
-    /// Returns true if the log of this voter went back.
+    /// Returns true if the log has lost committed entries, for example because the file is an old
+    /// copy.
     pub(super) fn is_reverted(&self) -> bool {
         self.network.witness.reverted.is_cancelled()
     }
@@ -377,8 +378,8 @@ async fn expire(voter: &Weak<RunningVoter>) {
     }
 }
 
-/// Confirms that `raft` leads, once for all who asked until then. While many ask, it waits a little
-/// between two times, so that the other voters get fewer messages.
+/// Confirms that `raft` is still the leader. One round trip serves all requests that are queued
+/// when it begins. At most one begins per `CONFIRM_PERIOD`, to limit the messages under load.
 async fn confirm(raft: Raft, mut requests: mpsc::Receiver<oneshot::Sender<bool>>) {
     let mut next = interval(CONFIRM_PERIOD);
     next.set_missed_tick_behavior(MissedTickBehavior::Delay);

@@ -12,7 +12,7 @@ use super::{LeaseError, Leasing, group::Voter};
 use crate::peers::ASK_TIMEOUT;
 
 impl Leasing {
-    /// Refuses to found a group on a node that has other nodes as seeds, if none is a member.
+    /// Fails if this node has seeds other than itself, and none of them is a member yet.
     pub(super) async fn check_seeds(
         &self,
         members: &BTreeMap<Uuid, Voter>,

@@ -25,8 +25,9 @@ impl FencingToken {
         self.0
     }
 
-    /// Returns a token above all that a group can have given out after this one. Returns `None` if
-    /// that leaves no room.
+    /// Returns the token floor for a new group, if `self` is the last known token of the old one.
+    /// The old group may have given out more tokens, so this adds a margin. Returns `None` if too
+    /// few tokens would be left for the new group.
     pub(crate) fn after_group(self) -> Option<Self> {
         let token = self.0.saturating_add(TOKENS_PER_GROUP);
         (token <= TOKEN_LIMIT - TOKENS_PER_GROUP).then_some(Self(token))
@@ -39,8 +40,9 @@ impl fmt::Display for FencingToken {
     }
 }
 
-/// A fence from this number on leaves no room: the voters do not continue above it. The rest of the
-/// tokens is kept for later groups.
+/// The voters normally raise their tokens above the fence of a lease. They refuse that for a fence
+/// of this value or more, because the remaining tokens are reserved for later groups. Such a fence
+/// "leaves no room".
 pub(crate) const FENCE_LIMIT: u64 = TOKEN_LIMIT - (TOKENS_PER_GROUP << 8);
 
 /// How many tokens a new group leaves out: enough for 34 years with 1,000 holders a second.
@@ -50,5 +52,6 @@ const TOKENS_PER_GROUP: u64 = 1 << 40;
 /// for 80 years at this rate.
 pub(crate) const MAX_TOKENS_PER_MS: i128 = 100;
 
-/// How many further tokens a restore leaves out, for groups that began anew after the backup.
+/// The number of extra tokens that a restore skips. It covers 15 commands with `--anew` after the
+/// backup, because each of them skips `TOKENS_PER_GROUP`.
 pub(crate) const TOKENS_PER_RESTORE: u64 = 15 * TOKENS_PER_GROUP;

@@ -189,7 +189,8 @@ impl Leasing {
                         .await?;
                 }
             }
-            // The first voter begins, so it is told last.
+            // The first voter starts an election as soon as it learns of a new group. It is
+            // notified last, so that the other voters are already running.
             let groups = self.0.participant.groups();
             let first = groups
                 .current()
@@ -248,7 +249,8 @@ impl Leasing {
         responders: &[&Voter],
     ) -> Result<(), LeaseError> {
         let mut agreeing = BTreeSet::new();
-        // All commands ask the same member first. So of two at the same moment, one changes nothing.
+        // Two commands may run at the same time. Both ask the same member first, and it accepts
+        // only one proposal. The other command then stops before it has changed anything.
         let (first, rest) = responders.split_at(responders.len().min(1));
         for nodes in [first, rest] {
             let mut calls = Vec::new();
@@ -276,7 +278,7 @@ impl Leasing {
         Ok(())
     }
 
-    /// Lets the voters replace themselves.
+    /// Asks the leader of the current group to change the voters.
     async fn reconfigure(&self, request: Request, above: FencingToken) -> Result<(), LeaseError> {
         self.wait_for_leader().await?;
         let voters = request.voters.into_values().collect();

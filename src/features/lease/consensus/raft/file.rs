@@ -4,9 +4,9 @@
 //! It has the log of the voters, and the [`Record`] of this node. Every write is durable when it
 //! returns.
 //!
-//! Invariant: a seat ends with its log. A file with another inode is a copy, and gives up its seat:
-//! two nodes with one vote could elect two leaders. This does not find every copy; `witness` finds
-//! more.
+//! Invariant: a node votes only while it has its original log. If the inode of the file has
+//! changed, the file is a copy, and the node gives up its seat. Otherwise two nodes could share one
+//! vote, and elect two leaders. This does not detect every copy; `witness` detects more.
 
 use std::{collections::BTreeMap, ops::RangeBounds, path::Path, sync::Arc};
 
@@ -57,7 +57,7 @@ pub(crate) struct Record {
 }
 
 impl Record {
-    /// Returns the former seats of this node whose leases wait.
+    /// Returns the voter id and the group of each pending handover.
     pub(crate) fn handing_over(&self) -> BTreeMap<VoterId, VoterGroupId> {
         self.handovers
             .iter()
@@ -77,7 +77,8 @@ impl LeaseFile {
         let writing = begin_write(&file.0).map_err(failed)?;
         create_tables(&writing).map_err(failed)?;
         writing.commit().map_err(failed)?;
-        // Earlier formats have this row. Reading it fails with their version.
+        // Only files of earlier formats have this row. For them, the read fails with an error that
+        // names their version.
         file.read::<()>("voter")?;
         let mut record: Record = file.read(RECORD)?.unwrap_or_default();
         let inode = inode(path);
@@ -203,7 +204,7 @@ fn decode<T: DeserializeOwned>(table: &str, key: &[u8], row: &[u8]) -> Result<T,
     Ok(codec::decode_versioned(FORMAT, encoded)?)
 }
 
-/// Creates the tables, and moves the rows of versions up to 0.3.0 into them. Those have no checksums.
+/// Creates the tables, and moves the rows of versions up to 0.3.0 into them, adding checksums.
 fn create_tables(writing: &WriteTransaction) -> Result<(), redb::Error> {
     let mut log = writing.open_table(LOG)?;
     let old_log = writing.open_table(TableDefinition::<u64, &[u8]>::new("log_v1"))?;

@@ -32,7 +32,8 @@ impl LeaseFile {
     /// Returns true if the log reaches `index`.
     pub(super) fn reaches(&self, index: u64) -> Result<bool, LeaseFileError> {
         let reaches = |id: LogId| id.index >= index;
-        // In this order, because entries are deleted after a snapshot has them.
+        // Read the log before the snapshot. In the other order, an entry could move from the log
+        // into a new snapshot between the two reads, and both would miss it.
         Ok(self
             .last_entry::<Entry>()?
             .is_some_and(|last| reaches(last.log_id))

@@ -1,11 +1,12 @@
-//! Finds out that the log of a voter went back, because its file was put back from a copy.
+//! Detects that the log of a voter has lost entries, because its file was replaced by an old copy.
 //!
-//! Raft assumes that a voter keeps what it has acknowledged. One that does not can help to elect a
-//! leader that lacks a committed lease. So every message and every response carries, for each
-//! voter, the last committed index that it has acknowledged. No leader removes a committed entry.
-//! A voter whose own log is shorter stops before it acts on the message.
+//! Raft assumes that a voter keeps the entries that it has acknowledged. A voter that loses them
+//! can help to elect a leader that lacks a committed lease. So every message and every response
+//! carries, for each voter, the last committed index that it has acknowledged. Raft never undoes a
+//! committed entry, so a log that ends before that index has lost entries. Its voter stops before
+//! it acts on the message.
 //!
-//! The indexes are only in memory. If no voter that it reaches remembers them, nobody notices.
+//! The indexes are only in memory. If no reachable voter remembers them, the loss goes unnoticed.
 
 use std::{collections::BTreeMap, sync::Mutex};
 
@@ -26,7 +27,8 @@ pub(crate) struct Witness {
 #[derive(Default)]
 struct Indexes {
     min: MinIndexes,
-    /// The acknowledgement of each follower to this voter, with its leadership.
+    /// The last index that each follower has acknowledged, with the vote (the term) under which
+    /// this voter was leading then.
     acknowledged: BTreeMap<VoterId, (Vote, u64)>,
 }
 
@@ -61,7 +63,8 @@ impl Witness {
         }
     }
 
-    /// Adds what another voter remembers. Returns false if this voter must not go on.
+    /// Merges the indexes from another voter. Returns false if the log of this voter has lost
+    /// entries, or cannot be read.
     pub(crate) fn check(&self, reported: &MinIndexes) -> bool {
         let min = &mut lock(&self.indexes).min;
         if let Some(index) = reported.get(&self.id)
