@@ -70,8 +70,8 @@ impl LocalData for StoredData {
     }
 
     async fn record_floor(&self, floor: FencingToken) -> Result<(), String> {
-        let written = floors::write(&self.store, floor).await;
-        written.map_err(|error| error.to_string())
+        let result = floors::write(&self.store, floor).await;
+        result.map_err(|error| error.to_string())
     }
 
     async fn proposals(&self) -> Result<ProposalRecords, String> {
@@ -117,8 +117,8 @@ impl LocalData for StoredData {
             }
             NeighbourQuery::Everything => {
                 let mut token = SessionToken::default();
-                let covered = self.checkpoints.cover_current_cut(&mut token).await;
-                covered.map_err(|error| error.to_string())?;
+                let result = self.checkpoints.cover_current_cut(&mut token).await;
+                result.map_err(|error| error.to_string())?;
                 codec::encode(&token.to_text())
             }
         };
@@ -231,21 +231,21 @@ impl Handover<'_> {
         if self.service.is_sharded() {
             let mut token = Box::pin(gather_for_new_holder(self.service, caller, released)).await;
             token.join(&session.unwrap_or_default());
-            return short_text(&self.covering(token).await);
+            return short_text(&self.with_local_writes(token).await);
         }
 
         let earlier = self
             .earlier_writes(PartitionSet::USER, Box::pin(async { released }))
             .await;
         let mut token = earlier.all();
-        let waiting = self
+        let arrival = self
             .service
             .wait_until(caller, |snapshot| self.service.lacking(&token, snapshot));
         // After a timeout, the token still names the missing writes.
-        let _timed_out = timeout(ARRIVAL_WAIT, waiting).await;
+        let _timed_out = timeout(ARRIVAL_WAIT, arrival).await;
         let session = session.unwrap_or_default();
         token.join(&session);
-        if let Some(text) = self.covering(token).await.to_short_text() {
+        if let Some(text) = self.with_local_writes(token).await.to_short_text() {
             return Ok(text);
         }
         // This node lacks so many writes that a token which lists them is too long. So each
@@ -259,7 +259,7 @@ impl Handover<'_> {
                 token.join(theirs.as_ref().unwrap_or(writes));
             }
         }
-        short_text(&self.covering(token).await)
+        short_text(&self.with_local_writes(token).await)
     }
 
     /// Returns the session token that a release records. It covers `session` and all writes that
@@ -276,7 +276,7 @@ impl Handover<'_> {
     ) -> Result<String, ServiceError> {
         if !self.has_arrived(caller, session).await {
             let released = self.leasing.last_release(lease.to_owned()).await;
-            self.refuse_distant_writes(session.clone(), released.as_deref())
+            self.refuse_unverifiable_writes(session.clone(), released.as_deref())
                 .await?;
             let verified = self.session_of_new_holder(caller, Session::default(), released.clone());
             return Ok(Box::pin(verified)
@@ -285,7 +285,7 @@ impl Handover<'_> {
                 .or(released)
                 .unwrap_or_default());
         }
-        let covering = self.covering(session.clone()).await;
+        let covering = self.with_local_writes(session.clone()).await;
         // `covering` replaces single writes by one moment (a commit) of this node. If this node is
         // lost, the next holder ignores that moment. It must still wait for the writes that other
         // members took, so `session` is added again if it fits.
@@ -298,20 +298,24 @@ impl Handover<'_> {
     /// `session` may name missing writes of a live member that has no direct connection to this
     /// node. This node cannot check that they exist. So it fails with `behind`, and the client must
     /// release through a node that has them. Writes that the last release recorded cause no error.
-    async fn refuse_distant_writes(
+    async fn refuse_unverifiable_writes(
         &self,
         mut session: SessionToken,
         released: Option<&str>,
     ) -> Result<(), ServiceError> {
         let store = self.service.store();
         let connected = self.leasing.connected().await;
-        let mut distant = self.service.cluster().members().await;
-        distant.retain(|member| {
+        let mut unconnected = self.service.cluster().members().await;
+        unconnected.retain(|member| {
             member.alive
                 && !connected.contains_key(&member.replica)
                 && Some(member.replica) != store.replica()
         });
-        session.retain(|origin| distant.iter().any(|member| origin == member.replica.into()));
+        session.retain(|origin| {
+            unconnected
+                .iter()
+                .any(|member| origin == member.replica.into())
+        });
         let snapshot = store.snapshot();
         session.forget(|partition| &snapshot.state().partition(partition).vector);
         let is_missing = self.service.lacking(&session, &snapshot) > 0;
@@ -346,7 +350,7 @@ impl Handover<'_> {
     }
 
     /// Adds all that this node holds to `token`.
-    async fn covering(&self, token: SessionToken) -> SessionToken {
+    async fn with_local_writes(&self, token: SessionToken) -> SessionToken {
         let mut covering = token.clone();
         match self
             .service
@@ -373,24 +377,26 @@ impl Handover<'_> {
             let leasing = self.leasing;
             let (neighbours, connected) = tokio::join!(leasing.neighbours(), leasing.connected());
             let snapshot = self.service.store().snapshot();
-            let hashed = |partition: PartitionId| {
+            let partition_hash = |partition: PartitionId| {
                 (
                     partition,
                     hash(&snapshot.state().partition(partition).vector),
                 )
             };
-            let query = NeighbourQuery::Vectors(partitions.iter().map(hashed).collect());
+            let query = NeighbourQuery::Vectors(partitions.iter().map(partition_hash).collect());
             drop(snapshot);
-            let mut asking = Vec::new();
+            let mut queries = Vec::new();
             for member in &neighbours {
-                asking.push(ask::<Vectors>(leasing, member, &query));
+                queries.push(ask::<Vectors>(leasing, member, &query));
             }
-            let (responses, released) = tokio::join!(join_all(asking), released);
+            let (responses, released) = tokio::join!(join_all(queries), released);
             let mut earlier = EarlierWrites::default();
             let mut silent = BTreeSet::new();
             for (member, vectors) in neighbours.into_iter().zip(responses) {
                 if let Some(vectors) = vectors {
-                    earlier.neighbours.push((member, token_of(vectors)));
+                    earlier
+                        .neighbours
+                        .push((member, session_token_from(vectors)));
                 } else {
                     let own = connected
                         .iter()
@@ -400,7 +406,7 @@ impl Handover<'_> {
             }
             let released = released.and_then(|text| SessionToken::from_text(&text).ok());
             earlier.released = self
-                .without_lost(released.unwrap_or_default(), &silent)
+                .without_lost_writes(released.unwrap_or_default(), &silent)
                 .await;
             earlier
         })
@@ -408,7 +414,7 @@ impl Handover<'_> {
 
     /// If this node lacks a write of `token`, removes the entries of all dead or `silent` members.
     /// Otherwise the new holder could wait for writes that never arrive.
-    async fn without_lost(
+    async fn without_lost_writes(
         &self,
         mut token: SessionToken,
         silent: &BTreeSet<ReplicaId>,
@@ -443,7 +449,7 @@ async fn ask<T: serde::de::DeserializeOwned>(
     codec::decode(&response).ok()
 }
 
-fn token_of(vectors: Vectors) -> SessionToken {
+fn session_token_from(vectors: Vectors) -> SessionToken {
     let mut token = SessionToken::default();
     for (partition, vector) in vectors {
         for (replica, seq) in vector.iter() {

@@ -69,8 +69,8 @@ pub fn routes(leases: Arc<Leases>) -> FeatureRoutes {
 async fn list(State(leases): State<Arc<Leases>>, request: ApiRequest<PrefixQuery>) -> ApiResult {
     let kind = ListKind::Feature(0xf8);
     let page_request = request.query.page(kind)?;
-    let held = leases.list(&request.caller, page_request, to_json);
-    page(kind, held.await?)
+    let listing = leases.list(&request.caller, page_request, to_json);
+    page(kind, listing.await?)
 }
 
 /// Get a lease

@@ -47,8 +47,8 @@ impl MemberRecords {
             });
             Ok::<_, Infallible>((cells.collect(), ()))
         };
-        let written = store.write(self.id(), put).await;
-        written.map_err(|error| error.to_string())
+        let result = store.write(self.id(), put).await;
+        result.map_err(|error| error.to_string())
     }
 
     fn id(self) -> EntityId {

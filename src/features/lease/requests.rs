@@ -53,7 +53,7 @@ pub struct Leases {
 }
 
 /// The response to a client that has got a lease.
-pub(crate) struct Acquired {
+pub(crate) struct AcquireResponse {
     pub(crate) lease: Lease,
     /// The session token of the new holder.
     pub(crate) session: String,
@@ -89,7 +89,7 @@ impl Leases {
         name: String,
         body: AcquireBody,
         request: u128,
-    ) -> Result<Acquired, ServiceError> {
+    ) -> Result<AcquireResponse, ServiceError> {
         check_lease(caller, Role::Write, &name)?;
         check_lease_text("holder", &body.holder)
             .map_err(|detail| ServiceError::invalid("holder", detail))?;
@@ -104,7 +104,7 @@ impl Leases {
             let detail = "wait must be a whole number of seconds, at most 60";
             return Err(ServiceError::invalid("wait", detail));
         }
-        let audited = caller.begin(Role::Write, "leases acquire");
+        let audit = caller.begin(Role::Write, "leases acquire");
         let last = read_holder(&*self.service.store().snapshot(), &name)?;
         let acquisition = AcquireRequest {
             // The voters continue above this fence, with one counter for all leases. A client may
@@ -118,7 +118,7 @@ impl Leases {
         };
         let acquiring = self.acquire_with_session(caller, session, acquisition, wait, last.token());
         let acquired = self.service.unless_closing(acquiring).await.flatten();
-        audited.record(acquired)
+        audit.record(acquired)
     }
 
     async fn acquire_with_session(
@@ -128,17 +128,17 @@ impl Leases {
         acquisition: AcquireRequest,
         wait: Duration,
         fence: u64,
-    ) -> Result<Acquired, ServiceError> {
+    ) -> Result<AcquireResponse, ServiceError> {
         let leasing = &self.leasing;
         let acquired = leasing.acquire(acquisition, wait).await;
         let acquired = acquired.map_err(|error| self.lease_error(error))?;
         let mut active = acquired.lease;
-        let released = acquired.last_release;
+        let last_release = acquired.last_release;
         let name = active.name.clone();
         let token = active.lease.token;
         // The TTL is already running, and the handover can wait 2 s for a member that hangs. The
         // client does not have its fencing token yet, so this node renews the lease meanwhile.
-        let renewing = async {
+        let renewal_loop = async {
             loop {
                 sleep(Duration::from_millis(active.lease.ttl_ms / 3)).await;
                 match leasing.renew(name.clone(), token).await {
@@ -149,8 +149,10 @@ impl Leases {
         };
         let handover = self.handover();
         let session = tokio::select! {
-            session = handover.session_of_new_holder(caller, session, released.clone()) => session,
-            lost = renewing => return Err(lost),
+            session = handover.session_of_new_holder(caller, session, last_release.clone()) => {
+                session
+            }
+            error = renewal_loop => return Err(error),
         };
         let mut session = caller.check_valid().map_err(Into::into).and(session);
         // Version 0.2.0 did not verify fences, so the data may have one above the new token. Every
@@ -160,10 +162,10 @@ impl Leases {
         }
         if session.is_err() {
             let _ends_anyway = leasing
-                .release(name, token, released.unwrap_or_default())
+                .release(name, token, last_release.unwrap_or_default())
                 .await;
         }
-        Ok(Acquired {
+        Ok(AcquireResponse {
             lease: self.lease_to_api(active),
             session: session?,
             is_replay: acquired.is_replay,
@@ -192,17 +194,19 @@ impl Leases {
         token: FencingToken,
     ) -> Result<String, ServiceError> {
         check_lease(caller, Role::Write, &name)?;
-        let audited = caller.begin(Role::Write, "leases release");
-        let own = session.token.unwrap_or_default();
+        let audit = caller.begin(Role::Write, "leases release");
+        let session_token = session.token.unwrap_or_default();
         let handover = self.handover();
-        let released = async {
-            let recorded = handover.session_of_release(caller, &name, &own).await?;
-            let released = self.leasing.release(name, token, recorded).await;
-            released.map_err(|error| self.lease_error(error))
+        let result = async {
+            let release_session = handover
+                .session_of_release(caller, &name, &session_token)
+                .await?;
+            let result = self.leasing.release(name, token, release_session).await;
+            result.map_err(|error| self.lease_error(error))
         };
-        let released = Box::pin(released).await;
-        audited.end(&released);
-        released.map(|()| own.to_text())
+        let result = Box::pin(result).await;
+        audit.end(&result);
+        result.map(|()| session_token.to_text())
     }
 
     /// Returns a lease, if somebody holds it.
@@ -291,16 +295,16 @@ impl Leases {
     ) -> Result<Voters, ServiceError> {
         caller.require(Role::Admin)?;
         self.service.require_cluster()?;
-        let audited = caller.begin(Role::Admin, "voters put");
+        let audit = caller.begin(Role::Admin, "voters put");
         let min_token = FencingToken::new(body.min_token);
-        let set = self
+        let result = self
             .leasing
             .set_voters(&body.voters, body.anew, min_token)
             .await;
-        let set = set.map_err(|error| self.lease_error(error));
-        audited.end(&set);
+        let result = result.map_err(|error| self.lease_error(error));
+        audit.end(&result);
         Ok(Voters {
-            leases_without_room: set?,
+            leases_without_room: result?,
             ..self.voters(caller).await?
         })
     }
@@ -330,8 +334,8 @@ impl Leases {
     fn lease_error(&self, error: LeaseError) -> ServiceError {
         // A node that has not reached its cluster cannot know whether there are voters. It reports
         // that, because an error such as `NoVoters` could be wrong.
-        if let Err(unmet) = self.service.require_cluster() {
-            return unmet;
+        if let Err(unavailable) = self.service.require_cluster() {
+            return unavailable;
         }
         let detail = error.to_string();
         match error {

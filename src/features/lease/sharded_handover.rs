@@ -19,25 +19,26 @@ use grapevine_service::{Caller, Coordinator, RequiredWrites, Service};
 pub(crate) async fn gather_for_new_holder(
     service: &Service,
     caller: &Caller,
-    released: Option<String>,
+    last_release: Option<String>,
 ) -> SessionToken {
     Coordinator::new(service).raise_known_cut().await;
-    let released = Box::pin(async { released });
-    writes_of_unconnected_members(service, caller, released, PartitionSet::USER).await
+    let last_release = Box::pin(async { last_release });
+    writes_of_unconnected_members(service, caller, last_release, PartitionSet::USER).await
 }
 
 /// Returns the writes to `partitions` that earlier holders may have made.
 pub(crate) async fn writes_of_earlier_holders(
     service: &Service,
     caller: &Caller,
-    released: BoxFuture<'_, Option<String>>,
+    last_release: BoxFuture<'_, Option<String>>,
     partitions: PartitionSet,
 ) -> RequiredWrites {
     let mut writes = Coordinator::new(service)
         .writes_of_all_replicas(partitions)
         .await;
-    let elsewhere = writes_of_unconnected_members(service, caller, released, partitions).await;
-    writes.add(elsewhere.writes());
+    let unconnected_writes =
+        writes_of_unconnected_members(service, caller, last_release, partitions).await;
+    writes.add(unconnected_writes.writes());
     writes
 }
 
@@ -46,7 +47,7 @@ pub(crate) async fn writes_of_earlier_holders(
 fn writes_of_unconnected_members<'a>(
     service: &'a Service,
     caller: &'a Caller,
-    released: BoxFuture<'a, Option<String>>,
+    last_release: BoxFuture<'a, Option<String>>,
     partitions: PartitionSet,
 ) -> BoxFuture<'a, SessionToken> {
     Box::pin(async move {
@@ -58,12 +59,12 @@ fn writes_of_unconnected_members<'a>(
         if members.is_empty() {
             return token;
         }
-        let released = released.await;
-        let released = released.and_then(|text| SessionToken::from_text(&text).ok());
-        let mut released = released.unwrap_or_default();
-        released.retain(|origin| alive.contains(&origin));
+        let last_release = last_release.await;
+        let last_release = last_release.and_then(|text| SessionToken::from_text(&text).ok());
+        let mut last_release = last_release.unwrap_or_default();
+        last_release.retain(|origin| alive.contains(&origin));
         let writes = Coordinator::new(service)
-            .resolve_token(caller, &released, partitions)
+            .resolve_token(caller, &last_release, partitions)
             .await;
         for (partition, vector) in writes.unwrap_or_default().0 {
             for (writer, seq) in vector.iter() {

@@ -161,11 +161,11 @@ pub(super) struct Survey {
 impl Survey {
     pub(super) fn quorum(&self) -> Quorum {
         let seats = self.states.values().filter_map(|state| state.seat);
-        let stopped = self.handovers.keys().copied();
+        let former_voters = self.handovers.keys().copied();
         Quorum {
             members: self.members.clone(),
             possible_voters: self.possible_voters.clone(),
-            witnesses: seats.map(|seat| seat.id).chain(stopped).collect(),
+            witnesses: seats.map(|seat| seat.id).chain(former_voters).collect(),
         }
     }
 }
@@ -181,20 +181,20 @@ pub(super) struct Quorum {
 }
 
 impl Quorum {
-    /// Checks that the members with the stores `agreeing` are enough to found `proposal`.
+    /// Checks that the members with the stores `acceptors` are enough to found `proposal`.
     pub(super) fn check(
         &self,
         proposal: &VoterGroups,
-        agreeing: &BTreeSet<Uuid>,
+        acceptors: &BTreeSet<Uuid>,
     ) -> Result<(), String> {
         let group = proposal.current().ok_or("there are no voters")?;
-        check_voters(&group.voters, agreeing)?;
+        check_voters(&group.voters, acceptors)?;
         let missing = self
             .possible_voters
             .iter()
-            .filter(|(store, _)| !agreeing.contains(store));
+            .filter(|(store, _)| !acceptors.contains(store));
         let mut missing: Vec<&str> = missing.map(|(_, name)| name.as_str()).collect();
-        if !missing.is_empty() && !self.rules_out_other_voters(proposal, agreeing) {
+        if !missing.is_empty() && !self.rules_out_other_voters(proposal, acceptors) {
             missing.sort_unstable();
             return Err(format!(
                 "there is no response or consent from {}. Voters may still work there, even if \
@@ -203,7 +203,7 @@ impl Quorum {
                 missing.join(", ")
             ));
         }
-        let count = self.members.intersection(agreeing).count();
+        let count = self.members.intersection(acceptors).count();
         let all = self.members.len();
         if count * 2 <= all {
             return Err(format!(
@@ -219,12 +219,12 @@ impl Quorum {
     /// witnesses. Returns false if no group was founded before.
     ///
     /// A removed voter does not count, because it may have been the only one that knew of a change.
-    fn rules_out_other_voters(&self, proposal: &VoterGroups, agreeing: &BTreeSet<Uuid>) -> bool {
+    fn rules_out_other_voters(&self, proposal: &VoterGroups, acceptors: &BTreeSet<Uuid>) -> bool {
         let founded = || proposal.former().filter(|group| group.revision > 0);
         let stops = |group: &VoterGroup| {
             founded().any(|later| later.replaces.contains(&group.id))
                 || group.has_majority(|id, voter| {
-                    self.witnesses.contains(id) && agreeing.contains(&voter.store)
+                    self.witnesses.contains(id) && acceptors.contains(&voter.store)
                 })
         };
         founded().next().is_some() && proposal.former().all(stops)
@@ -244,25 +244,26 @@ pub(super) enum Plan {
 pub(super) fn plan(request: &Request, survey: &Survey) -> Result<Plan, String> {
     let responders = survey.states.keys().copied().collect();
     check_voters(&request.voters, &responders)?;
-    let mut known = VoterGroups::default();
+    let mut groups = VoterGroups::default();
     for state in survey.states.values() {
-        known.merge(&state.groups);
+        groups.merge(&state.groups);
     }
-    let founded = known.current_id();
+    let founded_id = groups.current_id();
     let proposals = survey
         .states
         .values()
         .filter_map(|state| state.proposal.as_ref());
-    for proposal in proposals.filter(|proposal| founded.is_none_or(|id| is_later(proposal, id))) {
-        known.merge(proposal);
+    for proposal in proposals.filter(|proposal| founded_id.is_none_or(|id| is_later(proposal, id)))
+    {
+        groups.merge(proposal);
     }
-    let proposal = match known.current() {
-        None => proposal(request, survey, &known)?,
+    let proposal = match groups.current() {
+        None => proposal(request, survey, &groups)?,
         Some(group) => {
             let is_same = stores(&group.voters) == stores(&request.voters);
             let is_serving = survey.serving.contains(&group.id);
-            let is_founded = Some(group.id) == founded;
-            let is_complete = known
+            let is_founded = Some(group.id) == founded_id;
+            let is_complete = groups
                 .former()
                 .all(|former| group.replaces.contains(&former.id));
             if is_founded && (!request.anew || (is_serving && is_same)) {
@@ -273,10 +274,10 @@ pub(super) fn plan(request: &Request, survey: &Survey) -> Result<Plan, String> {
                     "the voters {names} still work; replace them without --anew"
                 ));
             } else if !is_founded && is_same && is_complete && group.above >= request.min_token {
-                known.clone()
+                groups.clone()
             } else if request.anew {
-                check_survivors(survey, &known)?;
-                proposal(request, survey, &known)?
+                check_survivors(survey, &groups)?;
+                proposal(request, survey, &groups)?
             } else {
                 let names = group.names();
                 return Err(format!(
@@ -293,16 +294,16 @@ pub(super) fn plan(request: &Request, survey: &Survey) -> Result<Plan, String> {
 /// The current group may still wait for the leases of former voters. A group that replaces it would
 /// not wait for those that do not respond now. So this fails if such a voter is still a member and
 /// has not responded.
-fn check_survivors(survey: &Survey, known: &VoterGroups) -> Result<(), String> {
-    if known
+fn check_survivors(survey: &Survey, groups: &VoterGroups) -> Result<(), String> {
+    if groups
         .current_id()
         .is_some_and(|id| survey.complete.contains(&id))
     {
         return Ok(());
     }
-    let voters = known
+    let voters = groups
         .survivors()
-        .filter_map(|(id, group)| known.get(*group)?.voter(id));
+        .filter_map(|(id, group)| groups.get(*group)?.voter(id));
     let mut members = voters.filter(|voter| survey.members.contains(&voter.store));
     match members.find(|voter| !survey.states.contains_key(&voter.store)) {
         Some(missing) => Err(format!(
@@ -314,42 +315,42 @@ fn check_survivors(survey: &Survey, known: &VoterGroups) -> Result<(), String> {
     }
 }
 
-/// Returns the token floor of a new group that replaces all groups in `known`. All fencing tokens
+/// Returns the token floor of a new group that replaces all of `groups`. All fencing tokens
 /// of the new group are greater than its floor.
-fn floor(request: &Request, survey: &Survey, known: &VoterGroups) -> Result<FencingToken, String> {
+fn floor(request: &Request, survey: &Survey, groups: &VoterGroups) -> Result<FencingToken, String> {
     let fence = Some(survey.fences.greatest).filter(|token| *token > FencingToken::default());
     // A holder that makes no fenced write leaves no fence. So greater tokens than the known ones
     // may exist, and the new group skips a margin.
-    let floor = known
+    let floor = groups
         .floor()
         .max(fence)
         .map_or(Some(FencingToken::default()), FencingToken::after_group);
     let floor = floor
         .ok_or("this cluster has used up its fencing tokens")?
         .max(request.min_token);
-    if known.current().is_some() {
+    if groups.current().is_some() {
         return Ok(floor);
     }
     match survey.fences.after_restore(survey.now_ms) {
         Ok(restored) => Ok(floor.max(restored)),
         Err(_) if request.min_token > FencingToken::default() => Ok(floor),
-        Err(why) => Err(format!(
-            "fencing tokens may have been given out after the backup, and {why}; correct the \
+        Err(reason) => Err(format!(
+            "fencing tokens may have been given out after the backup, and {reason}; correct the \
              clock, or add --min-token with the greatest token that was given out"
         )),
     }
 }
 
-/// Makes a group that replaces all in `known`.
+/// Makes a group that replaces all in `groups`.
 fn proposal(
     request: &Request,
     survey: &Survey,
-    known: &VoterGroups,
+    groups: &VoterGroups,
 ) -> Result<VoterGroups, String> {
     let seats = survey.states.values().filter_map(NodeState::active_seat);
     let group = VoterGroup {
         id: VoterGroupId {
-            epoch: known
+            epoch: groups
                 .current_id()
                 .map_or(0, |id| id.epoch.saturating_add(1)),
             uuid: Reverse(request.uuid),
@@ -357,14 +358,14 @@ fn proposal(
         revision: 0,
         voters: request.voters.clone(),
         pending: Vec::new(),
-        above: floor(request, survey, known)?,
-        replaces: known.ids(),
+        above: floor(request, survey, groups)?,
+        replaces: groups.ids(),
         survivors: seats
             .map(|seat| (seat.id, seat.group))
             .chain(survey.handovers.clone())
             .collect(),
     };
-    let mut proposal = known.clone();
+    let mut proposal = groups.clone();
     proposal.insert(&group);
     Ok(proposal)
 }

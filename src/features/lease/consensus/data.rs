@@ -8,7 +8,7 @@ use uuid::Uuid;
 use crate::token::{FENCE_LIMIT, FencingToken, MAX_TOKENS_PER_MS, TOKENS_PER_RESTORE};
 
 /// Maximum number of leases in `Fences::without_room`.
-const MAX_NAMED: usize = 100;
+const MAX_LEASES_WITHOUT_ROOM: usize = 100;
 /// How far a correct clock may be behind a write of another member.
 const MAX_CLOCK_BEHIND_MS: u64 = 5_000;
 
@@ -80,7 +80,7 @@ impl Fences {
     pub fn insert(&mut self, lease: &str, token: FencingToken, unix_ms: u64) {
         if token.get() < FENCE_LIMIT {
             self.insert_floor(token, unix_ms);
-        } else if self.without_room.len() < MAX_NAMED {
+        } else if self.without_room.len() < MAX_LEASES_WITHOUT_ROOM {
             self.without_room.insert(lease.to_owned(), token);
         }
     }

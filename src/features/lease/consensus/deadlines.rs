@@ -31,8 +31,8 @@ impl Deadlines {
     /// Starts the TTL of a new lease. Does nothing if this token has a deadline already, because
     /// only a renewal may extend a lease.
     pub(super) fn begin(&mut self, name: &str, lease: &Lease, now_ms: u64) {
-        let known = self.0.get(name);
-        if known.is_some_and(|known| known.token == lease.token) {
+        let current = self.0.get(name);
+        if current.is_some_and(|current| current.token == lease.token) {
             return;
         }
         let deadline = Deadline {
@@ -73,9 +73,10 @@ impl Deadlines {
 
     /// Returns at most `limit` leases whose time is over. From now on they cannot be renewed.
     pub(super) fn expired(&mut self, now_ms: u64, limit: usize) -> Vec<(String, FencingToken)> {
-        let over = self.0.iter_mut();
-        let over = over.filter(|(_, deadline)| deadline.ends_at_ms <= now_ms);
-        over.take(limit)
+        let deadlines = self.0.iter_mut();
+        let deadlines = deadlines.filter(|(_, deadline)| deadline.ends_at_ms <= now_ms);
+        deadlines
+            .take(limit)
             .map(|(name, deadline)| {
                 deadline.is_ending = true;
                 (name.clone(), deadline.token)

@@ -191,12 +191,12 @@ impl VoterGroups {
         if !is_valid {
             return;
         }
-        let known = self.0.entry(group.id).or_insert_with(|| group.clone());
-        let above = known.above.max(group.above);
-        if known.revision < group.revision {
-            *known = group.clone();
+        let entry = self.0.entry(group.id).or_insert_with(|| group.clone());
+        let above = entry.above.max(group.above);
+        if entry.revision < group.revision {
+            *entry = group.clone();
         }
-        known.above = above;
+        entry.above = above;
         if self.0.len() > MAX_GROUPS {
             self.0.pop_first();
         }

@@ -19,14 +19,14 @@ use super::{
     group::VoterGroup,
     leases::{AcquireRequest, Change, Outcome},
     messages::{Acquisition, CommandError, Handover, LeaderCommand, Reply},
-    running_voter::{AGREE_TIMEOUT, RunningVoter},
+    running_voter::{QUORUM_TIMEOUT, RunningVoter},
 };
 use crate::token::FencingToken;
 
 /// Maximum number of leases that end in one change.
-const MAX_ENDED_AT_ONCE: usize = 500;
+const MAX_EXPIRY_BATCH: usize = 500;
 /// How often a waiting request checks that this voter is still the leader.
-const CONFIRMED_EVERY: Duration = Duration::from_secs(1);
+const RECONFIRM_PERIOD: Duration = Duration::from_secs(1);
 
 fn count(total: &AtomicU64, number: usize) {
     total.fetch_add(u64::try_from(number).unwrap_or(u64::MAX), Ordering::Relaxed);
@@ -50,10 +50,10 @@ impl RunningVoter {
             LeaderCommand::Renew { name, token } => {
                 let requested_ms = self.board.now_ms();
                 self.confirm().await?;
-                let renewed = self.renew(&name, token, requested_ms, Reply::Renewed);
-                let is_renewed = matches!(renewed, Reply::Renewed(_));
+                let reply = self.renew(&name, token, requested_ms, Reply::Renewed);
+                let is_renewed = matches!(reply, Reply::Renewed(_));
                 count(&self.context.totals.renewed, is_renewed.into());
-                Ok(renewed)
+                Ok(reply)
             }
             LeaderCommand::Release {
                 name,
@@ -89,7 +89,7 @@ impl RunningVoter {
                 Ok(Reply::Page(self.board.list(&prefix, &after, limit)))
             }
             LeaderCommand::Reconfigure { voters, above } => {
-                let _one = self.reconfiguring.lock().await;
+                let _guard = self.reconfiguring.lock().await;
                 self.confirm().await?;
                 Ok(self.reconfigure(node, voters, above).await)
             }
@@ -104,9 +104,9 @@ impl RunningVoter {
     ) -> Result<Reply, CommandError> {
         let name = &acquisition.name;
         let deadline = Instant::now() + Duration::from_millis(wait_ms);
-        let has_it = self.board.get(name);
-        let has_it = has_it.is_some_and(|current| acquisition.is_retry_of(&current.lease));
-        let _permit = if wait_ms > 0 && !has_it {
+        let current = self.board.get(name);
+        let is_retry = current.is_some_and(|current| acquisition.is_retry_of(&current.lease));
+        let _permit = if wait_ms > 0 && !is_retry {
             let permit = timeout_at(deadline, self.wait_queues.acquire(name)).await;
             permit.ok()
         } else {
@@ -142,7 +142,7 @@ impl RunningVoter {
                 }
                 Some(current) => {
                     let token = Some(current.lease.token);
-                    self.wait_for_another(name, token, deadline).await;
+                    self.wait_for_holder_change(name, token, deadline).await;
                     continue;
                 }
             };
@@ -175,10 +175,10 @@ impl RunningVoter {
         requested_ms: u64,
         reply: impl FnOnce(HeldLease) -> Reply,
     ) -> Reply {
-        let renewed = self.board.renew(name, token, requested_ms);
+        let is_renewed = self.board.renew(name, token, requested_ms);
         match self.board.get(name) {
             Some(current) if current.lease.token != token => Reply::Refused(Some(current)),
-            Some(current) if renewed => reply(current),
+            Some(current) if is_renewed => reply(current),
             Some(_) | None => Reply::Refused(None),
         }
     }
@@ -193,24 +193,29 @@ impl RunningVoter {
         loop {
             self.confirm().await?;
             let current = self.board.get(name);
-            let is_other = current.as_ref().map(|current| current.lease.token) != seen;
-            if is_other || Instant::now() >= deadline {
+            let has_changed = current.as_ref().map(|current| current.lease.token) != seen;
+            if has_changed || Instant::now() >= deadline {
                 return Ok(Reply::State(current));
             }
-            self.wait_for_another(name, seen, deadline).await;
+            self.wait_for_holder_change(name, seen, deadline).await;
         }
     }
 
     /// Waits until the token of the lease differs from `seen`. Returns earlier at `deadline`, or
     /// when the leadership must be confirmed again.
-    async fn wait_for_another(&self, name: &str, seen: Option<FencingToken>, deadline: Instant) {
+    async fn wait_for_holder_change(
+        &self,
+        name: &str,
+        seen: Option<FencingToken>,
+        deadline: Instant,
+    ) {
         let mut changes = self.board.changes();
-        let another = changes.wait_for(|_| {
+        let change = changes.wait_for(|_| {
             let current = self.board.get(name);
             current.map(|current| current.lease.token) != seen
         });
-        let until = deadline.min(Instant::now() + CONFIRMED_EVERY);
-        let _later = timeout_at(until, another).await;
+        let until = deadline.min(Instant::now() + RECONFIRM_PERIOD);
+        let _timed_out = timeout_at(until, change).await;
     }
 
     /// Checks that this voter is still the leader, and that it waits for no former group.
@@ -227,29 +232,29 @@ impl RunningVoter {
 
     /// Makes the voters agree on `change`.
     async fn write(&self, change: Change) -> Result<Outcome, CommandError> {
-        match timeout(AGREE_TIMEOUT, self.raft.client_write(change)).await {
-            Ok(Ok(written)) => Ok(written.data),
+        match timeout(QUORUM_TIMEOUT, self.raft.client_write(change)).await {
+            Ok(Ok(response)) => Ok(response.data),
             Ok(Err(_)) | Err(_) => Err(CommandError::NoLeader),
         }
     }
 
     /// Ends the expired leases, if this voter leads. In a new term, it first restarts all TTLs.
     /// `leader_term` is the last term in which it did that.
-    pub(super) async fn end_expired(&self, led: &mut Option<u64>) {
+    pub(super) async fn end_expired(&self, leader_term: &mut Option<u64>) {
         let (state, term) = self.metrics(|metrics| (metrics.state, metrics.current_term));
         if state != ServerState::Leader {
             return;
         }
-        if *led != Some(term) {
+        if *leader_term != Some(term) {
             if self.confirm_leading().await.is_ok() {
                 // Renewals are not in the log, so this leader does not know those of the last one.
                 self.board.restart();
-                *led = Some(term);
+                *leader_term = Some(term);
                 tracing::info!(term, "this node leads the voters for leases");
             }
             return;
         }
-        let leases = self.board.expired(MAX_ENDED_AT_ONCE);
+        let leases = self.board.expired(MAX_EXPIRY_BATCH);
         if leases.is_empty() {
             return;
         }
@@ -265,7 +270,7 @@ impl RunningVoter {
     async fn take_over(&self, handover: Handover) -> Result<Reply, CommandError> {
         self.confirm_leading().await?;
         let groups = self.groups();
-        let own = self.group()?;
+        let group = self.group()?;
         let former = groups.get(handover.group);
         let is_complete = self.board.read(|leases| {
             former.is_none_or(|former| former.has_majority(|id, _| leases.has_taken_over(id)))
@@ -286,7 +291,7 @@ impl RunningVoter {
             earlier,
             leases,
             now_ms: self.context.clock.unix_ms(),
-            above: own.above.max(former_above).max(handover.last_token),
+            above: group.above.max(former_above).max(handover.last_token),
         };
         self.write(change).await.map(|_| Reply::Done)
     }

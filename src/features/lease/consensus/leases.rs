@@ -202,8 +202,11 @@ impl Leases {
                 }
                 Outcome::Ended(has_ended.into())
             }
-            Change::Expire { leases, term: seen } => {
-                let expired = leases.iter().filter(|_| *seen == term);
+            Change::Expire {
+                leases,
+                term: expiry_term,
+            } => {
+                let expired = leases.iter().filter(|_| *expiry_term == term);
                 Outcome::Ended(
                     expired
                         .filter(|(name, token)| self.end(name, *token))

@@ -32,7 +32,7 @@ use super::{
     peers::Peers,
     running_voter::{Totals, VoterContext},
 };
-use crate::{messages::milliseconds, peers::ASK_TIMEOUT, token::FencingToken};
+use crate::{messages::milliseconds, peers::QUERY_TIMEOUT, token::FencingToken};
 
 /// How long the metrics show that two groups have met.
 const CONFLICT_VISIBLE_FOR: Duration = Duration::from_secs(60 * 60);
@@ -188,7 +188,7 @@ impl Leasing {
     pub async fn last_release(&self, name: String) -> Option<String> {
         self.0.participant.record().state.groups.current()?;
         match timeout(
-            ASK_TIMEOUT,
+            QUERY_TIMEOUT,
             self.command(LeaderCommand::LastRelease { name }),
         )
         .await
@@ -256,7 +256,7 @@ impl Leasing {
         let help = "1 if this node leads the voters for leases, and a majority responds to it";
         out.flag("grapevine_lease_leading", help, leader.is_some());
         let help = "Voters that respond to this leader, with itself; 0 on other nodes";
-        let responding = leader.map_or(0, |leader| leader.followers_and_self());
+        let responding = leader.map_or(0, |leader| leader.responding_voter_count());
         out.gauge(
             "grapevine_lease_voters_responding",
             help,

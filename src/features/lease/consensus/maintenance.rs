@@ -71,7 +71,7 @@ impl Leasing {
             let mut connected = self.connected().await;
             if groups.current().is_some() {
                 let without_leases =
-                    stores_without_leases(&self.listed().await.unwrap_or_default());
+                    stores_without_leases(&self.read_member_list().await.unwrap_or_default());
                 connected.retain(|_, member| !without_leases.contains(&member.store));
             }
             notified.retain(|replica, known| connected.contains_key(replica) && *known == groups);
@@ -108,19 +108,19 @@ impl Leasing {
         loop {
             let record = changes.borrow_and_update().clone();
             let current = record.state.groups.current_id();
-            let mut due = record.handovers.iter();
-            let Some(handover) = due.find(|handover| Some(handover.group) < current) else {
+            let mut handovers = record.handovers.iter();
+            let Some(handover) = handovers.find(|handover| Some(handover.group) < current) else {
                 let _never_closed = changes.changed().await;
                 continue;
             };
-            let taken = self
+            let reply = self
                 .command(LeaderCommand::TakeOver(handover.clone()))
                 .await;
             let participant = &self.0.participant;
-            if !matches!(taken, Ok(Reply::Done))
+            if !matches!(reply, Ok(Reply::Done))
                 || participant.forget_handover(handover.voter).await.is_err()
             {
-                let _late = timeout(MIN_RETRY_PAUSE, changes.changed()).await;
+                let _timed_out = timeout(MIN_RETRY_PAUSE, changes.changed()).await;
             }
         }
     }

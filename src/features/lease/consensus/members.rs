@@ -26,11 +26,11 @@ use super::{
     messages::{Call, Report, Response},
     peers::CallError,
 };
-use crate::peers::ASK_TIMEOUT;
+use crate::peers::QUERY_TIMEOUT;
 
-const METERED_ASK_TIMEOUT: Duration = Duration::from_secs(6);
+const METERED_QUERY_TIMEOUT: Duration = Duration::from_secs(6);
 /// How long after its start a node may still lack connections to members that it can reach.
-const CONNECTED_WITHIN: Duration = Duration::from_secs(10);
+const STARTUP_GRACE_PERIOD: Duration = Duration::from_secs(10);
 /// How often a member is asked whether a removal has reached it.
 const REMOVAL_POLL_PERIOD: Duration = Duration::from_millis(100);
 
@@ -55,7 +55,7 @@ impl Leasing {
     }
 
     /// Reads the entries of the member list. `None` while one of them has not arrived in full.
-    pub(super) async fn listed(&self) -> Option<Vec<Member>> {
+    pub(super) async fn read_member_list(&self) -> Option<Vec<Member>> {
         let members = self.0.members.clone();
         let listed = spawn_blocking(move || members.read()).await;
         let listed = listed
@@ -103,7 +103,7 @@ impl Leasing {
     /// Returns the names of the unmetered members on the list of this node, by their stores.
     pub(super) async fn listed_names(&self) -> Result<BTreeMap<Uuid, String>, String> {
         let listed = self
-            .listed()
+            .read_member_list()
             .await
             .ok_or("the member list cannot be read")?;
         let unmetered = listed.into_iter().filter(|member| !member.metered);
@@ -113,8 +113,8 @@ impl Leasing {
     }
 
     /// Returns the [`Self::listed_names`] of a member.
-    async fn list_of(&self, member: &Voter) -> Option<BTreeMap<Uuid, String>> {
-        match self.call(member, Call::Members, self.ask_timeout()).await {
+    async fn fetch_member_names(&self, member: &Voter) -> Option<BTreeMap<Uuid, String>> {
+        match self.call(member, Call::Members, self.query_timeout()).await {
             Ok(Response::Members(names)) => Some(names),
             Ok(_) | Err(_) => None,
         }
@@ -140,7 +140,7 @@ impl Leasing {
         else {
             let mut known = survey.members.clone();
             for responder in responders {
-                let list = self.list_of(responder).await.unwrap_or_default();
+                let list = self.fetch_member_names(responder).await.unwrap_or_default();
                 // A responder may list a member that this node does not know. That member was not
                 // asked for its list, so nothing is recorded.
                 let is_complete = list.keys().all(|store| all_members.contains_key(store));
@@ -171,14 +171,14 @@ impl Leasing {
         all_members: &BTreeMap<Uuid, Voter>,
         responders: &[&Voter],
     ) -> Result<(), LeaseError> {
-        let deadline = Instant::now() + self.ask_timeout();
+        let deadline = Instant::now() + self.query_timeout();
         let mut checks = Vec::new();
         for responder in responders {
             checks.push(async move {
                 loop {
                     let is_other = |(store, _): &(Uuid, String)| !all_members.contains_key(store);
-                    let list = self.list_of(responder).await;
-                    let why = match list.map(|list| list.into_iter().find(is_other)) {
+                    let list = self.fetch_member_names(responder).await;
+                    let reason = match list.map(|list| list.into_iter().find(is_other)) {
                         Some(None) => return Ok(()),
                         Some(Some((_, name))) => format!(
                             "lists the member {name}, but this node does not; try again when \
@@ -187,7 +187,7 @@ impl Leasing {
                         None => "does not report its members".to_owned(),
                     };
                     if Instant::now() >= deadline {
-                        return Err(LeaseError::Refused(format!("{} {why}", responder.name)));
+                        return Err(LeaseError::Refused(format!("{} {reason}", responder.name)));
                     }
                     sleep(REMOVAL_POLL_PERIOD).await;
                 }
@@ -209,11 +209,11 @@ impl Leasing {
     #[must_use = "futures do nothing unless they are awaited"]
     pub fn neighbours(&self) -> BoxFuture<'_, Vec<Voter>> {
         Box::pin(async move {
-            let listed = self.listed().await.unwrap_or_default();
+            let listed = self.read_member_list().await.unwrap_or_default();
             let without_leases = stores_without_leases(&listed);
             let mut connected = self.connected().await;
             connected.retain(|_, peer| !without_leases.contains(&peer.store));
-            let is_new = self.0.started.elapsed() < CONNECTED_WITHIN;
+            let is_new = self.0.started.elapsed() < STARTUP_GRACE_PERIOD;
             // A metered node keeps only one connection.
             let is_connecting = connected.is_empty() || (is_new && !self.0.peers.is_metered());
             let refused = self.0.driver.refused();
@@ -235,7 +235,7 @@ impl Leasing {
     pub fn ask<'a>(&'a self, member: &'a Voter, query: Vec<u8>) -> BoxFuture<'a, Option<Vec<u8>>> {
         Box::pin(async move {
             match self
-                .call(member, Call::Data(query), self.ask_timeout())
+                .call(member, Call::Data(query), self.query_timeout())
                 .await
             {
                 Ok(Response::Data(response)) => Some(response),
@@ -247,8 +247,8 @@ impl Leasing {
     /// Tells a node the groups that this one knows, and learns those that it knows.
     pub(super) async fn exchange(&self, node: &Voter) -> Option<Report> {
         let record = self.0.participant.record();
-        let call = Call::Exchange(record.state.groups.clone(), record.handing_over());
-        let Ok(Response::Report(report)) = self.call(node, call, self.ask_timeout()).await else {
+        let call = Call::Exchange(record.state.groups.clone(), record.pending_handovers());
+        let Ok(Response::Report(report)) = self.call(node, call, self.query_timeout()).await else {
             return None;
         };
         self.0.participant.expect(&report.handovers);
@@ -268,11 +268,11 @@ impl Leasing {
         join_all(exchanges).await.into_iter().flatten().collect()
     }
 
-    fn ask_timeout(&self) -> Duration {
+    fn query_timeout(&self) -> Duration {
         if self.0.peers.is_metered() {
-            METERED_ASK_TIMEOUT
+            METERED_QUERY_TIMEOUT
         } else {
-            ASK_TIMEOUT
+            QUERY_TIMEOUT
         }
     }
 
@@ -281,12 +281,12 @@ impl Leasing {
         &self,
         node: &Voter,
         call: Call,
-        within: Duration,
+        timeout: Duration,
     ) -> Result<Response, CallError> {
         if node.store == self.0.ours.store {
             return Ok(self.handle_call(call).await);
         }
-        self.0.peers.call(node, call, within).await
+        self.0.peers.call(node, call, timeout).await
     }
 }
 

@@ -130,7 +130,7 @@ impl Participant {
             voter: voter.map(|voter| voter.seat().id),
             leader: voter.and_then(|voter| voter.leader()).map(|(id, _)| id),
             awaited: voter.map(|voter| voter.awaited()).unwrap_or_default(),
-            handovers: record.handing_over(),
+            handovers: record.pending_handovers(),
         }
     }
 
@@ -141,7 +141,7 @@ impl Participant {
         if report.voter.is_some() || report.state.active_seat().is_none() {
             return report;
         }
-        let _no_change = self.storage.lock().await;
+        let _guard = self.storage.lock().await;
         self.report()
     }
 
@@ -171,8 +171,9 @@ impl Participant {
             .into_iter()
             .filter(|(_, deadline)| *deadline > Instant::now())
         {
-            let taken = changes.wait_for(|_| voter.board.read(|leases| leases.has_taken_over(&id)));
-            let _late = timeout_at(deadline, taken).await;
+            let takeover =
+                changes.wait_for(|_| voter.board.read(|leases| leases.has_taken_over(&id)));
+            let _timed_out = timeout_at(deadline, takeover).await;
         }
     }
 
@@ -191,8 +192,8 @@ impl Participant {
         // Storing the groups can pause the leases, and the alarm explains why. A separate task does
         // both, so the alarm is raised even if the caller is cancelled.
         let _panicked = tokio::spawn(async move {
-            let learned = participant.update(move |record| record.state.learn(&groups));
-            if let Err(error) = learned.await {
+            let update = participant.update(move |record| record.state.learn(&groups));
+            if let Err(error) = update.await {
                 tracing::warn!(%error, "cannot store the voters for leases");
             }
             participant.raise_alarm(conflict);
@@ -252,7 +253,7 @@ impl Participant {
         change: impl FnOnce(&mut Record) -> T + Send + 'static,
     ) -> Result<T, LeaseFileError> {
         let participant = self.clone();
-        let updated = tokio::spawn(async move {
+        let task = tokio::spawn(async move {
             let mut storage = participant.storage.lock().await;
             let mut record = Record::clone(&participant.record());
             let result = change(&mut record);
@@ -260,7 +261,7 @@ impl Participant {
             participant.start_voter(&storage).await?;
             Ok(result)
         });
-        updated.await.unwrap_or(Err(LeaseFileError::Closed))
+        task.await.unwrap_or(Err(LeaseFileError::Closed))
     }
 
     async fn save(&self, storage: &mut Storage, mut record: Record) -> Result<(), LeaseFileError> {
@@ -283,10 +284,10 @@ impl Participant {
             voter.stop().await;
             silence = voter.silence();
         }
-        let stopped = before.state.active_seat();
-        let stopped = stopped.filter(|seat| is_stopped(*seat, &record.state));
+        let stopped_seat = before.state.active_seat();
+        let stopped_seat = stopped_seat.filter(|seat| is_stopped(*seat, &record.state));
         let saved = blocking(move || {
-            if let Some(seat) = stopped {
+            if let Some(seat) = stopped_seat {
                 record.handovers.insert(0, handover(&file, seat, silence)?);
                 record.handovers.truncate(MAX_HANDOVERS);
             }
@@ -343,14 +344,15 @@ fn handover(
     silence: Option<Duration>,
 ) -> Result<Handover, LeaseFileError> {
     let leases = file.replay()?;
-    let over = silence.unwrap_or_default().saturating_sub(CONTACT_MARGIN);
-    let lasting = leases.after("");
-    let lasting = lasting.filter(|(_, lease)| Duration::from_millis(lease.ttl_ms) > over);
+    let min_elapsed = silence.unwrap_or_default().saturating_sub(CONTACT_MARGIN);
+    let live_leases = leases.after("");
+    let live_leases =
+        live_leases.filter(|(_, lease)| Duration::from_millis(lease.ttl_ms) > min_elapsed);
     Ok(Handover {
         group: seat.group,
         voter: seat.id,
         last_token: leases.last_token(),
-        leases: lasting
+        leases: live_leases
             .map(|(name, lease)| (name.to_owned(), lease.ttl_ms))
             .collect(),
         taken_over: leases.taken_over().clone(),

@@ -42,17 +42,17 @@ impl Peers {
         self.0.is_metered()
     }
 
-    /// Asks `node`, and waits for the response at most for `within`.
+    /// Asks `node`, and waits for the response at most for `timeout`.
     pub(super) async fn call(
         &self,
         node: &Voter,
         call: Call,
-        within: Duration,
+        timeout: Duration,
     ) -> Result<Response, CallError> {
         let request = codec::encode(&call).map_err(CallError::new)?;
-        let response = self.0.call(callee(node), request.into(), within).await;
+        let response = self.0.call(callee(node), request.into(), timeout).await;
         match codec::decode(&response.map_err(CallError::new)?).map_err(CallError::new)? {
-            Response::Failed(why) => Err(CallError(why)),
+            Response::Failed(reason) => Err(CallError(reason)),
             response => Ok(response),
         }
     }
@@ -82,4 +82,4 @@ fn callee(node: &Voter) -> Callee<'_> {
 }
 
 /// The timeout for a simple query to another node, including the time to connect.
-pub(crate) const ASK_TIMEOUT: Duration = Duration::from_secs(2);
+pub(crate) const QUERY_TIMEOUT: Duration = Duration::from_secs(2);

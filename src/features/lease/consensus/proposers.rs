@@ -19,7 +19,7 @@ use super::{
     data::{LocalData, ProposalRecords},
     group::{Voter, VoterGroupId, VoterGroups},
     messages::{Call, Response},
-    peers::ASK_TIMEOUT,
+    peers::QUERY_TIMEOUT,
 };
 
 impl Leasing {
@@ -33,11 +33,11 @@ impl Leasing {
     ) -> Result<Vec<Voter>, LeaseError> {
         let starting = || LeaseError::Refused("the node is starting".to_owned());
         let data = &**self.0.data.get().ok_or_else(starting)?;
-        let responding = responders.iter().map(|responder| responder.store).collect();
+        let responder_stores = responders.iter().map(|responder| responder.store).collect();
         let check = async || {
             let records = self.records(data, responders).await?;
             let proposers = unknown_proposers(&records, proposal, all_members);
-            check_proposers(&proposers, &responding).map(|()| proposers)
+            check_proposers(&proposers, &responder_stores).map(|()| proposers)
         };
         let recorded = async {
             let proposers = check().await?;
@@ -62,7 +62,7 @@ impl Leasing {
         let mut records = data.proposals().await?;
         let mut calls = Vec::new();
         for member in responders {
-            calls.push(self.call(member, Call::Proposals, ASK_TIMEOUT));
+            calls.push(self.call(member, Call::Proposals, QUERY_TIMEOUT));
         }
         // Version 0.2.0 responds with an error. This node then relies on sync for its records.
         for response in join_all(calls).await {
@@ -125,14 +125,14 @@ fn unknown_proposers(
         .collect()
 }
 
-/// Refuses a proposal unless all `proposers` are among the stores `agreeing`.
+/// Refuses a proposal unless all `proposers` are among the stores `acceptors`.
 pub(super) fn check_proposers(
     proposers: &[Voter],
-    agreeing: &BTreeSet<Uuid>,
+    acceptors: &BTreeSet<Uuid>,
 ) -> Result<(), String> {
     match proposers
         .iter()
-        .find(|proposer| !agreeing.contains(&proposer.store))
+        .find(|proposer| !acceptors.contains(&proposer.store))
     {
         Some(Voter { name, .. }) => Err(format!(
             "{name} may have named voters that the other members do not know; start it with the \

@@ -35,27 +35,27 @@ impl RunningVoter {
         voters: Vec<Voter>,
         above: FencingToken,
     ) -> Reply {
-        let changed = timeout(RECONFIGURE_TIMEOUT, async {
-            let next = self.seat_all(node, voters).await?;
+        let result = timeout(RECONFIGURE_TIMEOUT, async {
+            let next = self.assign_seats(node, voters).await?;
             self.switch_to(node, next, above).await
         });
-        let changed = changed
+        let result = result
             .await
             .unwrap_or_else(|_| Err("it took too long".to_owned()));
-        changed.map_or_else(Reply::Interrupted, Reply::Voters)
+        result.map_or_else(Reply::Interrupted, Reply::Voters)
     }
 
     /// Gives each node that does not vote now a new id, and lets it learn the log.
-    async fn seat_all(&self, node: &Leasing, voters: Vec<Voter>) -> Result<Voters, String> {
-        let stored = self.metrics(|metrics| metrics.membership_config.clone());
+    async fn assign_seats(&self, node: &Leasing, voters: Vec<Voter>) -> Result<Voters, String> {
+        let config = self.metrics(|metrics| metrics.membership_config.clone());
         // An interrupted change may have left learners behind.
-        let learners: BTreeSet<VoterId> = stored.membership().non_write_voter_ids().collect();
+        let learners: BTreeSet<VoterId> = config.membership().non_write_voter_ids().collect();
         let mut since = self.metrics(|metrics| metrics.last_log_index.map_or(0, |index| index + 1));
         if !learners.is_empty() {
-            let removed = self
+            let removal = self
                 .raft
                 .change_membership(ChangeMembers::RemoveNodes(learners), false);
-            since = removed
+            since = removal
                 .await
                 .map_err(|error| error.to_string())?
                 .log_id
@@ -69,7 +69,7 @@ impl RunningVoter {
             let report = report.ok_or_else(|| format!("{} does not respond", voter.name))?;
             let id = match report
                 .voter
-                .filter(|id| stored.voter_ids().any(|voter| voter == *id))
+                .filter(|id| config.voter_ids().any(|voter| voter == *id))
             {
                 Some(id) => id,
                 None => self.add_learner(&voter, report.state.seat, since).await?,
@@ -88,8 +88,8 @@ impl RunningVoter {
     ) -> Result<VoterGroup, String> {
         let raised = self.raft.client_write(Change::Raise(above)).await;
         let raised = raised.map_err(|error| error.to_string())?.log_id;
-        let stored = self.metrics(|metrics| metrics.membership_config.clone());
-        let membership = stored.membership();
+        let config = self.metrics(|metrics| metrics.membership_config.clone());
+        let membership = config.membership();
         let voters_of = |ids: &BTreeSet<VoterId>| -> Voters {
             let voters = membership.nodes().filter(|(id, _)| ids.contains(id));
             voters.map(|(id, voter)| (*id, voter.clone())).collect()
@@ -110,16 +110,16 @@ impl RunningVoter {
                 committed_leader_id: raised.leader_id,
             },
             Precondition::LastMembershipLogId {
-                last_membership_log_id: *stored.log_id(),
+                last_membership_log_id: *config.log_id(),
             },
         ];
         let change = ChangeMembers::ReplaceAllVoters(next.keys().copied().collect());
-        let changed = self
+        let result = self
             .raft
             .change_membership_if(change, false, preconditions)
             .await;
         Ok(VoterGroup {
-            revision: changed.map_err(|error| error.to_string())?.log_id.index + 1,
+            revision: result.map_err(|error| error.to_string())?.log_id.index + 1,
             voters: next,
             pending: Vec::new(),
             ..pending
@@ -159,14 +159,14 @@ impl RunningVoter {
             id: Uuid::now_v7(),
             since,
         };
-        let failed = |why: String| format!("{} cannot become a voter: {why}", voter.name);
+        let failed = |reason: String| format!("{} cannot become a voter: {reason}", voter.name);
         let join = Call::Join {
             groups: self.groups(),
             seat,
             expected,
         };
-        let joined = self.context.peers.call(voter, join, STORE_TIMEOUT).await;
-        let Response::Accepted(true) = joined.map_err(|error| failed(error.to_string()))? else {
+        let response = self.context.peers.call(voter, join, STORE_TIMEOUT).await;
+        let Response::Accepted(true) = response.map_err(|error| failed(error.to_string()))? else {
             return Err(failed("it has accepted other voters".to_owned()));
         };
         let added = self.raft.add_learner(seat.id, voter.clone(), false).await;
@@ -184,7 +184,7 @@ impl RunningVoter {
             },
             "the learner has the log",
         );
-        let late = |_| failed("it does not get the leases".to_owned());
-        caught_up.await.map(|_| seat.id).map_err(late)
+        let timeout_error = |_| failed("it does not get the leases".to_owned());
+        caught_up.await.map(|_| seat.id).map_err(timeout_error)
     }
 }

@@ -17,7 +17,7 @@ use super::{
 use crate::{leasing::Route, messages::milliseconds, mutex::lock};
 
 /// How long a request waits for a leader. The voters need about 2 s to elect a new one.
-const LED_WITHIN: Duration = Duration::from_secs(5);
+const LEADER_TIMEOUT: Duration = Duration::from_secs(5);
 /// How long the leader may take for a request, besides the time that the request wants to wait. A
 /// dead connection ends the call sooner.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(5);
@@ -32,17 +32,17 @@ impl Leasing {
     ) -> BoxFuture<'_, Result<Reply, LeaseError>> {
         Box::pin(async move {
             self.current_group().await.ok_or(LeaseError::NoVoters)?;
-            let wait_ends = Instant::now() + command.wait();
-            let mut deadline = Instant::now() + LED_WITHIN;
+            let wait_deadline = Instant::now() + command.wait();
+            let mut deadline = Instant::now() + LEADER_TIMEOUT;
             let mut paused_by = None;
             while let Ok(voter) = timeout_at(deadline, self.route()).await {
-                let wait = wait_ends.saturating_duration_since(Instant::now());
+                let wait = wait_deadline.saturating_duration_since(Instant::now());
                 let call = Call::LeaderCommand {
                     groups: self.0.participant.groups().ids(),
-                    command: command.clone().waiting(wait),
+                    command: command.clone().with_wait(wait),
                     may_relay: true,
                 };
-                let sent = Instant::now();
+                let sent_at = Instant::now();
                 paused_by = None;
                 match self.call(&voter, call, RESPONSE_TIMEOUT + wait).await {
                     Ok(Response::Done(reply)) => return Ok(reply),
@@ -56,8 +56,8 @@ impl Leasing {
                 // A command may wait at the leader, for example for a free lease. That time does
                 // not count against the timeout for finding a leader.
                 deadline += Instant::now()
-                    .min(wait_ends)
-                    .saturating_duration_since(sent);
+                    .min(wait_deadline)
+                    .saturating_duration_since(sent_at);
                 sleep(RETRY_PAUSE).await;
                 if Instant::now() >= deadline {
                     break;
@@ -87,17 +87,17 @@ impl Leasing {
         };
         match voter.leader() {
             Some((id, _)) if id == voter.seat().id => {
-                let done = voter.command(self, command).await;
-                done.map_or_else(Response::CommandError, Response::Done)
+                let result = voter.command(self, command).await;
+                result.map_or_else(Response::CommandError, Response::Done)
             }
             Some((_, leader)) if may_relay && self.0.peers.is_open(leader.store) => {
-                let within = RESPONSE_TIMEOUT + command.wait();
+                let timeout = RESPONSE_TIMEOUT + command.wait();
                 let call = Call::LeaderCommand {
                     groups,
                     command,
                     may_relay: false,
                 };
-                let response = self.0.peers.call(&leader, call, within).await;
+                let response = self.0.peers.call(&leader, call, timeout).await;
                 response.unwrap_or(no_leader)
             }
             Some(_) | None => no_leader,
@@ -120,10 +120,10 @@ impl Leasing {
                 return voter;
             }
             // Only one request searches at a time. The others wait here, and use its result.
-            let _one = self.0.searching.lock().await;
+            let _guard = self.0.searching.lock().await;
             if self.known_route().is_none() {
-                let found = self.find_route().await;
-                *lock(&self.0.route) = found;
+                let route = self.find_route().await;
+                *lock(&self.0.route) = route;
             }
         }
     }
@@ -198,9 +198,9 @@ impl LeaderCommand {
     }
 
     /// Returns the command with the rest of its wait.
-    fn waiting(mut self, rest: Duration) -> Self {
+    fn with_wait(mut self, remaining: Duration) -> Self {
         if let Self::Acquire { wait_ms, .. } | Self::Observe { wait_ms, .. } = &mut self {
-            *wait_ms = milliseconds(rest);
+            *wait_ms = milliseconds(remaining);
         }
         self
     }

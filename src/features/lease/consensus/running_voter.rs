@@ -60,10 +60,10 @@ const CHANGES_PER_SNAPSHOT: u64 = 5_000;
 const CHANGES_RETAINED: u64 = 1_000;
 
 /// How long the leader tries to get the agreement of the other voters.
-pub(super) const AGREE_TIMEOUT: Duration = Duration::from_secs(2);
+pub(super) const QUORUM_TIMEOUT: Duration = Duration::from_secs(2);
 /// How long the voters of a new group wait for the first of them to begin. If all began at once,
 /// their elections would disturb each other.
-const BEGIN_AFTER: Duration = Duration::from_secs(3);
+const INITIALIZE_AFTER: Duration = Duration::from_secs(3);
 /// How often the leader looks for leases whose time is over.
 const EXPIRY_PERIOD: Duration = Duration::from_millis(50);
 /// Maximum number of requests that wait for the next confirmation.
@@ -150,7 +150,7 @@ impl RunningVoter {
         });
         let weak = Arc::downgrade(&voter);
         tokio::spawn(stopping.run_until_cancelled_owned(async move {
-            tokio::join!(begin(&weak), tick(&weak), expire(&weak));
+            tokio::join!(initialize(&weak), tick(&weak), expire(&weak));
         }));
         Ok(voter)
     }
@@ -189,14 +189,15 @@ impl RunningVoter {
             let acknowledged = metrics.last_quorum_acked;
             let is_alone = metrics.membership_config.voter_ids().eq([self.seat.id]);
             metrics.state == ServerState::Leader
-                && (is_alone || acknowledged.is_some_and(|sent| sent.elapsed() < LEADER_LEASE))
+                && (is_alone
+                    || acknowledged.is_some_and(|sent_at| sent_at.elapsed() < LEADER_LEASE))
         })
     }
 
     /// Returns the leader, if this voter is in contact with one that has a majority.
     pub(super) fn leader(&self) -> Option<(VoterId, Voter)> {
-        let heard = lock(&self.contact).with_quorum;
-        let is_following = heard.is_some_and(|heard| heard.elapsed() < LEADER_LEASE);
+        let contact_at = lock(&self.contact).with_quorum;
+        let is_following = contact_at.is_some_and(|contact_at| contact_at.elapsed() < LEADER_LEASE);
         let is_leading = self.is_leading();
         self.metrics(|metrics| {
             let id = metrics.current_leader?;
@@ -211,11 +212,12 @@ impl RunningVoter {
     }
 
     /// Returns the number of voters that respond to this leader, with itself.
-    pub(super) fn followers_and_self(&self) -> usize {
+    pub(super) fn responding_voter_count(&self) -> usize {
         self.metrics(|metrics| {
             let responds = |id: &VoterId| {
-                let sent = metrics.heartbeat.as_ref().and_then(|all| *all.get(id)?);
-                *id == self.seat.id || sent.is_some_and(|sent| sent.elapsed() < 2 * LEADER_LEASE)
+                let sent_at = metrics.heartbeat.as_ref().and_then(|all| *all.get(id)?);
+                *id == self.seat.id
+                    || sent_at.is_some_and(|sent_at| sent_at.elapsed() < 2 * LEADER_LEASE)
             };
             metrics
                 .membership_config
@@ -227,7 +229,9 @@ impl RunningVoter {
 
     /// Returns the time since this voter heard any leader; `None` if it never did since its start.
     pub(super) fn silence(&self) -> Option<Duration> {
-        lock(&self.contact).any.map(|heard| heard.elapsed())
+        lock(&self.contact)
+            .any
+            .map(|contact_at| contact_at.elapsed())
     }
 
     /// Returns the former groups for whose leases this group waits.
@@ -257,10 +261,10 @@ impl RunningVoter {
 
     /// Makes sure that this voter leads, and knows everything that the voters have agreed on.
     pub(super) async fn confirm_leading(&self) -> Result<(), CommandError> {
-        let (sender, confirmed) = oneshot::channel();
+        let (sender, receiver) = oneshot::channel();
         let sent = self.unconfirmed.send(sender).await;
         sent.map_err(|_stopped| CommandError::NoLeader)?;
-        let is_confirmed = confirmed.await.unwrap_or(false);
+        let is_confirmed = receiver.await.unwrap_or(false);
         is_confirmed.then_some(()).ok_or(CommandError::NoLeader)
     }
 
@@ -339,7 +343,7 @@ impl RunningVoter {
 }
 
 /// Begins the log of a new group, unless another voter has.
-async fn begin(voter: &Weak<RunningVoter>) {
+async fn initialize(voter: &Weak<RunningVoter>) {
     let first_voters = |voter: &RunningVoter| -> Option<Voters> {
         let groups = voter.groups();
         let group = groups.get(voter.seat.group)?;
@@ -352,10 +356,10 @@ async fn begin(voter: &Weak<RunningVoter>) {
         return;
     };
     if voters.keys().next() != Some(&id) {
-        sleep(BEGIN_AFTER).await;
+        sleep(INITIALIZE_AFTER).await;
     }
     if let Some(voter) = voter.upgrade() {
-        let _begun_before = voter.raft.initialize(voters).await;
+        let _already_initialized = voter.raft.initialize(voters).await;
     }
 }
 
@@ -385,17 +389,17 @@ async fn confirm(raft: Raft, mut requests: mpsc::Receiver<oneshot::Sender<bool>>
     next.set_missed_tick_behavior(MissedTickBehavior::Delay);
     while let Some(first) = requests.recv().await {
         next.tick().await;
-        let mut waiting = vec![first];
-        while let Ok(another) = requests.try_recv() {
-            waiting.push(another);
+        let mut waiters = vec![first];
+        while let Ok(waiter) = requests.try_recv() {
+            waiters.push(waiter);
         }
         // Later requests need not wait for this round trip.
         let raft = raft.clone();
         tokio::spawn(async move {
-            let confirming = raft.ensure_linearizable(ReadPolicy::ReadIndex);
-            let is_confirmed = matches!(timeout(AGREE_TIMEOUT, confirming).await, Ok(Ok(_)));
-            for waiting in waiting {
-                let _gave_up = waiting.send(is_confirmed);
+            let confirmation = raft.ensure_linearizable(ReadPolicy::ReadIndex);
+            let is_confirmed = matches!(timeout(QUORUM_TIMEOUT, confirmation).await, Ok(Ok(_)));
+            for waiter in waiters {
+                let _gave_up = waiter.send(is_confirmed);
             }
         });
     }

@@ -9,7 +9,7 @@ use tokio::{net::lookup_host, time::timeout};
 use uuid::Uuid;
 
 use super::{LeaseError, Leasing, group::Voter};
-use crate::peers::ASK_TIMEOUT;
+use crate::peers::QUERY_TIMEOUT;
 
 impl Leasing {
     /// Fails if this node has seeds other than itself, and none of them is a member yet.
@@ -46,26 +46,26 @@ impl Leasing {
         if let Some(member) = members.values().find(|member| member.peer == seed) {
             return Some(member.store);
         }
-        let resolved = timeout(ASK_TIMEOUT, lookup_host(seed)).await;
-        let resolved = resolved.ok().and_then(Result::ok).into_iter().flatten();
-        let resolved: Vec<SocketAddr> = resolved.collect();
+        let addrs = timeout(QUERY_TIMEOUT, lookup_host(seed)).await;
+        let addrs = addrs.ok().and_then(Result::ok).into_iter().flatten();
+        let addrs: Vec<SocketAddr> = addrs.collect();
         let ours = &self.0.ours;
-        let at = |addr: &SocketAddr| {
+        let member_at = |addr: &SocketAddr| {
             members
                 .values()
                 .find(|member| member.peer.parse() == Ok(*addr))
         };
-        if let Some(other) = resolved
+        if let Some(other) = addrs
             .iter()
-            .filter_map(at)
+            .filter_map(member_at)
             .find(|member| member.store != ours.store)
         {
             return Some(other.store);
         }
         // A name such as `localhost` has an address in each family.
         if let Ok(own) = ours.peer.parse::<SocketAddr>()
-            && resolved.contains(&own)
-            && resolved.iter().all(|addr| {
+            && addrs.contains(&own)
+            && addrs.iter().all(|addr| {
                 let is_local = own.ip().is_loopback() && addr.ip().is_loopback();
                 *addr == own || (is_local && addr.is_ipv4() != own.is_ipv4())
             })
@@ -73,12 +73,12 @@ impl Leasing {
             return Some(ours.store);
         }
         // The seed may be a proxy, or another address of a member.
-        let dialled = timeout(
-            ASK_TIMEOUT,
+        let connection = timeout(
+            QUERY_TIMEOUT,
             self.0.driver.dial_for_calls(seed, Channel::Leases),
         )
         .await;
-        let (peer, link) = dialled.ok()?.ok()?;
+        let (peer, link) = connection.ok()?.ok()?;
         link.sender.abort();
         members.contains_key(&peer.store).then_some(peer.store)
     }

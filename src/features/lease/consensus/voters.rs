@@ -118,12 +118,13 @@ impl Leasing {
     ) -> BoxFuture<'a, Result<Vec<String>, LeaseError>> {
         Box::pin(async move {
             if min_token.get() >= FENCE_LIMIT {
-                let why = format!("the least token leaves no room; it must be below {FENCE_LIMIT}");
-                return Err(LeaseError::Refused(why));
+                let reason =
+                    format!("the least token leaves no room; it must be below {FENCE_LIMIT}");
+                return Err(LeaseError::Refused(reason));
             }
             // Without the list, every voter would count as removed.
             let unreadable = || LeaseError::Refused("the member list cannot be read".to_owned());
-            let listed = self.listed().await.ok_or_else(unreadable)?;
+            let listed = self.read_member_list().await.ok_or_else(unreadable)?;
             if let Some(member) = listed
                 .iter()
                 .find(|member| member.metered && names.contains(&member.name))
@@ -139,7 +140,7 @@ impl Leasing {
             let has_metered_seed = listed.iter().any(is_seed);
             let without_leases = stores_without_leases(&listed);
             let all_members = self.members(listed).await;
-            let voters = named(&all_members, names).map_err(LeaseError::Refused)?;
+            let voters = members_by_name(&all_members, names).map_err(LeaseError::Refused)?;
             check_features(&voters, &without_leases)?;
             let request = Request {
                 voters: voters
@@ -214,13 +215,13 @@ impl Leasing {
     /// Records the token floor here and on `members`, so that their next backups have it. A member
     /// that fails to do so gets it by sync.
     async fn share_floor(&self, members: &[&Voter]) -> Result<(), LeaseError> {
-        let recorded = self.record_floor().await;
+        let result = self.record_floor().await;
         let mut calls = Vec::new();
         for member in members {
             calls.push(self.call(member, Call::RecordFloor, DISK_TIMEOUT));
         }
         join_all(calls).await;
-        recorded.map_err(LeaseError::Interrupted)
+        result.map_err(LeaseError::Interrupted)
     }
 
     /// Asks members for the fences in their data.
@@ -232,8 +233,8 @@ impl Leasing {
         let mut all = Fences::default();
         for (member, response) in members.iter().zip(join_all(calls).await) {
             let Ok(Response::Fences(fences)) = response else {
-                let why = format!("{} does not report its fences", member.name);
-                return Err(LeaseError::Refused(why));
+                let reason = format!("{} does not report its fences", member.name);
+                return Err(LeaseError::Refused(reason));
             };
             all.merge(&fences);
         }
@@ -248,7 +249,7 @@ impl Leasing {
         proposers: &[Voter],
         responders: &[&Voter],
     ) -> Result<(), LeaseError> {
-        let mut agreeing = BTreeSet::new();
+        let mut acceptors = BTreeSet::new();
         // Two commands may run at the same time. Both ask the same member first, and it accepts
         // only one proposal. The other command then stops before it has changed anything.
         let (first, rest) = responders.split_at(responders.len().min(1));
@@ -260,20 +261,20 @@ impl Leasing {
             for (node, response) in nodes.iter().zip(join_all(calls).await) {
                 match response {
                     Ok(Response::Accepted(true)) => {
-                        agreeing.insert(node.store);
+                        acceptors.insert(node.store);
                     }
                     Ok(Response::Accepted(false)) if first.contains(node) => {
-                        let why = "another command sets the voters at the same moment";
-                        return Err(LeaseError::Refused(why.to_owned()));
+                        let reason = "another command sets the voters at the same moment";
+                        return Err(LeaseError::Refused(reason.to_owned()));
                     }
                     Ok(_) | Err(_) => {}
                 }
             }
         }
         quorum
-            .check(proposal, &agreeing)
+            .check(proposal, &acceptors)
             .map_err(LeaseError::Interrupted)?;
-        check_proposers(proposers, &agreeing).map_err(LeaseError::Interrupted)?;
+        check_proposers(proposers, &acceptors).map_err(LeaseError::Interrupted)?;
         self.0.participant.learn(&bootstrap::found(proposal)).await;
         Ok(())
     }
@@ -282,17 +283,17 @@ impl Leasing {
     async fn reconfigure(&self, request: Request, above: FencingToken) -> Result<(), LeaseError> {
         self.wait_for_leader().await?;
         let voters = request.voters.into_values().collect();
-        let changed = self
+        let reply = self
             .command(LeaderCommand::Reconfigure { voters, above })
             .await;
-        match changed.map_err(|error| interrupted(&error))? {
+        match reply.map_err(|error| interrupted(&error))? {
             Reply::Voters(group) => {
                 let mut groups = self.0.participant.groups();
                 groups.insert(&group);
                 self.0.participant.learn(&groups).await;
                 Ok(())
             }
-            Reply::Interrupted(why) => Err(LeaseError::Interrupted(why)),
+            Reply::Interrupted(reason) => Err(LeaseError::Interrupted(reason)),
             _ => Err(interrupted(&self.unexpected_reply())),
         }
     }
@@ -320,17 +321,20 @@ fn check_features(voters: &[Voter], without_leases: &BTreeSet<Uuid>) -> Result<(
 }
 
 /// Finds the members with these names.
-fn named(members: &BTreeMap<Uuid, Voter>, names: &[String]) -> Result<Vec<Voter>, String> {
+fn members_by_name(
+    members: &BTreeMap<Uuid, Voter>,
+    names: &[String],
+) -> Result<Vec<Voter>, String> {
     if !VOTER_COUNTS.contains(&names.len()) {
         return Err("name one, three or five voters".to_owned());
     }
     let mut voters: Vec<Voter> = Vec::new();
     for name in names {
-        let mut found = members.values().filter(|member| member.name == *name);
-        let Some(member) = found.next() else {
+        let mut candidates = members.values().filter(|member| member.name == *name);
+        let Some(member) = candidates.next() else {
             return Err(format!("there is no member with the name {name:?}"));
         };
-        if found.next().is_some() {
+        if candidates.next().is_some() {
             return Err(format!(
                 "several members have the name {name:?}; remove the old one with \
                  `grapevine cluster forget`"

@@ -44,7 +44,7 @@ pub enum LeaseFileError {
     Closed,
 }
 
-fn failed(error: impl Into<redb::Error>) -> LeaseFileError {
+fn file_error(error: impl Into<redb::Error>) -> LeaseFileError {
     LeaseFileError::File(Box::new(error.into()))
 }
 
@@ -58,7 +58,7 @@ pub(crate) struct Record {
 
 impl Record {
     /// Returns the voter id and the group of each pending handover.
-    pub(crate) fn handing_over(&self) -> BTreeMap<VoterId, VoterGroupId> {
+    pub(crate) fn pending_handovers(&self) -> BTreeMap<VoterId, VoterGroupId> {
         self.handovers
             .iter()
             .map(|handover| (handover.voter, handover.group))
@@ -73,10 +73,10 @@ pub(crate) struct LeaseFile(Arc<Database>);
 impl LeaseFile {
     /// Opens the file at `path`, or creates it.
     pub(crate) fn open(path: &Path) -> Result<(Self, Record), LeaseFileError> {
-        let file = Self(Arc::new(open_small_file(path).map_err(failed)?));
-        let writing = begin_write(&file.0).map_err(failed)?;
-        create_tables(&writing).map_err(failed)?;
-        writing.commit().map_err(failed)?;
+        let file = Self(Arc::new(open_small_file(path).map_err(file_error)?));
+        let transaction = begin_write(&file.0).map_err(file_error)?;
+        create_tables(&transaction).map_err(file_error)?;
+        transaction.commit().map_err(file_error)?;
         // Only files of earlier formats have this row. For them, the read fails with an error that
         // names their version.
         file.read::<()>("voter")?;
@@ -97,24 +97,24 @@ impl LeaseFile {
     /// Writes `record`. With `clears_log`, deletes the log and the votes in the same step.
     pub(crate) fn save(&self, record: &Record, clears_log: bool) -> Result<(), LeaseFileError> {
         let row = encode_meta(RECORD, record)?;
-        let writing = begin_write(&self.0).map_err(failed)?;
+        let transaction = begin_write(&self.0).map_err(file_error)?;
         {
-            let mut meta = writing.open_table(META).map_err(failed)?;
+            let mut meta = transaction.open_table(META).map_err(file_error)?;
             if clears_log {
-                let mut log = writing.open_table(LOG).map_err(failed)?;
-                log.retain(|_, _| false).map_err(failed)?;
-                meta.retain(|key, _| key == INODE).map_err(failed)?;
+                let mut log = transaction.open_table(LOG).map_err(file_error)?;
+                log.retain(|_, _| false).map_err(file_error)?;
+                meta.retain(|key, _| key == INODE).map_err(file_error)?;
             }
-            meta.insert(RECORD, row.as_slice()).map_err(failed)?;
+            meta.insert(RECORD, row.as_slice()).map_err(file_error)?;
         }
-        writing.commit().map_err(failed)
+        transaction.commit().map_err(file_error)
     }
 
     /// Reads the value `key`.
     pub(super) fn read<T: DeserializeOwned>(&self, key: &str) -> Result<Option<T>, LeaseFileError> {
-        let reading = self.0.begin_read().map_err(failed)?;
-        let meta = reading.open_table(META).map_err(failed)?;
-        let row = meta.get(key).map_err(failed)?;
+        let transaction = self.0.begin_read().map_err(file_error)?;
+        let meta = transaction.open_table(META).map_err(file_error)?;
+        let row = meta.get(key).map_err(file_error)?;
         row.map(|row| decode(META.name(), key.as_bytes(), row.value()))
             .transpose()
     }
@@ -122,12 +122,12 @@ impl LeaseFile {
     /// Writes the value `key`.
     pub(super) fn write(&self, key: &str, value: &impl Serialize) -> Result<(), LeaseFileError> {
         let row = encode_meta(key, value)?;
-        let writing = begin_write(&self.0).map_err(failed)?;
+        let transaction = begin_write(&self.0).map_err(file_error)?;
         {
-            let mut meta = writing.open_table(META).map_err(failed)?;
-            meta.insert(key, row.as_slice()).map_err(failed)?;
+            let mut meta = transaction.open_table(META).map_err(file_error)?;
+            meta.insert(key, row.as_slice()).map_err(file_error)?;
         }
-        writing.commit().map_err(failed)
+        transaction.commit().map_err(file_error)
     }
 
     /// Returns the entries of the log in `range`.
@@ -135,11 +135,11 @@ impl LeaseFile {
         &self,
         range: impl RangeBounds<u64>,
     ) -> Result<Vec<T>, LeaseFileError> {
-        let reading = self.0.begin_read().map_err(failed)?;
-        let log = reading.open_table(LOG).map_err(failed)?;
-        let rows = log.range::<u64>(range).map_err(failed)?;
+        let transaction = self.0.begin_read().map_err(file_error)?;
+        let log = transaction.open_table(LOG).map_err(file_error)?;
+        let rows = log.range::<u64>(range).map_err(file_error)?;
         rows.map(|row| {
-            let (index, entry) = row.map_err(failed)?;
+            let (index, entry) = row.map_err(file_error)?;
             decode(LOG.name(), &index.value().to_be_bytes(), entry.value())
         })
         .collect()
@@ -147,24 +147,24 @@ impl LeaseFile {
 
     /// Returns the last entry of the log.
     pub(super) fn last_entry<T: DeserializeOwned>(&self) -> Result<Option<T>, LeaseFileError> {
-        let reading = self.0.begin_read().map_err(failed)?;
-        let log = reading.open_table(LOG).map_err(failed)?;
-        let last = log.last().map_err(failed)?;
+        let transaction = self.0.begin_read().map_err(file_error)?;
+        let log = transaction.open_table(LOG).map_err(file_error)?;
+        let last = log.last().map_err(file_error)?;
         last.map(|(index, entry)| decode(LOG.name(), &index.value().to_be_bytes(), entry.value()))
             .transpose()
     }
 
     /// Adds entries to the log, each with its index.
     pub(super) fn append(&self, entries: &[(u64, Vec<u8>)]) -> Result<(), LeaseFileError> {
-        let writing = begin_write(&self.0).map_err(failed)?;
+        let transaction = begin_write(&self.0).map_err(file_error)?;
         {
-            let mut log = writing.open_table(LOG).map_err(failed)?;
+            let mut log = transaction.open_table(LOG).map_err(file_error)?;
             for (index, entry) in entries {
                 let row = with_checksum(LOG.name(), &index.to_be_bytes(), entry);
-                log.insert(index, row.as_slice()).map_err(failed)?;
+                log.insert(index, row.as_slice()).map_err(file_error)?;
             }
         }
-        writing.commit().map_err(failed)
+        transaction.commit().map_err(file_error)
     }
 
     /// Deletes the entries in `range`, and stores `value` under `key` in the same step if it is
@@ -174,18 +174,18 @@ impl LeaseFile {
         range: impl RangeBounds<u64>,
         with: Option<(&str, &T)>,
     ) -> Result<(), LeaseFileError> {
-        let writing = begin_write(&self.0).map_err(failed)?;
+        let transaction = begin_write(&self.0).map_err(file_error)?;
         {
-            let mut log = writing.open_table(LOG).map_err(failed)?;
+            let mut log = transaction.open_table(LOG).map_err(file_error)?;
             log.retain_in::<u64, _>(range, |_, _| false)
-                .map_err(failed)?;
+                .map_err(file_error)?;
             if let Some((key, value)) = with {
                 let row = encode_meta(key, value)?;
-                let mut meta = writing.open_table(META).map_err(failed)?;
-                meta.insert(key, row.as_slice()).map_err(failed)?;
+                let mut meta = transaction.open_table(META).map_err(file_error)?;
+                meta.insert(key, row.as_slice()).map_err(file_error)?;
             }
         }
-        writing.commit().map_err(failed)
+        transaction.commit().map_err(file_error)
     }
 
     /// Encodes an entry of the log.
@@ -200,28 +200,28 @@ fn encode_meta(key: &str, value: &impl Serialize) -> Result<Vec<u8>, LeaseFileEr
 }
 
 fn decode<T: DeserializeOwned>(table: &str, key: &[u8], row: &[u8]) -> Result<T, LeaseFileError> {
-    let encoded = checked(table, key, row).map_err(failed)?;
+    let encoded = checked(table, key, row).map_err(file_error)?;
     Ok(codec::decode_versioned(FORMAT, encoded)?)
 }
 
 /// Creates the tables, and moves the rows of versions up to 0.3.0 into them, adding checksums.
-fn create_tables(writing: &WriteTransaction) -> Result<(), redb::Error> {
-    let mut log = writing.open_table(LOG)?;
-    let old_log = writing.open_table(TableDefinition::<u64, &[u8]>::new("log_v1"))?;
+fn create_tables(transaction: &WriteTransaction) -> Result<(), redb::Error> {
+    let mut log = transaction.open_table(LOG)?;
+    let old_log = transaction.open_table(TableDefinition::<u64, &[u8]>::new("log_v1"))?;
     for row in old_log.iter()? {
         let (index, entry) = row?;
         let row = with_checksum(LOG.name(), &index.value().to_be_bytes(), entry.value());
         log.insert(index.value(), row.as_slice())?;
     }
-    let mut meta = writing.open_table(META)?;
-    let old_meta = writing.open_table(TableDefinition::<&str, &[u8]>::new("meta_v1"))?;
+    let mut meta = transaction.open_table(META)?;
+    let old_meta = transaction.open_table(TableDefinition::<&str, &[u8]>::new("meta_v1"))?;
     for row in old_meta.iter()? {
         let (key, value) = row?;
         let row = with_checksum(META.name(), key.value().as_bytes(), value.value());
         meta.insert(key.value(), row.as_slice())?;
     }
-    writing.delete_table(old_log)?;
-    writing.delete_table(old_meta)?;
+    transaction.delete_table(old_log)?;
+    transaction.delete_table(old_meta)?;
     Ok(())
 }
 
@@ -229,7 +229,7 @@ fn create_tables(writing: &WriteTransaction) -> Result<(), redb::Error> {
 #[cfg(unix)]
 fn inode(path: &Path) -> u64 {
     use std::os::unix::fs::MetadataExt as _;
-    std::fs::metadata(path).map_or(0, |about| about.ino())
+    std::fs::metadata(path).map_or(0, |metadata| metadata.ino())
 }
 
 /// On this system, a copy is not recognized.

@@ -30,8 +30,8 @@ pub(super) fn storage_error(error: &LeaseFileError) -> io::Error {
 pub(crate) async fn blocking<T: Send + 'static>(
     work: impl FnOnce() -> Result<T, LeaseFileError> + Send + 'static,
 ) -> Result<T, LeaseFileError> {
-    let done = spawn_blocking(work).await;
-    done.unwrap_or(Err(LeaseFileError::Closed))
+    let result = spawn_blocking(work).await;
+    result.unwrap_or(Err(LeaseFileError::Closed))
 }
 
 /// The same, with an error for `openraft`.

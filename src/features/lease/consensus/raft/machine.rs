@@ -140,8 +140,8 @@ impl RaftStateMachine<Types> for Machine {
         meta: &SnapshotMeta,
         snapshot: Vec<u8>,
     ) -> Result<(), io::Error> {
-        let installed = self.replace(meta, &snapshot);
-        installed.map_err(|error| storage_error(&error))?;
+        let result = self.replace(meta, &snapshot);
+        result.map_err(|error| storage_error(&error))?;
         self.board.announce();
         store(self.file.clone(), meta.clone(), snapshot).await
     }

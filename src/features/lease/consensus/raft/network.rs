@@ -24,7 +24,7 @@ use crate::{
 };
 
 /// The pause before a voter that could not be reached is tried again.
-const RETRIED_AFTER: Duration = Duration::from_millis(100);
+const RETRY_AFTER: Duration = Duration::from_millis(100);
 
 /// How long a voter may take for a message. `openraft` would allow only the time of a heartbeat,
 /// which is too short for a slow disk or many entries. A dead connection ends the call sooner.
@@ -40,17 +40,17 @@ pub(crate) struct Network {
 }
 
 /// Reaches one voter.
-pub(crate) struct ToVoter {
+pub(crate) struct VoterClient {
     network: Network,
     id: VoterId,
     voter: Voter,
 }
 
 impl RaftNetworkFactory<Types> for Network {
-    type Network = ToVoter;
+    type Network = VoterClient;
 
-    async fn new_client(&mut self, target: VoterId, node: &Voter) -> ToVoter {
-        ToVoter {
+    async fn new_client(&mut self, target: VoterId, node: &Voter) -> VoterClient {
+        VoterClient {
             network: self.clone(),
             id: target,
             voter: node.clone(),
@@ -58,12 +58,12 @@ impl RaftNetworkFactory<Types> for Network {
     }
 }
 
-impl ToVoter {
-    /// Sends `call`. Returns what `expected` takes out of the response.
+impl VoterClient {
+    /// Sends `call`. Returns what `extract` takes out of the response.
     async fn call<T>(
         &self,
         call: RaftCall,
-        expected: fn(RaftResponse) -> Option<T>,
+        extract: fn(RaftResponse) -> Option<T>,
     ) -> Result<T, Unreachable<Types>> {
         let network = &self.network;
         let call = Call::Raft {
@@ -75,7 +75,7 @@ impl ToVoter {
         let response = network.peers.call(&self.voter, call, CALL_TIMEOUT).await;
         let response = match response.map_err(|error| Unreachable::new(&error))? {
             Response::Raft(response, indexes) if network.witness.check(&indexes) => {
-                expected(response)
+                extract(response)
             }
             _ => None,
         };
@@ -91,7 +91,7 @@ impl ToVoter {
     }
 }
 
-impl RaftNetworkV2<Types> for ToVoter {
+impl RaftNetworkV2<Types> for VoterClient {
     type SnapshotData = Vec<u8>;
 
     async fn append_entries(
@@ -143,17 +143,17 @@ impl RaftNetworkV2<Types> for ToVoter {
             meta: snapshot.meta,
             leases: snapshot.snapshot,
         };
-        let installed = self.call(call, |response| match response {
+        let response = self.call(call, |response| match response {
             RaftResponse::Snapshot(vote) => Some(SnapshotResponse::new(vote)),
             _ => None,
         });
         tokio::select! {
             closed = cancel => Err(closed.into()),
-            installed = installed => Ok(installed?),
+            response = response => Ok(response?),
         }
     }
 
     fn backoff(&self) -> Option<Backoff> {
-        Some(Backoff::new(std::iter::repeat(RETRIED_AFTER)))
+        Some(Backoff::new(std::iter::repeat(RETRY_AFTER)))
     }
 }
