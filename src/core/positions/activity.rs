@@ -8,7 +8,8 @@ use grapevine_store::State;
 /// The incarnations whose writes arrived recently.
 #[derive(Clone, Debug, Default)]
 pub struct Activity {
-    /// The state at the last call of `note`. The first state does not say when its writes arrived.
+    /// The state at the last call of `note`. The first call only stores the state, because the age
+    /// of its writes is unknown.
     before: Option<State>,
     last_ms: BTreeMap<ReplicaId, u64>,
 }

@@ -22,7 +22,7 @@ const MAX_CUTS: usize = 8;
 #[derive(Debug, Default)]
 pub struct CheckpointReader {
     writes: Mutex<StoredWrites>,
-    /// The exact cuts of checkpoints, the one that was read last first.
+    /// A cache of the exact cuts of checkpoints. The newest entry is at the front.
     cuts: Mutex<VecDeque<(EntityId, Arc<Cut>)>>,
 }
 
@@ -34,7 +34,8 @@ impl CheckpointReader {
         writes
     }
 
-    /// Returns the cut of the checkpoint `id` as far as `state` explains it, and whether that is all.
+    /// Returns the cut of the checkpoint `id`, and whether it is exact. If the hash of a past
+    /// incarnation has no match in `state`, the cut lacks that incarnation and is not exact.
     fn read(
         &self,
         rows: &dyn Rows,
@@ -58,8 +59,8 @@ impl CheckpointReader {
         Ok(Some((cut, is_exact)))
     }
 
-    /// Returns what an incarnation held at a moment, or a little earlier. `None` if deletions since
-    /// then may have been garbage-collected.
+    /// Returns the cut of the last checkpoint at or before `moment`. `None` if there is no such
+    /// checkpoint, or if later deletions may have been garbage-collected.
     pub fn cut_at(
         &self,
         rows: &dyn Rows,
@@ -77,8 +78,9 @@ impl CheckpointReader {
         Ok(cut.filter(|cut| retains_deletions(state, horizon, cut)))
     }
 
-    /// Returns a cut that includes a moment and that `accepts` accepts: that of the first or the last
-    /// checkpoint from the moment on. `None` if there is none yet, or if `state` does not explain it.
+    /// Returns a cut that includes all writes of `moment`. It tries two of the checkpoints at or
+    /// after that moment: the first and the last. `None` if neither has an exact cut for which
+    /// `accepts` returns true.
     pub(crate) fn cut_after(
         &self,
         rows: &dyn Rows,
@@ -98,7 +100,7 @@ impl CheckpointReader {
         Ok(None)
     }
 
-    /// Returns true if this node holds everything that an incarnation held at a moment.
+    /// Returns true if a checkpoint proves that `state` has all writes of `moment`.
     pub(crate) fn holds(
         &self,
         rows: &dyn Rows,
@@ -121,8 +123,8 @@ impl CheckpointReader {
             || self.cut_after(rows, state, moment, is_stored)?.is_some())
     }
 
-    /// Returns `moment` if this node is sure to have all its writes, or else the checkpoint before it
-    /// if that is so there. `ours` is the incarnation of this node.
+    /// Returns a moment whose writes this node is sure to have. It tries `moment` first, and then
+    /// the last checkpoint before it. `ours` is the incarnation of this node.
     pub(crate) fn covered_moment(
         &self,
         rows: &dyn Rows,

@@ -21,9 +21,11 @@ const MIN_THINNED: usize = 16;
 /// The number of parts of the horizon that are in memory at the same time.
 const PARTS_AT_ONCE: usize = 512;
 
-/// Returns true if this node still has all deletions that `cut` lacks. A remembered deletion is
-/// collected only within the horizon, and the GC frontier then covers it. An empty vector is no
-/// exception: pages can have writes that are later than their position.
+/// Returns true if this node still has all deletions that a client at `cut` has not received. A
+/// deletion can be gone only if both the horizon and the GC frontier cover it.
+///
+/// An empty vector in `cut` is checked too. The client may still have entities of that partition,
+/// because a page can contain writes that are later than its position.
 pub(super) fn retains_deletions(state: &State, horizon: &Horizon, cut: &Cut) -> bool {
     let mut partitions = state.partitions();
     partitions.all(|(id, partition)| retains_deletions_in(id, partition, horizon, cut))
@@ -151,8 +153,9 @@ impl PrunePlan {
             is_old |= has_expired(key);
             firsts.push(first.clone());
         }
-        // Unless one of the checkpoints is old enough, the horizon could cover deletions that are
-        // only a moment old.
+        // The new horizon has the writes that the oldest needed checkpoints of all incarnations
+        // share. At least one of these must be older than the TTL of positions. Otherwise the
+        // horizon could cover recent deletions.
         if is_old && all_reported {
             let mut time = Timestamp::MAX;
             let cut = ours.common_cut(firsts.iter().map(|id| {

@@ -8,8 +8,8 @@
 //!   in which clients got new ones;
 //! - otherwise rarely, so that the horizon rises.
 //!
-//! Only the origin of a moment can describe it, and it may be gone when the client comes back. So
-//! it does not wait until another node asks.
+//! Only the origin of a moment knows its cut, and that node may be gone when the client comes back.
+//! So a node writes its checkpoints in advance, and not when another node needs them.
 //!
 //! Old checkpoints are thinned out and finally deleted. The *horizon* then rises: it is what every
 //! valid position covers. Deletions within the horizon may be garbage-collected.
@@ -47,13 +47,15 @@ use crate::{Activity, CutView, Positions, TombstoneRetention};
 /// A checkpoint lists an incarnation in full if its writes arrived within this time, because more
 /// of them may be on the way.
 const ACTIVE_FOR_MS: u64 = 10 * 60 * 1_000;
-/// Without clients that need it, a checkpoint follows after this many writes, or after this part of
-/// the time for which positions are valid. Deletions are remembered that much longer.
+/// If no client needs a checkpoint, one is still due after this many writes.
 const REGULAR_AFTER_WRITES: u64 = 1_000;
+/// A checkpoint is also due after the TTL of positions divided by this number: 3 days for a TTL of
+/// 30 days. Deletions can be retained that much longer than the TTL.
 const REGULAR_AFTER_DIVISOR: u64 = 10;
 /// With a layout, the known cut is refreshed at least this often, so that the horizon rises.
 const MAX_REFRESH_PERIOD_MS: u64 = 60 * 60 * 1_000;
-/// Maximum time for which a checkpoint waits for that. It is valid with older vectors too.
+/// Maximum time for which a checkpoint waits for a refresh of the known cut. After that, it records
+/// the older vectors, which is also correct.
 const MAX_REFRESH_WAIT: Duration = Duration::from_secs(1);
 /// How long a read waits for the checkpoint of its position. The position is valid without it.
 const MAX_CHECKPOINT_WAIT: Duration = Duration::from_millis(100);
@@ -85,13 +87,17 @@ struct LastCheckpoint {
     activity: Activity,
     /// The time of the last refresh of the known cut for a checkpoint.
     refreshed_ms: u64,
-    /// The step count of the member list before the last refresh that reached every partition.
+    /// The result of `member_list_steps` before the last refresh that reached every partition. A
+    /// different result now means that the member list has changed since.
     refreshed_steps: Option<u64>,
 }
 
 impl LastCheckpoint {
-    /// Returns true if the cut has the last writes of the incarnations that `snapshot` does not
-    /// list as members. A hash of fewer writes would match on no node.
+    /// Returns true if the cut has the last writes of all incarnations that have left the member
+    /// list. With a layout, this needs a refresh after each change of that list.
+    ///
+    /// A checkpoint stores only a hash of the writes of such an incarnation. If the cut lacked some
+    /// of them, no other node would compute the same hash.
     fn knows_ended_incarnations(&self, snapshot: &Snapshot, view: &CutView) -> bool {
         !view.is_sharded() || self.refreshed_steps == Some(member_list_steps(snapshot))
     }
@@ -108,7 +114,8 @@ pub struct Checkpoints {
     clock: Arc<dyn WallClock>,
     tombstone_retention: TombstoneRetention,
     published: Mutex<LastCheckpoint>,
-    /// The numbers of the commit and the cut in which nothing is to prune, and until when.
+    /// Set if the last pruning found no work: `((commit number, cut number), until_ms)`. Pruning is
+    /// skipped until one of the numbers changes or that time comes.
     idle: Mutex<Option<((u64, u64), u64)>>,
     written_for_token: Notify,
     refresher: OnceLock<Weak<dyn CutRefresher>>,
@@ -182,7 +189,8 @@ impl Checkpoints {
         let known = self.positions.known();
         let mut regular_ms = self.good_for_ms() / REGULAR_AFTER_DIVISOR;
         if view.is_sharded() {
-            // This node may not count the writes of the others, so only time makes it look.
+            // The known cut may lack the writes that went through other nodes. So the count of
+            // writes may never make a checkpoint due, and a timer refreshes the cut.
             regular_ms = self.keeping(&view.state).good_for_ms / REGULAR_AFTER_DIVISOR;
             let mut last = self.published.lock().await;
             let age_ms = self.clock.unix_ms().abs_diff(last.refreshed_ms);
@@ -190,7 +198,8 @@ impl Checkpoints {
                 self.refresh_known_cut(&mut last).await;
             }
         }
-        // Every member sends its checkpoints to every other. With a layout, a write costs far less.
+        // Every member sends its checkpoints to every other, but with a layout a write goes only to
+        // its replicas. So the threshold grows with the square of the number of members.
         let regular_writes = REGULAR_AFTER_WRITES * known.members().pow(2);
         self.publish_if(|last, view| {
             self.positions.last_given() > Some(last.changed)
@@ -250,10 +259,14 @@ impl Checkpoints {
         }
     }
 
-    /// Lowers the known vectors of `partitions` to those of their replicas, in a new incarnation
-    /// (invariant 23). Does nothing if the store cannot begin one yet.
+    /// Resets the known vectors of `partitions` to those of their replicas, after no reachable
+    /// replica had all known writes.
+    ///
+    /// The known cut must not fall within an incarnation (invariant 23), so this begins a new one.
+    /// Does nothing if the store cannot begin one yet.
     pub async fn lower_known_cut(&self, partitions: PartitionSet) -> Result<(), StoreError> {
-        // Without a checkpoint, the new incarnation gives no moment.
+        // The new incarnation creates no position before its first checkpoint. This lock delays
+        // that checkpoint until the cut is lowered.
         let mut last = self.published.lock().await;
         if let Some(ending) = self.positions.incarnation() {
             if self.replica().await? == ending {
@@ -276,7 +289,8 @@ impl Checkpoints {
     /// Writes the checkpoint of `view`, whose position a client gets, unless there is a recent
     /// one. Otherwise another node would repeat all changes since an old checkpoint.
     ///
-    /// The position does not count this write. So it stays valid if the checkpoint never arrives.
+    /// The position was created before this checkpoint, so other nodes do not wait for the
+    /// checkpoint. The position stays valid if it never arrives.
     async fn publish_for_position(&self, view: &CutView) {
         let Ok(mut last) = self.published.try_lock() else {
             return;

@@ -1,4 +1,4 @@
-//! The cut for which this node gives moments: its own vectors, or with a layout the known cut.
+//! The current cut of this node: the vectors of its store, or with a layout the known cut.
 
 use std::sync::Arc;
 
@@ -9,11 +9,11 @@ use grapevine_store::{Snapshot, State};
 /// The cut of one moment, with the checkpoints that this node stores at that time.
 #[derive(Clone, Debug)]
 pub struct CutView {
-    /// The rows of this node. With a layout, only those of the system belong to `state`.
+    /// The rows of this node. With a layout, they match `state` only in the system partitions.
     pub snapshot: Arc<Snapshot>,
     /// The version vectors of all partitions.
     pub state: State,
-    /// The number that a moment has for this cut.
+    /// The number by which a moment names this cut.
     pub number: u64,
     /// The loss count; `None` without a layout.
     pub losses: Option<u64>,
@@ -39,7 +39,7 @@ impl CutView {
         Self {
             state,
             number,
-            // A count that is too low is safe: its positions are refused later.
+            // If the count cannot be read, 0 is safe: at worst, the position is refused later.
             losses: Some(loss_count(&snapshot).unwrap_or(0)),
             snapshot,
         }

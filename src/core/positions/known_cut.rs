@@ -19,7 +19,8 @@ use grapevine_store::State;
 use tokio::{sync::watch, time::Instant};
 use uuid::Uuid;
 
-/// A known vector is lowered when no reachable replica has included it for this time.
+/// If all reachable replicas lack some known writes for this time, the node continues without these
+/// writes: it lowers the known vector.
 pub const LOWER_AFTER: Duration = Duration::from_secs(5);
 
 /// The vectors of all partitions, as this node has heard them.
@@ -96,8 +97,9 @@ impl KnownCut {
         (inner.state.clone(), inner.number)
     }
 
-    /// Adds a state of this node's own store, whose commits have numbers up to `group`. So moments
-    /// from before the layout stay below all later ones.
+    /// Adds the vectors of this node's own store, when the node starts to use a layout. `group` is
+    /// the last commit of the store. The cut gets a greater number, so that new moments sort after
+    /// those from before the layout.
     pub(crate) fn seed(&self, state: &State, group: u64) {
         let mut inner = self.inner();
         for partition in PartitionId::user_partitions() {
@@ -118,13 +120,15 @@ impl KnownCut {
         self.advanced_in[partition.index()].send_replace(());
     }
 
-    /// Adds the dots of a write that `replica` has made. It becomes the source.
+    /// Adds the dots of a write that `replica` has made. If the partition has a source, `replica`
+    /// replaces it.
     pub fn note(&self, replica: Uuid, partition: PartitionId, dots: impl IntoIterator<Item = Dot>) {
         let mut inner = self.inner();
         let Some(entry) = inner.entries.get_mut(partition.index()) else {
             return;
         };
-        // The other writes of the partition may be unknown yet.
+        // A partition without a source gets none here. One write does not show which other writes
+        // the partition has, so a replica must report its vector first.
         let previous = entry
             .source
             .as_mut()
@@ -144,8 +148,9 @@ impl KnownCut {
         partitions.iter().map(reported).collect()
     }
 
-    /// Takes the state that `replica` has reported. `required` is the known vector at the time of
-    /// the request. Returns false, and keeps the known vector, if the replica lacks writes of it.
+    /// Records the state that `replica` has reported. `required` is the known vector at the time of
+    /// the request. If the replica lacks some of these writes, this returns false and leaves the
+    /// known vector unchanged.
     pub fn observe(
         &self,
         replica: Uuid,
@@ -199,7 +204,8 @@ impl KnownCut {
         })
     }
 
-    /// Stops the wait for the replicas of `partitions`, because none of them can be reached.
+    /// Resets the timer of [`LOWER_AFTER`] for `partitions`. Call it when none of their replicas
+    /// can be reached.
     pub fn reset_lag(&self, partitions: PartitionSet) {
         let mut inner = self.inner();
         for partition in partitions.iter() {
@@ -207,8 +213,8 @@ impl KnownCut {
         }
     }
 
-    /// Lowers the vectors of `partitions` to what their replicas reported. No incarnation may give
-    /// moments both before and after this call.
+    /// Lowers the vectors of `partitions` to those that their replicas reported. The caller must
+    /// end the incarnation first, because each moment of an incarnation includes its earlier ones.
     pub(crate) fn lower(&self, partitions: PartitionSet) {
         let mut inner = self.inner();
         for partition in partitions.iter() {

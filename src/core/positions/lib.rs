@@ -1,11 +1,35 @@
 //! Positions say how far a client has read the changes. The client can continue on any node.
 //!
-//! A position names a *moment* of one node. [`Positions`] gives positions, and finds the version
-//! vectors that a moment stands for. [`Checkpoints`] writes these vectors as replicated data, so
-//! that other nodes find them too. [`read_since`] reads the changes after a position.
+//! # Terms
 //!
-//! A moment stands for a [`CutView`]: the vectors of this node's store, or with a layout the
-//! [`KnownCut`]. [`Positions::view`] chooses between them.
+//! - An *incarnation* is one run of a node, with its own replica id.
+//! - A *cut* is a set of writes, described by one version vector for each partition.
+//! - A *layout* assigns the partitions to nodes. Only a sharded cluster has one.
+//! - The *known cut* has the vectors that a node has learned from the replicas. With a layout, the
+//!   node uses it instead of its own vectors, because it may store only some partitions.
+//! - A *moment* is a short name for a cut, for example "commit 70 of incarnation A". A is its
+//!   *origin*. With a layout, the number counts the changes of the known cut.
+//! - A *position* is the text that a client gets with the changes. It names a moment, and the
+//!   client has received all writes of that moment.
+//! - A *reading* is a series of pages of changes. It starts at one moment, its *base*, and takes
+//!   the client to a later one. The first reading of a client has no base.
+//! - A *checkpoint* is a replicated record of the cut of one moment.
+//! - The *horizon* is the cut that every valid position includes. Nodes may garbage-collect the
+//!   deletions in it, because no client needs them any more.
+//! - The *loss count* rises when a sharded cluster may have lost writes. A client whose position has
+//!   a lower count must read everything again.
+//!
+//! # Example
+//!
+//! A client reads up to commit 70 of A, and then connects to node B. B has A's checkpoints of the
+//! commits 60 and 80. It sends all changes that are not in checkpoint 60. So the client may get
+//! some changes twice, but it misses none.
+//!
+//! # Where to start
+//!
+//! [`Positions`] creates positions, and finds the cut of a moment. [`Positions::view`] returns the
+//! current cut as a [`CutView`], from the store or from the [`KnownCut`]. [`Checkpoints`] writes
+//! and prunes checkpoints. [`read_since`] reads the changes after a position.
 //!
 //! This crate must not know clients or their rights, and calls no other node.
 

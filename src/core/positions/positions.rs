@@ -1,8 +1,8 @@
 //! Positions: how far a client has read the changes.
 //!
-//! This incarnation remembers in memory what it held at the recent positions that it gave. So a
-//! client that keeps up gets every change once. Any other position is found by its checkpoint,
-//! which may be a little older.
+//! This incarnation caches the cuts of the positions that it created recently. So a client that
+//! keeps up gets every change once. For any other position, the node uses the last checkpoint
+//! before it, and the client may get some changes again.
 //!
 //! With a layout, a moment stands for the known cut, and a position carries the loss count.
 //!
@@ -26,8 +26,8 @@ use crate::{
     read_since,
 };
 
-/// This bit of `Position::own_writes` says that the other bits are a loss count. So a position
-/// from before the first layout stays valid.
+/// With a layout, `Position::own_writes` has this bit set, and its other bits are the loss count. A
+/// position from before the first layout lacks the bit, so a node can still read it correctly.
 const LOSS_COUNT_FLAG: u64 = 1 << 47;
 const NOT_POISONED: &str = "no holder of the lock panics";
 
@@ -41,7 +41,7 @@ struct Moments {
     checkpointed: State,
 }
 
-/// Gives positions, and finds what they stand for.
+/// Creates positions, and finds their cuts.
 #[derive(Debug)]
 pub struct Positions {
     store: Store,
@@ -136,7 +136,8 @@ impl Positions {
             return None;
         }
         moments.states.insert(group, &view.state);
-        // The position stays the same until user data changes.
+        // Writes to system partitions change the state, but not `group`. Using the cached state
+        // keeps the position the same until user data changes.
         let newest = moments
             .states
             .newest()
@@ -157,9 +158,12 @@ impl Positions {
         })
     }
 
-    /// Returns true if the incarnation `ours` needs nothing more for the moments in `since` before
-    /// the newest: a checkpoint for the base, and the writes that the next page needs. If not, a
-    /// moment is too old, or data has not arrived yet.
+    /// Returns true if this node, the incarnation `ours`, can use the older moments in `since`. It
+    /// needs a checkpoint for the base. Between two pages, it also needs the writes of the moment
+    /// `upto`, or of the checkpoint before it.
+    ///
+    /// False means that a moment is too old, or that data has not arrived yet. [`Self::lacking`]
+    /// checks the newest position.
     pub fn knows(
         reader: &CheckpointReader,
         since: &Since,
@@ -167,7 +171,8 @@ impl Positions {
         state: &State,
         ours: Option<Origin>,
     ) -> Result<bool, StoreError> {
-        // The checkpoints of the newest position's incarnation are among its own writes.
+        // If the base and the newest position have the same origin, `lacking` already counts the
+        // missing checkpoints.
         if let Some(base) = since.base()
             && base.origin != since.newest().moment.origin
             && Some(base.origin) != ours
@@ -183,7 +188,8 @@ impl Positions {
         }
     }
 
-    /// Returns the incarnation that had writes which `ours` needs for `since` and may lack.
+    /// Returns the origin of a moment in `since` whose writes or checkpoints this node may still
+    /// lack. `ours` is the incarnation of this node.
     pub fn awaited_origin(
         reader: &CheckpointReader,
         since: &Since,
@@ -207,8 +213,9 @@ impl Positions {
         Ok(is_behind.then_some(upto.origin))
     }
 
-    /// Counts the writes that are missing in `state`, of those that the incarnation of `position`
-    /// had made by then. With a layout, only its checkpoints count.
+    /// Counts the writes of the origin of `position` that `state` lacks. For example, the result is
+    /// 2 if the origin had made 10 writes at that position, and `state` has 8 of them. With a
+    /// layout, only writes to the partition of the checkpoints count.
     #[must_use]
     pub fn lacking(position: &Position, state: &State) -> u64 {
         let partition = state.partition(PartitionId::checkpoints());
@@ -229,7 +236,8 @@ impl Positions {
         writes.max(position.own_checkpoints.saturating_sub(checkpoints))
     }
 
-    /// Returns what was held at a moment, or a little earlier. Blocks while it reads.
+    /// Returns the cut of `moment` from the cache, or else the cut of the last checkpoint at or
+    /// before it. Blocks while it reads.
     pub fn cut(&self, view: &CutView, moment: Moment) -> Result<Cut, PositionError> {
         let snapshot = &*view.snapshot;
         let state = &view.state;
@@ -265,8 +273,10 @@ impl Positions {
         Ok(cut.is_some_and(|cut| state.cut().includes(&cut)))
     }
 
-    /// Returns the horizon if `moment` is older than the retention, so that no checkpoint will
-    /// describe it again. Its session then waits for the writes that all members had at that age.
+    /// Returns the horizon as a substitute for the cut of an expired moment; `None` for any other.
+    ///
+    /// A moment has expired if its origin has left the member list, and all checkpoints of the
+    /// origin are pruned. No node can find its cut any more, so a session waits for the horizon.
     fn cut_of_expired(
         &self,
         snapshot: &Snapshot,
@@ -282,8 +292,9 @@ impl Positions {
         Ok(Some(self.horizon(snapshot)?.cut.clone()))
     }
 
-    /// Returns writes to `partitions` that include those of a moment. `None` if this node cannot
-    /// tell yet. Blocks while it reads.
+    /// Returns the writes to `partitions` that a replica needs to serve a session at `moment`. They
+    /// may include later writes. `None` if this node has no usable checkpoint yet. Blocks while it
+    /// reads.
     pub fn writes_at(
         &self,
         view: &CutView,

@@ -1,9 +1,10 @@
 //! Reads the changes since a position, page by page. The functions are pure and work on anything
 //! that can be read as rows.
 //!
-//! Invariant: every node that sends a page has all writes of the moment that the client reaches.
-//! So an entity without later writes is the same for all pages, and the cursor cannot pass it
-//! unsent. Every other entity comes with the next reading. The cursor continues on any node.
+//! Invariant: a node sends a page only if it has all writes of `upto`, the moment that the client
+//! reaches with the last page. So each page can come from a different node. An entity that has not
+//! changed after `upto` is the same on all these nodes, and the cursor cannot skip it. An entity
+//! that has changed comes with the next reading.
 
 #![deny(clippy::disallowed_methods, clippy::disallowed_types)]
 
@@ -51,7 +52,7 @@ impl ChangesRead {
 
 /// Reads the next page of changes after `begins`, with the entities that `includes` accepts.
 /// `state` is the state of `rows`, and `position` the position of a client that has read all of
-/// them. `cut` returns what was held at a moment.
+/// them. `cut` returns the cut of a moment.
 pub fn read_since(
     reader: &CheckpointReader,
     rows: &dyn Rows,
@@ -66,7 +67,8 @@ pub fn read_since(
     let base = base.as_ref();
     let replicas = state.partition(reading.partition).vector.iter();
     let replicas = replicas.map(|(replica, _)| replica);
-    // Nodes collect garbage at different times, so an entity may have had other dots elsewhere.
+    // An entity with several writes is skipped if an earlier page has sent it. That is safe only on
+    // the same node: another node may have garbage-collected the earlier write, and sent nothing.
     let is_same_node =
         begins.is_some_and(|since| since.newest().moment.origin == position.moment.origin);
     let cursor = ChangesCursor {

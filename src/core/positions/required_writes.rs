@@ -17,7 +17,8 @@ use serde::{Deserialize, Deserializer, Serialize, Serializer, de::Error as _};
 const SHORT_VECTOR_ENTRIES: usize = 64;
 
 thread_local! {
-    /// The argument of [`RequiredWrites::beside`], for which serde has no parameter, and its result.
+    /// The reference state of [`RequiredWrites::beside`], and whether a vector has used it. It is
+    /// thread-local because serde cannot pass an argument to `serialize` or `deserialize`.
     static REFERENCE: RefCell<Option<(State, bool)>> = const { RefCell::new(None) };
 }
 
@@ -26,8 +27,9 @@ thread_local! {
 pub struct RequiredWrites(pub BTreeMap<PartitionId, VersionVector>);
 
 impl RequiredWrites {
-    /// Runs `code`, which encodes or decodes a call, with `state` as the source of the entries that
-    /// are left out. Also returns true if a vector needed it.
+    /// Runs `code`, which encodes or decodes a call, with `state` as the reference for long
+    /// vectors. The encoder leaves out their old entries, and the decoder takes these from `state`.
+    /// Returns the result of `code`, and true if a vector used the reference.
     pub fn beside<T>(state: State, code: impl FnOnce() -> T) -> (T, bool) {
         REFERENCE.set(Some((state, false)));
         (code(), REFERENCE.take().is_some_and(|(_, is_used)| is_used))
@@ -127,7 +129,8 @@ impl<'de> Deserialize<'de> for RequiredWrites {
             EncodedVector::Whole(vector) => Some((id, vector)),
             EncodedVector::Compact(compact) => with_reference(id, |ours| {
                 compact.check(MAX_VECTOR_ENTRIES).ok()?;
-                // The coordinator may not have heard of our newest writers.
+                // Our vector may have new incarnations that the coordinator does not know yet. Then
+                // the hash differs, so the second attempt leaves out our recent entries.
                 let without_recent =
                     || compact.resolve(&hashed_beside(&ours.vector.settled(), ours));
                 Some((
@@ -160,7 +163,8 @@ fn with_reference<T>(
     })
 }
 
-/// Hashes only the entries of `vector` that differ from those of `similar`.
+/// Returns `vector` with its hash. To save work, it starts from the hash of `similar` and updates
+/// only the entries that differ.
 fn hashed_beside(vector: &VersionVector, similar: &PartitionState) -> HashedVector {
     let differing = vector
         .raised_above(&similar.vector)

@@ -13,8 +13,8 @@ pub struct Moment {
     pub group: u64,
 }
 
-/// Encodes numbers below 2^48 in 6 bytes, so that the length is constant. So many commits would
-/// take thousands of years.
+/// Encodes numbers below 2^48 in 6 bytes, so that the length is constant. A node would need
+/// thousands of years for 2^48 commits.
 pub mod six_bytes {
     use serde::{Deserialize, Deserializer, Serialize, Serializer};
 

@@ -1,10 +1,13 @@
-//! A session token: it names what a client has written. The client takes it from node to node, and
-//! only a node that holds all of these writes answers.
+//! A session token names the writes of a client. The client sends it with each request, and a node
+//! serves the request only when it has these writes.
 //!
-//! The token has the highest `seq` for each partition and incarnation. By the law of incorporation,
-//! a node whose vector covers a write holds it, or what replaced it. When the token would grow too
-//! long, it names *moments* instead: everything that an incarnation held at one of its commits.
-//! Another node finds that in the next checkpoint of that incarnation.
+//! The token has the highest `seq` for each partition and incarnation. A node compares these with
+//! its version vectors: if a vector covers a write, the node has that write or one that replaced
+//! it.
+//!
+//! When the token would grow too long, it names *moments* instead. A moment stands for all writes
+//! that an incarnation had at one of its commits. Other nodes find these writes in a checkpoint of
+//! that incarnation, at or after the commit.
 
 use std::collections::BTreeMap;
 
@@ -21,7 +24,7 @@ const FORMAT: u8 = 1;
 const TIMED_FORMAT: u8 = 129;
 
 /// The maximum length of a session token, in bytes before base64. These are 500 characters, so
-/// that an answer fits the buffer of every proxy.
+/// that a response fits the buffer of every proxy.
 pub const MAX_SESSION_TOKEN_BYTES: usize = 375;
 
 /// The writes of a session.
@@ -89,8 +92,9 @@ impl SessionToken {
         }
     }
 
-    /// Returns a time that no write of the session exceeds. Only a sharded cluster records it: there,
-    /// a write can wait as a hint on a node that has none of the earlier writes.
+    /// Returns an upper bound of the timestamps of the session's writes. Only a sharded cluster
+    /// records it. There, a node that has none of these writes may store the next write as a hint,
+    /// and needs this time to order the hint after them.
     #[must_use]
     pub const fn time(&self) -> Option<Timestamp> {
         self.time
@@ -131,7 +135,7 @@ impl SessionToken {
         self.writes.iter().copied()
     }
 
-    /// Returns the moments. The node must hold everything that was held at them.
+    /// Returns the moments. A node needs all their writes to serve the session.
     pub fn moments(&self) -> impl Iterator<Item = Moment> + '_ {
         self.moments.values().copied()
     }
@@ -172,7 +176,8 @@ impl SessionToken {
         lags.fold(0, u64::saturating_add)
     }
 
-    /// Removes the writes that `vector` covers, because something else in the token covers them.
+    /// Removes the writes that `vector` covers. The caller replaces them, for example with a
+    /// moment.
     pub fn forget<'a>(&mut self, vector: impl Fn(PartitionId) -> &'a VersionVector) {
         self.writes
             .retain(|(partition, dot)| !vector(*partition).covers(*dot));

@@ -1,7 +1,8 @@
 //! The text form of tokens: short, and in the alphabet of base64url (RFC 4648, section 5), so that
 //! a token fits into a header, a URL or a file name.
 //!
-//! Clients do not interpret tokens, but they send them back. So the input here may be forged.
+//! "Token" here means an opaque text: a session token, a position, the version of an entity or a
+//! cut. Clients do not interpret tokens, but they send them back. So the input here may be forged.
 
 use std::collections::BTreeSet;
 

@@ -1,12 +1,15 @@
-//! Rejoining: how a member takes over the whole state of a partition after it was away for so long
-//! that others collected writes that it never received.
+//! The operation that finishes a rejoin.
+//!
+//! A member was away for long, and the others have garbage-collected writes that it never received.
+//! No delta has these writes any more, so the member copies the whole partition from a peer.
 
 use grapevine_crdt::raw::{ReplicaId, Timestamp, VersionVector};
 use serde::{Deserialize, Serialize};
 
 use crate::{CellName, EntityId, Frontier};
 
-/// The state of one partition of a peer. Its cells were merged before.
+/// The state of one partition of a peer. It only names the cells, because earlier operations have
+/// already stored them.
 ///
 /// The member deletes every cell that the peer's vector covers and the peer does not hold, because
 /// the peer has replaced or collected it. Cells that the peer has never seen stay.
@@ -18,18 +21,19 @@ pub struct Rejoin {
     pub frontier: Frontier,
     /// The names of all cells that the peer holds, by entity, in the order of the ids.
     pub stored: Vec<(EntityId, Vec<CellName>)>,
-    /// True if the peer's vector did not include our GC frontier. Then the edits that only the peer
-    /// has may meet deletions that our side has collected.
+    /// True if our side may have garbage-collected deletions without waiting for the peer, for
+    /// example if its vector does not include our GC frontier. The peer's edits may conflict with
+    /// these deletions. So the rejoin rewrites cells for the peer's edits too, not only for ours.
     pub refresh_theirs: bool,
     /// True if this member was evicted and comes back. It may have collected cells that the peer
     /// still has, also if the peer's vector includes our GC frontier.
     pub returning: bool,
-    /// The new names of the cells that are written again. The writer thread sets it before the step
-    /// goes to the write-ahead log.
+    /// The dots and times for rewritten cells. The writer thread sets this before the operation
+    /// goes to the write-ahead log, so that a replay writes the same cells.
     pub issue: Option<Issue>,
 }
 
-/// The new names of cells that are written again.
+/// The source of new dots and times for the cells that a rejoin or a clock repair writes again.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Issue {
     /// The replica that writes them, beginning with its next write to the partition.
@@ -43,10 +47,12 @@ pub struct Issue {
 /// The reason why cells are written again. The order of the variants is part of the stored encoding.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum IssueKind {
-    /// A rejoin in the write-ahead log of version 0.2.0, which wrote other cells again. Peers may
-    /// have these. So the replay writes none, and no dot gets a second meaning.
+    /// A rejoin in a write-ahead log of version 0.2.0. That version chose other cells to rewrite,
+    /// and peers may already have them. The replay rewrites no cells, because it would use the same
+    /// dots for different cells.
     Legacy,
-    /// The repair of a clock: of the cells with a time before the first or after the second.
+    /// The repair of a clock, with the earliest and the latest valid time. Cells with a time
+    /// outside this range get a new one.
     ClockRepair(Timestamp, Timestamp),
     /// A rejoin.
     Rejoin {
@@ -56,7 +62,8 @@ pub enum IssueKind {
 }
 
 impl Rejoin {
-    /// Creates a step without a peer's state, which only writes again what `issue` names.
+    /// Creates an operation that only rewrites cells, without a peer's state. A clock repair uses
+    /// it.
     #[must_use]
     pub fn alone(issue: Issue) -> Self {
         Self {

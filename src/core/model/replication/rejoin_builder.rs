@@ -12,8 +12,8 @@ use crate::{
     Rejoin,
 };
 
-/// Maximum number of bytes of keys and dots that are collected for one partition. A partition with
-/// more cannot be rejoined.
+/// Maximum number of bytes of keys and dots that the builder buffers for one partition. A partition
+/// with more cannot be rejoined.
 pub const MAX_REJOIN_BYTES: usize = 32 * 1024 * 1024;
 
 /// The approximate size of the name of a cell.
@@ -22,7 +22,7 @@ const DOT_BYTES: usize = 32;
 /// Why a partition is rejoined.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum RejoinCause {
-    /// One side is behind the other's GC frontier.
+    /// One node lacks writes that the other has already garbage-collected.
     Frontier,
     /// This node was evicted.
     Evicted,
@@ -31,9 +31,9 @@ pub enum RejoinCause {
     MutualEviction,
     /// This node was evicted, and the state is from a bundle, which may be days old.
     ///
-    /// The writer of the bundle may have removed an entity since. If this node wrote the cells of
-    /// that entity again, it would come back. So the node does that only where it must: in entities
-    /// of which it has garbage-collected a part.
+    /// For example, the bundle has a contact that its writer deleted a day later. If this node
+    /// rewrote the contact's cells with new dots, the contact would come back. So the node rewrites
+    /// cells for the bundle's edits only in entities of which it has garbage-collected a part.
     EvictedByBundle,
 }
 
@@ -68,7 +68,8 @@ impl RejoinBuilder {
         self.bytes > MAX_REJOIN_BYTES
     }
 
-    /// Takes entities, in any order. Returns the cells to store now, with [`Claim::Nothing`].
+    /// Records the cell names of `entities`, which may come in any order. Returns their cells,
+    /// which the caller stores with [`Claim::Nothing`]: the version vector rises only at the end.
     pub fn add(&mut self, entities: impl IntoIterator<Item = EntityState>) -> Vec<EntityCells> {
         let mut cells = Vec::new();
         for entity in entities {
@@ -79,8 +80,8 @@ impl RejoinBuilder {
                     cells: entity.cells,
                 });
             }
-            // Each node deletes its idempotency records by itself, so a missing one means nothing.
-            // A busy counter also has too many of them for this list.
+            // Idempotency records are left out. Each node deletes its own copies, so ours must stay
+            // even if the other side lacks them. A busy counter also has too many for this list.
             if entity.id.collection().rules().deletions != Deletions::Local {
                 self.bytes += entity.id.key().len() + DOT_BYTES * entity.names.len();
                 self.names.push((entity.id, entity.names));

@@ -97,7 +97,9 @@ impl Checkpoints {
         }
     }
 
-    /// Writes the parts in which `horizon` is above `before`, which includes those of `snapshot`.
+    /// Stores the new `horizon`. It has one part for each incarnation, and only the parts that
+    /// differ from `before` are written. Their older copies in `snapshot` are deleted, so `before`
+    /// must include these.
     async fn raise(
         &self,
         snapshot: &Snapshot,
@@ -125,7 +127,8 @@ impl Checkpoints {
                 })
             });
             written.await?.map_err(store_error)?;
-            // One incarnation writes both, so a node that learns of the deletions has the new parts.
+            // The new parts are written before the old ones are deleted, by the same incarnation.
+            // So a node that has received the deletions also has the new parts.
             self.remove(replaced).await?;
         }
         Ok(())

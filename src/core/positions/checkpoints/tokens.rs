@@ -10,8 +10,9 @@ use super::{Checkpoints, LastCheckpoint};
 use crate::CutView;
 
 impl Checkpoints {
-    /// Makes a token short enough for a client. Sessions share a checkpoint if it covers enough of
-    /// their writes.
+    /// Shortens a session token by replacing its writes with a moment. It first tries the last
+    /// moment that a token got, which needs no new checkpoint. If the token is still too long, it
+    /// uses the current moment.
     pub async fn shorten(&self, token: &mut SessionToken) -> Result<(), StoreError> {
         let mut last = self.published.lock().await;
         let ours = self.store.replica().map(Origin::from);

@@ -40,7 +40,8 @@ impl WriteBatch<'_> {
             if self.origin != CellOrigin::Wal {
                 return Err(damaged);
             }
-            // The damage came after the rejoin. A replay would give its dots to other cells now.
+            // This is a replay, and an entity was damaged after the original rejoin. Without that
+            // entity, the same dots would go to different cells. So the replay rewrites no cells.
             issue.kind = IssueKind::Legacy;
         }
         let ours = state.clone();
@@ -60,7 +61,8 @@ impl WriteBatch<'_> {
             .map(|stored| (&stored.0, &stored.1))
             .collect();
         for id in self.ids(partition)? {
-            // No deletion in such a collection was garbage-collected, so the usual merge is enough.
+            // A rejoin finds deletions that were garbage-collected. If a collection retains its
+            // deletions for ever, or does not replicate them, the usual merge is enough.
             let needs_rejoin = match id.collection().rules().deletions {
                 Deletions::RetainedForever => false,
                 Deletions::Local => matches!(issue.kind, IssueKind::ClockRepair(..)),
@@ -163,10 +165,11 @@ impl Comparison<'_> {
     }
 }
 
-/// Returns true if we had received a cell that the peer still has, and the cell is gone here
-/// without a replacement. An evicted node may have garbage-collected it together with other nodes
-/// on its side of a network partition, but without the nodes that evicted it. A cell from the other
-/// side must not bring it back, and the nodes must end with the same data.
+/// Returns true if the peer still has a cell that this node has garbage-collected: our vector
+/// covers the cell, but we have neither the cell nor a replacement.
+///
+/// This happens in a network partition, when our side collects without the nodes that evicted us.
+/// The caller then rewrites cells for the peer's edits too, so that both sides get the same data.
 fn is_gone_here(entity: &Entity, theirs: &BTreeSet<CellName>, ours: &VersionVector) -> bool {
     let is_stored_or_replaced = |name: &CellName| {
         let mut fields = entity.fields().filter(|(key, _)| name.is_of(key));

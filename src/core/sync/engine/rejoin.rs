@@ -170,7 +170,8 @@ impl Engine {
         let interrupted = self.interrupted_rejoin.as_ref();
         let interrupted =
             interrupted.and_then(|session| peer.rejoins.remove_entry(&session.partition));
-        // With a layout, the other rejoins wait for the horizon.
+        // With a layout, the checkpoints go first. They contain the horizon, and the rejoins of
+        // other partitions wait for it.
         let checkpoints = self.shards.layout_id().map(|_| PartitionId::checkpoints());
         let next = interrupted
             .or_else(|| peer.rejoins.remove_entry(&checkpoints?))
@@ -299,8 +300,10 @@ impl Engine {
         self.apply(step, Purpose::Rejoin(id), op, announced);
     }
 
-    /// Returns false while the rejoin waits for the horizon of its peer. If the checkpoints have to
-    /// be rejoined for that, it makes room for them, and begins again later.
+    /// Returns false while the rejoin waits for the horizon of its peer (invariant 21).
+    ///
+    /// The horizon is in the partition of the checkpoints, which may need a rejoin itself. Only one
+    /// rejoin runs at a time, so the current one is then dropped, and begins again later.
     fn rejoin_has_horizon(&mut self, step: &mut Step<'_>) -> bool {
         let needs_horizon = |rejoin: &RejoinSession| {
             (rejoin.frontier.as_ref())
@@ -349,7 +352,8 @@ impl Engine {
         }
     }
 
-    /// Stops the rejoin from a peer. Keeps it if it has made progress and lacks pages.
+    /// Stops the rejoin from a peer. If some pages have arrived, but not all, the session is saved
+    /// so that it can resume.
     pub(super) fn interrupt_rejoin(&mut self, peer: ReplicaId) {
         let stopped = self.rejoin.take_if(|rejoin| rejoin.peer == peer);
         if let Some(mut stopped) = stopped.filter(|stopped| stopped.cursor.is_some()) {

@@ -32,7 +32,8 @@ pub(crate) struct RejoinSession {
     pub(crate) announced: Timestamp,
     pub(crate) pending_applies: usize,
     pub(crate) is_finishing: bool,
-    /// The barrier for the peer's horizon, once all pages have arrived.
+    /// A pull id that is reserved after the last page. A pull of the checkpoints with a later id
+    /// brings a horizon that is at least as new as the pages.
     pub(crate) horizon_barrier: Option<u64>,
 }
 
@@ -71,7 +72,7 @@ impl RejoinSession {
         }
     }
 
-    /// Takes a page. Returns its cells.
+    /// Records a valid page and advances the cursor. Returns the cells that the caller must store.
     pub(crate) fn accept_page(
         &mut self,
         page: StatePage,
