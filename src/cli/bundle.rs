@@ -39,7 +39,7 @@ pub(super) enum Bundle {
     #[command(
         after_help = "Example:\n  grapevine bundle token --node http://ship:7801 -o ship.token"
     )]
-    Token(Token),
+    Token(BundleTokenArgs),
     /// Write the data of a node to a file, or only the data that is newer than a token
     #[command(
         after_help = "Example:\n  grapevine bundle export --node http://home:7801 --since ship.token -o for-the-ship"
@@ -57,7 +57,7 @@ pub(super) enum Bundle {
 }
 
 #[derive(Debug, Args)]
-pub(crate) struct Token {
+pub(crate) struct BundleTokenArgs {
     #[command(flatten)]
     node: OneNode,
     /// File to write [default: standard output]
@@ -110,7 +110,7 @@ impl Bundle {
     }
 }
 
-impl Token {
+impl BundleTokenArgs {
     async fn run(self) -> anyhow::Result<()> {
         let token = self.node.client()?.bundles().token().await?;
         match self.output {

@@ -84,7 +84,7 @@ enum CliCommand {
     Recover(recover::Recover),
     Dump(dump::Dump),
     Load(load::Load),
-    Token(token::Token),
+    Token(token::AccessTokenArgs),
     #[command(subcommand)]
     Secret(secret::SecretCommand),
     #[command(subcommand)]

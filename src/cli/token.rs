@@ -27,7 +27,7 @@ use super::{
 ///
 /// After the first token exists, every node requires a token with each request.
 #[derive(Debug, Args)]
-pub(super) struct Token {
+pub(super) struct AccessTokenArgs {
     #[command(flatten)]
     nodes: NodeArgs,
     #[command(subcommand)]
@@ -172,7 +172,7 @@ struct Out {
     out: Option<PathBuf>,
 }
 
-impl Token {
+impl AccessTokenArgs {
     /// Runs the command.
     pub(super) async fn run(self) -> anyhow::Result<()> {
         let mut output = self.nodes.output();

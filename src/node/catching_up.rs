@@ -16,7 +16,7 @@ use tokio::{
     time::{Instant, sleep},
 };
 
-use super::{context::NodeContext, first_token::FirstToken};
+use super::{context::NodeContext, first_token::FirstAccessToken};
 
 /// How often this is checked.
 const CHECK_PERIOD: Duration = Duration::from_millis(100);
@@ -35,7 +35,7 @@ pub(super) struct CatchUp {
     /// True if the node has seeds, and had met its cluster before this start.
     pub(super) expects_seeds: bool,
     /// With this token, the node has not caught up until it has a token.
-    pub(super) first_token: Option<FirstToken>,
+    pub(super) first_token: Option<FirstAccessToken>,
 }
 
 impl CatchUp {
@@ -105,9 +105,9 @@ impl CatchUp {
         if let Some(behind) = sources.find_map(behind) {
             return Some(behind);
         }
-        if let unheard @ 1.. = self.node.checkpoints.unheard_partitions() {
+        if let unreported @ 1.. = self.node.checkpoints.unreported_partitions() {
             return Some(format!(
-                "no replica of {unheard} partitions has responded yet"
+                "no replica of {unreported} partitions has responded yet"
             ));
         }
         if let Some(token) = &self.first_token

@@ -36,11 +36,11 @@ pub(super) struct CheckpointWorker {
 /// Returns how long deletions are remembered, and how much space they may take. While clients get new
 /// positions, the time between checkpoints is at most 10 s.
 pub(super) fn tombstone_retention(config: &NodeConfig) -> TombstoneRetention {
-    let good_for_ms = config.remember_deletions_s.saturating_mul(1_000);
+    let position_ttl_ms = config.remember_deletions_s.saturating_mul(1_000);
     TombstoneRetention {
-        keeping: CheckpointRetention {
-            good_for_ms,
-            period_ms: (good_for_ms / 10).min(10_000),
+        checkpoints: CheckpointRetention {
+            position_ttl_ms,
+            period_ms: (position_ttl_ms / 10).min(10_000),
         },
         max_bytes: config.remember_deletions_mib.saturating_mul(1_024 * 1_024),
     }
@@ -48,12 +48,12 @@ pub(super) fn tombstone_retention(config: &NodeConfig) -> TombstoneRetention {
 
 impl Worker for CheckpointWorker {
     fn period(&self) -> Duration {
-        Duration::from_millis(tombstone_retention(&self.node.config).keeping.period_ms)
+        Duration::from_millis(tombstone_retention(&self.node.config).checkpoints.period_ms)
     }
 
     async fn wait_for_work(&self) {
         sleep(MIN_PAUSE.min(self.period())).await;
-        let _due = timeout(self.period(), self.node.checkpoints.written_for_token()).await;
+        let _due = timeout(self.period(), self.node.checkpoints.wait_for_token_moment()).await;
     }
 
     fn failure(&self) -> &'static str {
@@ -65,7 +65,7 @@ impl Worker for CheckpointWorker {
         // A checkpoint of a node that is still catching up would keep deletions from being
         // garbage-collected. But an unreachable seed or partition keeps it catching up, and its
         // clients need checkpoints.
-        let is_cut_off = checkpoints.unheard_partitions() > 0 || self.cluster.unmet().is_some();
+        let is_cut_off = checkpoints.unreported_partitions() > 0 || self.cluster.unmet().is_some();
         let is_awaited = is_cut_off && checkpoints.is_awaited().await;
         if self.cluster.catching_up().is_none() || is_awaited {
             checkpoints.publish_if_due().await?;
@@ -76,7 +76,7 @@ impl Worker for CheckpointWorker {
         {
             let alive = alive(&*self.cluster).await;
             let is_chosen = |key: &str| is_chosen(ours, &alive, key);
-            checkpoints.tidy(is_chosen).await?;
+            checkpoints.prune(is_chosen).await?;
         }
         self.node.driver.set_horizon(checkpoints.horizon()?).await;
         Ok(())

@@ -23,13 +23,13 @@ use super::NodeError;
 const MAX_FILE_BYTES: u64 = 4_096;
 
 /// The token from the file.
-pub(super) struct FirstToken {
+pub(super) struct FirstAccessToken {
     bearer: Bearer,
     grants: Grants,
     clock: Arc<dyn WallClock>,
 }
 
-impl FirstToken {
+impl FirstAccessToken {
     /// Reads the file, if the settings name one. A node without seeds adds the token at once.
     pub(super) async fn open(
         config: &NodeConfig,

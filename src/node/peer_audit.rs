@@ -15,7 +15,7 @@ use std::{
 use grapevine_cluster::Member;
 use grapevine_config::{AuditLog, NodeConfig};
 use grapevine_crdt::raw::{Entity, ReplicaId};
-use grapevine_model::{Collection, EntityId, Grant, GrantId, PartitionId, TokenEpoch};
+use grapevine_model::{AccessTokenEpoch, Collection, EntityId, Grant, GrantId, PartitionId};
 use grapevine_store::{Listing, PartitionState, Snapshot, Store, StoreError};
 use grapevine_util::codec;
 use uuid::Uuid;
@@ -222,7 +222,7 @@ fn entry(id: &EntityId, entity: &Entity) -> Option<AuditedEntry> {
             let secrets = member.secret_fingerprints.join(",");
             format!("name {name:?}, peer {peer:?}, secrets {secrets:?}")
         })
-    } else if *id == TokenEpoch::entity_id() {
+    } else if *id == AccessTokenEpoch::entity_id() {
         Some("all tokens were revoked, except those that an admin confirms".to_owned())
     } else {
         grant = Grant::read(GrantId::parse(id.key())?, entity);

@@ -31,7 +31,7 @@ use super::{
     context::NodeContext,
     expiry::Expiry,
     features::{self, RunningFeatures},
-    first_token::FirstToken,
+    first_token::FirstAccessToken,
     idempotency::IdempotencyWorker,
     metrics::WorkerMetrics,
     peer_audit::PeerAudit,
@@ -202,7 +202,7 @@ impl NodeCore {
             expect_cluster(&store).await?;
         }
         let expects_seeds = !is_founder && store.snapshot().state().has_met_cluster();
-        let first_token = FirstToken::open(&config, &store, &clock).await?;
+        let first_token = FirstAccessToken::open(&config, &store, &clock).await?;
         let hints = open_hints(&config).await?;
         let peer_addr = addresses.peer_addr;
         let peering = peering::start(config, addresses, advertiser, store, clock).await?;

@@ -53,7 +53,7 @@ async fn an_edit_whose_trace_may_be_forgotten_is_too_old() {
         .await
         .expect("the checkpoint is written");
     checkpoints
-        .tidy(|_| true)
+        .prune(|_| true)
         .await
         .expect("the horizon is written");
     assert_eq!(merge().await, "too_old");

@@ -31,7 +31,7 @@ async fn round_after(cluster: &ManualCluster, duration: Duration) -> u64 {
     cluster.clock.advance(duration);
     let published = node.checkpoints.publish_if_due().await;
     published.expect("the store writes");
-    let pruned = node.checkpoints.tidy(|_| true).await;
+    let pruned = node.checkpoints.prune(|_| true).await;
     pruned.expect("the store writes");
     checkpoint_writes(node) - before
 }

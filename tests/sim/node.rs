@@ -9,9 +9,9 @@ use std::{
 use grapevine_contacts::SCHEMA;
 use grapevine_crdt::raw::{Dot, ReplicaId, Timestamp, VersionVector};
 use grapevine_model::{
-    Claim, CommitRecord, Cut, EditOutcome, EntityId, Inventory, Issue, IssueKind, Op, Outcome,
-    PartitionId, PartitionSet, PartitionState, PartitionSummary, Presence, Rejoin, Root,
-    StoredLayout,
+    CellRewrite, Claim, CommitRecord, Cut, EditOutcome, EntityId, Inventory, Op, Outcome,
+    PartitionId, PartitionSet, PartitionState, PartitionSummary, Presence, Rejoin, RewriteKind,
+    Root, StoredLayout,
 };
 use grapevine_store::{
     Changes, ClockWatch, CommitGroup, MemoryRows, State, StoreError, Table, WriteBatch, indexed,
@@ -62,7 +62,7 @@ pub(crate) enum Completion {
 
 /// A group on its way to the disk.
 #[derive(Debug)]
-pub(crate) struct StagedGroup {
+pub(crate) struct StagedCommitGroup {
     /// A number that no other group has.
     pub(crate) serial: u64,
     pub(crate) group: CommitGroup,
@@ -161,7 +161,7 @@ pub(crate) struct Node {
     /// An old copy of the disk, with the incarnation that it belongs to.
     pub(crate) copy: Option<(Disk, ReplicaId)>,
     pub(crate) jobs: VecDeque<Job>,
-    pub(crate) staged: Option<StagedGroup>,
+    pub(crate) staged: Option<StagedCommitGroup>,
     /// The offline edits that the current group has decided.
     pub(crate) decided: Vec<DecidedEdit>,
     /// How often the disk was read.
@@ -408,7 +408,7 @@ impl Node {
         }
         let (group, changes) = write_batch.finish(self.disk.number + 1);
         self.serial += 1;
-        self.staged = Some(StagedGroup {
+        self.staged = Some(StagedCommitGroup {
             serial: self.serial,
             group,
             changes,
@@ -574,10 +574,10 @@ fn collect(
 fn issued_long_ago(mut op: Op, replica: ReplicaId) -> Op {
     if let Claim::Rejoin(rejoin) = &mut op.claim {
         let time = Timestamp::from_unix_ms(1);
-        rejoin.issue = Some(Issue {
+        rejoin.rewrite = Some(CellRewrite {
             replica,
             time,
-            kind: IssueKind::Rejoin { now: time },
+            kind: RewriteKind::Rejoin { now: time },
         });
     }
     op

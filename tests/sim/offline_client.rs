@@ -23,7 +23,7 @@ use crate::{
     counts::{Count, Request},
     fault::Fault,
     node::{Job, Node},
-    positions::{KEEPING, is_sent_to_clients},
+    positions::{RETENTION, is_sent_to_clients},
     values,
     world::{SimEvent, World},
 };
@@ -271,7 +271,7 @@ impl World {
             return;
         }
         let mut decided = Vec::new();
-        let made_before_ms = node_ms.saturating_sub(KEEPING.good_for_ms);
+        let made_before_ms = node_ms.saturating_sub(RETENTION.position_ttl_ms);
         self.offline_clients[client].pending.retain_mut(|pending| {
             if pending.waits_until_ms > now_ms {
                 return true;
@@ -328,7 +328,7 @@ impl World {
     fn must_wait(&self, node: &Node, since: &Since) -> bool {
         let origin = |node: &Node| Some(Origin::from(node.incarnation));
         let knows = |node: &Node, ours| {
-            Positions::knows(
+            Positions::can_resolve(
                 &CheckpointReader::default(),
                 since,
                 &node.rows,
@@ -410,7 +410,7 @@ impl World {
                 let given =
                     |moment: Moment| offline_client.given_ms[&(moment.origin, moment.group)];
                 let oldest_ms = moments.map(given).min().unwrap_or_default();
-                let is_young = now_ms < oldest_ms + KEEPING.good_for_ms;
+                let is_young = now_ms < oldest_ms + RETENTION.position_ttl_ms;
                 // If the others went on without this node, it may lack what they have collected.
                 let is_whole = !self.settings.disturbs && self.history.lost.is_empty();
                 if is_young && is_whole {

@@ -19,8 +19,8 @@ use crate::{
 };
 
 /// How long positions are valid: long compared with messages and disks, short compared with a run.
-pub(crate) const KEEPING: CheckpointRetention = CheckpointRetention {
-    good_for_ms: 4_000,
+pub(crate) const RETENTION: CheckpointRetention = CheckpointRetention {
+    position_ttl_ms: 4_000,
     period_ms: 1_000,
 };
 
@@ -52,7 +52,7 @@ impl World {
     pub(crate) fn keep_checkpoints(&mut self, number: usize) {
         let next = self
             .rng
-            .random_range(KEEPING.period_ms / 2..=KEEPING.period_ms);
+            .random_range(RETENTION.period_ms / 2..=RETENTION.period_ms);
         self.after(next, SimEvent::Checkpoints(number));
         if !self.nodes[number].up {
             return;
@@ -89,7 +89,7 @@ impl World {
         let now_ms = self.true_ms();
         let writes = StoredWrites::from_cut(&node.state.cut());
         let before = self.horizon(number);
-        let due = PrunePlan::due(&node.rows, (&writes, &before), KEEPING, &members, now_ms);
+        let due = PrunePlan::new(&node.rows, (&writes, &before), RETENTION, &members, now_ms);
         let due = due.expect("rows in memory can be read");
         let ours = node.incarnation;
         for id in due.obsolete {
@@ -163,7 +163,7 @@ impl World {
             return;
         }
         let activity = &mut node.checkpointed.activity;
-        activity.note(&node.state, now_ms, ACTIVE_FOR_MS);
+        activity.record(&node.state, now_ms, ACTIVE_FOR_MS);
         let is_active = |replica| members.contains(&replica) || activity.includes(replica);
         let checkpoint = Checkpoint::new(&StoredWrites::from_cut(&current), is_active);
         let key = CheckpointKey {

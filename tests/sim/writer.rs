@@ -15,7 +15,7 @@ use crate::{
     fault::Fault,
     history::is_local,
     invariants::Observation,
-    node::{Completion, Job, StagedGroup},
+    node::{Completion, Job, StagedCommitGroup},
     partition_contents::PartitionContents,
     world::{SimEvent, World},
 };
@@ -119,7 +119,7 @@ impl World {
 
     /// The disk fails in the middle of a commit. No write is acknowledged, the store is opened
     /// again, and a new incarnation begins. The group may be on the disk or not.
-    fn reopen(&mut self, number: usize, staged: StagedGroup) {
+    fn reopen(&mut self, number: usize, staged: StagedCommitGroup) {
         if self.rng.random_bool(0.5) {
             self.durable(number, &staged.group, &staged.edits);
             self.nodes[number].disk.append(staged.group);
@@ -176,8 +176,8 @@ impl World {
         }
     }
 
-    fn publish(&mut self, number: usize, staged: StagedGroup) {
-        let StagedGroup {
+    fn publish(&mut self, number: usize, staged: StagedCommitGroup) {
+        let StagedCommitGroup {
             group,
             mut changes,
             completions,
@@ -241,7 +241,7 @@ impl World {
     /// applied once more.
     fn remember_issued(&mut self, number: usize, group: &CommitGroup) {
         let rejoins = group.ops.iter().filter_map(|op| match &op.claim {
-            Claim::Rejoin(rejoin) => Some((op.partition, rejoin.issue?.replica)),
+            Claim::Rejoin(rejoin) => Some((op.partition, rejoin.rewrite?.replica)),
             Claim::Nothing
             | Claim::Advance { .. }
             | Claim::Absorb { .. }

@@ -197,7 +197,7 @@ impl ManualCluster {
         }
         self.sync().await;
         self.clock.advance(duration);
-        let pruned = self.nodes[0].checkpoints.tidy(|_| true).await;
+        let pruned = self.nodes[0].checkpoints.prune(|_| true).await;
         pruned.expect("the store writes");
         self.sync().await;
         for node in &self.nodes {

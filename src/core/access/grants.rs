@@ -5,8 +5,8 @@ use std::collections::BTreeSet;
 
 use grapevine_crdt::raw::FieldCell;
 use grapevine_model::{
-    Bearer, Collection, FIRST_TOKEN_NAME, Grant, GrantDraft, GrantId, InvalidGrant, TokenEpoch,
-    closed_id, closing, is_closed,
+    AccessTokenEpoch, Bearer, Collection, FIRST_TOKEN_NAME, Grant, GrantDraft, GrantId,
+    InvalidGrant, closed_id, closing, is_closed,
 };
 use grapevine_secret::Keyring;
 use grapevine_store::{
@@ -167,8 +167,8 @@ impl Grants {
         let name = u128::from_be_bytes(random()?);
         let grant = Grant::new(&bearer, draft, now_ms)?;
         let grant = self.write(move |writer, is_guarded| {
-            writer.write(&TokenEpoch::entity_id(), |edit| {
-                let cells = TokenEpoch::begin(edit.entity, name, edit.dot, edit.time);
+            writer.write(&AccessTokenEpoch::entity_id(), |edit| {
+                let cells = AccessTokenEpoch::begin(edit.entity, name, edit.dot, edit.time);
                 Ok::<_, GrantError>((cells, ()))
             })?;
             for id in keep {
@@ -239,7 +239,7 @@ impl Grants {
     }
 
     /// Returns the current epoch.
-    pub fn epoch(&self) -> Result<TokenEpoch, StoreError> {
+    pub fn epoch(&self) -> Result<AccessTokenEpoch, StoreError> {
         epoch(&self.store.snapshot())
     }
 
@@ -269,13 +269,15 @@ fn stored(snapshot: &Snapshot, id: GrantId) -> Result<Option<Grant>, StoreError>
     Ok(entity.and_then(|entity| Grant::read(id, &entity)))
 }
 
-fn epoch(snapshot: &Snapshot) -> Result<TokenEpoch, StoreError> {
-    let entity = snapshot.entity(&TokenEpoch::entity_id())?;
-    Ok(TokenEpoch::read(&entity.unwrap_or_default()))
+fn epoch(snapshot: &Snapshot) -> Result<AccessTokenEpoch, StoreError> {
+    let entity = snapshot.entity(&AccessTokenEpoch::entity_id())?;
+    Ok(AccessTokenEpoch::read(&entity.unwrap_or_default()))
 }
 
-fn epoch_in(writer: &BatchWriter<'_, '_>) -> Result<TokenEpoch, StoreError> {
-    Ok(TokenEpoch::read(&writer.entity(&TokenEpoch::entity_id())?))
+fn epoch_in(writer: &BatchWriter<'_, '_>) -> Result<AccessTokenEpoch, StoreError> {
+    Ok(AccessTokenEpoch::read(
+        &writer.entity(&AccessTokenEpoch::entity_id())?,
+    ))
 }
 
 /// Returns the grant that makes `bearer` the first token, if it was made for that.

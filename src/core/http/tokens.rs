@@ -83,7 +83,7 @@ pub(super) async fn list(request: ApiRequest<PageQuery>) -> ApiResult {
 /// Get an access token
 #[utoipa::path(
     get, path = "/v1/tokens/{id}", tag = "access", operation_id = "getToken",
-    params(TokenPath),
+    params(AccessTokenPath),
     responses(
         (
             status = 200, description = "The token, without its secret", body = TokenInfo,
@@ -138,7 +138,7 @@ pub(super) async fn create_ticket(request: ApiRequest) -> ApiResult {
 /// Revoke an access token
 #[utoipa::path(
     delete, path = "/v1/tokens/{id}", tag = "access", operation_id = "revokeToken",
-    params(TokenPath),
+    params(AccessTokenPath),
     responses(
         (status = 204, description = "The token is no longer valid"),
         (status = 404, description = "")
@@ -189,7 +189,7 @@ pub(super) async fn revoke_all(mut request: ApiRequest) -> ApiResult {
 /// expect.
 #[utoipa::path(
     post, path = "/v1/tokens/{id}/confirm", tag = "access", operation_id = "confirmToken",
-    params(TokenPath),
+    params(AccessTokenPath),
     request_body(content = Option<TokenRights>, example = json!({"role": "read"})),
     responses(
         (status = 200, description = "The token, without its secret", body = TokenInfo),
@@ -222,7 +222,7 @@ fn created(token: &NewToken) -> ApiResult {
 #[derive(IntoParams)]
 #[into_params(parameter_in = Path)]
 #[allow(dead_code, reason = "it describes a part of a path")]
-struct TokenPath {
+struct AccessTokenPath {
     /// The `id` of the token.
     #[param(example = "0123456789abcdef", pattern = "^([0-9a-f]{16}){1,2}$")]
     id: String,

@@ -224,7 +224,7 @@ pub enum Partitioning {
     Groups {
         /// The ASCII character between the name of the group and the rest of the key.
         separator: char,
-        /// True if the store has a [`GroupSize`](crate::GroupSize) for each group.
+        /// True if the store has a [`KeyGroupSize`](crate::KeyGroupSize) for each group.
         are_counted: bool,
     },
     /// All entities are in this partition.

@@ -6,9 +6,9 @@
 //! the mark that access is *closed*. It is written with the first grant and never deleted, so that
 //! revoking every token does not open the node to everybody.
 //!
-//! After the first [`TokenEpoch`], a grant is *suspended* unless a second register confirms it,
-//! with a hash of the epoch and of the grant. So a confirmation undoes no revocation, and does not
-//! cover another grant with the same id.
+//! After the first [`AccessTokenEpoch`], a grant is *suspended* unless a second register confirms
+//! it, with a hash of the epoch and of the grant. So a confirmation undoes no revocation, and does
+//! not cover another grant with the same id.
 
 use core::fmt;
 
@@ -17,8 +17,8 @@ use grapevine_util::codec;
 use serde::{Deserialize, Serialize};
 
 use super::{
-    Bearer, Collection, EntityId, GrantId, MAX_KEY_BYTES, Partitioning, SECRET_BYTES, TokenEpoch,
-    register::Register,
+    AccessTokenEpoch, Bearer, Collection, EntityId, GrantId, MAX_KEY_BYTES, Partitioning,
+    SECRET_BYTES, register::Register,
 };
 
 /// The maximum length of the name of a grant, in characters.
@@ -326,7 +326,7 @@ impl Grant {
 
     /// Returns true if the grant gives no rights in `epoch`.
     #[must_use]
-    pub fn is_suspended(&self, epoch: TokenEpoch) -> bool {
+    pub fn is_suspended(&self, epoch: AccessTokenEpoch) -> bool {
         let required = self.confirmation_in(epoch);
         required.is_some() && required != self.confirmation
     }
@@ -334,7 +334,7 @@ impl Grant {
     /// Returns the cell of the write `dot` at `time` that confirms the grant in `epoch`; `None` if
     /// it is not suspended.
     #[must_use]
-    pub fn confirm(&self, epoch: TokenEpoch, dot: Dot, time: Timestamp) -> Option<FieldCell> {
+    pub fn confirm(&self, epoch: AccessTokenEpoch, dot: Dot, time: Timestamp) -> Option<FieldCell> {
         let required = self.confirmation_in(epoch)?;
         (Some(required) != self.confirmation).then(|| CONFIRMATION.put(&required, dot, time))
     }
@@ -349,7 +349,7 @@ impl Grant {
             }
     }
 
-    fn confirmation_in(&self, epoch: TokenEpoch) -> Option<[u8; 32]> {
+    fn confirmation_in(&self, epoch: AccessTokenEpoch) -> Option<[u8; 32]> {
         let mut hasher = blake3::Hasher::new_keyed(&epoch.0?);
         hasher.update(self.id.to_string().as_bytes());
         hasher.update(&codec::encode(self).expect("a grant is far smaller than the limit"));
@@ -479,10 +479,10 @@ mod tests {
 
     #[test]
     fn a_confirmation_covers_one_grant_in_one_epoch_and_undoes_no_revocation() {
-        let epoch = TokenEpoch(Some([1; 32]));
+        let epoch = AccessTokenEpoch(Some([1; 32]));
         let time = Timestamp::from_u64;
         let created = grant(Role::Read, None).expect("the draft is valid");
-        assert!(created.is_suspended(epoch) && !created.is_suspended(TokenEpoch::default()));
+        assert!(created.is_suspended(epoch) && !created.is_suspended(AccessTokenEpoch::default()));
         let is_suspended = |entity: &Entity, epoch| {
             Grant::read(created.id(), entity).map(|grant| grant.is_suspended(epoch))
         };
@@ -490,7 +490,7 @@ mod tests {
         let confirmation = [created.confirm(epoch, dot(4), time(4)).expect("a cell")];
         let confirmed = merged(&stored, &confirmation);
         assert_eq!(is_suspended(&confirmed, epoch), Some(false));
-        let later = TokenEpoch(Some([2; 32]));
+        let later = AccessTokenEpoch(Some([2; 32]));
         assert_eq!(is_suspended(&confirmed, later), Some(true));
         let forged = grant(Role::Admin, None).expect("the draft is valid");
         let forged = merged(&confirmed, &[forged.put(dot(2), time(2))]);

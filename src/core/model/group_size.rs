@@ -19,9 +19,9 @@ pub fn generations(entity: &Entity) -> Generations {
 
 /// The numbers of the entities of a group that have values, expired ones included.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct GroupSize(BTreeMap<Generations, u64>);
+pub struct KeyGroupSize(BTreeMap<Generations, u64>);
 
-impl GroupSize {
+impl KeyGroupSize {
     /// Counts an entity, unless it has no generation.
     pub fn add(&mut self, generations: Generations) {
         if !generations.is_empty() {

@@ -67,12 +67,12 @@ pub use grant::{
 };
 pub use grant_id::GrantId;
 pub use grapevine_consistency::WriteConcern;
-pub use grapevine_consistency::session::token_text::InvalidToken;
+pub use grapevine_consistency::session::token_text::InvalidOpaqueToken;
 pub use grapevine_consistency::session::{
     MAX_SESSION_TOKEN_BYTES, Moment, PARTITIONS, PartitionId, SessionToken,
 };
 pub use grapevine_crdt::raw::Origin;
-pub use group_size::{Generations, GroupSize, generations};
+pub use group_size::{Generations, KeyGroupSize, generations};
 pub use hash::{short_hash, shorten};
 pub use idempotency::{
     CountKey, DuplicateRow, IdempotencyKey, IdempotencyRecord, RecordPool, RecordedCount,
@@ -103,13 +103,13 @@ pub use register::register_cell;
 pub use replication::compact_vector::{CompactVector, HashedVector, InvalidCompactVector, Table};
 pub use replication::frontier::Frontier;
 pub use replication::pages::{CellName, EntityState, ListingPage, StatePage};
-pub use replication::rejoin::{Issue, IssueKind, Rejoin};
+pub use replication::rejoin::{CellRewrite, Rejoin, RewriteKind};
 pub use replication::rejoin_builder::{MAX_REJOIN_BYTES, RejoinBuilder, RejoinCause};
 pub use replication::{
     Claim, CommitRecord, Cursor, DeltaPage, EntityCells, Invalid, Op, Outcome, PartitionSummary,
     Root,
 };
 pub use schema::{Hooks, Schema};
-pub use token_epoch::TokenEpoch;
+pub use token_epoch::AccessTokenEpoch;
 pub use topic::{InvalidTopic, Retention, Topic, TopicEntity, read_topic_key};
 pub use trim::{MAX_CONFLICT_AGE_MS, MAX_CONFLICTS_PER_FIELD, trim};

@@ -345,15 +345,15 @@ mod tests {
     use grapevine_crdt::raw::{Dot, Value};
 
     use super::*;
-    use crate::{Collection, TokenEpoch, register_cell};
+    use crate::{AccessTokenEpoch, Collection, register_cell};
 
     #[test]
     fn a_peer_cannot_hide_the_epoch_of_the_tokens() {
         let dot = Dot::new(ReplicaId::from_bytes([1; 16]), Seq::new(1));
         let empty = grapevine_crdt::raw::Entity::default();
         let now = Timestamp::from_unix_ms(9);
-        let id = TokenEpoch::entity_id();
-        let epoch = TokenEpoch::begin(&empty, 1, dot, now);
+        let id = AccessTokenEpoch::entity_id();
+        let epoch = AccessTokenEpoch::begin(&empty, 1, dot, now);
         assert_eq!(EntityCells::check_cells(&id, None, &epoch, now), Ok(()));
         let entity = crate::merged(&empty, &epoch);
         let removal =

@@ -16,9 +16,9 @@ const CONTEXT: &str = "grapevine 2026 token epoch";
 
 /// An epoch of the access tokens. The default is the first one, in which no token is suspended.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct TokenEpoch(pub(super) Option<[u8; 32]>);
+pub struct AccessTokenEpoch(pub(super) Option<[u8; 32]>);
 
-impl TokenEpoch {
+impl AccessTokenEpoch {
     /// Returns the entity that stores the epoch.
     #[must_use]
     pub fn entity_id() -> EntityId {
@@ -65,24 +65,27 @@ mod tests {
     fn after(entity: &Entity, number: u8) -> Entity {
         let dot = Dot::new(ReplicaId::from_bytes([number; 16]), Seq::new(1));
         let time = Timestamp::from_u64(number.into());
-        merged(entity, &TokenEpoch::begin(entity, number.into(), dot, time))
+        merged(
+            entity,
+            &AccessTokenEpoch::begin(entity, number.into(), dot, time),
+        )
     }
 
     #[test]
     fn concurrent_epochs_merge_into_a_third_and_the_next_replaces_both() {
         let first = Entity::default();
-        assert_eq!(TokenEpoch::read(&first), TokenEpoch::default());
+        assert_eq!(AccessTokenEpoch::read(&first), AccessTokenEpoch::default());
         let ours = after(&first, 1);
         let theirs = after(&first, 2);
         let mut both = ours.clone();
         both.merge(&theirs);
         let mut next = after(&both, 3);
-        let epochs = [&first, &ours, &theirs, &both, &next].map(TokenEpoch::read);
+        let epochs = [&first, &ours, &theirs, &both, &next].map(AccessTokenEpoch::read);
         for (index, epoch) in epochs.iter().enumerate() {
             assert!(!epochs[..index].contains(epoch), "{index}");
         }
         next.merge(&theirs);
-        assert_eq!(TokenEpoch::read(&next), epochs[4]);
+        assert_eq!(AccessTokenEpoch::read(&next), epochs[4]);
         assert_eq!(registers(&next).count(), 1);
     }
 }

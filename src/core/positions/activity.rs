@@ -8,16 +8,16 @@ use grapevine_store::State;
 /// The incarnations whose writes arrived recently.
 #[derive(Clone, Debug, Default)]
 pub struct Activity {
-    /// The state at the last call of `note`. The first call only stores the state, because the age
-    /// of its writes is unknown.
+    /// The state at the last call of `record`. The first call only stores the state, because the
+    /// age of its writes is unknown.
     before: Option<State>,
     last_ms: BTreeMap<ReplicaId, u64>,
 }
 
 impl Activity {
     /// Records at `now_ms` whose writes have arrived since the last call, and forgets incarnations
-    /// whose last write arrived more than `for_ms` ago.
-    pub fn note(&mut self, now: &State, now_ms: u64, for_ms: u64) {
+    /// whose last write arrived more than `window_ms` ago.
+    pub fn record(&mut self, now: &State, now_ms: u64, window_ms: u64) {
         if let Some(before) = &self.before {
             for (partition, current) in now.partitions() {
                 let before = before.partition(partition);
@@ -29,7 +29,7 @@ impl Activity {
             }
         }
         self.last_ms
-            .retain(|_, last_ms| last_ms.saturating_add(for_ms) > now_ms);
+            .retain(|_, last_ms| last_ms.saturating_add(window_ms) > now_ms);
         self.before = Some(now.clone());
     }
 

@@ -101,7 +101,7 @@ impl CheckpointReader {
     }
 
     /// Returns true if a checkpoint proves that `state` has all writes of `moment`.
-    pub(crate) fn holds(
+    pub(crate) fn includes(
         &self,
         rows: &dyn Rows,
         state: &State,
@@ -132,7 +132,7 @@ impl CheckpointReader {
         ours: Option<Origin>,
         moment: Moment,
     ) -> Result<Option<Moment>, StoreError> {
-        if ours == Some(moment.origin) || self.holds(rows, state, moment)? {
+        if ours == Some(moment.origin) || self.includes(rows, state, moment)? {
             return Ok(Some(moment));
         }
         let [from, to] = Checkpoint::keys_upto(moment);
@@ -143,6 +143,6 @@ impl CheckpointReader {
             return Ok(None);
         };
         let earlier = Moment { group, ..moment };
-        Ok(self.holds(rows, state, earlier)?.then_some(earlier))
+        Ok(self.includes(rows, state, earlier)?.then_some(earlier))
     }
 }

@@ -53,7 +53,7 @@ pub fn retains_deletions_in(
 }
 
 /// Returns true if there is a checkpoint for a moment or for an earlier one.
-pub(crate) fn knows(rows: &dyn Rows, moment: Moment) -> Result<bool, StoreError> {
+pub(crate) fn has_checkpoint_upto(rows: &dyn Rows, moment: Moment) -> Result<bool, StoreError> {
     let [from, to] = Checkpoint::keys_upto(moment);
     Ok(!stored_ids(rows, &from, &to)?.is_empty())
 }
@@ -109,10 +109,10 @@ pub struct PrunePlan {
 
 impl PrunePlan {
     /// Returns what to do at `now_ms`. `members` are the incarnations that have not ended.
-    pub fn due(
+    pub fn new(
         rows: &dyn Rows,
         (ours, before): (&StoredWrites, &Horizon),
-        keeping: CheckpointRetention,
+        retention: CheckpointRetention,
         members: &BTreeSet<Origin>,
         now_ms: u64,
     ) -> Result<Self, StoreError> {
@@ -128,24 +128,21 @@ impl PrunePlan {
         let all_reported = members
             .iter()
             .all(|member| incarnations.contains_key(member));
-        let mut tidying = Self::default();
+        let mut plan = Self::default();
         let mut firsts = Vec::new();
         let mut is_old = false;
         for (origin, entries) in incarnations {
             let times: Vec<CheckpointKey> = entries.iter().map(|(_, key)| *key).collect();
-            let old_ms = times.iter().flat_map(|key| keeping.old_from_ms(*key));
-            tidying.next_ms = old_ms
-                .filter(|ms| *ms > now_ms)
-                .chain(tidying.next_ms)
-                .min();
-            let needed = keeping.needed(&times, now_ms, !members.contains(&origin));
+            let old_ms = times.iter().flat_map(|key| retention.old_from_ms(*key));
+            plan.next_ms = old_ms.filter(|ms| *ms > now_ms).chain(plan.next_ms).min();
+            let needed = retention.needed(&times, now_ms, !members.contains(&origin));
             let (needed, obsolete): (Vec<_>, Vec<_>) = entries
                 .into_iter()
                 .partition(|(_, key)| needed.contains(key));
-            let has_expired = |key: &CheckpointKey| key.unix_ms <= keeping.good_from_ms(now_ms);
+            let has_expired = |key: &CheckpointKey| key.unix_ms <= retention.valid_from_ms(now_ms);
             if obsolete.len() >= MIN_THINNED || obsolete.iter().any(|(_, key)| has_expired(key)) {
                 let ids = obsolete.into_iter().map(|(id, _)| id);
-                tidying.obsolete.extend(ids);
+                plan.obsolete.extend(ids);
             }
             let Some((first, key)) = needed.first() else {
                 continue;
@@ -165,13 +162,12 @@ impl PrunePlan {
                 Checkpoint::read(&stored).unwrap_or_default()
             }));
             if !before.cut.includes(&cut) {
-                tidying
-                    .horizon
+                plan.horizon
                     .insert(before.clone())
                     .join(&[Horizon { cut, time }]);
             }
         }
-        Ok(tidying)
+        Ok(plan)
     }
 }
 

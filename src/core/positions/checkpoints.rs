@@ -73,8 +73,8 @@ pub trait CutRefresher: Send + Sync {
 #[derive(Debug, Default)]
 struct LastCheckpoint {
     incarnation: Option<ReplicaId>,
-    /// The last commit that it covers.
-    changed: u64,
+    /// The [`CutView::number`] of its cut.
+    cut_number: u64,
     /// The number of writes that it covers.
     writes: u64,
     /// When this node last tried to write a checkpoint.
@@ -83,7 +83,7 @@ struct LastCheckpoint {
     /// incarnation has ended.
     id: Option<EntityId>,
     /// The newest moment that session tokens name, with its state.
-    for_tokens: Option<(Moment, State)>,
+    token_moment: Option<(Moment, State)>,
     activity: Activity,
     /// The time of the last refresh of the known cut for a checkpoint.
     refreshed_ms: u64,
@@ -113,11 +113,11 @@ pub struct Checkpoints {
     positions: Arc<Positions>,
     clock: Arc<dyn WallClock>,
     tombstone_retention: TombstoneRetention,
-    published: Mutex<LastCheckpoint>,
+    last_checkpoint: Mutex<LastCheckpoint>,
     /// Set if the last pruning found no work: `((commit number, cut number), until_ms)`. Pruning is
     /// skipped until one of the numbers changes or that time comes.
     idle: Mutex<Option<((u64, u64), u64)>>,
-    written_for_token: Notify,
+    new_token_moment: Notify,
     refresher: OnceLock<Weak<dyn CutRefresher>>,
 }
 
@@ -134,9 +134,9 @@ impl Checkpoints {
             store,
             clock,
             tombstone_retention,
-            published: Mutex::default(),
+            last_checkpoint: Mutex::default(),
             idle: Mutex::default(),
-            written_for_token: Notify::new(),
+            new_token_moment: Notify::new(),
             refresher: OnceLock::new(),
         }
     }
@@ -153,9 +153,9 @@ impl Checkpoints {
 
     /// With a layout, returns the number of partitions that this node has not heard of yet.
     #[must_use]
-    pub fn unheard_partitions(&self) -> usize {
+    pub fn unreported_partitions(&self) -> usize {
         if self.store.snapshot().state().layout().is_some() {
-            self.positions.known().unheard().len()
+            self.positions.known().unreported().len()
         } else {
             0
         }
@@ -163,8 +163,8 @@ impl Checkpoints {
 
     /// Returns true if a client has a moment that no checkpoint covers yet.
     pub async fn is_awaited(&self) -> bool {
-        let last = self.published.lock().await;
-        self.positions.last_given() > Some(last.changed)
+        let last = self.last_checkpoint.lock().await;
+        self.positions.newest_moment_number() > Some(last.cut_number)
     }
 
     /// Writes the first checkpoint of this incarnation, if there is none.
@@ -187,12 +187,13 @@ impl Checkpoints {
     pub async fn publish_if_due(&self) -> Result<(), StoreError> {
         let view = self.positions.view();
         let known = self.positions.known();
-        let mut regular_ms = self.good_for_ms() / REGULAR_AFTER_DIVISOR;
+        let mut regular_ms = self.position_ttl_ms() / REGULAR_AFTER_DIVISOR;
         if view.is_sharded() {
             // The known cut may lack the writes that went through other nodes. So the count of
             // writes may never make a checkpoint due, and a timer refreshes the cut.
-            regular_ms = self.keeping(&view.state).good_for_ms / REGULAR_AFTER_DIVISOR;
-            let mut last = self.published.lock().await;
+            regular_ms =
+                self.effective_retention(&view.state).position_ttl_ms / REGULAR_AFTER_DIVISOR;
+            let mut last = self.last_checkpoint.lock().await;
             let age_ms = self.clock.unix_ms().abs_diff(last.refreshed_ms);
             if age_ms >= regular_ms.min(MAX_REFRESH_PERIOD_MS) {
                 self.refresh_known_cut(&mut last).await;
@@ -202,7 +203,7 @@ impl Checkpoints {
         // its replicas. So the threshold grows with the square of the number of members.
         let regular_writes = REGULAR_AFTER_WRITES * known.members().pow(2);
         self.publish_if(|last, view| {
-            self.positions.last_given() > Some(last.changed)
+            self.positions.newest_moment_number() > Some(last.cut_number)
                 || user_writes(&view.state) >= last.writes + regular_writes
                 || self.clock.unix_ms().abs_diff(last.attempted_ms) >= regular_ms
         })
@@ -213,21 +214,21 @@ impl Checkpoints {
         &self,
         is_due: impl FnOnce(&LastCheckpoint, &CutView) -> bool,
     ) -> Result<(), StoreError> {
-        let mut last = self.published.lock().await;
+        let mut last = self.last_checkpoint.lock().await;
         self.publish_locked(&mut last, is_due).await.map(drop)
     }
 
     /// Returns the current view. It has a checkpoint, unless none was due.
     async fn publish_locked(
         &self,
-        published: &mut LastCheckpoint,
+        last: &mut LastCheckpoint,
         is_due: impl FnOnce(&LastCheckpoint, &CutView) -> bool,
     ) -> Result<CutView, StoreError> {
         let mut view = self.positions.view();
-        let is_ours = published.incarnation.is_some()
-            && published.incarnation == self.store.replica()
-            && self.positions.incarnation() == published.incarnation;
-        let stored = published
+        let is_ours = last.incarnation.is_some()
+            && last.incarnation == self.store.replica()
+            && self.positions.incarnation() == last.incarnation;
+        let stored = last
             .id
             .as_ref()
             .map(|id| view.snapshot.entity(id))
@@ -235,15 +236,15 @@ impl Checkpoints {
         let is_stored = stored
             .flatten()
             .is_some_and(|stored| Checkpoint::read(&stored).is_some());
-        let has_changed = published.changed != view.number;
-        if is_ours && is_stored && !(has_changed && is_due(published, &view)) {
+        let has_changed = last.cut_number != view.number;
+        if is_ours && is_stored && !(has_changed && is_due(last, &view)) {
             return Ok(view);
         }
-        if !published.knows_ended_incarnations(&view.snapshot, &view) {
-            self.refresh_known_cut(published).await;
+        if !last.knows_ended_incarnations(&view.snapshot, &view) {
+            self.refresh_known_cut(last).await;
             view = self.positions.view();
         }
-        self.write_checkpoint(published, &view).await?;
+        self.write_checkpoint(last, &view).await?;
         Ok(view)
     }
 
@@ -267,7 +268,7 @@ impl Checkpoints {
     pub async fn lower_known_cut(&self, partitions: PartitionSet) -> Result<(), StoreError> {
         // The new incarnation creates no position before its first checkpoint. This lock delays
         // that checkpoint until the cut is lowered.
-        let mut last = self.published.lock().await;
+        let mut last = self.last_checkpoint.lock().await;
         if let Some(ending) = self.positions.incarnation() {
             if self.replica().await? == ending {
                 self.store.begin_new_incarnation();
@@ -292,12 +293,12 @@ impl Checkpoints {
     /// The position was created before this checkpoint, so other nodes do not wait for the
     /// checkpoint. The position stays valid if it never arrives.
     async fn publish_for_position(&self, view: &CutView) {
-        let Ok(mut last) = self.published.try_lock() else {
+        let Ok(mut last) = self.last_checkpoint.try_lock() else {
             return;
         };
-        let period_ms = self.tombstone_retention.keeping.period_ms;
+        let period_ms = self.tombstone_retention.checkpoints.period_ms;
         if last.incarnation != self.store.replica()
-            || view.number <= last.changed
+            || view.number <= last.cut_number
             || self.clock.unix_ms().abs_diff(last.attempted_ms) < period_ms
         {
             return;
@@ -310,17 +311,17 @@ impl Checkpoints {
 
     fn write_checkpoint<'a>(
         &'a self,
-        published: &'a mut LastCheckpoint,
+        last: &'a mut LastCheckpoint,
         view: &'a CutView,
     ) -> BoxFuture<'a, Result<(), StoreError>> {
         Box::pin(async move {
             let now_ms = self.clock.unix_ms();
-            published.attempted_ms = now_ms;
-            published.activity.note(&view.state, now_ms, ACTIVE_FOR_MS);
+            last.attempted_ms = now_ms;
+            last.activity.record(&view.state, now_ms, ACTIVE_FOR_MS);
             let members = MemberList::new(self.store.clone()).read()?.incarnations();
-            let can_hash = published.knows_ended_incarnations(&self.store.snapshot(), view);
+            let can_hash = last.knows_ended_incarnations(&self.store.snapshot(), view);
             let is_active = |replica| {
-                !can_hash || members.contains(&replica) || published.activity.includes(replica)
+                !can_hash || members.contains(&replica) || last.activity.includes(replica)
             };
             let checkpoint =
                 Checkpoint::new(&self.positions.reader().writes(&view.state), is_active);
@@ -338,10 +339,10 @@ impl Checkpoints {
             };
             let id = Checkpoint::id(Origin::from(replica), stamp);
             if self.write(id.clone(), put).await? {
-                published.id = Some(id);
-                published.incarnation = Some(replica);
-                published.changed = stamp.group;
-                published.writes = user_writes(&view.state);
+                last.id = Some(id);
+                last.incarnation = Some(replica);
+                last.cut_number = stamp.group;
+                last.writes = user_writes(&view.state);
                 self.positions.begin(replica, view);
             }
             Ok(())

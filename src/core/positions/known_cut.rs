@@ -28,11 +28,11 @@ pub struct KnownCut {
     shards: OnceLock<watch::Receiver<Option<Arc<ShardMap>>>>,
     inner: Mutex<KnownState>,
     /// Changes with the vectors.
-    advanced: watch::Sender<()>,
+    advances: watch::Sender<()>,
     /// The same for each partition, so that a write wakes only the listeners of its own.
-    advanced_in: Vec<watch::Sender<()>>,
+    partition_advances: Vec<watch::Sender<()>>,
     /// Changes when a source changes or lags, and with the followed partitions.
-    rerouted: watch::Sender<()>,
+    reroutings: watch::Sender<()>,
 }
 
 struct KnownState {
@@ -67,9 +67,9 @@ impl Default for KnownCut {
                 number: 0,
                 entries: vec![PartitionEntry::default(); PartitionSet::USER.len()],
             }),
-            advanced: watch::Sender::new(()),
-            advanced_in: PartitionId::all().map(|_| watch::Sender::new(())).collect(),
-            rerouted: watch::Sender::new(()),
+            advances: watch::Sender::new(()),
+            partition_advances: PartitionId::all().map(|_| watch::Sender::new(())).collect(),
+            reroutings: watch::Sender::new(()),
         }
     }
 }
@@ -116,13 +116,18 @@ impl KnownCut {
     }
 
     fn announce(&self, partition: PartitionId) {
-        self.advanced.send_replace(());
-        self.advanced_in[partition.index()].send_replace(());
+        self.advances.send_replace(());
+        self.partition_advances[partition.index()].send_replace(());
     }
 
     /// Adds the dots of a write that `replica` has made. If the partition has a source, `replica`
     /// replaces it.
-    pub fn note(&self, replica: Uuid, partition: PartitionId, dots: impl IntoIterator<Item = Dot>) {
+    pub fn record_write(
+        &self,
+        replica: Uuid,
+        partition: PartitionId,
+        dots: impl IntoIterator<Item = Dot>,
+    ) {
         let mut inner = self.inner();
         let Some(entry) = inner.entries.get_mut(partition.index()) else {
             return;
@@ -135,7 +140,7 @@ impl KnownCut {
             .map(|source| std::mem::replace(source, replica));
         drop(inner);
         if previous.is_some_and(|previous| previous != replica) {
-            self.rerouted.send_replace(());
+            self.reroutings.send_replace(());
         }
         let vector = dots.into_iter().map(|dot| (dot.replica, dot.seq)).collect();
         self.join(partition, &vector);
@@ -165,7 +170,7 @@ impl KnownCut {
             entry.reported = report;
             if entry.lagging_since.is_none() {
                 entry.lagging_since = Some(Instant::now());
-                self.rerouted.send_replace(());
+                self.reroutings.send_replace(());
             }
             return false;
         }
@@ -173,7 +178,7 @@ impl KnownCut {
         // A write may have raised the known vector since the request.
         let is_complete = entry.source.is_none() || report.vector.includes(&known.vector);
         if is_complete && entry.source.replace(replica) != Some(replica) {
-            self.rerouted.send_replace(());
+            self.reroutings.send_replace(());
         }
         let earlier = &entry.reported.vector;
         if report.vector != *earlier && earlier.includes(&report.vector) && !is_complete {
@@ -195,12 +200,12 @@ impl KnownCut {
         true
     }
 
-    /// Returns the partitions whose replicas have lacked known writes for at least `lasted`.
-    pub fn lagging(&self, lasted: Duration) -> PartitionSet {
+    /// Returns the partitions whose replicas have lacked known writes for at least `min_duration`.
+    pub fn lagging(&self, min_duration: Duration) -> PartitionSet {
         self.select(|entry| {
             entry
                 .lagging_since
-                .is_some_and(|since| since.elapsed() >= lasted)
+                .is_some_and(|since| since.elapsed() >= min_duration)
         })
     }
 
@@ -233,7 +238,7 @@ impl KnownCut {
     }
 
     /// Returns the partitions that no replica has reported since the start.
-    pub(crate) fn unheard(&self) -> PartitionSet {
+    pub(crate) fn unreported(&self) -> PartitionSet {
         self.select(|entry| entry.source.is_none())
     }
 
@@ -251,27 +256,27 @@ impl KnownCut {
     /// Returns a channel that changes with the known vectors of `partitions`, and maybe others.
     pub fn advances(&self, partitions: PartitionSet) -> watch::Receiver<()> {
         match partitions.iter().next().filter(|_| partitions.len() == 1) {
-            Some(partition) => self.advanced_in[partition.index()].subscribe(),
-            None => self.advanced.subscribe(),
+            Some(partition) => self.partition_advances[partition.index()].subscribe(),
+            None => self.advances.subscribe(),
         }
     }
 
     /// Returns a channel that changes when a source changes or lags, and with [`Self::followed`].
     pub fn reroutings(&self) -> watch::Receiver<()> {
-        self.rerouted.subscribe()
+        self.reroutings.subscribe()
     }
 
-    fn count_followers(&self, partitions: PartitionSet, more: isize) {
+    fn count_followers(&self, partitions: PartitionSet, delta: isize) {
         let mut inner = self.inner();
         let mut has_changed = false;
         for partition in partitions.iter() {
             let followers = &mut inner.entries[partition.index()].followers;
             has_changed |= *followers == 0;
-            *followers = followers.saturating_add_signed(more);
+            *followers = followers.saturating_add_signed(delta);
             has_changed |= *followers == 0;
         }
         if has_changed {
-            self.rerouted.send_replace(());
+            self.reroutings.send_replace(());
         }
     }
 
@@ -358,7 +363,7 @@ mod tests {
         let known = KnownCut::default();
         assert!(report(&known, BACKUP, 5, &vector(&known)));
         let required = vector(&known);
-        known.note(BACKUP, PARTITION, [dot(6)]);
+        known.record_write(BACKUP, PARTITION, [dot(6)]);
         assert!(report(&known, PRIMARY, 5, &required));
         assert!(vector(&known).covers(dot(6)));
         assert_eq!(known.source(PARTITION), Some(BACKUP));

@@ -16,8 +16,8 @@
 //! - A *checkpoint* is a replicated record of the cut of one moment.
 //! - The *horizon* is the cut that every valid position includes. Nodes may garbage-collect the
 //!   deletions in it, because no client needs them any more.
-//! - The *loss count* rises when a sharded cluster may have lost writes. A client whose position has
-//!   a lower count must read everything again.
+//! - The *loss count* rises when a sharded cluster may have lost writes. A client whose position
+//!   has a lower count must read everything again.
 //!
 //! # Example
 //!

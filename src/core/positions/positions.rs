@@ -21,7 +21,9 @@ use grapevine_store::{DeltaBudget, Rows, Snapshot, State, Store, StoreError, vis
 
 use crate::{
     ChangesRead, CheckpointReader, CutView, KnownCut, PositionError, RequiredWrites,
-    checkpoint_rows::{horizon, knows, pruned_incarnation, retains_deletions, with_parts},
+    checkpoint_rows::{
+        has_checkpoint_upto, horizon, pruned_incarnation, retains_deletions, with_parts,
+    },
     moment_cache::MomentCache,
     read_since,
 };
@@ -38,7 +40,7 @@ struct Moments {
     incarnation: Option<(ReplicaId, u64)>,
     states: MomentCache,
     /// The state of the last checkpoint.
-    checkpointed: State,
+    checkpoint_state: State,
 }
 
 /// Creates positions, and finds their cuts.
@@ -87,10 +89,10 @@ impl Positions {
         self.seeded.call_once(|| {
             let snapshot = self.store.snapshot();
             let moments = self.moments();
-            let given = moments.states.newest().map(|(_, state)| state);
-            for state in [snapshot.state(), &moments.checkpointed]
+            let newest = moments.states.newest().map(|(_, state)| state);
+            for state in [snapshot.state(), &moments.checkpoint_state]
                 .into_iter()
-                .chain(given)
+                .chain(newest)
             {
                 self.known.seed(state, snapshot.group());
             }
@@ -104,7 +106,7 @@ impl Positions {
     }
 
     /// Returns the newest commit that a position or a session token names.
-    pub(crate) fn last_given(&self) -> Option<u64> {
+    pub(crate) fn newest_moment_number(&self) -> Option<u64> {
         self.moments().states.newest().map(|(group, _)| group)
     }
 
@@ -118,7 +120,7 @@ impl Positions {
             moments.incarnation = Some((replica, view.number));
             moments.states = MomentCache::default();
         }
-        moments.checkpointed = view.state.clone();
+        moments.checkpoint_state = view.state.clone();
     }
 
     /// Forgets the moments of this incarnation, and gives none until [`Self::begin`].
@@ -164,7 +166,7 @@ impl Positions {
     ///
     /// False means that a moment is too old, or that data has not arrived yet. [`Self::lacking`]
     /// checks the newest position.
-    pub fn knows(
+    pub fn can_resolve(
         reader: &CheckpointReader,
         since: &Since,
         rows: &dyn Rows,
@@ -176,7 +178,7 @@ impl Positions {
         if let Some(base) = since.base()
             && base.origin != since.newest().moment.origin
             && Some(base.origin) != ours
-            && !knows(rows, base)?
+            && !has_checkpoint_upto(rows, base)?
         {
             return Ok(false);
         }
@@ -208,7 +210,7 @@ impl Positions {
             }
         }
         let is_behind = matches!(since, Since::Page(_))
-            && knows(rows, upto)?
+            && has_checkpoint_upto(rows, upto)?
             && reader.covered_moment(rows, state, ours, upto)?.is_none();
         Ok(is_behind.then_some(upto.origin))
     }
@@ -242,8 +244,8 @@ impl Positions {
         let snapshot = &*view.snapshot;
         let state = &view.state;
         let horizon = self.horizon(snapshot)?;
-        let cut = match self.remembered(moment, PartitionSet::ALL) {
-            Some(then) => Some(then).filter(|cut| retains_deletions(state, &horizon, cut)),
+        let cut = match self.cached_cut(moment, PartitionSet::ALL) {
+            Some(cached) => Some(cached).filter(|cut| retains_deletions(state, &horizon, cut)),
             None => self.reader.cut_at(snapshot, state, moment, &horizon)?,
         };
         cut.ok_or(PositionError::Gone)
@@ -256,7 +258,7 @@ impl Positions {
     }
 
     /// Returns true if `view` has all writes of a moment. Blocks while it reads.
-    pub fn holds(&self, view: &CutView, moment: Moment) -> Result<bool, StoreError> {
+    pub fn includes(&self, view: &CutView, moment: Moment) -> Result<bool, StoreError> {
         self.covers(&view.snapshot, &view.state, moment)
     }
 
@@ -266,7 +268,7 @@ impl Positions {
         state: &State,
         moment: Moment,
     ) -> Result<bool, StoreError> {
-        if self.is_ours(moment) || self.reader.holds(snapshot, state, moment)? {
+        if self.is_ours(moment) || self.reader.includes(snapshot, state, moment)? {
             return Ok(true);
         }
         let cut = self.cut_of_expired(snapshot, moment)?;
@@ -303,8 +305,8 @@ impl Positions {
     ) -> Result<Option<RequiredWrites>, StoreError> {
         let partitions = partitions.intersection(PartitionSet::USER);
         let cut = if self.is_ours(moment) {
-            let then = self.remembered(moment, partitions);
-            Some(then.unwrap_or_else(|| view.state.cut()))
+            let cached = self.cached_cut(moment, partitions);
+            Some(cached.unwrap_or_else(|| view.state.cut()))
         } else {
             match self
                 .reader
@@ -318,7 +320,7 @@ impl Positions {
     }
 
     /// Returns true if the cut of a moment is in memory.
-    pub fn remembers(&self, moment: Moment) -> bool {
+    pub fn is_cached(&self, moment: Moment) -> bool {
         self.is_ours(moment) && self.moments().states.contains(moment.group)
     }
 
@@ -351,13 +353,13 @@ impl Positions {
         Ok(horizon)
     }
 
-    /// Returns the next page of changes after `begins`, with the entities that `includes` accepts.
+    /// Returns the next page of changes after `start`, with the entities that `includes` accepts.
     /// `position` is the position of `view`, which has no layout. Blocks while it reads.
     pub fn read(
         &self,
         view: &CutView,
         position: Position,
-        begins: Option<Since>,
+        start: Option<Since>,
         budget: DeltaBudget,
         includes: &dyn Fn(&EntityId) -> bool,
     ) -> Result<ChangesRead, PositionError> {
@@ -367,14 +369,14 @@ impl Positions {
             &self.reader,
             &*view.snapshot,
             here,
-            begins,
+            start,
             budget,
             includes,
             &cut,
         )
     }
 
-    fn remembered(&self, moment: Moment, partitions: PartitionSet) -> Option<Cut> {
+    fn cached_cut(&self, moment: Moment, partitions: PartitionSet) -> Option<Cut> {
         let moments = self.moments();
         let (ours, _) = moments.incarnation?;
         if Origin::from(ours) != moment.origin {

@@ -50,19 +50,19 @@ impl ChangesRead {
     }
 }
 
-/// Reads the next page of changes after `begins`, with the entities that `includes` accepts.
+/// Reads the next page of changes after `start`, with the entities that `includes` accepts.
 /// `state` is the state of `rows`, and `position` the position of a client that has read all of
 /// them. `cut` returns the cut of a moment.
 pub fn read_since(
     reader: &CheckpointReader,
     rows: &dyn Rows,
     (state, position): (&State, Position),
-    begins: Option<Since>,
+    start: Option<Since>,
     budget: DeltaBudget,
     includes: &dyn Fn(&EntityId) -> bool,
     cut: &dyn Fn(Moment) -> Result<Cut, PositionError>,
 ) -> Result<ChangesRead, PositionError> {
-    let reading = begin_page(reader, rows, (state, position), begins)?;
+    let reading = begin_page(reader, rows, (state, position), start)?;
     let base = reading.since.map(cut).transpose()?;
     let base = base.as_ref();
     let replicas = state.partition(reading.partition).vector.iter();
@@ -70,7 +70,7 @@ pub fn read_since(
     // An entity with several writes is skipped if an earlier page has sent it. That is safe only on
     // the same node: another node may have garbage-collected the earlier write, and sent nothing.
     let is_same_node =
-        begins.is_some_and(|since| since.newest().moment.origin == position.moment.origin);
+        start.is_some_and(|since| since.newest().moment.origin == position.moment.origin);
     let cursor = ChangesCursor {
         partition: reading.partition,
         after: reading.after.and_then(|after| after.dot(replicas)),
@@ -91,14 +91,14 @@ pub fn read_since(
     Ok(ChangesRead { entities, since })
 }
 
-/// Returns the cursor of the page after `begins`. Its `upto` is a moment whose writes `state` has.
+/// Returns the cursor of the page after `start`. Its `upto` is a moment whose writes `state` has.
 pub fn begin_page(
     reader: &CheckpointReader,
     rows: &dyn Rows,
     (state, position): (&State, Position),
-    begins: Option<Since>,
+    start: Option<Since>,
 ) -> Result<PageCursor, PositionError> {
-    Ok(match begins {
+    Ok(match start {
         Some(Since::Page(reading)) => PageCursor {
             upto: reader
                 .covered_moment(rows, state, Some(position.moment.origin), reading.upto)?
@@ -107,7 +107,7 @@ pub fn begin_page(
             ..reading
         },
         None | Some(Since::Position(_) | Since::Completed { .. }) => PageCursor {
-            since: begins.as_ref().and_then(Since::base),
+            since: start.as_ref().and_then(Since::base),
             upto: position.moment,
             newest: position,
             partition: PartitionId::new(0),

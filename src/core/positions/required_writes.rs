@@ -17,8 +17,8 @@ use serde::{Deserialize, Deserializer, Serialize, Serializer, de::Error as _};
 const SHORT_VECTOR_ENTRIES: usize = 64;
 
 thread_local! {
-    /// The reference state of [`RequiredWrites::beside`], and whether a vector has used it. It is
-    /// thread-local because serde cannot pass an argument to `serialize` or `deserialize`.
+    /// The reference state of [`RequiredWrites::with_reference`], and whether a vector has used it.
+    /// It is thread-local because serde cannot pass an argument to `serialize` or `deserialize`.
     static REFERENCE: RefCell<Option<(State, bool)>> = const { RefCell::new(None) };
 }
 
@@ -30,7 +30,7 @@ impl RequiredWrites {
     /// Runs `code`, which encodes or decodes a call, with `state` as the reference for long
     /// vectors. The encoder leaves out their old entries, and the decoder takes these from `state`.
     /// Returns the result of `code`, and true if a vector used the reference.
-    pub fn beside<T>(state: State, code: impl FnOnce() -> T) -> (T, bool) {
+    pub fn with_reference<T>(state: State, code: impl FnOnce() -> T) -> (T, bool) {
         REFERENCE.set(Some((state, false)));
         (code(), REFERENCE.take().is_some_and(|(_, is_used)| is_used))
     }
@@ -110,10 +110,13 @@ impl Serialize for RequiredWrites {
         serializer.collect_map(self.0.iter().map(|(id, vector)| {
             let compact = |known: &PartitionState| {
                 let named = vector.recent().chain(known.vector.recent());
-                Some(CompactVector::naming(&hashed_beside(vector, known), named))
+                Some(CompactVector::naming(
+                    &hash_incrementally(vector, known),
+                    named,
+                ))
             };
             let compact =
-                (vector.len() > SHORT_VECTOR_ENTRIES).then(|| with_reference(*id, compact));
+                (vector.len() > SHORT_VECTOR_ENTRIES).then(|| read_reference(*id, compact));
             let whole = || EncodedVector::Whole(vector.clone());
             (
                 id,
@@ -127,12 +130,12 @@ impl<'de> Deserialize<'de> for RequiredWrites {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
         let decode = |(id, encoded)| match encoded {
             EncodedVector::Whole(vector) => Some((id, vector)),
-            EncodedVector::Compact(compact) => with_reference(id, |ours| {
+            EncodedVector::Compact(compact) => read_reference(id, |ours| {
                 compact.check(MAX_VECTOR_ENTRIES).ok()?;
                 // Our vector may have new incarnations that the coordinator does not know yet. Then
                 // the hash differs, so the second attempt leaves out our recent entries.
                 let without_recent =
-                    || compact.resolve(&hashed_beside(&ours.vector.settled(), ours));
+                    || compact.resolve(&hash_incrementally(&ours.vector.settled(), ours));
                 Some((
                     id,
                     compact
@@ -152,7 +155,7 @@ impl<'de> Deserialize<'de> for RequiredWrites {
     }
 }
 
-fn with_reference<T>(
+fn read_reference<T>(
     id: PartitionId,
     read: impl FnOnce(&PartitionState) -> Option<T>,
 ) -> Option<T> {
@@ -165,7 +168,7 @@ fn with_reference<T>(
 
 /// Returns `vector` with its hash. To save work, it starts from the hash of `similar` and updates
 /// only the entries that differ.
-fn hashed_beside(vector: &VersionVector, similar: &PartitionState) -> HashedVector {
+fn hash_incrementally(vector: &VersionVector, similar: &PartitionState) -> HashedVector {
     let differing = vector
         .raised_above(&similar.vector)
         .chain(similar.vector.raised_above(vector));
@@ -198,11 +201,13 @@ mod tests {
             state
         };
         let sent = RequiredWrites([(id, old.with([entry(9_000, 5)]))].into());
-        let (bytes, _) = RequiredWrites::beside(state(&[entry(9_000, 8)]), || codec::encode(&sent));
+        let (bytes, _) =
+            RequiredWrites::with_reference(state(&[entry(9_000, 8)]), || codec::encode(&sent));
         let bytes = bytes.expect("it can be encoded");
         assert!(bytes.len() < 100);
-        let receive =
-            |entries| RequiredWrites::beside(state(entries), || codec::decode(&bytes).ok()).0;
+        let receive = |entries| {
+            RequiredWrites::with_reference(state(entries), || codec::decode(&bytes).ok()).0
+        };
         let ahead = [entry(9_000, 9), entry(9_001, 1)];
         let behind = [entry(17, 2)];
         assert_eq!(

@@ -29,7 +29,7 @@ const MAX_LATER_BYTES: usize = 8 * 1_024 * 1_024;
 /// The range of times in which this node accepts offline edits.
 pub(crate) struct OfflineWindow {
     now_ms: u64,
-    good_for_ms: u64,
+    max_age_ms: u64,
     /// If deletions take too much space, they are forgotten earlier. The traces of edits of the
     /// same age are then forgotten too.
     forgotten: Rank,
@@ -44,7 +44,7 @@ impl OfflineWindow {
         time: Timestamp,
         own: Arc<Mutex<BTreeSet<Dot>>>,
     ) -> Option<Write> {
-        let last_ms = time.unix_ms() + self.good_for_ms;
+        let last_ms = time.unix_ms() + self.max_age_ms;
         let id = edit.target.clone();
         let command = Box::new(OfflineCommand {
             edit,
@@ -62,7 +62,7 @@ impl Service {
     pub(crate) fn offline_window(&self) -> Result<OfflineWindow, ServiceError> {
         Ok(OfflineWindow {
             now_ms: self.now_ms(),
-            good_for_ms: self.checkpoints.good_for_ms(),
+            max_age_ms: self.checkpoints.position_ttl_ms(),
             forgotten: Rank::at(self.checkpoints.horizon()?.time),
         })
     }

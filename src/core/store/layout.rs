@@ -8,7 +8,7 @@ use std::{collections::BTreeMap, sync::Arc};
 use bytes::Bytes;
 use grapevine_crdt::raw::{Dot, Entity, ReplicaId, Seq, Timestamp};
 use grapevine_model::{
-    Collection, EntityId, Generations, GroupSize, PartitionId, Partitioning, generations,
+    Collection, EntityId, Generations, KeyGroupSize, PartitionId, Partitioning, generations,
 };
 use grapevine_util::codec;
 use serde::de::DeserializeOwned;
@@ -74,7 +74,7 @@ pub(super) fn counted_generations(id: &EntityId, hash: u128, entity: &Entity) ->
 
 /// Counts a stored entity in `sizes`, which has the sizes of groups by their keys.
 pub(super) fn count_in(
-    sizes: &mut BTreeMap<Vec<u8>, GroupSize>,
+    sizes: &mut BTreeMap<Vec<u8>, KeyGroupSize>,
     id: &EntityId,
     stored: &StoredEntity,
 ) {
@@ -85,13 +85,13 @@ pub(super) fn count_in(
 }
 
 /// Encodes the size of a group. An empty group has no row.
-pub(super) fn size_value(size: &GroupSize) -> Result<Option<Bytes>, StoreError> {
+pub(super) fn size_value(size: &KeyGroupSize) -> Result<Option<Bytes>, StoreError> {
     let row = (!size.is_empty()).then(|| codec::encode_versioned(INDEX_FORMAT, size));
     Ok(row.transpose()?.map(Bytes::from))
 }
 
 /// Decodes a value of [`size_value`]; an empty group for anything else.
-pub(super) fn parse_size_value(row: &[u8]) -> GroupSize {
+pub(super) fn parse_size_value(row: &[u8]) -> KeyGroupSize {
     codec::decode_versioned(INDEX_FORMAT, row).unwrap_or_default()
 }
 

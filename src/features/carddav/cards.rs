@@ -3,8 +3,8 @@
 use grapevine_contacts::{
     CardVersion, ContactReply,
     cards::{
-        BOOK_KEY, CardCondition, CardSender, CardTag, CardWrite, SentCard, SentGroup, book_name,
-        card_name, has_uid, is_group_card,
+        BOOK_KEY, CardCondition, CardSender, CardTag, CardWrite, SentCard, SentGroupCard,
+        book_name, card_name, has_uid, is_group_card,
     },
     commands::contact_id,
     identity::id_of_uid,
@@ -107,7 +107,7 @@ impl Client {
             condition: condition(&preconditions),
             returned: returned.cloned(),
         };
-        let group = if let Some(group) = SentGroup::read(card) {
+        let group = if let Some(group) = SentGroupCard::read(card) {
             group
         } else {
             let sent = SentCard::read(card)?;
@@ -121,7 +121,7 @@ impl Client {
                 };
                 return self.put_contact_card(id, write, preconditions).await;
             }
-            SentGroup::from_person(&sent)
+            SentGroupCard::from_person(&sent)
         };
         let sender = sender(group.tag.as_ref());
         self.wait_for_read(&id, &sender).await;

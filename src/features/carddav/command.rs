@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use grapevine_contacts::{
     Change, ContactReply,
-    cards::{CardTag, CardWrite, GroupWrite, has_uid, name_book},
+    cards::{CardTag, CardWrite, GroupCardWrite, has_uid, name_book},
     commands::{
         COMMAND_TAG, ContactWriter, assign_stale_groups, deleted, hide_deleted_groups, region,
         stamp,
@@ -48,7 +48,7 @@ pub(crate) enum CardOperation {
     /// is refused, as RFC 9110 says.
     Put(Box<CardWrite>, bool),
     /// Adds or replaces the card of a group, without its members.
-    PutGroup(Box<GroupWrite>),
+    PutGroup(Box<GroupCardWrite>),
 }
 
 impl FeatureCommand for CardCommand {

@@ -4,10 +4,12 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use grapevine_contacts::{
-    cards::{CardSender, Group, GroupWrite, SentGroup, awaited_members, group_of_card},
+    cards::{
+        CardSender, ContactGroup, GroupCardWrite, SentGroupCard, awaited_members, group_of_card,
+    },
     commands::{contact_id, membership_writes},
     identity::id_of_uid,
-    membership::{GroupName, MembershipChange},
+    membership::{ContactGroupName, MembershipChange},
     search::{contact_with_uid, derived_group, load_group, outdated_members},
 };
 use grapevine_crdt::raw::{Entity, Timestamp};
@@ -35,8 +37,8 @@ impl MemberChanges {
     /// Compares the members on the card `sent` with those that the program had read.
     fn new(
         rows: &dyn Rows,
-        (entity, group): (&Entity, Option<&Group>),
-        sent: &SentGroup,
+        (entity, group): (&Entity, Option<&ContactGroup>),
+        sent: &SentGroupCard,
         sender: &CardSender,
     ) -> Result<Self, ServiceError> {
         let awaited = awaited_members(entity).map(|uid| (id_of_uid(uid), uid.to_owned()));
@@ -76,7 +78,7 @@ impl Client {
     pub(super) async fn put_group_card(
         &self,
         (mut id, name): (EntityId, &str),
-        (mut sent, mut sender): (SentGroup, CardSender),
+        (mut sent, mut sender): (SentGroupCard, CardSender),
         preconditions: &Preconditions,
     ) -> Result<CardWritten, ServiceError> {
         self.caller.require(Role::Write)?;
@@ -117,7 +119,7 @@ impl Client {
         drop(data);
         let is_new = group.is_none();
         let content = sent.content(members.sent.iter());
-        let write = GroupWrite {
+        let write = GroupCardWrite {
             name: (!is_taken).then(|| name.to_owned()),
             sent,
             content: content.clone(),
@@ -146,13 +148,13 @@ impl Client {
     pub(super) async fn delete_group_card(
         &self,
         (id, entity): (EntityId, &Entity),
-        group: Group,
+        group: ContactGroup,
     ) -> Result<(), ServiceError> {
         self.caller.check_all(Collection::Contacts, "")?;
         if !entity.is_visible() {
             // Only a stored card can be restored.
-            let sent = SentGroup::from_name(&group.name);
-            let write = GroupWrite {
+            let sent = SentGroupCard::from_name(&group.name);
+            let write = GroupCardWrite {
                 name: None,
                 content: sent.content([].iter()),
                 sent,
@@ -162,7 +164,7 @@ impl Client {
             };
             self.write_group(&id, write).await?;
         }
-        let deleted = GroupName {
+        let deleted = ContactGroupName {
             text: None,
             since: Timestamp::from_u64(self.store().clock().as_u64() + 1),
         };
@@ -176,8 +178,8 @@ impl Client {
     async fn write_group(
         &self,
         id: &EntityId,
-        write: GroupWrite,
-    ) -> Result<GroupName, ServiceError> {
+        write: GroupCardWrite,
+    ) -> Result<ContactGroupName, ServiceError> {
         let command = CardCommand::Card(CardOperation::PutGroup(Box::new(write)));
         self.run(id, command, Preconditions::default()).await?;
         let (_, entity) = self.view_entity(id).await?;
@@ -187,7 +189,11 @@ impl Client {
         })
     }
 
-    async fn rename_members(&self, group: &str, name: GroupName) -> Result<(), ServiceError> {
+    async fn rename_members(
+        &self,
+        group: &str,
+        name: ContactGroupName,
+    ) -> Result<(), ServiceError> {
         let data = self.view()?;
         let members = data.resolve(|| Ok(outdated_members(&data, group, &name)?));
         let members = members.await?;

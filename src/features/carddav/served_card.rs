@@ -4,7 +4,7 @@ use std::{borrow::Cow, cell::OnceCell, collections::BTreeSet};
 
 use grapevine_contacts::{
     CardVersion,
-    cards::{CardTag, Group, served_card, uid_of_card},
+    cards::{CardTag, ContactGroup, served_card, uid_of_card},
     commands::contact_id,
     search::load_group,
 };
@@ -19,7 +19,7 @@ pub(crate) struct ServedCard<'a> {
     id: &'a str,
     entity: Cow<'a, Entity>,
     /// The group, if it is the card of one.
-    group: Option<Group>,
+    group: Option<ContactGroup>,
     tag: OnceCell<CardTag>,
 }
 

@@ -3,7 +3,7 @@
 use std::{borrow::Cow, ops::Deref, sync::Arc};
 
 use grapevine_contacts::{
-    cards::{Group, MAX_CARD_NAME_BYTES, Program, contact_of_card},
+    cards::{ContactGroup, MAX_CARD_NAME_BYTES, Program, contact_of_card},
     commands::contact_id,
     search::load_group,
 };
@@ -84,7 +84,7 @@ impl Client {
     pub(super) async fn read_group(
         &self,
         id: &EntityId,
-    ) -> Result<(Entity, Option<Group>), ServiceError> {
+    ) -> Result<(Entity, Option<ContactGroup>), ServiceError> {
         let (data, entity) = self.view_entity(id).await?;
         let group = data.resolve(|| Ok(load_group(&data, id.key(), &entity)?));
         let group = group.await?;

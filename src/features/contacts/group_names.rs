@@ -31,13 +31,13 @@ const SHARDED_UPDATE_PERIOD: Duration = Duration::from_secs(3);
 const MEMBERS_PER_COMMIT: usize = 200;
 
 /// The loop that updates the names of groups in their members.
-pub struct GroupNameWorker {
+pub struct ContactGroupNameWorker {
     service: Arc<Service>,
     /// The last commit that was searched.
     searched: AtomicU64,
 }
 
-impl GroupNameWorker {
+impl ContactGroupNameWorker {
     /// The loop for the contacts in `service`.
     #[must_use]
     pub const fn new(service: Arc<Service>) -> Self {
@@ -74,7 +74,7 @@ impl GroupNameWorker {
     }
 }
 
-impl Worker for GroupNameWorker {
+impl Worker for ContactGroupNameWorker {
     fn period(&self) -> Duration {
         if self.service.is_sharded() {
             SHARDED_UPDATE_PERIOD

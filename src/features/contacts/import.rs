@@ -13,7 +13,8 @@ use std::{
 use encoding_rs::Encoding;
 use grapevine_api::{CardReport, CardStatus, ImportCounts};
 use grapevine_contacts_model::{
-    Card, CardReader, Change, Groups, ImportedCards, IndexList, RejectedCard, UnreadableFile,
+    Card, CardReader, Change, ImportedCards, ImportedContactGroups, IndexList, RejectedCard,
+    UnreadableFile,
     csv::{ColumnMap, InvalidCsv, RowReader, check_csv},
     read_charset,
     vcard::edit::CardOwner,
@@ -93,7 +94,7 @@ impl ImportFormat {
     fn open(self, file: &File) -> Result<Reader, ImportError> {
         let (charset, map) = match self {
             Self::Cards { charset } => {
-                let groups = Groups::read(|| from_start(file), charset.as_deref())?;
+                let groups = ImportedContactGroups::read(|| from_start(file), charset.as_deref())?;
                 let reader = CardReader::new(from_start(file)?, charset.as_deref(), groups)?;
                 return Ok(Reader::Cards(reader));
             }

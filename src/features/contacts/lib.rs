@@ -23,7 +23,7 @@ mod trash_list;
 pub use commands::{ContactCommand, ContactReply, photo_tag};
 pub use export::Export;
 pub use grapevine_contacts_model::*;
-pub use group_names::GroupNameWorker;
+pub use group_names::ContactGroupNameWorker;
 pub use hooks::FEATURE;
 pub use import::{Import, ImportError, ImportFormat, ImportPermit};
 pub use lists::ContactsRequest;

@@ -41,7 +41,10 @@ impl Contacts {
     #[must_use]
     pub fn trash_retention_s(&self) -> u64 {
         let view = self.checkpoints().positions().view();
-        self.checkpoints().keeping(&view.state).good_for_ms / 1_000
+        self.checkpoints()
+            .effective_retention(&view.state)
+            .position_ttl_ms
+            / 1_000
     }
 
     /// Lists what was deleted at `since` or later and matches `search`, the latest deletion first.

@@ -90,7 +90,9 @@ impl StartingFeatures {
         #[cfg(feature = "contacts")]
         if config.features.contains(FeatureName::Contacts) {
             running.contacts = Some(super::contacts::open(config, service));
-            node.spawn_worker(grapevine_contacts::GroupNameWorker::new(service.clone()));
+            node.spawn_worker(grapevine_contacts::ContactGroupNameWorker::new(
+                service.clone(),
+            ));
         }
         #[cfg(feature = "lease")]
         if let Some(leasing) = self.leasing {

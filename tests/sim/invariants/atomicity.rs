@@ -32,7 +32,7 @@ pub(crate) fn check(world: &World, observed: &Observation<'_>) -> Result<(), Str
 
 fn issuers(group: &CommitGroup) -> impl Iterator<Item = ReplicaId> {
     group.ops.iter().filter_map(|op| match &op.claim {
-        Claim::Rejoin(rejoin) => rejoin.issue.map(|issue| issue.replica),
+        Claim::Rejoin(rejoin) => rejoin.rewrite.map(|rewrite| rewrite.replica),
         Claim::Nothing
         | Claim::Advance { .. }
         | Claim::Absorb { .. }

@@ -27,7 +27,7 @@ pub(crate) fn check(world: &World, observed: &Observation<'_>) -> Result<(), Str
     let stored = PartitionContents::from_rows(&world.nodes[*node].rows, op.partition);
     let intended = world.nodes[*node].rejoin.clone();
     let intended = intended.map(|intended| Rejoin {
-        issue: rejoin.issue,
+        rewrite: rejoin.rewrite,
         ..intended
     });
     check_contents(&stored, intended.as_ref().unwrap_or(rejoin))

@@ -16,7 +16,7 @@ use serde::{Deserialize, Serialize};
 
 use super::{
     Moment, PartitionId,
-    token_text::{self, InvalidToken, Packed},
+    token_text::{self, InvalidOpaqueToken, PackedVectors},
 };
 
 const FORMAT: u8 = 1;
@@ -40,7 +40,7 @@ pub const MAX_SESSION_TOKEN_BYTES: usize = 375;
 /// assert_eq!(read, token);
 /// let behind: VersionVector = [(replica, Seq::new(1))].into_iter().collect();
 /// assert_eq!(read.lacking(|_| &behind), 2);
-/// # Ok::<(), grapevine_consistency::session::token_text::InvalidToken>(())
+/// # Ok::<(), grapevine_consistency::session::token_text::InvalidOpaqueToken>(())
 /// ```
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct SessionToken {
@@ -52,15 +52,15 @@ pub struct SessionToken {
 }
 
 #[derive(Serialize, Deserialize)]
-struct Stored {
-    writes: Packed,
+struct EncodedSessionToken {
+    writes: PackedVectors,
     moments: Vec<Moment>,
 }
 
 impl SessionToken {
     /// Reads the text that [`Self::to_text`] writes.
-    pub fn from_text(text: &str) -> Result<Self, InvalidToken> {
-        let (stored, time): (Stored, _) =
+    pub fn from_text(text: &str) -> Result<Self, InvalidOpaqueToken> {
+        let (stored, time): (EncodedSessionToken, _) =
             match token_text::read(FORMAT, text, MAX_SESSION_TOKEN_BYTES) {
                 Ok(stored) => (stored, None),
                 Err(_) => token_text::read(TIMED_FORMAT, text, MAX_SESSION_TOKEN_BYTES)?,
@@ -82,8 +82,10 @@ impl SessionToken {
     pub fn to_text(&self) -> String {
         let entry = |(_, dot): &(PartitionId, Dot)| (dot.replica, dot.seq);
         let partitions = self.writes.chunk_by(|one, next| one.0 == next.0);
-        let stored = Stored {
-            writes: Packed::pack(partitions.map(|writes| (writes[0].0, writes.iter().map(entry)))),
+        let stored = EncodedSessionToken {
+            writes: PackedVectors::pack(
+                partitions.map(|writes| (writes[0].0, writes.iter().map(entry))),
+            ),
             moments: self.moments().collect(),
         };
         match self.time {

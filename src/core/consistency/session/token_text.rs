@@ -16,7 +16,7 @@ use super::PartitionId;
 /// The reason why a text is refused as a token. No state changed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
-pub enum InvalidToken {
+pub enum InvalidOpaqueToken {
     /// The text is longer than any token of its kind.
     #[error("the token is too long; at most {0} characters are allowed")]
     TooLong(usize),
@@ -27,12 +27,12 @@ pub enum InvalidToken {
 
 /// The packed form of vectors: it lists each replica once, and the entries refer to the list.
 #[derive(Debug, Default, Serialize, Deserialize)]
-pub struct Packed {
+pub struct PackedVectors {
     replicas: Vec<[u8; 16]>,
     partitions: Vec<(u8, Vec<(usize, u64)>)>,
 }
 
-impl Packed {
+impl PackedVectors {
     /// Packs the entries of the vectors of some partitions, which must be sorted.
     pub fn pack<V: Iterator<Item = (ReplicaId, Seq)>>(
         vectors: impl Iterator<Item = (PartitionId, V)> + Clone,
@@ -55,11 +55,12 @@ impl Packed {
     /// Returns the entries of each vector. Fails for data that [`Self::pack`] does not write.
     pub fn unpack(
         &self,
-    ) -> Result<impl Iterator<Item = (PartitionId, impl Iterator<Item = Dot>)>, InvalidToken> {
+    ) -> Result<impl Iterator<Item = (PartitionId, impl Iterator<Item = Dot>)>, InvalidOpaqueToken>
+    {
         let mut entries = self.partitions.iter().flat_map(|(_, entries)| entries);
         let is_sorted = self.partitions.is_sorted_by(|one, next| one.0 < next.0);
         if !is_sorted || entries.any(|(index, _)| *index >= self.replicas.len()) {
-            return Err(InvalidToken::Unreadable);
+            return Err(InvalidOpaqueToken::Unreadable);
         }
         let dot = |&(index, seq): &(usize, u64)| {
             Dot::new(ReplicaId::from_bytes(self.replicas[index]), Seq::new(seq))
@@ -81,13 +82,13 @@ pub fn read<T: DeserializeOwned>(
     format: u8,
     text: &str,
     max_bytes: usize,
-) -> Result<T, InvalidToken> {
+) -> Result<T, InvalidOpaqueToken> {
     let max_chars = max_bytes.div_ceil(3) * 4;
     if text.len() > max_chars {
-        return Err(InvalidToken::TooLong(max_chars));
+        return Err(InvalidOpaqueToken::TooLong(max_chars));
     }
     let bytes = URL_SAFE_NO_PAD
         .decode(text)
-        .map_err(|_| InvalidToken::Unreadable)?;
-    codec::decode_versioned(format, &bytes).map_err(|_| InvalidToken::Unreadable)
+        .map_err(|_| InvalidOpaqueToken::Unreadable)?;
+    codec::decode_versioned(format, &bytes).map_err(|_| InvalidOpaqueToken::Unreadable)
 }

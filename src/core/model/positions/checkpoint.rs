@@ -322,7 +322,7 @@ pub struct CheckpointKey {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct CheckpointRetention {
     /// The time for which a position is valid, in milliseconds.
-    pub good_for_ms: u64,
+    pub position_ttl_ms: u64,
     /// The least time between two checkpoints, in milliseconds.
     pub period_ms: u64,
 }
@@ -334,14 +334,14 @@ pub(crate) const REPEAT_DIVISOR: u64 = 100;
 impl CheckpointRetention {
     /// Returns the time from which positions are valid, in milliseconds since 1970-01-01T00:00:00Z.
     #[must_use]
-    pub const fn good_from_ms(self, now_ms: u64) -> u64 {
-        now_ms.saturating_sub(self.good_for_ms)
+    pub const fn valid_from_ms(self, now_ms: u64) -> u64 {
+        now_ms.saturating_sub(self.position_ttl_ms)
     }
 
     /// Returns the times at which the age of a checkpoint changes the result of [`Self::needed`].
     #[must_use]
     pub fn old_from_ms(self, key: CheckpointKey) -> [u64; 2] {
-        [0, 2 * self.period_ms + 1].map(|ms| key.unix_ms.saturating_add(self.good_for_ms + ms))
+        [0, 2 * self.period_ms + 1].map(|ms| key.unix_ms.saturating_add(self.position_ttl_ms + ms))
     }
 
     /// Returns the checkpoints of one incarnation that are still needed. `stored` lists its
@@ -352,12 +352,12 @@ impl CheckpointRetention {
     /// needed checkpoint is not later than any valid position.
     #[must_use]
     pub fn needed(self, stored: &[CheckpointKey], now_ms: u64, ends: bool) -> Vec<CheckpointKey> {
-        let good_from_ms = self.good_from_ms(now_ms);
+        let valid_from_ms = self.valid_from_ms(now_ms);
         let last_given_ms = stored.last().map_or(0, |last| last.unix_ms);
-        if ends && last_given_ms.saturating_add(2 * self.period_ms) < good_from_ms {
+        if ends && last_given_ms.saturating_add(2 * self.period_ms) < valid_from_ms {
             return Vec::new();
         }
-        let old = stored.partition_point(|stored| stored.unix_ms <= good_from_ms);
+        let old = stored.partition_point(|stored| stored.unix_ms <= valid_from_ms);
         let mut needed: Vec<CheckpointKey> = Vec::new();
         let mut rest = stored[old.saturating_sub(1)..].iter().peekable();
         while let Some(next) = rest.next() {

@@ -5,7 +5,7 @@
 
 use std::collections::BTreeSet;
 
-use grapevine_consistency::session::token_text::{self, InvalidToken, Packed};
+use grapevine_consistency::session::token_text::{self, InvalidOpaqueToken, PackedVectors};
 use grapevine_crdt::raw::{ReplicaId, VersionVector};
 use serde::{Deserialize, Serialize};
 
@@ -29,7 +29,7 @@ pub const MAX_CUT_BYTES: usize = 64 * 1_024 * 1_024;
 /// assert_eq!(Cut::from_text(&cut.to_text()), Ok(cut));
 /// ```
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(into = "Packed", try_from = "Packed")]
+#[serde(into = "PackedVectors", try_from = "PackedVectors")]
 pub struct Cut(Vec<VersionVector>);
 
 impl Default for Cut {
@@ -95,19 +95,19 @@ impl Cut {
     }
 
     /// Reads the text that [`Self::to_text`] writes.
-    pub fn from_text(text: &str) -> Result<Self, InvalidToken> {
-        let packed: Packed = token_text::read(FORMAT, text, MAX_CUT_BYTES)?;
+    pub fn from_text(text: &str) -> Result<Self, InvalidOpaqueToken> {
+        let packed: PackedVectors = token_text::read(FORMAT, text, MAX_CUT_BYTES)?;
         packed.try_into()
     }
 
     /// Writes the cut as text, in visible ASCII that needs no escaping in a URL.
     #[must_use]
     pub fn to_text(&self) -> String {
-        token_text::write(FORMAT, &Packed::from(self.clone()))
+        token_text::write(FORMAT, &PackedVectors::from(self.clone()))
     }
 }
 
-impl From<Cut> for Packed {
+impl From<Cut> for PackedVectors {
     fn from(Cut(vectors): Cut) -> Self {
         let named = (0..=u8::MAX).map(PartitionId::new).zip(&vectors);
         let named = named.filter(|(_, vector)| !vector.is_empty());
@@ -115,10 +115,10 @@ impl From<Cut> for Packed {
     }
 }
 
-impl TryFrom<Packed> for Cut {
-    type Error = InvalidToken;
+impl TryFrom<PackedVectors> for Cut {
+    type Error = InvalidOpaqueToken;
 
-    fn try_from(packed: Packed) -> Result<Self, InvalidToken> {
+    fn try_from(packed: PackedVectors) -> Result<Self, InvalidOpaqueToken> {
         let mut cut = Self::default();
         for (partition, dots) in packed.unpack()? {
             cut.set(partition, dots.map(|dot| (dot.replica, dot.seq)).collect());

@@ -5,7 +5,7 @@
 //! could see. It depends only on what is visible, so nodes that show the same entity return the
 //! same version.
 
-use grapevine_consistency::session::token_text::{self, InvalidToken};
+use grapevine_consistency::session::token_text::{self, InvalidOpaqueToken};
 use grapevine_crdt::raw::{CausalContext, Dot, Entity, Observation, VersionVector};
 use serde::{Deserialize, Serialize};
 
@@ -40,7 +40,7 @@ impl EntityVersion {
     }
 
     /// Reads the text that [`Self::to_text`] writes.
-    pub fn from_text(text: &str) -> Result<Self, InvalidToken> {
+    pub fn from_text(text: &str) -> Result<Self, InvalidOpaqueToken> {
         token_text::read(FORMAT, text, MAX_VERSION_BYTES)
     }
 

@@ -10,7 +10,7 @@
 
 use grapevine_consistency::session::{
     Moment, six_bytes,
-    token_text::{self, InvalidToken},
+    token_text::{self, InvalidOpaqueToken},
 };
 use grapevine_crdt::raw::{Dot, Origin, ReplicaId, Seq};
 use serde::{Deserialize, Serialize};
@@ -120,7 +120,7 @@ pub enum Since {
 
 impl Since {
     /// Reads the text that [`Self::to_text`] writes.
-    pub fn from_text(text: &str) -> Result<Self, InvalidToken> {
+    pub fn from_text(text: &str) -> Result<Self, InvalidOpaqueToken> {
         token_text::read(FORMAT, text, MAX_POSITION_BYTES)
     }
 

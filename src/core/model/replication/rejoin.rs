@@ -30,23 +30,23 @@ pub struct Rejoin {
     pub returning: bool,
     /// The dots and times for rewritten cells. The writer thread sets this before the operation
     /// goes to the write-ahead log, so that a replay writes the same cells.
-    pub issue: Option<Issue>,
+    pub rewrite: Option<CellRewrite>,
 }
 
 /// The source of new dots and times for the cells that a rejoin or a clock repair writes again.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Issue {
+pub struct CellRewrite {
     /// The replica that writes them, beginning with its next write to the partition.
     pub replica: ReplicaId,
     /// In a rejoin, a time after both GC frontiers. In the repair of a clock, the first new time.
     pub time: Timestamp,
     /// The reason why cells are written again.
-    pub kind: IssueKind,
+    pub kind: RewriteKind,
 }
 
 /// The reason why cells are written again. The order of the variants is part of the stored encoding.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub enum IssueKind {
+pub enum RewriteKind {
     /// A rejoin in a write-ahead log of version 0.2.0. That version chose other cells to rewrite,
     /// and peers may already have them. The replay rewrites no cells, because it would use the same
     /// dots for different cells.
@@ -65,9 +65,9 @@ impl Rejoin {
     /// Creates an operation that only rewrites cells, without a peer's state. A clock repair uses
     /// it.
     #[must_use]
-    pub fn alone(issue: Issue) -> Self {
+    pub fn from_rewrite(rewrite: CellRewrite) -> Self {
         Self {
-            issue: Some(issue),
+            rewrite: Some(rewrite),
             ..Self::default()
         }
     }
@@ -81,14 +81,15 @@ mod tests {
 
     #[test]
     fn the_rejoins_in_a_log_of_the_first_release_can_be_read() -> Result<(), codec::CodecError> {
-        let read =
-            |old: Option<(Timestamp, Timestamp)>| codec::decode::<IssueKind>(&codec::encode(&old)?);
+        let read = |old: Option<(Timestamp, Timestamp)>| {
+            codec::decode::<RewriteKind>(&codec::encode(&old)?)
+        };
         let earliest = Timestamp::ZERO;
         let latest = Timestamp::MAX;
-        assert_eq!(read(None)?, IssueKind::Legacy);
+        assert_eq!(read(None)?, RewriteKind::Legacy);
         assert_eq!(
             read(Some((earliest, latest)))?,
-            IssueKind::ClockRepair(earliest, latest)
+            RewriteKind::ClockRepair(earliest, latest)
         );
         Ok(())
     }

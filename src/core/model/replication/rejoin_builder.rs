@@ -115,7 +115,7 @@ impl RejoinBuilder {
             vector,
             stored,
             returning: self.cause != RejoinCause::Frontier,
-            issue: None,
+            rewrite: None,
         };
         Op::from_claim(partition, Claim::Rejoin(Box::new(rejoin)))
     }

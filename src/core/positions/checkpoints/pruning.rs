@@ -18,7 +18,7 @@ impl Checkpoints {
     /// Deletes the checkpoints that are no longer needed, and raises the horizon. The checkpoints
     /// of an incarnation, and the horizon, are handled only by the node for which `is_chosen`
     /// returns true.
-    pub async fn tidy(&self, is_chosen: impl Fn(&str) -> bool) -> Result<(), StoreError> {
+    pub async fn prune(&self, is_chosen: impl Fn(&str) -> bool) -> Result<(), StoreError> {
         let CutView {
             snapshot,
             state,
@@ -34,8 +34,8 @@ impl Checkpoints {
         }
         let members = MemberList::new(self.store.clone()).read()?.incarnations();
         let members: BTreeSet<_> = members.into_iter().map(Origin::from).collect();
-        let keeping = self.keeping(&state);
-        if keeping != self.tombstone_retention.keeping {
+        let retention = self.effective_retention(&state);
+        if retention != self.tombstone_retention.checkpoints {
             tracing::warn!(
                 max_bytes = self.tombstone_retention.max_bytes,
                 "deletions take more space than remember_deletions_mib allows; the oldest are forgotten, and older positions become invalid"
@@ -43,23 +43,23 @@ impl Checkpoints {
         }
         let positions = Arc::clone(&self.positions);
         let rows = Arc::clone(&snapshot);
-        let planned = run_blocking(move || {
+        let task = run_blocking(move || {
             let before = positions.horizon(&rows)?;
             let ours = positions.reader().writes(&state).clone();
-            let due = PrunePlan::due(&*rows, (&ours, &before), keeping, &members, now_ms)?;
-            Ok((due, before))
+            let plan = PrunePlan::new(&*rows, (&ours, &before), retention, &members, now_ms)?;
+            Ok((plan, before))
         });
-        let (due, before) = planned.await.unwrap_or(Err(StoreError::Closed))?;
-        let has_work = !due.obsolete.is_empty() || due.horizon.is_some();
-        *idle = (!has_work).then_some((version, due.next_ms.unwrap_or(u64::MAX)));
+        let (plan, before) = task.await.unwrap_or(Err(StoreError::Closed))?;
+        let has_work = !plan.obsolete.is_empty() || plan.horizon.is_some();
+        *idle = (!has_work).then_some((version, plan.next_ms.unwrap_or(u64::MAX)));
         let is_ours = |id: &EntityId| {
             Checkpoint::read_key(id.key()).is_some_and(|(origin, _)| is_chosen(origin))
         };
-        let obsolete: Vec<EntityId> = due.obsolete.into_iter().filter(is_ours).collect();
+        let obsolete: Vec<EntityId> = plan.obsolete.into_iter().filter(is_ours).collect();
         for ids in obsolete.chunks(WRITES_PER_COMMIT) {
             self.remove(ids.to_vec()).await?;
         }
-        if let Some(horizon) = due.horizon
+        if let Some(horizon) = plan.horizon
             && is_chosen(Horizon::KEYS[0])
         {
             self.raise(&snapshot, &before, &horizon).await?;
@@ -70,8 +70,8 @@ impl Checkpoints {
     /// How long a position is valid, and how long a repeated offline edit is recognized, in
     /// milliseconds.
     #[must_use]
-    pub const fn good_for_ms(&self) -> u64 {
-        self.tombstone_retention.keeping.good_for_ms
+    pub const fn position_ttl_ms(&self) -> u64 {
+        self.tombstone_retention.checkpoints.position_ttl_ms
     }
 
     /// Returns what every valid position covers.
@@ -81,19 +81,23 @@ impl Checkpoints {
 
     /// Returns how long to keep deletions: as long as the settings say, or shorter if they take too
     /// much space.
-    pub fn keeping(&self, state: &State) -> CheckpointRetention {
-        let TombstoneRetention { keeping, max_bytes } = self.tombstone_retention;
+    pub fn effective_retention(&self, state: &State) -> CheckpointRetention {
+        let TombstoneRetention {
+            checkpoints: retention,
+            max_bytes,
+        } = self.tombstone_retention;
         let bytes = state
             .partitions()
             .map(|(_, partition)| partition.remembered_bytes);
         let bytes = bytes.fold(0, u64::saturating_add);
         if bytes <= max_bytes {
-            return keeping;
+            return retention;
         }
-        let share = u128::from(keeping.good_for_ms) * u128::from(max_bytes) / u128::from(bytes);
+        let share =
+            u128::from(retention.position_ttl_ms) * u128::from(max_bytes) / u128::from(bytes);
         CheckpointRetention {
-            good_for_ms: u64::try_from(share).unwrap_or(0),
-            ..keeping
+            position_ttl_ms: u64::try_from(share).unwrap_or(0),
+            ..retention
         }
     }
 

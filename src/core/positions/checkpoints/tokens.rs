@@ -14,9 +14,9 @@ impl Checkpoints {
     /// moment that a token got, which needs no new checkpoint. If the token is still too long, it
     /// uses the current moment.
     pub async fn shorten(&self, token: &mut SessionToken) -> Result<(), StoreError> {
-        let mut last = self.published.lock().await;
+        let mut last = self.last_checkpoint.lock().await;
         let ours = self.store.replica().map(Origin::from);
-        if let Some((moment, state)) = &last.for_tokens
+        if let Some((moment, state)) = &last.token_moment
             && Some(moment.origin) == ours
         {
             self.replace_writes(token, *moment, state);
@@ -29,13 +29,13 @@ impl Checkpoints {
 
     /// Makes a token name all writes of the current cut.
     pub async fn cover_current_cut(&self, token: &mut SessionToken) -> Result<(), StoreError> {
-        let mut last = self.published.lock().await;
+        let mut last = self.last_checkpoint.lock().await;
         self.add_current_moment(&mut last, token).await
     }
 
     /// Waits until a session token gets a new moment. Busy sessions leave many checkpoints to prune.
-    pub async fn written_for_token(&self) {
-        self.written_for_token.notified().await;
+    pub async fn wait_for_token_moment(&self) {
+        self.new_token_moment.notified().await;
     }
 
     async fn add_current_moment(
@@ -48,8 +48,8 @@ impl Checkpoints {
             let view = self.publish_locked(last, |_, _| true).await?;
             if let Some(position) = self.positions.at(&view) {
                 self.replace_writes(token, position.moment, &view.state);
-                last.for_tokens = Some((position.moment, view.state));
-                self.written_for_token.notify_one();
+                last.token_moment = Some((position.moment, view.state));
+                self.new_token_moment.notify_one();
                 return Ok(());
             }
         }
@@ -62,7 +62,7 @@ impl Checkpoints {
             ..self.positions.view()
         };
         for earlier in token.moments().collect::<Vec<_>>() {
-            if self.positions.holds(&view, earlier).unwrap_or(false) {
+            if self.positions.includes(&view, earlier).unwrap_or(false) {
                 token.forget_moment(earlier.origin);
             }
         }

@@ -105,7 +105,7 @@ impl Service {
         } else {
             self.store.snapshot().state().clone()
         };
-        let (compact, _) = RequiredWrites::beside(known, request);
+        let (compact, _) = RequiredWrites::with_reference(known, request);
         match self.read_response(&send(compact?).await?) {
             Err(CallFailure::NotRun(detail)) if detail == UNKNOWN_VECTOR => {}
             result => return result,
@@ -209,8 +209,9 @@ impl Service {
     {
         let response = async {
             let ours = self.store.snapshot().state().clone();
-            let (time, call) = match RequiredWrites::beside(ours, || self.features.decode(request))
-            {
+            let (time, call) = match RequiredWrites::with_reference(ours, || {
+                self.features.decode(request)
+            }) {
                 (Err(_), true) => return Err(ServiceError::NotReplica(UNKNOWN_VECTOR.to_owned())),
                 (decoded, _) => decoded?,
             };

@@ -177,7 +177,7 @@ impl Service {
             if is_from_layout {
                 return 1;
             }
-            let known = Positions::knows(reader, since, snapshot, snapshot.state(), ours);
+            let known = Positions::can_resolve(reader, since, snapshot, snapshot.state(), ours);
             Positions::lacking(since.newest(), snapshot.state())
                 + u64::from(!known.unwrap_or(false))
         };

@@ -281,7 +281,10 @@ impl Forwarding<'_> {
                         part.write.note_forwarded(receipts);
                         // Later requests go to this replica until a preferred one has the write.
                         for (partition, dot) in receipts.iter().flat_map(WriteReceipt::dots) {
-                            self.service.router.known.note(store, partition, [dot]);
+                            self.service
+                                .router
+                                .known
+                                .record_write(store, partition, [dot]);
                         }
                     }
                     let index = part.index;

@@ -119,7 +119,7 @@ impl Coordinator<'_> {
         };
         // The hashes in a checkpoint cover all partitions.
         if partitions != PartitionSet::USER
-            && !base.is_some_and(|moment| positions.remembers(moment))
+            && !base.is_some_and(|moment| positions.is_cached(moment))
         {
             self.refresh(PartitionSet::USER).await;
         }
@@ -147,8 +147,8 @@ impl Coordinator<'_> {
         let positions = self.checkpoints.positions();
         let ours = positions.incarnation().map(Origin::from);
         let reader = positions.reader();
-        let is_known =
-            Positions::knows(reader, since, &*view.snapshot, &view.state, ours).unwrap_or(false);
+        let is_known = Positions::can_resolve(reader, since, &*view.snapshot, &view.state, ours)
+            .unwrap_or(false);
         let base = base.and_then(|base| positions.cut(view, base).ok());
         let lag = base.map_or(0, |base| lag(view, &base, partitions));
         let own = Positions::lacking(since.newest(), &view.state);

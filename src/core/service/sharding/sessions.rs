@@ -59,7 +59,7 @@ impl Coordinator<'_> {
         for (store, partitions) in self.service.call_replicas(unknown, call).await? {
             for (partition, vector) in needs.within(partitions).0 {
                 let dots = vector.iter().map(|(replica, seq)| Dot::new(replica, seq));
-                self.router.known.note(store, partition, dots);
+                self.router.known.record_write(store, partition, dots);
             }
         }
         Ok(())
@@ -118,7 +118,7 @@ impl Coordinator<'_> {
         let mut left = token.clone();
         left.forget(vector);
         let positions = self.checkpoints.positions();
-        let holds = |moment: &Moment| positions.holds(view, *moment).unwrap_or(false);
+        let holds = |moment: &Moment| positions.includes(view, *moment).unwrap_or(false);
         for moment in token.moments().filter(holds) {
             left.forget_moment(moment.origin);
         }

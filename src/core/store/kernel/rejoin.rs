@@ -12,7 +12,7 @@ use std::{
 
 use grapevine_crdt::raw::{Cell, Entity, FieldKey, Rank, Timestamp, VersionVector};
 use grapevine_model::{
-    CellName, Deletions, EntityCells, EntityId, IssueKind, PartitionId, PartitionState, Rejoin,
+    CellName, Deletions, EntityCells, EntityId, PartitionId, PartitionState, Rejoin, RewriteKind,
 };
 
 use super::{
@@ -35,26 +35,26 @@ impl WriteBatch<'_> {
         rejoin: &Rejoin,
         entities: &[EntityCells],
     ) -> Result<bool, StoreError> {
-        let mut issue = rejoin.issue.ok_or(StoreError::NotIssued)?;
+        let mut rewrite = rejoin.rewrite.ok_or(StoreError::NotIssued)?;
         if let Err(damaged) = require_intact(self, |id| id.partition() == partition) {
             if self.origin != CellOrigin::Wal {
                 return Err(damaged);
             }
             // This is a replay, and an entity was damaged after the original rejoin. Without that
             // entity, the same dots would go to different cells. So the replay rewrites no cells.
-            issue.kind = IssueKind::Legacy;
+            rewrite.kind = RewriteKind::Legacy;
         }
         let ours = state.clone();
         self.claim(partition, state, &rejoin.vector)?;
         let mut changed = raise_frontier(state, &rejoin.frontier);
         changed |= self.merge_all(partition, &ours, state, entities, None)?;
-        if let IssueKind::ClockRepair(_, latest) = issue.kind
+        if let RewriteKind::ClockRepair(_, latest) = rewrite.kind
             && state.frontier.rank.time() > latest
         {
-            Arc::make_mut(&mut state.frontier).rank = Rank::at(issue.time);
+            Arc::make_mut(&mut state.frontier).rank = Rank::at(rewrite.time);
             changed = true;
         }
-        let mut allocator = DotAllocator::new(issue.replica, state.vector.get(issue.replica));
+        let mut allocator = DotAllocator::new(rewrite.replica, state.vector.get(rewrite.replica));
         let their_cells: BTreeMap<_, _> = rejoin
             .stored
             .iter()
@@ -65,7 +65,7 @@ impl WriteBatch<'_> {
             // deletions for ever, or does not replicate them, the usual merge is enough.
             let needs_rejoin = match id.collection().rules().deletions {
                 Deletions::RetainedForever => false,
-                Deletions::Local => matches!(issue.kind, IssueKind::ClockRepair(..)),
+                Deletions::Local => matches!(rewrite.kind, RewriteKind::ClockRepair(..)),
                 Deletions::Passing | Deletions::Remembered => true,
             };
             if !needs_rejoin {
@@ -79,24 +79,24 @@ impl WriteBatch<'_> {
                 theirs: theirs.copied().collect(),
                 ours: &ours,
             };
-            match issue.kind {
-                IssueKind::Legacy => comparison.drop_collected(&mut entity),
-                IssueKind::ClockRepair(earliest, latest) => {
+            match rewrite.kind {
+                RewriteKind::Legacy => comparison.drop_collected(&mut entity),
+                RewriteKind::ClockRepair(earliest, latest) => {
                     replace_wrong_times(
                         &mut entity,
                         &mut allocator,
                         (earliest, latest),
-                        issue.time,
+                        rewrite.time,
                     )?;
                 }
-                IssueKind::Rejoin { now } => {
-                    let min_time = comparison.min_time(&id, issue.time, now);
+                RewriteKind::Rejoin { now } => {
+                    let min_time = comparison.min_time(&id, rewrite.time, now);
                     comparison.merge_entity(&mut entity, &mut allocator, min_time)?;
                 }
             }
             if entity != stored.entity {
                 let old = PreviousRows::new(&id, &stored, self.schema);
-                state.advance(issue.replica, allocator.last.seq);
+                state.advance(rewrite.replica, allocator.last.seq);
                 self.replace(partition, state, &id, &old, &entity)?;
                 changed = true;
             }

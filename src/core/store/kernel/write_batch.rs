@@ -4,7 +4,9 @@ use std::{collections::BTreeMap, sync::Arc};
 
 use bytes::Bytes;
 use grapevine_crdt::raw::{ReplicaId, Timestamp};
-use grapevine_model::{Claim, Issue, IssueKind, Op, Outcome, PartitionId, PartitionState, Schema};
+use grapevine_model::{
+    CellRewrite, Claim, Op, Outcome, PartitionId, PartitionState, RewriteKind, Schema,
+};
 
 use super::{
     Changes, CommitGroup, GcStats, HistoryLimits,
@@ -219,10 +221,10 @@ impl<'a> WriteBatch<'a> {
         if let Claim::Rejoin(rejoin) = &mut op.claim {
             let ours = self.state.partition(op.partition).frontier.rank;
             let now = tick_after(self.state.clock().max(announced))?;
-            rejoin.issue = Some(Issue {
+            rejoin.rewrite = Some(CellRewrite {
                 replica: replica(),
                 time: tick_after(ours.max(rejoin.frontier.rank).time())?,
-                kind: IssueKind::Rejoin { now },
+                kind: RewriteKind::Rejoin { now },
             });
         }
         self.apply(op, announced)

@@ -10,7 +10,7 @@ use std::{collections::BTreeMap, ops::ControlFlow};
 
 use grapevine_crdt::raw::{Dot, Timestamp};
 use grapevine_model::{
-    EntityId, GarbageKind, GroupSize, HashedVector, PartitionId, Presence, Schema,
+    EntityId, GarbageKind, HashedVector, KeyGroupSize, PartitionId, Presence, Schema,
 };
 
 use crate::{RowRange, Rows, State, StoreError, Table, layout, rows::try_scan};
@@ -51,7 +51,7 @@ struct Sums {
     conflicts: u64,
     latest: Timestamp,
     /// The visible entities of each group, by the key of its size.
-    sizes: BTreeMap<Vec<u8>, GroupSize>,
+    sizes: BTreeMap<Vec<u8>, KeyGroupSize>,
 }
 
 /// Checks all rows of one partition against each other and against `state`. Calls `find` for each

@@ -6,7 +6,9 @@
 use std::{path::Path, sync::Arc};
 
 use grapevine_crdt::raw::{HybridClock, Rank, ReplicaId, Timestamp};
-use grapevine_model::{Claim, Issue, IssueKind, Op, PartitionId, PartitionState, Rejoin, Schema};
+use grapevine_model::{
+    CellRewrite, Claim, Op, PartitionId, PartitionState, Rejoin, RewriteKind, Schema,
+};
 use uuid::Uuid;
 
 use super::alarm::Alarm;
@@ -251,12 +253,15 @@ pub fn repair_clock(
         let mut write_batch = WriteBatch::new(&snapshot, state.clone(), schema);
         let mut clock = HybridClock::resume(state.clock());
         let time = clock.tick(now_unix_ms).map_err(|_| StoreError::Exhausted)?;
-        let issue = Issue {
+        let rewrite = CellRewrite {
             replica,
             time,
-            kind: IssueKind::ClockRepair(earliest, latest),
+            kind: RewriteKind::ClockRepair(earliest, latest),
         };
-        let op = Op::from_claim(partition, Claim::Rejoin(Box::new(Rejoin::alone(issue))));
+        let op = Op::from_claim(
+            partition,
+            Claim::Rejoin(Box::new(Rejoin::from_rewrite(rewrite))),
+        );
         write_batch.apply(op, Timestamp::ZERO)?;
         if write_batch.is_empty() {
             continue;

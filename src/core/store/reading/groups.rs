@@ -4,7 +4,7 @@
 use std::{cmp::Reverse, collections::BinaryHeap, ops::ControlFlow};
 
 use grapevine_crdt::raw::Entity;
-use grapevine_model::{Collection, EntityId, GroupSize, PartitionId, Partitioning};
+use grapevine_model::{Collection, EntityId, KeyGroupSize, PartitionId, Partitioning};
 
 use crate::{
     RowRange, Rows, StoreError, Table, Visit, break_on_error, layout,
@@ -160,12 +160,12 @@ pub fn group_size(
     partition: PartitionId,
     collection: Collection,
     group: &str,
-) -> Result<GroupSize, StoreError> {
+) -> Result<KeyGroupSize, StoreError> {
     require(rows, partition)?;
     let key = layout::collection_key(partition, collection, group);
     require_intact_row(rows, &key)?;
     let row = rows.get(Table::Sizes, &key)?;
-    Ok(row.map_or_else(GroupSize::default, |row| layout::parse_size_value(&row)))
+    Ok(row.map_or_else(KeyGroupSize::default, |row| layout::parse_size_value(&row)))
 }
 
 fn first_key(

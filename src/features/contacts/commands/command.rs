@@ -44,7 +44,7 @@ pub enum ContactCommand {
     /// Replaces the data of the card that no field holds.
     PutCardData(CardData),
     /// Changes the groups of the contact.
-    Card(GroupChange),
+    Card(ContactGroupChange),
     /// Adds a card of an imported file to the contact.
     Import(Box<ImportedCard>),
     /// Completes a change of another contact.
@@ -80,7 +80,7 @@ impl ContactCommand {
 
 /// A change of the groups of a contact.
 #[derive(Clone, Debug, Serialize, Deserialize)]
-pub enum GroupChange {
+pub enum ContactGroupChange {
     /// Changes its membership in the group with this id.
     Membership(String, MembershipChange),
 }
@@ -91,7 +91,10 @@ pub fn membership_writes(
     contacts: Vec<String>,
     change: &MembershipChange,
 ) -> Result<Vec<Write>, ServiceError> {
-    let command = ContactCommand::Card(GroupChange::Membership(group.to_owned(), change.clone()));
+    let command = ContactCommand::Card(ContactGroupChange::Membership(
+        group.to_owned(),
+        change.clone(),
+    ));
     let write = |id| Ok(Write::new(contact_id(id)?, command.clone()));
     contacts.into_iter().map(write).collect()
 }

@@ -17,7 +17,7 @@ use grapevine_store::{Edit, Rows};
 
 use super::{
     COMMAND_TAG, ContactCommand, ContactReply, ContactWriter, assign_stale_groups,
-    command::GroupChange,
+    command::ContactGroupChange,
     common::{EditResult, changed, check_contact, reply},
     deleted, hide_deleted_groups,
     merges::{OtherContact, run_merge, run_unmerge, undo_merge},
@@ -169,7 +169,7 @@ impl ContactCommand {
                 let stamp = stamp(edit, None);
                 Ok(card_data::replace(id.key(), edit.entity, data, stamp)?)
             }),
-            Self::Card(GroupChange::Membership(group, change)) => {
+            Self::Card(ContactGroupChange::Membership(group, change)) => {
                 writer.change_membership(id, &group, &change)
             }
             Self::Import(card) => card.run(id, writer),

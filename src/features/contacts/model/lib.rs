@@ -68,7 +68,7 @@ pub use raw_property::{MAX_RAW_PROPERTY_BYTES, RawProperty};
 pub use region::Region;
 pub use rules::contact_key;
 pub use vcard::export::export_card;
-pub use vcard::groups::Groups;
+pub use vcard::groups::ImportedContactGroups;
 pub use vcard::lines::{UnreadableFile, read_charset};
 pub use vcard::version::CardVersion;
 pub use vcard::{Card, CardFile, CardForm, CardReader, RejectedCard, RejectedProperty};

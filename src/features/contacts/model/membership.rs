@@ -28,14 +28,14 @@ const TIME_DIGITS: usize = 16;
 
 /// The name of a group since some time.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct GroupName {
+pub struct ContactGroupName {
     /// The name; `None` if the group was deleted. Its members return if it is restored.
     pub text: Option<String>,
     /// The time of the rename or deletion; zero for a group without a stored card.
     pub since: Timestamp,
 }
 
-impl GroupName {
+impl ContactGroupName {
     /// The name of a group without a stored card.
     #[must_use]
     pub fn first(text: &str) -> Self {
@@ -74,7 +74,7 @@ pub(crate) struct Membership {
     /// It is the key of the attribute, and not in its value.
     #[serde(skip)]
     pub(crate) attribute: String,
-    pub(crate) name: GroupName,
+    pub(crate) name: ContactGroupName,
     /// The name before the last update of the copy; `None` if the cell added the member.
     pub(crate) former: Option<String>,
 }
@@ -84,7 +84,10 @@ impl Membership {
     pub(crate) fn decode(attribute: &str, bytes: &[u8]) -> Option<Self> {
         let key = attribute.strip_prefix(GROUP_PREFIX)?;
         if bytes.is_empty() {
-            return Some(Self::new(attribute.to_owned(), GroupName::first(key)));
+            return Some(Self::new(
+                attribute.to_owned(),
+                ContactGroupName::first(key),
+            ));
         }
         Some(Self {
             attribute: attribute.to_owned(),
@@ -114,7 +117,7 @@ impl Membership {
         };
         let key = [name_key].into_iter().chain(id_keys).find(is_free);
         let key = key.expect("there are more attempts than attributes");
-        Self::new(key, GroupName::first(name))
+        Self::new(key, ContactGroupName::first(name))
     }
 
     /// Returns the attributes to delete so that the contact leaves the group `name`. If it has no
@@ -132,7 +135,7 @@ impl Membership {
         found
     }
 
-    const fn new(attribute: String, name: GroupName) -> Self {
+    const fn new(attribute: String, name: ContactGroupName) -> Self {
         Self {
             attribute,
             name,
@@ -141,7 +144,7 @@ impl Membership {
     }
 
     /// Returns a new membership in `group`. It has the attribute that the contact used before.
-    fn in_group(entity: &Entity, group: &str, name: GroupName) -> Self {
+    fn in_group(entity: &Entity, group: &str, name: ContactGroupName) -> Self {
         let mut used = entity.attributes(GROUP_PREFIX).map(|(key, _)| key);
         let used = used.find(|key| group_of(key) == group).map(str::to_owned);
         let by_name = name.text.as_ref().filter(|text| group_id(text, 0) == group);
@@ -213,7 +216,7 @@ pub fn left_groups(entity: &Entity, since: Timestamp) -> Vec<String> {
 pub fn assign_groups<E>(
     entity: &Entity,
     cells: &mut Vec<FieldCell>,
-    mut find: impl FnMut(&str) -> Result<(String, GroupName), E>,
+    mut find: impl FnMut(&str) -> Result<(String, ContactGroupName), E>,
 ) -> Result<(), E> {
     let added_name = |FieldCell { field, cell }: &FieldCell| {
         let added = Membership::decode(field.attribute()?, cell.bytes()?)?;
@@ -251,7 +254,8 @@ pub fn hide_deleted_groups<E>(
         else {
             continue;
         };
-        let name = deleted_at(membership.group())?.map(|since| GroupName { text: None, since });
+        let name =
+            deleted_at(membership.group())?.map(|since| ContactGroupName { text: None, since });
         if let Some(name) = name.filter(|name| name.replaces(&membership.name)) {
             membership.former = core::mem::replace(&mut membership.name, name).text;
             cell.value = Value::Bytes(membership.encode().1);
@@ -264,11 +268,11 @@ pub fn hide_deleted_groups<E>(
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub enum MembershipChange {
     /// The contact enters the group with this name.
-    Enter(GroupName),
+    Enter(ContactGroupName),
     /// The contact leaves the group.
     Leave,
     /// The group was renamed, deleted or restored.
-    Rename(GroupName),
+    Rename(ContactGroupName),
 }
 
 impl MembershipChange {

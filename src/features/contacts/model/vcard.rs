@@ -35,7 +35,7 @@ use super::{
     rules::MAX_ELEMENTS,
     vcard::{
         fields::{fallback_name, labels},
-        groups::Groups,
+        groups::ImportedContactGroups,
         lines::{Line, RawCard, RawCards, UnreadableFile},
         parser::CardParser,
         property::Property,
@@ -91,7 +91,7 @@ impl CardFile {
         charset: Option<&str>,
         max_cards: usize,
     ) -> Result<Self, UnreadableFile> {
-        let groups = Groups::read(|| Ok(bytes), charset).unwrap_or_default();
+        let groups = ImportedContactGroups::read(|| Ok(bytes), charset).unwrap_or_default();
         let mut reader = CardReader::new(bytes, charset, groups)?;
         let mut cards = Vec::new();
         while let Ok(Some(card)) = reader.next_card() {
@@ -113,7 +113,7 @@ impl CardFile {
 /// Reads a file of any length, card by card.
 pub struct CardReader<'a> {
     cards: RawCards<'a>,
-    groups: Groups,
+    groups: ImportedContactGroups,
 }
 
 impl<'a> CardReader<'a> {
@@ -122,7 +122,7 @@ impl<'a> CardReader<'a> {
     pub fn new(
         reader: impl BufRead + Send + 'a,
         charset: Option<&str>,
-        groups: Groups,
+        groups: ImportedContactGroups,
     ) -> Result<Self, UnreadableFile> {
         RawCards::new(reader, charset).map(|cards| Self { cards, groups })
     }
@@ -142,7 +142,10 @@ impl<'a> CardReader<'a> {
 }
 
 impl Card {
-    pub(crate) fn read(raw_card: RawCard, groups: &Groups) -> Result<Self, RejectedCard> {
+    pub(crate) fn read(
+        raw_card: RawCard,
+        groups: &ImportedContactGroups,
+    ) -> Result<Self, RejectedCard> {
         if let Some(problem) = raw_card.problem {
             return Err(RejectedCard::new(problem, Vec::new()));
         }

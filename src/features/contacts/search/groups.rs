@@ -4,8 +4,8 @@ use std::ops::ControlFlow;
 
 use grapevine_contacts_model::{
     IndexList,
-    cards::{Group, former_names, group_of_card},
-    membership::{GroupName, group_id},
+    cards::{ContactGroup, former_names, group_of_card},
+    membership::{ContactGroupName, group_id},
 };
 use grapevine_crdt::raw::{Entity, Timestamp};
 use grapevine_store::{Rows, StoreError};
@@ -18,17 +18,24 @@ const MIN_ID_ATTEMPTS: u32 = 8;
 const MAX_ID_ATTEMPTS: u32 = 1_000;
 
 /// Returns the group `id`, whose entity is `entity`; `None` if it has no card and no members.
-pub fn load_group(rows: &dyn Rows, id: &str, entity: &Entity) -> Result<Option<Group>, StoreError> {
+pub fn load_group(
+    rows: &dyn Rows,
+    id: &str,
+    entity: &Entity,
+) -> Result<Option<ContactGroup>, StoreError> {
     let stored = group_of_card(entity);
     if stored.is_none() && entity.is_visible() {
         return Ok(None);
     }
     let copies = collect_rows(rows, &IndexList::Memberships.start(id, false), |row| {
-        Some((GroupName::from_index(row.name)?.text?, row.id.to_owned()))
+        Some((
+            ContactGroupName::from_index(row.name)?.text?,
+            row.id.to_owned(),
+        ))
     })?;
     let (mut names, members): (Vec<_>, _) = copies.into_iter().unzip();
     let name = stored.and_then(|name| name.text).or(names.pop());
-    Ok(name.map(|name| Group { name, members }))
+    Ok(name.map(|name| ContactGroup { name, members }))
 }
 
 /// Returns the first id after `after` of a group that contacts name.
@@ -47,7 +54,7 @@ pub(crate) fn find_group(
     rows: &dyn Rows,
     name: &str,
     unknown_since: Timestamp,
-) -> Result<(String, GroupName), StoreError> {
+) -> Result<(String, ContactGroupName), StoreError> {
     for id in ids(rows, &IndexList::GroupCards.start(name, false))? {
         if let Some(current) = group_of_card(&stored_contact(rows, &id)?) {
             return Ok((id, current));
@@ -64,7 +71,7 @@ pub(crate) fn find_group(
             }
         }
     }
-    Ok((id, GroupName::first(name)))
+    Ok((id, ContactGroupName::first(name)))
 }
 
 /// Returns the id of the group without a stored card that has `name`, and true. If there is none,
@@ -78,7 +85,7 @@ pub fn derived_group(rows: &dyn Rows, name: &str) -> Result<(String, bool), Stor
         let id = group_id(name, attempt);
         let entity = stored_contact(rows, &id)?;
         let copies = name_copies(rows, &id)?;
-        let has_name = |(copy, _): &(GroupName, _)| copy.text.as_deref() == Some(name);
+        let has_name = |(copy, _): &(ContactGroupName, _)| copy.text.as_deref() == Some(name);
         if !entity.is_visible() && copies.iter().any(has_name) {
             return Ok((id, true));
         }
@@ -94,7 +101,7 @@ pub fn derived_group(rows: &dyn Rows, name: &str) -> Result<(String, bool), Stor
 pub fn outdated_members(
     rows: &dyn Rows,
     group: &str,
-    name: &GroupName,
+    name: &ContactGroupName,
 ) -> Result<Vec<String>, StoreError> {
     let mut members = Vec::new();
     for (copy, start) in name_copies(rows, group)? {
@@ -107,11 +114,11 @@ pub fn outdated_members(
 
 /// A group whose members do not all have its present name.
 #[derive(Debug)]
-pub struct RenamedGroup {
+pub struct RenamedContactGroup {
     /// The id of the group.
     pub id: String,
     /// Its present name.
-    pub name: GroupName,
+    pub name: ContactGroupName,
     /// The ids of the members with an older name.
     pub members: Vec<String>,
 }
@@ -119,16 +126,16 @@ pub struct RenamedGroup {
 /// Returns the groups that were renamed or restored, and have members that do not show it yet.
 ///
 /// Cost: for each stored group, a few seeks in the index.
-pub fn renamed_groups(rows: &dyn Rows) -> Result<Vec<RenamedGroup>, StoreError> {
+pub fn renamed_groups(rows: &dyn Rows) -> Result<Vec<RenamedContactGroup>, StoreError> {
     let start = IndexList::GroupNames.start("", true);
     let groups = collect_rows(rows, &start, |row| {
-        Some((row.id.to_owned(), GroupName::from_index(row.first)?))
+        Some((row.id.to_owned(), ContactGroupName::from_index(row.first)?))
     })?;
     let mut renamed = Vec::new();
     for (id, name) in groups {
         let members = outdated_members(rows, &id, &name)?;
         if !members.is_empty() {
-            renamed.push(RenamedGroup { id, name, members });
+            renamed.push(RenamedContactGroup { id, name, members });
         }
     }
     Ok(renamed)
@@ -141,7 +148,10 @@ pub(crate) fn awaiting_groups(rows: &dyn Rows, uid: &str) -> Result<Vec<String>,
 
 /// Returns the different names that the members of `group` have for it, each with the prefix of
 /// their rows. Cost: one seek for each name.
-fn name_copies(rows: &dyn Rows, group: &str) -> Result<Vec<(GroupName, Vec<u8>)>, StoreError> {
+fn name_copies(
+    rows: &dyn Rows,
+    group: &str,
+) -> Result<Vec<(ContactGroupName, Vec<u8>)>, StoreError> {
     let start = IndexList::Memberships.start(group, false);
     let mut from = start.clone();
     let end = after_prefix(&start);
@@ -151,7 +161,7 @@ fn name_copies(rows: &dyn Rows, group: &str) -> Result<Vec<(GroupName, Vec<u8>)>
     })? {
         let prefix = [&start, part.as_bytes(), &[0]].concat();
         from = after_prefix(&prefix);
-        copies.extend(GroupName::from_index(&part).map(|name| (name, prefix)));
+        copies.extend(ContactGroupName::from_index(&part).map(|name| (name, prefix)));
     }
     Ok(copies)
 }

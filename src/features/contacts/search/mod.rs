@@ -24,7 +24,7 @@ pub use card_owner::{contact_with_id, contact_with_uid};
 pub(crate) use card_owner::{find_card_owner, merged_into};
 pub use duplicates::{DuplicateCursor, list_duplicates};
 pub use groups::{
-    RenamedGroup, derived_group, load_group, next_group, outdated_members, renamed_groups,
+    RenamedContactGroup, derived_group, load_group, next_group, outdated_members, renamed_groups,
 };
 pub(crate) use groups::{awaiting_groups, find_group};
 pub use listing::list_contacts;

@@ -24,7 +24,7 @@ use crate::{
     },
     draft::fit_group,
     edits::{ContactEdit, WriteStamp, diff},
-    membership::GroupName,
+    membership::ContactGroupName,
     raw_property::{MAX_RAW_PROPERTIES, RawProperty},
     uid::{id_of_uid, parse_uuid},
     vcard::{
@@ -46,7 +46,7 @@ const OWN_PROPERTIES: [&str; 6] = ["VERSION", "KIND", "MEMBER", "FN", "N", TAG_P
 
 /// The card of a group that a program sent.
 #[derive(Clone, Debug, Serialize, Deserialize)]
-pub struct SentGroup {
+pub struct SentGroupCard {
     /// The name of the group.
     pub name: String,
     /// The `UID`s of its members; `None` if the program does not know groups.
@@ -56,7 +56,7 @@ pub struct SentGroup {
     raw: Vec<RawProperty>,
 }
 
-impl SentGroup {
+impl SentGroupCard {
     /// Reads a card; `None` if it is not that of a group.
     #[must_use]
     pub fn read(bytes: &[u8]) -> Option<Self> {
@@ -140,12 +140,12 @@ impl SentGroup {
 
 /// The write of the card of a group, without its members.
 #[derive(Clone, Debug, Serialize, Deserialize)]
-pub struct GroupWrite {
+pub struct GroupCardWrite {
     /// The name of the card; `None` if the card was sent under the name of a contact.
     pub name: Option<String>,
     /// The card.
-    pub sent: SentGroup,
-    /// The result of [`SentGroup::content`].
+    pub sent: SentGroupCard,
+    /// The result of [`SentGroupCard::content`].
     pub content: CardTag,
     /// The program, and what it says about the version that it edited.
     pub sender: CardSender,
@@ -155,7 +155,7 @@ pub struct GroupWrite {
     pub awaited: BTreeSet<String>,
 }
 
-impl GroupWrite {
+impl GroupCardWrite {
     /// Returns the cells that merge the card into the group `id`.
     #[must_use]
     pub fn cells(&self, id: &str, entity: &Entity, stamp: WriteStamp<'_>) -> ContactEdit {
@@ -210,10 +210,10 @@ fn remember_name(entity: &Entity, target: &mut Attributes, former: &str) {
 
 /// Returns the name of the group whose stored card `entity` is; `None` for a contact.
 #[must_use]
-pub fn group_of_card(entity: &Entity) -> Option<GroupName> {
+pub fn group_of_card(entity: &Entity) -> Option<ContactGroupName> {
     let name = visible_text(entity, NAME).filter(|_| is_group_card(entity))?;
     let field = stored_field(entity, NAME)?;
-    Some(GroupName {
+    Some(ContactGroupName {
         text: Some(name),
         since: field.winner().rank.time(),
     })
@@ -266,14 +266,14 @@ pub fn uid_of_card(id: &str, entity: &Entity) -> String {
 
 /// A group that exists.
 #[derive(Clone, Debug)]
-pub struct Group {
+pub struct ContactGroup {
     /// The name.
     pub name: String,
     /// The ids of the contacts in it.
     pub members: BTreeSet<String>,
 }
 
-impl Group {
+impl ContactGroup {
     /// Returns the tag of its card. `entity` has the id of the group, and may be empty or deleted.
     #[must_use]
     pub fn tag(&self, entity: &Entity) -> CardTag {

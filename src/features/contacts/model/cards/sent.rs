@@ -21,7 +21,7 @@ use crate::{
     uid::id_of_uid,
     vcard::{
         Card,
-        groups::{Groups, named},
+        groups::{ImportedContactGroups, named},
         lines::{Line, RawCard, RawCards},
         property::Property,
         text::escaped,
@@ -52,7 +52,7 @@ impl SentCard {
     /// Reads a card. Fails only if `bytes` are not exactly one complete card.
     pub fn read(bytes: &[u8]) -> Result<Self, InvalidField> {
         let mut raw_card = repaired(only_card(bytes)?);
-        let groups = Groups::default();
+        let groups = ImportedContactGroups::default();
         let card = Card::read(raw_card.clone(), &groups).or_else(|_nameless| {
             let is_name = |line: &Line| named(line).is_some_and(|(name, _)| name == "FN");
             raw_card.lines.retain(|line| !is_name(line));

@@ -30,7 +30,7 @@ const OF_GROUPS: [&str; 7] = ["VERSION", "KIND", "FN", "N", "UID", "PRODID", "RE
 
 /// The groups that the people of a file belong to.
 #[derive(Clone, Debug, Default)]
-pub struct Groups {
+pub struct ImportedContactGroups {
     /// By the ids that are derived from their `UID`s.
     members: BTreeMap<String, Member>,
 }
@@ -42,7 +42,7 @@ struct Member {
     is_there: bool,
 }
 
-impl Groups {
+impl ImportedContactGroups {
     /// Reads the groups of a file. `open` opens the file from its beginning each time.
     pub fn read<'a, R: BufRead + Send + 'a>(
         mut open: impl FnMut() -> io::Result<R>,
