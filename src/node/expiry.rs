@@ -76,7 +76,7 @@ struct ExpiryState {
     last_round: Option<RoundInput>,
 }
 
-/// What the result of a round depends on.
+/// The inputs that decide the result of a round.
 struct RoundInput {
     commit: u64,
     stable: BTreeMap<PartitionId, VersionVector>,

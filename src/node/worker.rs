@@ -1,4 +1,4 @@
-//! What the background loops of a node share: access to the store, and the division of the work.
+//! Shared code of the background loops: access to the store, and the division of the work.
 
 use std::{convert::Infallible, sync::Arc};
 

@@ -1,4 +1,4 @@
-//! What all resources share: unknown paths, wrong methods, unreadable bodies and timeouts.
+//! The errors of all resources: unknown paths, wrong methods, unreadable bodies and timeouts.
 
 use std::time::Duration;
 

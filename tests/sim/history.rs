@@ -32,7 +32,7 @@ pub(crate) struct History {
     pub(crate) offline_edit: BTreeSet<(PartitionId, Dot)>,
     /// The writes that a rejoin has made, and no client.
     pub(crate) rewritten: BTreeSet<(PartitionId, Dot)>,
-    /// What the writer of each write had seen.
+    /// The causal context of each write.
     pub(crate) seen: BTreeMap<(PartitionId, Dot), WriterContext>,
     /// For each node the greatest timestamp that it gave to a write, in all its incarnations.
     pub(crate) times: BTreeMap<usize, Timestamp>,

@@ -55,7 +55,7 @@ pub(crate) struct OfflineClient {
 struct PendingEdit {
     edit: Arc<OfflineEdit>,
     count: Option<Count>,
-    /// What the client had read when it made the edit.
+    /// The version that the client had read when it made the edit.
     read: Arc<Read>,
     /// The time until which it waits for a response.
     waits_until_ms: u64,

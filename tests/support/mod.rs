@@ -1,4 +1,4 @@
-//! What the tests share: the `grapevine` program, nodes in this process and as real processes, HTTP
+//! Shared test code: the `grapevine` program, nodes in this process and as real processes, HTTP
 //! clients, and waiting.
 //!
 //! No test sleeps and hopes: every wait is for a condition, with a deadline. No port is fixed: the

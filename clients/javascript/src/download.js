@@ -45,7 +45,8 @@ export async function download(client, database, scope, { signal, onChange }) {
     // Another tab has stored a newer page, or has cleared the copy.
     if ((await readProgress(meta, scope)).since !== since) continue;
     // A removed member that is long, or no text, has no name in the list.
-    const isUnnamed = (/** @type {Change} */ it) => it.deleted && it.value?.member === null;
+    const isUnnamed = (/** @type {Change} */ change) =>
+      change.deleted && change.value?.member === null;
     if (!page || (isComplete && page.items.some(isUnnamed))) {
       meta.delete([collection, prefix]);
       continue;

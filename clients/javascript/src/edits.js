@@ -6,10 +6,10 @@ import { exactInteger, formatJson, readJson, writeJson } from "./util.js";
 /** @import { Grapevine } from "./grapevine.js" */
 /** @import { Conflict, Edit, LostField, Outcome, PendingEdit } from "./types.js" */
 
-/** @param {any} it */
-const isObject = (it) => typeof it === "object" && it !== null && !Array.isArray(it);
-/** @param {any} it */
-const isText = (it) => typeof it === "string";
+/** @param {any} value */
+const isObject = (value) => typeof value === "object" && value !== null && !Array.isArray(value);
+/** @param {any} value */
+const isText = (value) => typeof value === "string";
 
 /** @typedef {[(edit: any) => boolean, string]} Rule A check, and what it asks for. */
 /** @type {Rule} */

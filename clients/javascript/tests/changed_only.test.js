@@ -77,7 +77,7 @@ function patchFrom(changes) {
 function type(draft, [path, value]) {
   const [field, name, part] = path.split("/").map(decodeURIComponent);
   if (field === "groups")
-    draft.groups = value ? [...draft.groups, name] : draft.groups.filter((/** @type {string} */ it) => it !== name);
+    draft.groups = value ? [...draft.groups, name] : draft.groups.filter((/** @type {string} */ group) => group !== name);
   else if (part) draft[field].find((/** @type {any} */ entry) => entry.id === name)[part] = value ?? "";
   else draft[name ?? field] = value ?? "";
 }
@@ -126,7 +126,7 @@ test("an edit of any field of any card contains and changes only that field", as
       const values = valuesOf(contact);
       /** @type {[string, any][][]} */
       const [ours, theirs] = [2 * round, 2 * round + 1].map((turn) =>
-        paths.filter((it) => it.turn === turn).map(({ path }) => [path, otherValue(path, values[path])]),
+        paths.filter((entry) => entry.turn === turn).map(({ path }) => [path, otherValue(path, values[path])]),
       );
       const draft = draftOf(contact);
       assert.deepEqual(patchOf(contact, draft), {}, `the unchanged form of ${contact.name}`);

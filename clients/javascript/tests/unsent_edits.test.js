@@ -55,7 +55,7 @@ test("an edit is good for 30 days, and an older one stays whole until it is sent
   /** @type {string[]} */
   const merged = [];
   copy.addEventListener("merged", (/** @type {any} */ { detail }) =>
-    merged.push(...detail.map((/** @type {any} */ it) => it.key)),
+    merged.push(...detail.map((/** @type {any} */ outcome) => outcome.key)),
   );
   const contact = { name: "Ida Holm", note: "met at the fair" };
   await copy.edit({ collection: "contacts", key: "old", op: "create", contact });

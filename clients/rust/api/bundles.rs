@@ -9,7 +9,7 @@ pub const SKIP_DAMAGED_HEADER: &str = "grapevine-skip-damaged";
 /// The header with the key of one sealed file, for a node that does not have its secret.
 pub const FILE_KEY_HEADER: &str = "grapevine-file-key";
 
-/// What to export in a bundle.
+/// The selection of data for a bundle.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct ExportBody {

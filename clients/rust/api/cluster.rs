@@ -267,7 +267,7 @@ pub struct Health {
 pub struct Check {
     /// Whether all is well.
     pub ok: bool,
-    /// What is wrong, if something is.
+    /// The problem, if there is one.
     #[schema(required)]
     pub reason: Option<String>,
 }

@@ -430,7 +430,7 @@ pub struct ContactChange {
     /// The name of the access token that made the write, or its id if it has no name. Null for a
     /// write without a token.
     pub author: Option<String>,
-    /// What happened.
+    /// The kind of change.
     pub change: ChangeKind,
     /// The fields that changed.
     pub fields: Vec<FieldChange>,

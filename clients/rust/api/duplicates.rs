@@ -3,7 +3,7 @@
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
-/// What the contacts of a group have in common.
+/// The value that the contacts of a group have in common.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "lowercase")]
 pub enum DuplicateReason {
@@ -33,7 +33,7 @@ impl DuplicateReason {
 /// Contacts that may be the same person.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct Duplicates {
-    /// What they share.
+    /// The value that they share.
     pub reason: DuplicateReason,
     /// The shared phone number, address or name, in the form that is compared.
     pub value: String,

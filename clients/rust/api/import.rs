@@ -3,7 +3,7 @@
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
-/// What an import did with a card.
+/// The outcome of the import of one card.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "lowercase")]
 pub enum CardStatus {
@@ -28,7 +28,7 @@ pub struct CardReport {
     pub id: Option<String>,
     /// The name of the contact or the group.
     pub name: Option<String>,
-    /// What was done.
+    /// The outcome.
     pub status: CardStatus,
     /// The properties that became fields of the contact, one for each line.
     pub taken: Vec<String>,

@@ -6,7 +6,7 @@
 pub struct InvalidField {
     /// The path of the field, such as `phones[2].number`; `body` for the whole text.
     pub field: String,
-    /// What is wrong, as a text that continues the name of the field:
+    /// The problem, as a text that continues the name of the field:
     /// `must be a string, not integer 1`.
     pub detail: String,
 }

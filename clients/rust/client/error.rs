@@ -27,7 +27,7 @@ pub enum ClientError {
     Address {
         /// The address.
         address: String,
-        /// What is wrong.
+        /// The problem, as a sentence for the user.
         why: &'static str,
     },
     /// The client has no node. Nothing was sent.
@@ -95,7 +95,7 @@ pub enum ClientError {
     Unexpected {
         /// The address of the server.
         node: String,
-        /// What is wrong.
+        /// The problem, as a sentence for the user.
         why: String,
     },
 }

@@ -58,7 +58,7 @@ pub enum Value {
     Dots(CausalContext),
     /// No value: the rank is the count (slots and baselines of counters).
     Counted,
-    /// What a request counted. The rank is the sum of the replica's slot afterwards.
+    /// The count of a request. The rank is the sum of the replica's slot afterwards.
     Request(KeyedCount),
     /// A value, a slot or other state of an [`OrMap`](crate::raw::OrMap).
     Part(Part),

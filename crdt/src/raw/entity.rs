@@ -2,12 +2,12 @@
 //!
 //! Entities merge field by field, and fields merge cell by cell: see [`Entity::merge_cell`].
 //!
-//! A deletion is a cell too. It lists the dots that its replica had of the entity, so an edit that
-//! the replica had not seen survives it. There are two kinds:
+//! Two kinds of cells have a list of dots as their value, and act on the whole entity:
 //!
-//! - A *clearing* deletes the cells with these dots. Maps use it.
-//! - A *removal* only hides them, so that the whole entity can come back (`entity_removal`).
-//!   Contacts use it.
+//! - A *removal* hides the cells with these dots: those that the remover had seen
+//!   (`entity_removal`).
+//! - A *clearing* deletes them. A replica writes one when it creates an entity that it may have
+//!   garbage-collected before, so that the old fields do not come back from other replicas.
 //!
 //! All cells of an entity were written under the same [`Fence`], or under none.
 

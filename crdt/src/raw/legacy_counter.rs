@@ -16,7 +16,7 @@ use crate::raw::{
 struct RequestRecord<'a> {
     /// The key of the request.
     key: &'a RequestKey,
-    /// What the request counted.
+    /// The amount that the request counted.
     count: &'a KeyedCount,
     /// The record.
     cell: &'a Cell,

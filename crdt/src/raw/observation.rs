@@ -1,4 +1,4 @@
-//! What a client had read of one entity. An offline edit cancels exactly this.
+//! The version of one entity that a client had read. An offline edit cancels exactly this.
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -67,7 +67,7 @@ impl Direction {
     }
 }
 
-/// What a request with a key counts.
+/// The count of a request with a key.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct KeyedCount {
     /// The direction.

@@ -1,4 +1,4 @@
-//! What commands share: output, files, progress, and exit codes.
+//! Shared code of the commands: output, files, progress, and exit codes.
 
 pub(crate) mod failure;
 pub(crate) mod following;

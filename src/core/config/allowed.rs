@@ -13,16 +13,16 @@ use tracing_subscriber::EnvFilter;
 
 use super::error::is_secret;
 
-/// The most characters of the name of a node or a cluster.
+/// Maximum number of characters of the name of a node or a cluster.
 pub(crate) const MAX_NAME_CHARS: usize = 63;
 
-/// The most values of a setting that is a list.
+/// Maximum number of values of a setting that is a list.
 pub const MAX_LIST_VALUES: usize = 64;
 
-/// The most characters of the host of a seed, which is also the limit of a DNS name.
+/// Maximum number of characters of the host of a seed, which is also the limit of a DNS name.
 const MAX_HOST_CHARS: usize = 253;
 
-/// The most characters of the host of this node. With its port, peers accept 256.
+/// Maximum number of characters of the host of this node. With its port, peers accept 256.
 const MAX_ADVERTISED_HOST_CHARS: usize = 250;
 
 /// A parser that returns `None` for what is not allowed, and the description of what is.

@@ -20,7 +20,7 @@ use super::{
     setting::text_of,
 };
 
-/// The most bytes of a settings file.
+/// Maximum number of bytes of a settings file.
 const MAX_FILE_BYTES: u64 = 1024 * 1024;
 
 /// The prefix of all environment variables of this program.

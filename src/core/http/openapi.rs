@@ -67,7 +67,7 @@ pub struct OperationTag {
     pub before: &'static str,
 }
 
-/// What the description of a feature needs besides the `#[utoipa::path]` of its handlers.
+/// The parts of a feature's API description besides the `#[utoipa::path]` of its handlers.
 #[derive(Clone, Copy, Debug)]
 pub struct DescriptionOptions {
     /// The tags that the operations use.

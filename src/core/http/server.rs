@@ -84,7 +84,7 @@ pub fn serve(
     })
 }
 
-/// What a connection needs to answer requests.
+/// The state that a connection needs to serve requests.
 struct ConnectionContext {
     state: Arc<HttpState>,
     router: Router,

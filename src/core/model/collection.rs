@@ -149,7 +149,7 @@ impl fmt::Display for Collection {
     }
 }
 
-/// What is special about a collection.
+/// The special rules of a collection.
 #[derive(Debug)]
 #[allow(
     clippy::struct_excessive_bools,
@@ -176,7 +176,7 @@ pub struct CollectionRules {
     pub keeps_conflicts: bool,
     /// Whether a peer can apply a count before the counts of other replicas that its writer had.
     pub has_independent_counts: bool,
-    /// What happens to deletions.
+    /// The retention of deletions.
     pub deletions: Deletions,
 }
 
@@ -233,7 +233,7 @@ pub enum Partitioning {
     Prefix,
 }
 
-/// What happens to the deletions in a collection.
+/// The retention of the deletions in a collection.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Deletions {
     /// They are never garbage-collected.

@@ -31,7 +31,7 @@ pub struct Hooks {
     /// The index by which entities are found without their keys; `None` for a collection without
     /// one.
     pub index: Option<IndexRules>,
-    /// What the store keeps as the history of an entity; `None` for a collection without history.
+    /// Computes an entry of an entity's history; `None` for a collection without history.
     pub history: Option<EncodeReplaced>,
     /// Reads what clients can do offline.
     pub offline: ReadOffline,

@@ -1,4 +1,4 @@
-//! What the servers of all protocols share: they accept connections, speak TLS, limit connections
+//! Shared code of all protocol servers: they accept connections, speak TLS, limit connections
 //! and memory, disconnect clients that read too slowly, and shut down without losing a response.
 //!
 //! This crate must not know what a request is.

@@ -28,7 +28,7 @@ pub enum ServiceError {
     Malformed {
         /// The part of the request.
         field: String,
-        /// What is wrong, and what is expected.
+        /// The problem, and the expected input.
         detail: String,
     },
     /// A part of the request can be read, but its value is not allowed.
@@ -36,7 +36,7 @@ pub enum ServiceError {
     Invalid {
         /// The part of the request.
         field: String,
-        /// What is wrong, and what is expected.
+        /// The problem, and the expected input.
         detail: String,
     },
     /// The access token does not allow the operation.
@@ -50,7 +50,7 @@ pub enum ServiceError {
     NoSuch {
         /// The part of the request.
         field: String,
-        /// What is missing.
+        /// A description of the missing item.
         detail: String,
     },
     /// The stored data does not allow the operation.

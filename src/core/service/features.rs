@@ -35,7 +35,7 @@ pub trait Feature: Debug + Send + Sync {
     }
 }
 
-/// What the service must know of a collection that a feature defines. The store has its own hooks,
+/// The hooks of the service for a collection that a feature defines. The store has its own hooks,
 /// in the [`Schema`].
 pub trait FeatureCollection: Sync {
     /// Returns an entity as a list of changes shows it; `None` if it is deleted.

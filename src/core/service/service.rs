@@ -29,7 +29,7 @@ use crate::{
     limits::Limits,
 };
 
-/// What the service needs of the feature `lease`.
+/// The interface of the service to the feature `lease`.
 #[async_trait::async_trait]
 pub trait LeaseHook: Send + Sync {
     /// Asks the voters whether the lease of `holder` has its token now.

@@ -1,4 +1,4 @@
-//! What a node reports about itself: [`metrics`] for Prometheus, and [`traces`] for OTLP.
+//! The telemetry of a node: [`metrics`] for Prometheus, and [`traces`] for OTLP.
 
 pub mod metrics;
 pub mod traces;

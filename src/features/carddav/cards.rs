@@ -20,7 +20,7 @@ use crate::{
     service::{CardWritten, Client, card_id},
 };
 
-/// What a program sees of the address book as a whole.
+/// A program's view of the address book as a whole.
 #[derive(Clone, Debug)]
 pub(crate) struct AddressBook {
     /// The name that somebody gave it.

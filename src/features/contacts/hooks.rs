@@ -1,4 +1,4 @@
-//! What the core calls when it meets a contact.
+//! The hooks that the core calls for contacts.
 
 use std::{ops::ControlFlow, sync::Arc};
 

@@ -19,7 +19,7 @@ use super::{
 /// The version of Redis whose commands and replies these are.
 pub(super) const VERSION: &str = "7.0.15";
 
-/// What a client may send that has no access token yet, as in Redis.
+/// The limits for a client that has no access token yet, as in Redis.
 const UNKNOWN: CommandLimits = CommandLimits {
     arguments: 10,
     argument_bytes: 16_384,

@@ -16,10 +16,10 @@ const MAX_NUMBER_LINE_BYTES: usize = 32;
 /// The start of a command is moved to new memory before more is read, if it is not larger than
 /// this.
 const MOVED_BYTES: usize = 256 * 1_024;
-/// What an argument takes in memory beside its bytes, until its command is answered.
+/// The memory that an argument takes beside its bytes, until its command is answered.
 const ARGUMENT_BYTES: usize = 256;
 
-/// What a client may send. Clients without an access token may send less.
+/// The size limits of commands. Clients without an access token may send less.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct CommandLimits {
     /// The maximum number of arguments, with the name of the command.

@@ -19,7 +19,7 @@ const MAX_READ_BYTES: usize = 1_024 * 1_024;
 /// The index of a command in the table of all commands.
 pub(super) type CommandIndex = usize;
 
-/// What a command asks of the service, and how its reply looks.
+/// The request of a command to the service, and the format of its reply.
 pub(super) struct Plan {
     write: Write,
     is_read: bool,
@@ -76,7 +76,7 @@ type Results = Vec<Result<ServiceReply, ServiceError>>;
 #[derive(Default)]
 pub(super) struct Pipeline {
     steps: VecDeque<(Option<CommandIndex>, PendingReply)>,
-    /// What the waiting steps ask of the service, in the same order.
+    /// The requests of the waiting steps to the service, in the same order.
     writes: VecDeque<Result<Write, ServiceError>>,
     /// Whether any of it changes data.
     has_changes: bool,

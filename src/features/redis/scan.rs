@@ -26,12 +26,12 @@ use super::{
 const DEFAULT_COUNT: usize = 10;
 /// The maximum size in bytes of what `KEYS` and `SMEMBERS` return.
 const MAX_LIST_BYTES: usize = 16 * 1_024 * 1_024;
-/// What an item counts beside its bytes. The client gets fewer, but the node holds more until then.
+/// The memory that an item takes on the node beside its bytes.
 const ITEM_BYTES: usize = 16;
 /// The maximum length of a pattern in bytes. No key is longer.
 const MAX_PATTERN_BYTES: usize = MAX_KEY_BYTES;
 
-/// What a scan asks for.
+/// The arguments of a scan.
 struct ScanOptions {
     position: ScanPosition,
     pattern: Bytes,

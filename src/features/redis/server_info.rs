@@ -23,7 +23,7 @@ const SECTIONS: [&str; 8] = [
     "Keyspace",
 ];
 
-/// What `CONFIG GET` returns. Some clients ask for it.
+/// The settings that `CONFIG GET` returns. Some clients ask for them.
 const SETTINGS: [(&str, &str); 6] = [
     ("appendfsync", "always"),
     ("appendonly", "yes"),

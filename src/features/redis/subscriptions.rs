@@ -18,7 +18,7 @@ use super::{
 /// clients share.
 const MAX_WAITING: usize = 1;
 
-/// What a subscribed client gets.
+/// An event for a subscribed client.
 #[derive(Debug)]
 enum Delivery {
     Message(Subject, Reply),

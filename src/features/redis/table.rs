@@ -17,7 +17,7 @@ pub(super) struct CommandSpec {
     pub(super) name: &'static str,
     /// The number of arguments with the name; if it is negative, at least so many.
     pub(super) arity: i8,
-    /// What the command does with data.
+    /// The command's kind of access to data.
     pub(super) access: Access,
     /// The indices of the keys among the arguments: the first, the last (from the end, if it is
     /// negative) and the step.
@@ -25,7 +25,7 @@ pub(super) struct CommandSpec {
     pub(super) run: Run,
 }
 
-/// What a command does with data.
+/// A kind of access to data.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Access {
     /// It touches no data, and needs no access token.
@@ -207,7 +207,7 @@ pub(super) static COMMANDS: &[CommandSpec] = &[
     login("hello", -1, Client::hello),
     login("reset", 1, Client::reset),
     other("quit", -1, Access::NoLogin, Run::Own(Client::quit)),
-    // What a browser sends first when a web page makes it send something here.
+    // A browser sends this first when a web page makes it send something here.
     other("post", -1, Access::NoLogin, Run::Own(Client::foreign)),
     other("host:", -1, Access::NoLogin, Run::Own(Client::foreign)),
     // Programs in Lua cannot merge. The names are here for a clear error.

@@ -10,7 +10,7 @@ use super::{
 
 /// The maximum number of commands in a transaction.
 const MAX_COMMANDS: usize = 10_000;
-/// What an argument takes in memory beside its bytes.
+/// The memory that an argument takes beside its bytes.
 const ARGUMENT_BYTES: usize = 64;
 
 /// The commands since `MULTI`.

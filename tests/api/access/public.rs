@@ -1,4 +1,4 @@
-//! What a public web page needs: a token that only adds, and tickets for live streams.
+//! Access for a public web page: a token that only adds, and tickets for live streams.
 
 use serde_json::{Value, json};
 

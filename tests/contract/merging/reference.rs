@@ -57,7 +57,7 @@ pub(super) struct Event {
     pub(super) offline: Option<(EventSet, bool)>,
 }
 
-/// What a client can read of a key that exists.
+/// The visible state of a key that exists.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct Visible {
     pub(super) values: BTreeMap<String, String>,

@@ -32,7 +32,7 @@ events.onerror = () => { if (events.readyState === EventSource.CLOSED) say('gave
 events.addEventListener('change', event => say('heard', JSON.parse(event.data).key));
 </script>";
 
-/// What the page has reported.
+/// The reports of the page.
 #[derive(Debug, Default)]
 pub(crate) struct PageReport {
     pub(crate) opened: u32,

@@ -60,7 +60,7 @@ pub(crate) struct Dot {
     pub(crate) seq: u8,
 }
 
-/// What a cell says about its entity.
+/// The meaning of a cell for its entity.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub(crate) enum Kind {
     /// A field with a value.

@@ -17,7 +17,7 @@ use crate::transport::{
     AdmissionError, Connection, Frame, FrameError, Link, LinkReceiver, Received, Role, admit,
 };
 
-/// What a connection is for.
+/// The purpose of a connection.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Purpose {
     Data,

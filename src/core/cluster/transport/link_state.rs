@@ -1,4 +1,4 @@
-//! What the sender, the receiver and the writing task of a link share.
+//! The state that the sender, the receiver and the writing task of a link share.
 
 use std::{
     sync::{Arc, Mutex},

@@ -19,7 +19,7 @@ use crate::{
     policy::Policy, state::HttpState, suggestions::add_usage, write_headers::WriteHeaders,
 };
 
-/// What [`enforce_policy`] knows of its route.
+/// The state of [`enforce_policy`] for one route.
 pub(crate) struct RouteGuard {
     pub(crate) policy: Policy,
     pub(crate) headers: WriteHeaders,

@@ -149,7 +149,7 @@ pub(crate) struct ProblemSchema {
     title: String,
     /// The HTTP status.
     status: u16,
-    /// What went wrong in this request.
+    /// The cause of the problem in this request.
     detail: String,
     /// The field, parameter, header or part of the path that caused the problem.
     #[schema(nullable = false)]

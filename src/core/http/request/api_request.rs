@@ -20,7 +20,7 @@ use super::{
 };
 use crate::{problem::Problem, state::HttpState};
 
-/// What a handler returns.
+/// The result of a handler.
 pub type ApiResult = Result<Response, Problem>;
 
 /// Extracts a request whose client was admitted. `Q` has all query parameters that it may have. It

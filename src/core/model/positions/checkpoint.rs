@@ -111,7 +111,7 @@ fn writes_of(cut: &Cut, replica: ReplicaId) -> Writes {
     vectors.map(|vector| vector.get(replica).get()).collect()
 }
 
-/// What an incarnation held at one of its commits.
+/// The writes that an incarnation had at one of its commits.
 ///
 /// ```
 /// use grapevine_model::{Checkpoint, Cut, StoredWrites, PartitionId};

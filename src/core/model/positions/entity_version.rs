@@ -14,7 +14,7 @@ const FORMAT: u8 = 4;
 /// that wrote to one entity, and for the counts of its numbers.
 const MAX_VERSION_BYTES: usize = 32_768;
 
-/// What a client had read of one entity. The default means that it had read nothing.
+/// The version of one entity that a client had read. The default means that it had read nothing.
 ///
 /// ```
 /// use grapevine_model::EntityVersion;

@@ -74,7 +74,7 @@ impl LogCursor {
 /// The point between two pages of changes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PageCursor {
-    /// What the client had received before the first page; `None` for nothing.
+    /// The moment that the client had reached before the first page; `None` for nothing.
     pub since: Option<Moment>,
     /// The moment that the client reaches with the last page. Every node that sent a page had all
     /// writes of this moment.

@@ -51,7 +51,7 @@ impl CellName {
     }
 }
 
-/// What a peer holds of one entity.
+/// A peer's state of one entity.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct EntityState {
     /// The id of the entity.

@@ -1,4 +1,4 @@
-//! What a coordinator remembers of recent failures, beyond the request that had them.
+//! A coordinator's record of recent failures, beyond the request that had them.
 
 use std::{
     collections::BTreeMap,

@@ -24,7 +24,7 @@ pub type WriteList = Vec<Result<Write, ServiceError>>;
 /// The reply to a write, with the writes that a node must have to show the result.
 pub type Outcome = Result<(Reply, Vec<WriteReceipt>), ServiceError>;
 
-/// What the writer thread needs to run the writes of one request.
+/// The input with which the writer thread runs the writes of one request.
 #[derive(Clone, Debug)]
 pub struct CommitContext {
     /// The request.

@@ -47,7 +47,7 @@ impl Call for ConfirmCall {
                 _ = probes.tick() => match service.store.disk_fault() {
                     None if service.closing.is_cancelled() => return Err(ServiceError::closing()),
                     None => service.limits.request_sync(&*service.cluster, None),
-                    // What a probe finds could not be stored.
+                    // This node could not store the writes that a probe finds.
                     Some(_) => {}
                 },
             }

@@ -11,7 +11,7 @@ use prometheus_client::{
 
 use super::replicas::ReplicaCache;
 
-/// What all confirmations of one node share.
+/// The state that all confirmations of one node share.
 #[derive(Debug)]
 pub(crate) struct Confirmations {
     pub(super) default: WriteConcern,

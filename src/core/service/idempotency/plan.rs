@@ -19,7 +19,7 @@ const DELETIONS_PER_OP: usize = 500;
 pub struct RecordPlan {
     duplicates: BTreeMap<EntityId, Duplicates>,
     deletions: BTreeMap<PartitionId, Vec<EntityId>>,
-    /// What happens to each pool that has records.
+    /// The action for each pool that has records.
     pub(super) pools: BTreeMap<RecordPool, PoolPlan>,
 }
 

@@ -24,7 +24,7 @@ const MAX_WAITING_EVENTS: usize = 65_536;
 const MAX_SMALL_BYTES: usize = 64 * 1_024;
 const NOT_POISONED: &str = "no holder of the lock panics";
 
-/// What a listener gets next.
+/// The next event for a listener.
 #[derive(Clone, Debug)]
 pub enum Event {
     /// Changes, or a new position, or both.

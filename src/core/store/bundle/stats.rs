@@ -1,4 +1,4 @@
-//! What an import or a check has found in a bundle.
+//! The statistics of the import or the check of a bundle.
 
 use grapevine_model::PartitionId;
 use grapevine_secret::Fingerprint;

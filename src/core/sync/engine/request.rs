@@ -75,7 +75,7 @@ pub struct Comparison {
 pub struct VectorEncoding {
     /// The vector of the requester.
     pub(super) known: HashedVector,
-    /// What else the requester knows already.
+    /// Further state that the requester knows already.
     pub(super) hints: EncodingHints,
     /// The replicas whose entries are likely to differ from what it knows.
     pub(super) likely: Vec<ReplicaId>,

@@ -1,4 +1,4 @@
-//! What the engine reads of the local store.
+//! The engine's read-only view of the local store.
 
 use std::sync::Arc;
 

@@ -15,7 +15,7 @@ use super::{
     response::{DavResult, Refusal},
 };
 
-/// What clients can do here, for the header `Allow`.
+/// The supported methods, for the header `Allow`.
 const METHODS: HeaderValue =
     HeaderValue::from_static("OPTIONS, GET, HEAD, PUT, DELETE, PROPFIND, PROPPATCH, REPORT");
 /// The supported parts of `WebDAV` (RFC 4918, section 10.1; RFC 6352, section 6.1).

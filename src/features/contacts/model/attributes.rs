@@ -26,7 +26,7 @@ pub(super) const CREATED: &str = "created";
 pub(super) const TOUCHED: &str = "touched";
 pub(super) const SOURCE: &str = "source";
 pub(super) const REQUEST: &str = "request";
-/// What the entity is, if it is no contact: the card of a group, or the settings of the address
+/// The kind of entity, if it is no contact: the card of a group, or the settings of the address
 /// book.
 pub(super) const KIND: &str = "kind";
 /// The name that an address book program chose for the card of the contact.

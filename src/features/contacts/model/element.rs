@@ -117,7 +117,7 @@ pub(super) struct Element {
 pub(crate) struct ElementDraft {
     /// The id, if the client gave one.
     pub id: Option<String>,
-    /// What the number or address is for, such as `work`.
+    /// The label of the number or address, such as `work`.
     pub(crate) label: Option<String>,
     /// The number, the e-mail address, the web address, or the parts of the postal address as one
     /// text.

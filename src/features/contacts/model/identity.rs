@@ -166,7 +166,7 @@ impl CardIdentity {
     }
 }
 
-/// What a card says about the person, in the order in which a contact shows it.
+/// The personal details of a card, in the order in which a contact shows it.
 fn facts(draft: &ContactDraft) -> Vec<(&'static str, &str)> {
     let scalars = SCALARS.into_iter();
     let mut facts: Vec<_> = scalars

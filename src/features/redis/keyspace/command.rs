@@ -48,7 +48,7 @@ impl FeatureReply for KeysReply {
     }
 }
 
-/// What a command does with a key.
+/// The operation of a command on a key.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub enum KeyOperation {
     /// Reads something of it.

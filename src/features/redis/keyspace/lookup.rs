@@ -19,7 +19,7 @@ pub(super) fn at(id: &EntityId, collection: Collection) -> EntityId {
     at.expect("the keys of these collections are alike")
 }
 
-/// What a command reads: a snapshot, or the batch that it is a part of.
+/// The source of a command's reads: a snapshot, or the batch that it is a part of.
 pub(super) trait KeyData {
     fn now_ms(&self) -> u64;
 
@@ -137,7 +137,7 @@ pub(super) struct SetSummary {
     time: Timestamp,
 }
 
-/// What a key shows.
+/// The visible content of a key.
 #[derive(Clone, Debug)]
 pub(super) enum VisibleValue<'a> {
     Value(KeyValue<'a>),

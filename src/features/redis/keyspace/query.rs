@@ -12,7 +12,7 @@ use super::{
     random::choose,
 };
 
-/// What a command reads of a key.
+/// A read of a key.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum KeyQuery {
     /// The value: [`KeyReply::Value`].

@@ -331,7 +331,7 @@ export async function edit(change, seen, replaces) {
   const id = await (replaces ? copy.resend(replaces, change, seen) : copy.edit(change, seen));
   if (isOffline()) return void navigator.storage?.persist?.().catch(() => {});
   await Promise.race([copy.sync().catch(() => {}), sleep(EDIT_WAIT_MS)]);
-  const outcome = (await copy.outcomes()).find((it) => it.edit.id === id && !isMerged(it));
+  const outcome = (await copy.outcomes()).find((outcome) => outcome.edit.id === id && !isMerged(outcome));
   if (outcome) throw new RejectedEdit(outcome);
 }
 

@@ -70,5 +70,5 @@ export const converge = (node) => request(node, "cluster/convergence?wait=20s");
 /** Returns the names of the nodes that hold a key. @param {Node} node @param {string} key @returns {Promise<string[]>} */
 export async function owners(node, key) {
   const { replicas } = await request(node, `cluster/locate?key=${encodeURIComponent(key)}`);
-  return replicas.map((/** @type {{ name: string }} */ it) => it.name);
+  return replicas.map((/** @type {{ name: string }} */ replica) => replica.name);
 }

@@ -13,7 +13,7 @@ const POLL_MS = 250;
 function Playground() {
   const [tick, setTick] = useState(0);
   const [failure, setFailure] = useState("");
-  useEffect(() => void setInterval(() => document.hidden || setTick((it) => it + 1), POLL_MS), []);
+  useEffect(() => void setInterval(() => document.hidden || setTick((tick) => tick + 1), POLL_MS), []);
   const { value: nodes, error } = useLoaded(() => api.control(), `${tick}`);
   /** @type {import("./ui.js").Run} */
   const run = (action) =>
@@ -34,12 +34,14 @@ function Playground() {
 /** @param {{ nodes: api.Node[], run: import("./ui.js").Run }} props */
 function Cluster({ nodes, run }) {
   // With a layout, a node shows the data of others, so any change can matter to it.
-  const version = JSON.stringify(nodes.map((it) => [it.version, it.sharded && it.applied, it.state, Object.keys(it.links)]));
-  const running = nodes.find((it) => it.state !== "stopped");
+  const version = JSON.stringify(
+    nodes.map((node) => [node.version, node.sharded && node.applied, node.state, Object.keys(node.links)]),
+  );
+  const running = nodes.find((node) => node.state !== "stopped");
   const { error } = useLoaded(async () => running && api.readCounter(running), version);
   const signIn = html`<section class="tour" aria-label="Access">
     <p>This cluster has access tokens. Paste one, for example from the file that <code>grapevine dev</code> names.</p>
-    <${Field} label="Token" type="password" save=${(/** @type {string} */ it) => sessionStorage.setItem("token", it.trim())} />
+    <${Field} label="Token" type="password" save=${(/** @type {string} */ token) => sessionStorage.setItem("token", token.trim())} />
   </section>`;
   const guide = running?.sharded
     ? html`<${Locator} node=${running} version=${version} />`
@@ -54,7 +56,7 @@ function Locator({ node, version }) {
   const [key, setKey] = useState(api.KEYS.contact);
   const { value } = useLoaded(() => api.owners(node, key), version + key);
   return html`<section class="tour" aria-label="Owners">
-    <${Field} label="Key" value=${key} save=${(/** @type {string} */ it) => it && setKey(it)} />
+    <${Field} label="Key" value=${key} save=${(/** @type {string} */ text) => text && setKey(text)} />
     <p aria-live="polite">is stored on <b>${value?.join(", ")}</b>. The other nodes forward requests for it. Cut one off, and see.</p>
   </section>`;
 }

@@ -52,9 +52,9 @@ function Part({ node, version, run, title, id, load, view }) {
 function Contact({ node, run, value }) {
   const field = (/** @type {string[]} */ [name, label]) => html`<${Field} label=${label} value=${value[name]}
     save=${(/** @type {string} */ text) => run(() => api.edit(node, { [name]: text || null }))} />`;
-  const conflict = (/** @type {any} */ it) => html`<p class="conflict" key=${it.id}>
-    <span>Conflict: the ${it.field} ${JSON.stringify(it.value)} lost</span>
-    <button onClick=${() => run(() => api.choose(node, it.id))}>Use it</button>
+  const conflict = (/** @type {any} */ item) => html`<p class="conflict" key=${item.id}>
+    <span>Conflict: the ${item.field} ${JSON.stringify(item.value)} lost</span>
+    <button onClick=${() => run(() => api.choose(node, item.id))}>Use it</button>
   </p>`;
   return html`<b>${value.name}</b>${Object.entries(FIELDS).map(field)}${value.conflicts.map(conflict)}`;
 }
@@ -70,7 +70,8 @@ function Counter({ node, run, value }) {
 
 /** @param {Props & { value: any }} props */
 function Messages({ node, run, value }) {
-  const message = (/** @type {any} */ it) => html`<li class="changed" key=${it.id}><span>${it.author}</span> ${it.body}</li>`;
+  const message = (/** @type {any} */ item) =>
+    html`<li class="changed" key=${item.id}><span>${item.author}</span> ${item.body}</li>`;
   return html`<ul>${value.items.toReversed().map(message)}</ul>
     <${Field} label="Post" placeholder="Type, then press Enter"
       save=${(/** @type {string} */ text) => text && run(() => api.post(node, text))} />`;

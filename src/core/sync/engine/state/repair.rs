@@ -18,7 +18,7 @@ use crate::{
 /// Maximum number of entries in one page of a listing.
 pub const MAX_ENTRIES_LISTED: usize = 10_000;
 
-/// What a repair waits for.
+/// The event that a repair waits for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum RepairPhase {
     Listing,

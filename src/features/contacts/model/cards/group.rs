@@ -51,7 +51,7 @@ pub struct SentGroupCard {
     pub name: String,
     /// The `UID`s of its members; `None` if the program does not know groups.
     pub members: Option<BTreeSet<String>>,
-    /// What the program had read, if the card says it.
+    /// The version that the program had read, if the card says it.
     pub tag: Option<CardTag>,
     raw: Vec<RawProperty>,
 }

@@ -44,7 +44,7 @@ pub(super) type Slot = [u8; 2];
 /// The facts of a card, each with its attribute.
 pub(super) type Facts = BTreeMap<Fact, Slot>;
 
-/// What a program had read of a card.
+/// The version of a card that a program had read.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct CardTag {
     pub(super) version: EntityVersion,

@@ -101,7 +101,7 @@ impl Fixture {
     }
 }
 
-/// What somebody does with a field.
+/// An edit of a field.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Edit {
     Leave,

@@ -67,7 +67,9 @@ export function patchOf(contact, draft) {
     }
     add(list, Object.fromEntries(changes));
   }
-  const groups = [...before.groups, ...draft.groups].filter((it) => before.groups.includes(it) !== draft.groups.includes(it));
+  const groups = [...before.groups, ...draft.groups].filter(
+    (group) => before.groups.includes(group) !== draft.groups.includes(group),
+  );
   add("groups", Object.fromEntries(groups.map((group) => [group, draft.groups.includes(group)])));
   return patch;
 }

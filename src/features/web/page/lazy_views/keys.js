@@ -142,7 +142,8 @@ function Editor({ name, type = "text/plain; charset=utf-8", text = "", isEdited 
   });
   // A text area has no other line breaks.
   const hasChanges = () =>
-    Boolean(area.current) && ![begun, text, saved.current ?? begun].some((it) => it.replace(/\r\n?/g, "\n") === field("value"));
+    Boolean(area.current) &&
+    ![begun, text, saved.current ?? begun].some((version) => version.replace(/\r\n?/g, "\n") === field("value"));
   if (isEdited) isEdited.current = hasChanges;
   useUnsaved(() => hasChanges() && { edit: { ...editOf(), key: editOf().key || t.keys.add } });
   const submit = (/** @type {SubmitEvent} */ event) => {

@@ -42,8 +42,8 @@ function byOwners(members) {
 /** @param {{ member: MemberPartitions, order: number[] }} properties */
 function Strip({ member: { name, zone, alive, owns, has, blocks }, order }) {
   const [owned, present] = [new Set(owns), new Set(has)];
-  const states = order.map((it) => (owned.has(it) ? (present.has(it) ? "stored" : "arriving") : present.has(it) && "leaving"));
-  const count = (/** @type {State} */ state) => states.filter((it) => it === state).length;
+  const states = order.map((id) => (owned.has(id) ? (present.has(id) ? "stored" : "arriving") : present.has(id) && "leaving"));
+  const count = (/** @type {State} */ state) => states.filter((other) => other === state).length;
   const counts = STATES.filter(count).map((state) => `${count(state)} ${t.layout[state]}`);
   const runs = states.map((state, start) => {
     if (!state || state === states[start - 1]) return null;

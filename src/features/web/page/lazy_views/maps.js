@@ -182,7 +182,7 @@ function editOf(seen, field, value) {
 
 /** Returns the merge patch that makes `after` of `before`. @param {any} before @param {any} after @returns {any} */
 function difference(before, after) {
-  const isObject = (/** @type {any} */ it) => typeof it === "object" && it !== null && !Array.isArray(it);
+  const isObject = (/** @type {any} */ value) => typeof value === "object" && value !== null && !Array.isArray(value);
   if (!isObject(before) || !isObject(after)) return after;
   const names = [...new Set([...Object.keys(before), ...Object.keys(after)])].filter(
     (name) => formatJson(before[name]) !== formatJson(after[name]),

@@ -18,7 +18,7 @@ export default function Offline({ route: [kind, seq] }) {
 /** The form with an edit that was not applied. @param {{ seq: number }} properties */
 function Correction({ seq }) {
   const load = async () => {
-    const outcome = (await copy?.outcomes())?.find((it) => it.seq === seq);
+    const outcome = (await copy?.outcomes())?.find((outcome) => outcome.seq === seq);
     if (!outcome) throw new Error(t.errors["not-found"]);
     // A new contact can be corrected without a node.
     const found = await readContact(outcome.edit.key).catch((error) =>

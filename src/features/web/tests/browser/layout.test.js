@@ -23,7 +23,7 @@ test("the page draws the partitions of each node, and says which cannot be reach
     await strip.getByText(`${owns.length} stored`).waitFor();
     const shapes = await strip
       .locator("rect")
-      .evaluateAll((all) => all.map((it) => `${it.getAttribute("x")}+${it.getAttribute("width")}`));
+      .evaluateAll((all) => all.map((rect) => `${rect.getAttribute("x")}+${rect.getAttribute("width")}`));
     assert.deepEqual(shapes, [`${x}+${owns.length}`]);
     x += owns.length;
   }

@@ -28,13 +28,15 @@ for (const allowed of ["none", "the office", "all members"]) {
     t.after(() => context.close());
     /** @type {Set<string>} The origin and the access token of each request. */
     const sent = new Set();
-    page.on("request", (it) => sent.add(`${new URL(it.url()).origin} ${it.headers().authorization?.split(" ")[1]}`));
+    page.on("request", (request) =>
+      sent.add(`${new URL(request.url()).origin} ${request.headers().authorization?.split(" ")[1]}`),
+    );
     await page.goto(`${home.url}/#/cluster`);
     await page.getByText(laptop.http).waitFor();
     await until(() => page.evaluate(async () => Boolean(await caches.match("/"))), "the page is cached");
 
     await laptop.kill();
-    const isGone = (/** @type {{ name: string, alive: boolean }} */ it) => it.name === laptop.name && !it.alive;
+    const isGone = (/** @type {{ name: string, alive: boolean }} */ member) => member.name === laptop.name && !member.alive;
     await until(async () => (await admin.cluster.status()).members.some(isGone), "the laptop is gone");
     await admin.cluster.remove((await admin.cluster.status()).members.find(isGone)?.replica ?? "");
     const stolen = admin.token;

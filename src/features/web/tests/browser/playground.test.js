@@ -20,7 +20,7 @@ async function open(context, ...flags) {
   const shows = (number, expected) =>
     until(async () => {
       const fields = node(number).locator("input:not([placeholder]), output");
-      return (await fields.evaluateAll((all) => all.map((/** @type {any} */ it) => it.value).join("|"))) === expected;
+      return (await fields.evaluateAll((all) => all.map((/** @type {any} */ input) => input.value).join("|"))) === expected;
     }, `node-${number} shows ${expected}`);
   return { page, errors, node, click, shows };
 }
