@@ -1,6 +1,7 @@
 //! Session tokens. A client joins them when responses arrive out of order.
 
 mod moment;
+mod packed_writes;
 mod partition;
 mod token;
 pub mod token_text;

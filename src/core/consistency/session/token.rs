@@ -12,11 +12,11 @@
 use std::collections::BTreeMap;
 
 use grapevine_crdt::raw::{Dot, Origin, Seq, Timestamp, VersionVector};
-use serde::{Deserialize, Serialize};
+use grapevine_util::codec;
 
 use super::{
-    Moment, PartitionId,
-    token_text::{self, InvalidOpaqueToken, PackedVectors},
+    Moment, PartitionId, packed_writes,
+    token_text::{self, InvalidOpaqueToken},
 };
 
 const FORMAT: u8 = 1;
@@ -51,47 +51,57 @@ pub struct SessionToken {
     time: Option<Timestamp>,
 }
 
-#[derive(Serialize, Deserialize)]
-struct EncodedSessionToken {
-    writes: PackedVectors,
-    moments: Vec<Moment>,
-}
-
 impl SessionToken {
     /// Reads the text that [`Self::to_text`] writes.
     pub fn from_text(text: &str) -> Result<Self, InvalidOpaqueToken> {
-        let (stored, time): (EncodedSessionToken, _) =
-            match token_text::read(FORMAT, text, MAX_SESSION_TOKEN_BYTES) {
-                Ok(stored) => (stored, None),
-                Err(_) => token_text::read(TIMED_FORMAT, text, MAX_SESSION_TOKEN_BYTES)?,
-            };
-        let moments = stored.moments.into_iter();
-        let mut token = Self {
-            writes: Vec::new(),
-            time,
-            moments: moments.map(|moment| (moment.origin, moment)).collect(),
+        let bytes = token_text::from_base64(text, MAX_SESSION_TOKEN_BYTES)?;
+        Self::decode(&bytes).ok_or(InvalidOpaqueToken::Unreadable)
+    }
+
+    fn decode(bytes: &[u8]) -> Option<Self> {
+        let (format, body) = bytes.split_first()?;
+        let mut token = Self::default();
+        // A write that is alone in its partition takes at least 4 bytes.
+        token.writes.reserve(body.len() / 4);
+        let rest = packed_writes::decode(body, |partition, dot| token.push(partition, dot))?;
+        let (moments, time): (Vec<Moment>, Option<Timestamp>) = match *format {
+            FORMAT => (codec::decode(rest).ok()?, None),
+            TIMED_FORMAT => codec::decode(rest).ok()?,
+            _ => return None,
         };
-        for (partition, dots) in stored.writes.unpack()? {
-            dots.for_each(|dot| token.insert(partition, dot));
+        token.time = time;
+        for moment in moments {
+            token.insert_moment(moment);
         }
-        Ok(token)
+        Some(token)
+    }
+
+    /// Like [`Self::insert`], but needs no search if the write sorts after all others.
+    fn push(&mut self, partition: PartitionId, dot: Dot) {
+        let is_last = self
+            .writes
+            .last()
+            .is_none_or(|(id, last)| (*id, last.replica) < (partition, dot.replica));
+        if is_last && dot.seq > Seq::ZERO {
+            self.writes.push((partition, dot));
+        } else {
+            self.insert(partition, dot);
+        }
     }
 
     /// Writes the token as text, in visible ASCII that needs no escaping in a URL.
     #[must_use]
     pub fn to_text(&self) -> String {
-        let entry = |(_, dot): &(PartitionId, Dot)| (dot.replica, dot.seq);
-        let partitions = self.writes.chunk_by(|one, next| one.0 == next.0);
-        let stored = EncodedSessionToken {
-            writes: PackedVectors::pack(
-                partitions.map(|writes| (writes[0].0, writes.iter().map(entry))),
-            ),
-            moments: self.moments().collect(),
+        let mut bytes = Vec::with_capacity(MAX_SESSION_TOKEN_BYTES);
+        bytes.push(self.time.map_or(FORMAT, |_| TIMED_FORMAT));
+        packed_writes::encode(&self.writes, &mut bytes);
+        let moments: Vec<Moment> = self.moments().collect();
+        let result = match self.time {
+            Some(_) => codec::encode_into(&(moments, self.time), &mut bytes),
+            None => codec::encode_into(&moments, &mut bytes),
         };
-        match self.time {
-            Some(_) => token_text::write(TIMED_FORMAT, &(stored, self.time)),
-            None => token_text::write(FORMAT, &stored),
-        }
+        result.expect("a token is far below the size limit of the codec");
+        token_text::to_base64(&bytes)
     }
 
     /// Returns an upper bound of the timestamps of the session's writes. Only a sharded cluster
@@ -211,6 +221,27 @@ mod tests {
             "AQIBAQEBAQEBAQEBAQEBAQEBAgICAgICAgICAgICAgICAgIHAQADyAEB-ywBAQMDAwMDAwAAAAAACQ"
         );
         assert_eq!(SessionToken::from_text(&text), Ok(token));
+    }
+
+    #[test]
+    fn the_time_follows_the_rest_of_a_token() {
+        let time = Timestamp::from_unix_ms(1_000);
+        let mut token = SessionToken::default();
+        token.observe(time);
+        let empty_lists = [0_u8; 3];
+        let text = token_text::write(TIMED_FORMAT, &(empty_lists, Some(time)));
+        assert_eq!(token.to_text(), text);
+        assert_eq!(SessionToken::from_text(&text), Ok(token));
+    }
+
+    #[test]
+    fn the_writes_of_a_forged_token_are_sorted_and_merged() {
+        let entries = vec![(0_usize, 3_u64), (0, 5), (1, 4), (2, 0)];
+        let replicas = vec![[2_u8; 16], [1; 16], [3; 16]];
+        let stored = (replicas, vec![(7_u8, entries)], Vec::<Moment>::new());
+        let token = SessionToken::from_text(&token_text::write(FORMAT, &stored)).expect("a token");
+        let dots: Vec<_> = token.writes().map(|(_, dot)| dot).collect();
+        assert_eq!(dots, [dot(1, 4), dot(2, 5)]);
     }
 
     #[test]

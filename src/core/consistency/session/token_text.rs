@@ -74,6 +74,10 @@ impl PackedVectors {
 pub fn write<T: Serialize>(format: u8, value: &T) -> String {
     let bytes = codec::encode_versioned(format, value)
         .expect("a token is far below the size limit of the codec");
+    to_base64(&bytes)
+}
+
+pub(super) fn to_base64(bytes: &[u8]) -> String {
     URL_SAFE_NO_PAD.encode(bytes)
 }
 
@@ -83,12 +87,16 @@ pub fn read<T: DeserializeOwned>(
     text: &str,
     max_bytes: usize,
 ) -> Result<T, InvalidOpaqueToken> {
+    let bytes = from_base64(text, max_bytes)?;
+    codec::decode_versioned(format, &bytes).map_err(|_| InvalidOpaqueToken::Unreadable)
+}
+
+pub(super) fn from_base64(text: &str, max_bytes: usize) -> Result<Vec<u8>, InvalidOpaqueToken> {
     let max_chars = max_bytes.div_ceil(3) * 4;
     if text.len() > max_chars {
         return Err(InvalidOpaqueToken::TooLong(max_chars));
     }
-    let bytes = URL_SAFE_NO_PAD
+    URL_SAFE_NO_PAD
         .decode(text)
-        .map_err(|_| InvalidOpaqueToken::Unreadable)?;
-    codec::decode_versioned(format, &bytes).map_err(|_| InvalidOpaqueToken::Unreadable)
+        .map_err(|_| InvalidOpaqueToken::Unreadable)
 }
