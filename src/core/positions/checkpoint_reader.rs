@@ -9,7 +9,8 @@ use std::{
 };
 
 use grapevine_model::{
-    Checkpoint, CheckpointKey, Cut, EntityId, Horizon, Moment, Origin, PartitionId, StoredWrites,
+    Checkpoint, CheckpointKey, Cut, EntityId, Horizon, Moment, Origin, PartitionId, PartitionSet,
+    StoredWrites,
 };
 use grapevine_store::{Rows, State, StoreError, read_entity};
 
@@ -23,7 +24,42 @@ const MAX_CUTS: usize = 8;
 pub struct CheckpointReader {
     writes: Mutex<StoredWrites>,
     /// A cache of the exact cuts of checkpoints. The newest entry is at the front.
-    cuts: Mutex<VecDeque<(EntityId, Arc<Cut>)>>,
+    cuts: Mutex<VecDeque<CachedCut>>,
+}
+
+/// The exact cut of the checkpoint `id`, which records `moment`.
+#[derive(Debug)]
+struct CachedCut {
+    id: EntityId,
+    moment: Moment,
+    cut: Arc<Cut>,
+    /// The last state that had all writes of the cut.
+    verified_state: Option<State>,
+}
+
+impl CachedCut {
+    /// Returns true if `state` has all writes of the cut.
+    ///
+    /// A session asks this in each request, so the check skips the partitions that `state` shares
+    /// with the verified state. Shared partitions are immutable, so the result is also correct for
+    /// an older snapshot, or after a vector has fallen.
+    fn verify(&mut self, state: &State) -> bool {
+        let is_stored = match &self.verified_state {
+            Some(verified) => has_writes(state, &self.cut, state.unshared_partitions(verified)),
+            None => has_writes(state, &self.cut, PartitionId::all()),
+        };
+        if is_stored {
+            self.verified_state = Some(state.clone());
+        }
+        is_stored
+    }
+}
+
+/// Returns true if `state` has the writes of `cut` to the user data in `partitions`.
+fn has_writes(state: &State, cut: &Cut, partitions: impl Iterator<Item = PartitionId>) -> bool {
+    partitions
+        .filter(|id| PartitionSet::USER.contains(*id))
+        .all(|id| state.partition(id).vector.includes(cut.vector(id)))
 }
 
 impl CheckpointReader {
@@ -40,11 +76,12 @@ impl CheckpointReader {
         &self,
         rows: &dyn Rows,
         state: &State,
+        origin: Origin,
         id: &EntityId,
     ) -> Result<Option<(Arc<Cut>, bool)>, StoreError> {
         let cuts = || self.cuts.lock().unwrap_or_else(PoisonError::into_inner);
-        if let Some((_, cut)) = cuts().iter().find(|(cached, _)| cached == id) {
-            return Ok(Some((Arc::clone(cut), true)));
+        if let Some(cached) = cuts().iter().find(|cached| cached.id == *id) {
+            return Ok(Some((Arc::clone(&cached.cut), true)));
         }
         let Some(checkpoint) = read_entity(rows, id)?.as_ref().and_then(Checkpoint::read) else {
             return Ok(None);
@@ -52,8 +89,13 @@ impl CheckpointReader {
         let ours = self.writes(state);
         let cut = Arc::new(checkpoint.cut(&ours));
         let is_exact = checkpoint.is_explained_by(&ours);
-        if is_exact {
-            cuts().push_front((id.clone(), Arc::clone(&cut)));
+        if is_exact && let Some((_, CheckpointKey { group, .. })) = Checkpoint::read_key(id.key()) {
+            cuts().push_front(CachedCut {
+                id: id.clone(),
+                moment: Moment { origin, group },
+                cut: Arc::clone(&cut),
+                verified_state: None,
+            });
             cuts().truncate(MAX_CUTS);
         }
         Ok(Some((cut, is_exact)))
@@ -73,7 +115,7 @@ impl CheckpointReader {
             return Ok(None);
         };
         let cut = self
-            .read(rows, state, &last)?
+            .read(rows, state, moment.origin, &last)?
             .map(|(cut, _)| Arc::unwrap_or_clone(cut));
         Ok(cut.filter(|cut| retains_deletions(state, horizon, cut)))
     }
@@ -91,7 +133,7 @@ impl CheckpointReader {
         let [from, to] = Checkpoint::keys_from(moment);
         let ids = stored_ids(rows, &from, &to)?;
         for id in ids.first().into_iter().chain(ids.last()) {
-            if let Some((cut, true)) = self.read(rows, state, id)?
+            if let Some((cut, true)) = self.read(rows, state, moment.origin, id)?
                 && accepts(&cut)
             {
                 return Ok(Some(cut));
@@ -107,20 +149,17 @@ impl CheckpointReader {
         state: &State,
         moment: Moment,
     ) -> Result<bool, StoreError> {
-        let is_stored = |cut: &Cut| {
-            PartitionId::user_partitions()
-                .all(|id| state.partition(id).vector.includes(cut.vector(id)))
-        };
         // Any later checkpoint covers the moment, so many sessions can share the newest one.
-        let [from, to] = Checkpoint::keys_from(moment);
-        let cuts = self.cuts.lock().unwrap_or_else(PoisonError::into_inner);
-        let later = cuts
-            .iter()
-            .find(|(id, _)| (&*from..&*to).contains(&id.key()));
-        let later = later.map(|(_, cut)| Arc::clone(cut));
+        let mut cuts = self.cuts.lock().unwrap_or_else(PoisonError::into_inner);
+        let later = cuts.iter_mut().find(|cached| {
+            cached.moment.origin == moment.origin && cached.moment.group >= moment.group
+        });
+        if later.is_some_and(|cached| cached.verify(state)) {
+            return Ok(true);
+        }
         drop(cuts);
-        Ok(later.is_some_and(|cut| is_stored(&cut))
-            || self.cut_after(rows, state, moment, is_stored)?.is_some())
+        let is_stored = |cut: &Cut| has_writes(state, cut, PartitionId::all());
+        Ok(self.cut_after(rows, state, moment, is_stored)?.is_some())
     }
 
     /// Returns a moment whose writes this node is sure to have. It tries `moment` first, and then
@@ -144,5 +183,72 @@ impl CheckpointReader {
         };
         let earlier = Moment { group, ..moment };
         Ok(self.includes(rows, state, earlier)?.then_some(earlier))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use grapevine_crdt::raw::{ReplicaId, Seq};
+    use grapevine_model::PartitionState;
+    use grapevine_store::MemoryRows;
+
+    use super::*;
+
+    fn moment(replica: u8, group: u64) -> Moment {
+        let origin = Origin::from(ReplicaId::from_bytes([replica; 16]));
+        Moment { origin, group }
+    }
+
+    fn with_seq(state: &State, id: PartitionId, seq: u64) -> State {
+        let mut partition = PartitionState::default();
+        partition.advance(ReplicaId::from_bytes([1; 16]), Seq::new(seq));
+        let mut state = state.clone();
+        state.set(id, partition);
+        state
+    }
+
+    fn cached_cut(moment: Moment, state: &State) -> CachedCut {
+        let key = CheckpointKey {
+            group: moment.group,
+            unix_ms: 0,
+        };
+        CachedCut {
+            id: Checkpoint::id(moment.origin, key),
+            moment,
+            cut: Arc::new(state.cut()),
+            verified_state: None,
+        }
+    }
+
+    #[test]
+    fn a_cut_is_verified_again_in_each_partition_that_changes() {
+        for id in PartitionId::user_partitions() {
+            let state = with_seq(&State::default(), id, 5);
+            let behind = with_seq(&state, id, 4);
+            assert_eq!(behind.unshared_partitions(&state).collect::<Vec<_>>(), [id]);
+            let mut cached = cached_cut(moment(1, 9), &state);
+            assert!(!cached.verify(&behind));
+            assert!(cached.verify(&state));
+            assert!(!cached.verify(&behind));
+            assert!(!cached.verify(&behind), "a failure verifies nothing");
+            assert!(cached.verify(&with_seq(&behind, id, 6)));
+        }
+    }
+
+    #[test]
+    fn a_cached_cut_covers_no_later_moment_and_no_other_origin() {
+        let state = State::default();
+        let rows = MemoryRows::default();
+        let reader = CheckpointReader {
+            writes: Mutex::default(),
+            cuts: Mutex::new(VecDeque::from([cached_cut(moment(1, 9), &state)])),
+        };
+        let moments = [moment(1, 8), moment(1, 9), moment(1, 10), moment(2, 9)];
+        let results = moments.map(|moment| {
+            reader
+                .includes(&rows, &state, moment)
+                .expect("rows can be read")
+        });
+        assert_eq!(results, [true, true, false, false]);
     }
 }

@@ -306,14 +306,14 @@ impl Positions {
         let partitions = partitions.intersection(PartitionSet::USER);
         let cut = if self.is_ours(moment) {
             let cached = self.cached_cut(moment, partitions);
-            Some(cached.unwrap_or_else(|| view.state.cut()))
+            Some(Arc::new(cached.unwrap_or_else(|| view.state.cut())))
         } else {
             match self
                 .reader
                 .cut_after(&*view.snapshot, &view.state, moment, |_| true)?
             {
-                None => self.cut_of_expired(&view.snapshot, moment)?,
-                cut => cut.map(Arc::unwrap_or_clone),
+                None => self.cut_of_expired(&view.snapshot, moment)?.map(Arc::new),
+                cut => cut,
             }
         };
         Ok(cut.map(|cut| RequiredWrites::from_vectors(partitions, |id| cut.vector(id))))

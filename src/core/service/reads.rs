@@ -159,7 +159,9 @@ impl Service {
         id: &EntityId,
     ) -> Result<Counter, ServiceError> {
         let partitions = id.partition().into();
-        if let Some(needs) = self.begin_reading(caller, session, partitions).await? {
+        if self.is_sharded()
+            && let Some(needs) = self.begin_reading(caller, session, partitions).await?
+        {
             // A refused client must not learn which partitions are reachable.
             caller.check(id)?;
             let read = vec![Ok(Write::new(id.clone(), CounterCommand::Read))];

@@ -160,9 +160,12 @@ impl Service {
         };
         self.wait_until(caller, |snapshot| {
             let state = snapshot.state();
+            let lacking = token.lacking(|partition| &state.partition(partition).vector);
+            if lacking == 0 {
+                return 0;
+            }
             let mut left = token.clone();
             left.forget(|partition| &state.partition(partition).vector);
-            let lacking = token.lacking(|partition| &state.partition(partition).vector);
             let is_short = left.to_text().len() <= MAX_CHARS_LACKING;
             if is_short { 0 } else { lacking }
         })

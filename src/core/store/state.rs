@@ -67,6 +67,17 @@ impl State {
         PartitionId::all().map(|id| (id, self.partition(id)))
     }
 
+    /// Returns the partitions that may differ in `other`. It compares only pointers: the two states
+    /// share the memory of all other partitions.
+    pub fn unshared_partitions(&self, other: &Self) -> impl Iterator<Item = PartitionId> {
+        let blocks = self.blocks.iter().zip(other.blocks.iter()).enumerate();
+        blocks
+            .filter(|(_, (ours, theirs))| !Arc::ptr_eq(ours, theirs))
+            .flat_map(|(index, _)| index * BLOCK..(index + 1) * BLOCK)
+            .map(|index| PartitionId::new(u8::try_from(index).expect("there are 256 partitions")))
+            .filter(move |id| !Arc::ptr_eq(self.partition(*id), other.partition(*id)))
+    }
+
     /// Returns the partitions that take part in sync, those of the system included.
     #[must_use]
     pub const fn present(&self) -> PartitionSet {
