@@ -14,6 +14,7 @@ mod cluster;
 mod contacts;
 mod cors;
 mod counters;
+mod default_clients;
 mod expiry;
 mod fencing;
 mod hostile_requests;

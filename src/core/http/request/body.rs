@@ -117,10 +117,11 @@ pub(crate) fn parse<T: DeserializeOwned>(
     headers: &HeaderMap,
     bytes: &[u8],
 ) -> Result<Option<T>, Problem> {
-    check_is_json(headers)?;
+    // Many clients call an empty body a form, so its content type means nothing.
     if bytes.is_empty() {
         return Ok(None);
     }
+    check_is_json(headers)?;
     // Every body is an object. Serde would accept a list of the fields too.
     if bytes
         .trim_ascii_start()

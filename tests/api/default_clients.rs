@@ -1,0 +1,50 @@
+//! The requests that HTTP clients send with their default settings, and the rules of RFC 9110.
+
+use crate::support::{
+    responses::{expect, expect_problem, send},
+    server::TestServer,
+};
+
+const INCREMENT: &str = "/v1/counters/visits/increment";
+/// A web page can send these content types without a preflight request.
+const FORM_TYPES: [&str; 3] = [
+    "application/x-www-form-urlencoded",
+    "multipart/form-data; boundary=x",
+    "text/plain;charset=UTF-8",
+];
+
+#[tokio::test]
+async fn the_content_type_is_checked_only_if_there_is_a_body() {
+    let server = TestServer::start().await;
+    for content_type in FORM_TYPES {
+        let post = || {
+            server
+                .request("POST", INCREMENT)
+                .header("content-type", content_type)
+        };
+        expect(send(post().body("")).await, 200).await;
+        let refused = send(post().body(r#"{"by": 2}"#)).await;
+        let problem = expect_problem(refused, 415, Some("Content-Type")).await;
+        assert!(
+            problem
+                .to_string()
+                .contains("Content-Type: application/json")
+        );
+    }
+}
+
+#[tokio::test]
+async fn an_empty_form_of_a_foreign_page_is_refused() {
+    let server = TestServer::start().await;
+    for origin in ["https://evil.example", "null"] {
+        for content_type in FORM_TYPES {
+            let form = server
+                .request("POST", INCREMENT)
+                .header("origin", origin)
+                .header("content-type", content_type);
+            expect_problem(send(form).await, 403, Some("Origin")).await;
+        }
+    }
+    let counter = expect(server.get("/v1/counters/visits").await, 200).await;
+    assert_eq!(counter["value"], 0);
+}
