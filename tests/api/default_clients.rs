@@ -48,3 +48,16 @@ async fn an_empty_form_of_a_foreign_page_is_refused() {
     let counter = expect(server.get("/v1/counters/visits").await, 200).await;
     assert_eq!(counter["value"], 0);
 }
+
+#[tokio::test]
+async fn an_upgrade_to_another_protocol_than_websocket_is_ignored() {
+    let server = TestServer::start().await;
+    for (method, path) in [("GET", "/v1/watch"), ("GET", "/v1/kv"), ("POST", INCREMENT)] {
+        let request = server
+            .request(method, path)
+            .header("connection", "Upgrade, HTTP2-Settings")
+            .header("upgrade", "h2c")
+            .header("http2-settings", "AAEAAEAA");
+        assert_eq!(send(request).await.status(), 200, "{path}");
+    }
+}

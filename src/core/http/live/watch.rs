@@ -12,7 +12,7 @@ use axum::{
         FromRequestParts as _,
         ws::{CloseFrame, Message, Utf8Bytes, WebSocket, WebSocketUpgrade, close_code},
     },
-    http::{HeaderMap, header},
+    http::HeaderMap,
 };
 use grapevine_model::{Collection, Since, Topic};
 use grapevine_server::ConnectionPermit;
@@ -24,7 +24,7 @@ use super::events;
 use crate::{
     openapi::describe::TopicPath,
     problem::Problem,
-    request::{ApiRequest, ApiResult, Path},
+    request::{ApiRequest, ApiResult, Path, header_lookup},
     topics::read_time,
 };
 
@@ -123,7 +123,7 @@ pub(crate) async fn watch(mut request: ApiRequest<WatchQuery>) -> ApiResult {
     };
     let permit = request.parts.extensions.remove::<Arc<ConnectionPermit>>();
     let upgrade = WebSocketUpgrade::from_request_parts(&mut request.parts, &()).await;
-    let is_upgrade = request.headers().contains_key(header::UPGRADE);
+    let is_upgrade = header_lookup::is_websocket_upgrade(request.headers());
     let upgrade = is_upgrade.then_some(upgrade).transpose();
     let upgrade =
         upgrade.map_err(|rejection| Problem::malformed("Upgrade", rejection.body_text()))?;

@@ -10,7 +10,7 @@ use axum::{
     http::{
         HeaderMap, HeaderValue, Method, Uri,
         header::{
-            ACCEPT_ENCODING, AUTHORIZATION, CONTENT_ENCODING, HOST, ORIGIN, RETRY_AFTER, UPGRADE,
+            ACCEPT_ENCODING, AUTHORIZATION, CONTENT_ENCODING, HOST, ORIGIN, RETRY_AFTER,
             WWW_AUTHENTICATE,
         },
         request::Parts,
@@ -177,7 +177,7 @@ impl HttpState {
         let Some(origin) = header_lookup::first(headers, &ORIGIN) else {
             return false;
         };
-        if method.is_safe() && !headers.contains_key(UPGRADE) {
+        if method.is_safe() && !header_lookup::is_websocket_upgrade(headers) {
             return false;
         }
         let host = headers.get(HOST).map(HeaderValue::as_bytes);

@@ -2,7 +2,7 @@
 //!
 //! A request has few headers, so comparing their names costs less than hashing the wanted one.
 
-use axum::http::{HeaderMap, HeaderName, HeaderValue};
+use axum::http::{HeaderMap, HeaderName, HeaderValue, header::UPGRADE};
 
 /// A header that may have only one value has several.
 pub(crate) struct RepeatedHeader;
@@ -28,4 +28,11 @@ pub(crate) fn single<'a>(
         Some(_) if headers.get_all(name).iter().count() > 1 => Err(RepeatedHeader),
         value => Ok(value.map(|value| value.to_str().unwrap_or_default())),
     }
+}
+
+/// Returns true if a request asks for a WebSocket. The server ignores other upgrades, such as the
+/// `h2c` that Java offers (RFC 9110, section 7.8).
+pub(crate) fn is_websocket_upgrade(headers: &HeaderMap) -> bool {
+    first(headers, &UPGRADE)
+        .is_some_and(|value| value.as_bytes().eq_ignore_ascii_case(b"websocket"))
 }
