@@ -5,7 +5,7 @@ use std::{convert::Infallible, future::Future, time::Duration};
 
 use axum::{
     body::Body,
-    http::{HeaderValue, Request, Response, header::HOST},
+    http::{HeaderValue, Method, Request, Response, header::HOST},
 };
 use hyper::{body::Incoming, server::conn::http2, service::service_fn};
 use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
@@ -45,10 +45,18 @@ pub(super) async fn serve<S, A, F>(
 {
     let progress = Progress::new();
     let requests = progress.clone();
-    let handler = move |request| {
+    let handler = move |request: Request<Incoming>| {
+        let is_head = request.method() == Method::HEAD;
         let tracked = requests.begin();
         let response_future = handler(with_host(request));
-        async move { Ok::<_, Infallible>(response_future.await?.map(|body| tracked.with(body))) }
+        async move {
+            let mut response = response_future.await?;
+            // hyper omits the body only in HTTP/1. In HTTP/2 it would be a protocol error.
+            if is_head {
+                *response.body_mut() = Body::empty();
+            }
+            Ok::<_, Infallible>(response.map(|body| tracked.with(body)))
+        }
     };
     let stalled = async |limit: Duration| {
         while let Some(left) = limit.checked_sub(progress.waited()) {
@@ -105,6 +113,29 @@ mod tests {
 
     const PATIENCE: Duration = Duration::from_secs(2);
     const DEADLINE: Duration = Duration::from_secs(30);
+
+    #[tokio::test]
+    async fn a_response_to_head_has_no_body_and_no_connection_header() {
+        let (near, far) = duplex(4_096);
+        let handler = |_| async {
+            let refusal = Response::builder()
+                .status(400)
+                .header("connection", "close");
+            Ok(refusal.body(Body::from("refused")).expect("a response"))
+        };
+        tokio::spawn(serve(near, handler, CancellationToken::new(), DEADLINE));
+        let builder = Builder::new(TokioExecutor::new());
+        let handshake = builder.handshake(TokioIo::new(far));
+        let (mut client, connection) = handshake.await.expect("it speaks HTTP/2");
+        tokio::spawn(connection);
+        let request = Request::head("https://here/")
+            .body(Body::empty())
+            .expect("a request");
+        let response = client.send_request(request).await.expect("a response");
+        assert!(!response.headers().contains_key("connection"));
+        let body = response.into_body().collect().await;
+        assert!(body.expect("no protocol error").to_bytes().is_empty());
+    }
 
     #[tokio::test]
     async fn a_quiet_stream_stays_open_and_silent_or_stalled_clients_are_disconnected() {
