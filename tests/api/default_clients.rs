@@ -1,5 +1,10 @@
 //! The requests that HTTP clients send with their default settings, and the rules of RFC 9110.
 
+use tokio::{
+    io::{AsyncReadExt as _, AsyncWriteExt as _},
+    net::TcpStream,
+};
+
 use crate::support::{
     responses::{expect, expect_problem, send},
     server::TestServer,
@@ -59,5 +64,31 @@ async fn an_upgrade_to_another_protocol_than_websocket_is_ignored() {
             .header("upgrade", "h2c")
             .header("http2-settings", "AAEAAEAA");
         assert_eq!(send(request).await.status(), 200, "{path}");
+    }
+}
+
+#[tokio::test]
+async fn a_request_names_exactly_one_host() {
+    let server = TestServer::start().await;
+    for (head, status) in [
+        ("/v1/kv HTTP/1.0", "200"),
+        ("/v1/kv HTTP/1.1", "400"),
+        ("/v1/kv HTTP/1.1\r\nHost: a\r\nHost: b", "400"),
+        ("/v1/kv HTTP/1.1\r\nHost: a b", "400"),
+        ("/v1/kv? HTTP/1.1\r\nHOST: LOCALHOST", "200"),
+        ("http://a/v1/kv HTTP/1.1\r\nHost: evil.example", "200"),
+        ("http://evil.example/v1/kv HTTP/1.1\r\nHost: a", "421"),
+    ] {
+        let mut stream = TcpStream::connect(server.http.address)
+            .await
+            .expect("the server listens");
+        let request = format!("GET {head}\r\nConnection: close\r\n\r\n");
+        stream
+            .write_all(request.as_bytes())
+            .await
+            .expect("the connection is open");
+        let mut response = String::new();
+        stream.read_to_string(&mut response).await.expect("a text");
+        assert_eq!(response.split(' ').nth(1), Some(status), "{head}");
     }
 }

@@ -9,6 +9,7 @@ pub(super) mod client_address;
 pub(super) mod cors;
 mod departure;
 pub(super) mod headers;
+mod host;
 pub(super) mod http2;
 pub(super) mod in_process;
 pub(super) mod meter;
@@ -191,6 +192,9 @@ async fn handle_request(
         client,
         permit,
     } = &*context;
+    if let Err(problem) = host::normalize(&mut request) {
+        return Ok(problem.into_response());
+    }
     if request.body().is_end_stream() {
         permit.mark_busy();
     } else {

@@ -5,7 +5,7 @@ use std::{convert::Infallible, future::Future, time::Duration};
 
 use axum::{
     body::Body,
-    http::{HeaderValue, Method, Request, Response, header::HOST},
+    http::{Method, Request, Response},
 };
 use hyper::{body::Incoming, server::conn::http2, service::service_fn};
 use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
@@ -48,7 +48,7 @@ pub(super) async fn serve<S, A, F>(
     let handler = move |request: Request<Incoming>| {
         let is_head = request.method() == Method::HEAD;
         let tracked = requests.begin();
-        let response_future = handler(with_host(request));
+        let response_future = handler(request);
         async move {
             let mut response = response_future.await?;
             // hyper omits the body only in HTTP/1. In HTTP/2 it would be a protocol error.
@@ -87,16 +87,6 @@ pub(super) async fn serve<S, A, F>(
     if let Err(error) = ended {
         tracing::debug!(%error, "an HTTP/2 connection ended early");
     }
-}
-
-/// Adds the header `Host`, in place of which HTTP/2 has `:authority`.
-fn with_host<B>(mut request: Request<B>) -> Request<B> {
-    let authority = request.uri().authority();
-    let host = authority.and_then(|host| HeaderValue::from_str(host.as_str()).ok());
-    if let Some(host) = host {
-        request.headers_mut().insert(HOST, host);
-    }
-    request
 }
 
 #[cfg(test)]
