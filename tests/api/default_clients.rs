@@ -6,7 +6,7 @@ use tokio::{
 };
 
 use crate::support::{
-    responses::{expect, expect_problem, send},
+    responses::{etag, expect, expect_problem, send},
     server::TestServer,
 };
 
@@ -91,4 +91,14 @@ async fn a_request_names_exactly_one_host() {
         stream.read_to_string(&mut response).await.expect("a text");
         assert_eq!(response.split(' ').nth(1), Some(status), "{head}");
     }
+}
+
+#[tokio::test]
+async fn empty_elements_in_a_list_of_tags_are_ignored() {
+    let server = TestServer::start().await;
+    let put = || server.request("PUT", "/v1/kv/a").body("x");
+    let tag = etag(&send(put()).await);
+    expect(send(put().header("if-match", ",")).await, 412).await;
+    let tags = format!(", {tag}, ,");
+    expect(send(put().header("if-match", tags)).await, 204).await;
 }

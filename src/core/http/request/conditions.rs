@@ -82,6 +82,11 @@ fn read_tags(name: &HeaderName, text: &str) -> Result<Tags, ServiceError> {
     }
     let mut tags = Vec::new();
     while !rest.is_empty() {
+        // A list may have empty elements (RFC 9110, section 5.6.1.2).
+        if let Some(more) = rest.strip_prefix(',') {
+            rest = more.trim_start();
+            continue;
+        }
         let weak = rest.strip_prefix("W/");
         let quoted = weak.unwrap_or(rest);
         let opaque = quoted.strip_prefix('"').ok_or_else(malformed)?;
@@ -95,11 +100,9 @@ fn read_tags(name: &HeaderName, text: &str) -> Result<Tags, ServiceError> {
             text: tag.to_owned(),
         });
         rest = after.trim_start();
-        rest = match rest.strip_prefix(',') {
-            Some(more) => more.trim_start(),
-            None if rest.is_empty() => rest,
-            None => return Err(malformed()),
-        };
+        if !rest.is_empty() && !rest.starts_with(',') {
+            return Err(malformed());
+        }
     }
     Ok(Tags::Listed(tags))
 }
