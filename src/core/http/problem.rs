@@ -24,6 +24,9 @@ const RETRY_AFTER_S: HeaderValue = HeaderValue::from_static("1");
 /// RFC 6750, section 3.
 const INSUFFICIENT_SCOPE: HeaderValue =
     HeaderValue::from_static("Bearer realm=\"grapevine\", error=\"insufficient_scope\"");
+/// Each 401 needs a challenge (RFC 9110, section 15.5.2). This is the default.
+pub(crate) const INVALID_TOKEN: HeaderValue =
+    HeaderValue::from_static("Bearer realm=\"grapevine\", error=\"invalid_token\"");
 
 /// An extension of the response to a wrong body or method: its JSON, which gets a suggestion.
 #[derive(Clone)]
@@ -164,6 +167,11 @@ impl IntoResponse for Problem {
             headers.insert(header::RETRY_AFTER, RETRY_AFTER_S);
         }
         headers.extend(own_headers);
+        if status == StatusCode::UNAUTHORIZED {
+            headers
+                .entry(header::WWW_AUTHENTICATE)
+                .or_insert(INVALID_TOKEN);
+        }
         if let Some(id) = id {
             request_id::put(&id, headers);
         }
@@ -253,3 +261,14 @@ macro_rules! problem_from {
 }
 
 problem_from!(InvalidField, InvalidTopic);
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn each_401_has_a_challenge() {
+        let response = Problem::new(ProblemKind::Unauthorized, "revoked").into_response();
+        assert!(response.headers().contains_key(header::WWW_AUTHENTICATE));
+    }
+}

@@ -25,7 +25,7 @@ use grapevine_service::{
 
 use crate::{
     policy::{Credentials, Policy},
-    problem::{Problem, ProblemKind},
+    problem::{INVALID_TOKEN, Problem, ProblemKind},
     request::header_lookup,
     server::request_id,
     state::HttpState,
@@ -33,8 +33,6 @@ use crate::{
 
 /// RFC 6750, section 3.
 const CHALLENGE: HeaderValue = HeaderValue::from_static("Bearer realm=\"grapevine\"");
-const INVALID_TOKEN: HeaderValue =
-    HeaderValue::from_static("Bearer realm=\"grapevine\", error=\"invalid_token\"");
 /// Some programs know only this scheme (RFC 7617). The password is the access token.
 const PASSWORD: HeaderValue =
     HeaderValue::from_static("Basic realm=\"grapevine\", charset=\"UTF-8\"");
