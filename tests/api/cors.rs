@@ -1,5 +1,8 @@
 //! Requests from web pages: an allowed origin may read the responses, others may not.
 
+use reqwest::Response;
+use serde_json::Value;
+
 use crate::support::{
     responses::{expect, send},
     server::TestServer,
@@ -58,4 +61,46 @@ async fn a_preflight_request_is_answered() {
             .headers()
             .contains_key("access-control-allow-origin")
     );
+}
+
+#[tokio::test]
+async fn a_page_may_use_each_header_of_the_api_description() {
+    let server = TestServer::start().await;
+    let description = expect(server.get("/openapi.json").await, 200).await;
+    let mut allowed = vec!["Authorization", "Content-Type", "traceparent"];
+    let mut exposed = vec!["Content-Disposition", "WWW-Authenticate", "X-Request-Id"];
+    for operation in members(&description["paths"]).flat_map(members) {
+        for parameter in operation["parameters"].as_array().into_iter().flatten() {
+            if parameter["in"] == "header" {
+                allowed.push(parameter["name"].as_str().expect("a name"));
+            }
+        }
+        for response in members(&operation["responses"]) {
+            if let Some(headers) = response["headers"].as_object() {
+                exposed.extend(headers.keys().map(String::as_str));
+            }
+        }
+    }
+    assert!(allowed.contains(&"If-Match") && exposed.contains(&"ETag"));
+
+    let request = |method: &str| server.request(method, "/v1/kv").header("Origin", ALLOWED);
+    let preflight = send(request("OPTIONS").header("Access-Control-Request-Method", "GET")).await;
+    assert_lists(&preflight, "access-control-allow-headers", &allowed);
+    let response = send(request("GET")).await;
+    assert_lists(&response, "access-control-expose-headers", &exposed);
+}
+
+fn members(object: &Value) -> impl Iterator<Item = &Value> {
+    object
+        .as_object()
+        .into_iter()
+        .flat_map(serde_json::Map::values)
+}
+
+fn assert_lists(response: &Response, header: &str, names: &[&str]) {
+    let list = response.headers()[header].to_str().expect("ASCII");
+    for name in names {
+        let is_listed = list.split(", ").any(|item| item.eq_ignore_ascii_case(name));
+        assert!(is_listed, "{header} lacks {name}");
+    }
 }

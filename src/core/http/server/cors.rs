@@ -27,11 +27,11 @@ const METHODS: HeaderValue = HeaderValue::from_static("GET, HEAD, POST, PUT, PAT
 const REQUEST_HEADERS: HeaderValue = HeaderValue::from_static(
     "Authorization, Content-Type, If-Match, If-None-Match, Idempotency-Key, Grapevine-Token, \
      Grapevine-Lease, Grapevine-Fencing-Token, Grapevine-Write-Concern, Grapevine-Skip-Damaged, \
-     Last-Event-ID, X-Request-Id",
+     Grapevine-File-Key, Last-Event-ID, X-Request-Id, Accept, traceparent, tracestate",
 );
 const EXPOSED: HeaderValue = HeaderValue::from_static(
     "ETag, Location, Retry-After, Allow, Grapevine-Token, Grapevine-Expires, Idempotent-Replayed, \
-     WWW-Authenticate, X-Request-Id",
+     WWW-Authenticate, X-Request-Id, Content-Disposition, Accept-Encoding",
 );
 /// How long a browser may cache the response to a preflight request, in seconds.
 const MAX_AGE_S: HeaderValue = HeaderValue::from_static("86400");
