@@ -11,6 +11,7 @@ mod carddav;
 mod client;
 mod closing;
 mod cluster;
+mod compression;
 mod contacts;
 mod cors;
 mod counters;

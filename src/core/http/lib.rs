@@ -11,6 +11,7 @@
 pub mod batch;
 mod bundle;
 mod cluster;
+mod compression;
 mod counters;
 mod docs;
 mod kv;
@@ -38,6 +39,7 @@ mod topics;
 mod unbind;
 mod write_headers;
 
+pub use compression::{accepts_gzip, compressible};
 pub use path_prefix::path_prefix;
 pub use policy::{Credentials, Policy};
 pub use routes::{FeatureRoutes, Routes};

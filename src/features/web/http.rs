@@ -18,7 +18,7 @@ use axum::{
 };
 use flate2::{Compression, write::GzEncoder};
 use grapevine_http::{
-    FeatureRoutes, Policy, Routes,
+    FeatureRoutes, Policy, Routes, accepts_gzip,
     problem::Problem,
     request::{ApiResult, Path, conditions},
 };
@@ -131,9 +131,7 @@ fn respond(name: &str, headers: &HeaderMap, requested: Option<&str>) -> ApiResul
         Cow::Borrowed(data) => Bytes::from_static(data),
         Cow::Owned(data) => data.into(),
     };
-    let accepted = headers.get(header::ACCEPT_ENCODING);
-    let accepted = accepted.and_then(|codings| codings.to_str().ok());
-    let gzip = accepted.is_some_and(|codings| codings.contains("gzip"));
+    let gzip = accepts_gzip(headers);
     let body = if gzip { compressed(&plain) } else { plain };
     let preconditions = conditions::read(headers)?;
     let full = || Response::new(Body::from(body.clone()));

@@ -7,6 +7,7 @@ use utoipa::IntoParams;
 
 use super::watch::{read_filter, read_position};
 use crate::{
+    compression::compressible,
     openapi::describe::SessionTokenHeader,
     request::{ApiRequest, ApiResult, Limit, ok_json},
 };
@@ -55,5 +56,5 @@ pub(crate) async fn get(request: ApiRequest<ChangesQuery>) -> ApiResult {
     let changes = request
         .state
         .changes(&request.caller, &request.session, filter, since, limit);
-    ok_json(&changes.await?)
+    ok_json(&changes.await?).map(compressible)
 }

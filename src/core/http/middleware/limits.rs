@@ -15,6 +15,7 @@ use tokio::time::{Instant, timeout_at};
 
 use super::authorization::Admission;
 use crate::{
+    compression::{self, ENCODER_BYTES},
     live::events::is_live,
     policy::Policy,
     problem::{Problem, ProblemKind},
@@ -98,12 +99,14 @@ fn limit_body(
     Some(limits)
 }
 
-/// Reserves memory for a response while its client reads it.
+/// Reserves memory for a response while its client reads it. It also starts the compression,
+/// because an encoder needs memory too.
 pub(super) struct ResponseLimit {
     /// `None` if the connection belongs to the server of an embedding program.
     permit: Option<Arc<ConnectionPermit>>,
     is_read: bool,
     shares_connection: bool,
+    accepts_gzip: bool,
 }
 
 impl ResponseLimit {
@@ -112,23 +115,32 @@ impl ResponseLimit {
             permit: request.extensions().get().cloned(),
             is_read: request.method().is_safe(),
             shares_connection: request.version() == Version::HTTP_2,
+            accepts_gzip: compression::accepts_gzip(request.headers()),
         }
     }
 
     pub(super) async fn apply(
         self,
         state: &HttpState,
-        response: Response,
+        mut response: Response,
         caller: Option<Caller>,
     ) -> Response {
-        if (is_small(&response) && !self.shares_connection) || is_live(&response) {
+        let uses_gzip = compression::negotiate(&mut response, self.accepts_gzip);
+        if (is_small(&response) && !self.shares_connection && !uses_gzip) || is_live(&response) {
             return response;
         }
+        let encode = |plain: Response| {
+            if uses_gzip {
+                compression::compress(plain)
+            } else {
+                plain
+            }
+        };
         let is_anonymous = caller.is_none();
         // A write may have revoked its own token, and its response has the next one.
         let caller = caller.filter(|_| self.is_read || !is_small(&response));
         let Some(permit) = &self.permit else {
-            return response.map(|body| Body::new(AuthorizedBody::new(body, caller)));
+            return encode(response.map(|body| Body::new(AuthorizedBody::new(body, caller))));
         };
         let memory = if is_anonymous {
             // A stranger cannot keep its permit by reading slowly.
@@ -137,9 +149,10 @@ impl ResponseLimit {
         } else {
             &state.response_memory
         };
-        reserve_memory(memory, response, caller, permit)
-            .await
-            .unwrap_or_else(|error| {
+        let extra_bytes = if uses_gzip { ENCODER_BYTES } else { 0 };
+        match reserve_memory(memory, response, extra_bytes, caller, permit).await {
+            Ok(response) => encode(response),
+            Err(error) => {
                 // A write has happened; only its response is lost.
                 let kind = if self.is_read {
                     ProblemKind::Overloaded
@@ -147,6 +160,7 @@ impl ResponseLimit {
                     ProblemKind::Timeout
                 };
                 Problem::new(kind, error.to_string()).into_response()
-            })
+            }
+        }
     }
 }

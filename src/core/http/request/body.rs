@@ -8,6 +8,7 @@ use axum::{
     response::Response,
 };
 use grapevine_api::InvalidField;
+use grapevine_model::Collection;
 use grapevine_server::OutOfRequestMemory;
 use grapevine_service as service;
 use grapevine_service::{AccessEnded, ServiceError};
@@ -17,7 +18,10 @@ use super::{
     cursor::{self, ListKind},
     json::{check_exact, check_size},
 };
-use crate::problem::{Problem, ProblemKind};
+use crate::{
+    compression::compressible,
+    problem::{Problem, ProblemKind},
+};
 
 /// The media type of a response that is streamed as lines of JSON. Such a response confirms the
 /// write concern of its request itself, at its end.
@@ -202,9 +206,13 @@ pub fn ok_json<T: Serialize>(value: &T) -> Result<Response, Problem> {
     json(StatusCode::OK, value)
 }
 
-/// Answers with a page of a list.
+/// Answers with a page of a list. It may be compressed, unless it lists access tokens.
 pub fn page<P: AsRef<[u8]>>(kind: ListKind, page: service::Page<P>) -> Result<Response, Problem> {
-    Ok(json_bytes(StatusCode::OK, page_json(kind, page, "")?))
+    let response = json_bytes(StatusCode::OK, page_json(kind, page, "")?);
+    if matches!(kind, ListKind::Entities(Collection::Tokens)) {
+        return Ok(response);
+    }
+    Ok(compressible(response))
 }
 
 /// Returns the JSON of a page. `more` has further members, each after a comma.

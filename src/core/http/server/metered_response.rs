@@ -34,26 +34,27 @@ pub(crate) fn is_small(response: &Response) -> bool {
 }
 
 /// Returns `response` with a body that counts until its client has read it. The connection is
-/// closed if the client is too slow and others need the memory.
+/// closed if the client is too slow and others need the memory. `extra_bytes` count in addition to
+/// the body.
 pub(crate) async fn reserve_memory(
     response_memory: &ResponseMemory,
     response: Response,
+    extra_bytes: usize,
     caller: Option<Caller>,
     permit: &Arc<ConnectionPermit>,
 ) -> Result<Response, OutOfResponseMemory> {
     let exact = HttpBody::size_hint(response.body()).exact();
     let exact = exact.map(|bytes| usize::try_from(bytes).unwrap_or(usize::MAX));
+    let body_bytes = exact.map_or(MIN_COUNTED_BYTES, |bytes| bytes.max(MIN_SMALL_BYTES));
     let pending = response_memory
-        .reserve(
-            exact.map_or(MIN_COUNTED_BYTES, |bytes| bytes.max(MIN_SMALL_BYTES)),
-            permit.abort_token(),
-        )
+        .reserve(body_bytes.saturating_add(extra_bytes), permit.abort_token())
         .await?;
     Ok(response.map(|body| {
         Body::new(MeteredChunks {
             inner: AuthorizedBody::new(body, caller),
             rest: Bytes::new(),
             has_known_size: exact.is_some(),
+            extra_bytes,
             pending,
             permit: Arc::clone(permit),
         })
@@ -67,6 +68,8 @@ struct MeteredChunks {
     rest: Bytes,
     /// Whether the size was known from the start.
     has_known_size: bool,
+    /// The memory of the encoder that reads this body, if there is one.
+    extra_bytes: usize,
     pending: PendingResponse,
     permit: Arc<ConnectionPermit>,
 }
@@ -94,8 +97,8 @@ impl HttpBody for MeteredChunks {
                 Ok(data) => this.rest = data,
                 Err(trailers) => return Poll::Ready(Some(Ok(trailers))),
             }
-            if !this.has_known_size && !this.pending.resize(this.rest.len().max(MIN_COUNTED_BYTES))
-            {
+            let bytes = this.rest.len().max(MIN_COUNTED_BYTES) + this.extra_bytes;
+            if !this.has_known_size && !this.pending.resize(bytes) {
                 return Poll::Ready(Some(Err(OutOfResponseMemory.into())));
             }
         }

@@ -16,7 +16,7 @@ pub(super) type DavResult = Result<Response, Refusal>;
 
 /// Returns the status of several resources (RFC 4918, section 13).
 pub(super) fn multistatus_response(body: Body) -> Response {
-    xml_response(StatusCode::MULTI_STATUS, body)
+    grapevine_http::compressible(xml_response(StatusCode::MULTI_STATUS, body))
 }
 
 fn xml_response(status: StatusCode, body: Body) -> Response {

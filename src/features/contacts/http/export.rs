@@ -9,6 +9,7 @@ use axum::{
 };
 use grapevine_api::ExportFormat;
 use grapevine_http::{
+    compressible,
     openapi::describe::{SessionTokenHeader, SkipDamagedHeader},
     problem::Problem,
     request::{ApiRequest, ApiResult, streamed::streamed},
@@ -132,7 +133,7 @@ pub(crate) async fn get(
         (header::CONTENT_DISPOSITION, disposition),
         (header::VARY, "Accept"),
     ];
-    Ok((headers, body).into_response())
+    Ok(compressible((headers, body).into_response()))
 }
 
 const VCARDS: &str = "attachment; filename=\"contacts.vcf\"";

@@ -6,6 +6,7 @@ use axum::{extract::State, http::StatusCode};
 use grapevine_api::{RestoreBody, RestoreResult, TrashPage};
 use grapevine_crdt::raw::Timestamp;
 use grapevine_http::{
+    compressible,
     openapi::describe::SessionTokenHeader,
     problem::Problem,
     request::{
@@ -63,7 +64,7 @@ pub(crate) async fn list(
     let page = contacts.trash(&request.caller, &request.session, filter, page_request);
     let retention = format!(",\"retention_s\":{}", contacts.trash_retention_s());
     let body = page_json(TRASH, page.await?, &retention)?;
-    Ok(json_bytes(StatusCode::OK, body))
+    Ok(compressible(json_bytes(StatusCode::OK, body)))
 }
 
 /// Restore deleted contacts and groups
