@@ -70,8 +70,9 @@ async fn main() -> Result<()> {
     println!("merged: {saw:?}");
     ensure!(saw.stock == 10 - 3 - 2);
 
-    for lost in tools(&office).conflicts("saw").await? {
-        println!("conflict in {}: {} has lost", lost.field, lost.value);
+    for conflict in tools(&office).conflicts("saw").await? {
+        let lost = conflict.lost.value;
+        println!("conflict in {}: {lost} has lost", conflict.field);
     }
     Ok(())
 }

@@ -282,7 +282,7 @@ const DUPLICATE_COLUMNS: &[Column<Duplicates>] = &[
 ];
 
 const CONFLICT_COLUMNS: &[Column<Conflict>] = &[
-    ("CONTACT", |conflict| conflict.contact.clone()),
+    ("CONTACT", |conflict| conflict.key.clone()),
     ("CONFLICT", |conflict| conflict.id.clone()),
     ("FIELD", |conflict| {
         field_name(&conflict.field, conflict.element.as_deref())

@@ -4,7 +4,10 @@ use clap::{Args, Subcommand};
 use grapevine_client::{Client, Condition, Counter};
 use uuid::Uuid;
 
-use super::terminal::{Column, ListLimit, Output};
+use super::{
+    lifetime::{Expire, LifetimeFlags},
+    terminal::{Column, ListLimit, Output},
+};
 
 /// Read and change counters
 #[derive(Debug, Subcommand)]
@@ -29,14 +32,9 @@ pub(super) enum Action {
         name: String,
     },
     /// Set the lifetime of a counter
-    #[command(after_help = "Example:\n  grapevine counter expire visits/2026-12-27 2592000")]
-    Expire {
-        /// Name of the counter
-        name: String,
-        /// Time to live in seconds [default: no limit]
-        seconds: Option<u64>,
-    },
-    /// Delete counters
+    #[command(after_help = "Example:\n  grapevine counter expire visits/2026-12-27 30d")]
+    Expire(Expire),
+    /// Delete counters; a missing counter is not an error
     #[command(after_help = "Example:\n  grapevine counter delete visits")]
     Delete {
         /// Names of the counters
@@ -74,6 +72,8 @@ pub(crate) struct Count {
     /// one, so that the command can retry on another node]
     #[arg(long)]
     key: Option<String>,
+    #[command(flatten)]
+    lifetime: LifetimeFlags,
 }
 
 impl Action {
@@ -81,31 +81,48 @@ impl Action {
     pub(super) async fn run(self, client: &Client, output: &mut Output) -> anyhow::Result<()> {
         let counter = match self {
             Self::Get { name } => client.counters().get(&name).await?.value,
-            Self::Incr(Count { name, by, key }) => {
+            Self::Incr(Count {
+                name,
+                by,
+                key,
+                lifetime,
+            }) => {
+                let client = lifetime.apply(client);
                 let key = key.unwrap_or_else(|| Uuid::now_v7().to_string());
                 client.counters().increment_once(&name, by, &key).await?
             }
-            Self::Decr(Count { name, by, key }) => {
+            Self::Decr(Count {
+                name,
+                by,
+                key,
+                lifetime,
+            }) => {
+                let client = lifetime.apply(client);
                 let key = key.unwrap_or_else(|| Uuid::now_v7().to_string());
                 client.counters().decrement_once(&name, by, &key).await?
             }
             Self::Reset { name } => client.counters().reset(&name, &Condition::None).await?,
-            Self::Expire { name, seconds } => client.counters().expire(&name, seconds).await?,
+            Self::Expire(expire) => {
+                client
+                    .counters()
+                    .expire(&expire.key, expire.ttl_s())
+                    .await?
+            }
             Self::Delete { names } => {
                 for name in names {
                     client.counters().delete(&name).await?;
-                    output.deleted("name", &name)?;
+                    output.deleted("key", &name)?;
                 }
                 return Ok(());
             }
             Self::Purge { name } => {
                 client.counters().purge(&name).await?;
-                return output.deleted("name", &name);
+                return output.deleted("key", &name);
             }
             Self::List { prefix, limit } => {
                 let counters = client.counters().list(&prefix);
                 let columns: &[Column<Counter>] = &[
-                    ("NAME", |counter| counter.name.clone()),
+                    ("KEY", |counter| counter.key.clone()),
                     ("VALUE", |counter| counter.value.to_string()),
                 ];
                 return limit.print(output, counters, columns).await;

@@ -112,7 +112,7 @@ async fn write(client: &Client, out: &mut dyn Write) -> anyhow::Result<Counts> {
     dumper.sets().await?;
     let mut topics = raw_data.topics();
     while let Some(topic) = topics.next().await? {
-        let name = topic["topic"].as_str().unwrap_or_default().to_owned();
+        let name = topic["key"].as_str().unwrap_or_default().to_owned();
         dumper.item(Kind::Topic, topic)?;
         let messages = raw_data.messages(&name);
         dumper.all(Kind::Message, messages).await?;

@@ -11,7 +11,10 @@ use clap::{Args, Subcommand, builder::NonEmptyStringValueParser};
 use grapevine_client::{Client, Condition, KeyEntry, MAX_BATCH, Tagged, Value};
 use serde_json::json;
 
-use super::terminal::{Column, Confirmation, ListLimit, Output, counted, input, printable};
+use super::{
+    lifetime::{Expire, LifetimeFlags},
+    terminal::{Column, Confirmation, ListLimit, Output, counted, input, printable},
+};
 
 const TEXT: &str = "text/plain; charset=utf-8";
 const BYTES: &str = "application/octet-stream";
@@ -44,6 +47,9 @@ pub(super) enum Action {
     /// Decrement the number under a key and print its new value
     #[command(after_help = "Example:\n  grapevine kv decr stock/apples 3")]
     Decr(Count),
+    /// Set the lifetime of a key
+    #[command(after_help = "Example:\n  grapevine kv expire greetings/en 2h")]
+    Expire(Expire),
     /// Delete keys; a missing key is not an error
     #[command(
         after_help = "Examples:\n  grapevine kv delete greetings/en greetings/vi\n  \
@@ -81,6 +87,8 @@ pub(crate) struct Count {
     /// Amount
     #[arg(default_value_t = 1, value_parser = clap::value_parser!(i64).range(1..))]
     by: i64,
+    #[command(flatten)]
+    lifetime: LifetimeFlags,
 }
 
 #[derive(Debug, Args)]
@@ -96,9 +104,8 @@ pub(crate) struct Put {
     /// Media type [default: text/plain for VALUE, else application/octet-stream]
     #[arg(long, value_name = "TYPE")]
     content_type: Option<String>,
-    /// Time to live in seconds [default: no limit]
-    #[arg(long, value_name = "SECONDS", value_parser = clap::value_parser!(u64).range(1..=3_153_600_000))]
-    ttl: Option<u64>,
+    #[command(flatten)]
+    lifetime: LifetimeFlags,
     /// Store the value only if the node has none for this key
     #[arg(long, conflicts_with = "if_match")]
     if_absent: bool,
@@ -129,13 +136,19 @@ impl Action {
         match self {
             Self::Get { key } => get(client, output, &key).await?,
             Self::Put(put) => put.run(client, output).await?,
-            Self::Incr(Count { key, by }) => {
+            Self::Incr(Count { key, by, lifetime }) => {
+                let client = lifetime.apply(client);
                 let number = client.kv().add(&key, by).await?;
                 output.emit(&number, |number| number.value.to_string())?;
             }
-            Self::Decr(Count { key, by }) => {
+            Self::Decr(Count { key, by, lifetime }) => {
+                let client = lifetime.apply(client);
                 let number = client.kv().add(&key, -by).await?;
                 output.emit(&number, |number| number.value.to_string())?;
+            }
+            Self::Expire(expire) => {
+                client.kv().expire(&expire.key, expire.ttl_s()).await?;
+                expire.report(output)?;
             }
             Self::Delete {
                 prefix: Some(prefix),
@@ -214,17 +227,11 @@ impl Put {
             (_, None) => (piped_value().await?, BYTES),
         };
         let content_type = self.content_type.as_deref().unwrap_or(default);
-        let kv = client.kv();
-        let tag = match self.ttl {
-            None => {
-                kv.put_if(&self.key, content_type, bytes, &condition)
-                    .await?
-            }
-            Some(ttl_s) => {
-                kv.put_for(&self.key, content_type, bytes, ttl_s, &condition)
-                    .await?
-            }
-        };
+        let client = self.lifetime.apply(client);
+        let tag = client
+            .kv()
+            .put_if(&self.key, content_type, bytes, &condition)
+            .await?;
         if output.is_json() {
             output.json_line(&json!({ "key": self.key, "etag": tag }))?;
         }

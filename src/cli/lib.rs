@@ -30,6 +30,7 @@ mod help;
 mod hints;
 mod kv;
 mod lease;
+mod lifetime;
 mod listen;
 mod lock;
 mod man;

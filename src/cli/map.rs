@@ -2,11 +2,14 @@
 
 use anyhow::{Context as _, bail};
 use clap::{Args, Subcommand};
-use grapevine_client::{Client, Condition, Fields, LostField, MapEntry};
+use grapevine_client::{Client, Condition, Conflict, Fields, MapEntry};
 use grapevine_model::check_exact_json;
 use serde_json::Value;
 
-use super::terminal::{Column, ListLimit, Output, input, printable, unquoted};
+use super::{
+    lifetime::{Expire, LifetimeFlags},
+    terminal::{Column, ListLimit, Output, input, printable, unquoted},
+};
 
 /// Read and change maps: JSON objects whose fields merge one by one
 #[derive(Debug, Subcommand)]
@@ -30,9 +33,8 @@ pub(super) enum Action {
         key: String,
         /// Fields as a JSON object; `-` is standard input
         fields: String,
-        /// Time to live in seconds [default: no limit]
-        #[arg(long, value_name = "SECONDS", value_parser = clap::value_parser!(u64).range(1..=3_153_600_000))]
-        ttl: Option<u64>,
+        #[command(flatten)]
+        lifetime: LifetimeFlags,
     },
     /// Change some fields of a map; null deletes a field
     #[command(
@@ -43,6 +45,8 @@ pub(super) enum Action {
         key: String,
         /// Changes as a JSON object (a merge patch); `-` is standard input
         changes: String,
+        #[command(flatten)]
+        lifetime: LifetimeFlags,
     },
     /// Increment the number in a field and print its new value; a missing field is 0
     #[command(after_help = "Example:\n  grapevine map incr settings/ada visits")]
@@ -50,7 +54,10 @@ pub(super) enum Action {
     /// Decrement the number in a field and print its new value
     #[command(after_help = "Example:\n  grapevine map decr settings/ada credits 5")]
     Decr(Count),
-    /// Delete maps
+    /// Set the lifetime of a map
+    #[command(after_help = "Example:\n  grapevine map expire settings/ada 7d")]
+    Expire(Expire),
+    /// Delete maps; a missing map is not an error
     #[command(after_help = "Example:\n  grapevine map delete settings/ada")]
     Delete {
         /// Keys of the maps
@@ -66,13 +73,31 @@ pub(super) enum Action {
         #[command(flatten)]
         limit: ListLimit,
     },
-    /// List the values that lost against a later change of the same field; to settle one, set the
-    /// field again
+    /// List conflicts: values that lost against a later change of the same field
     #[command(after_help = "Example:\n  grapevine map conflicts settings/ada")]
     Conflicts {
-        /// Key
-        key: String,
+        /// Only conflicts of this map
+        key: Option<String>,
+        /// Only conflicts of maps whose keys start with this text
+        #[arg(long, conflicts_with = "key")]
+        prefix: Option<String>,
+        #[command(flatten)]
+        limit: ListLimit,
     },
+    /// Resolve a conflict: use the value that lost
+    #[command(after_help = "Example:\n  grapevine map choose settings/ada CONFLICT")]
+    Choose(Settle),
+    /// Resolve a conflict: keep the current value
+    #[command(after_help = "Example:\n  grapevine map dismiss settings/ada CONFLICT")]
+    Dismiss(Settle),
+}
+
+#[derive(Debug, Args)]
+pub(crate) struct Settle {
+    /// Key
+    key: String,
+    /// Id of the conflict, from `map conflicts`
+    conflict: String,
 }
 
 #[derive(Debug, Args)]
@@ -84,7 +109,27 @@ pub(crate) struct Count {
     /// Amount
     #[arg(default_value_t = 1, value_parser = clap::value_parser!(i64).range(1..))]
     by: i64,
+    #[command(flatten)]
+    lifetime: LifetimeFlags,
 }
+
+impl Count {
+    async fn run(self, sign: i64, client: &Client, output: &mut Output) -> anyhow::Result<()> {
+        let client = self.lifetime.apply(client);
+        let by = sign * self.by;
+        let number = client.maps().add(&self.key, &self.field, by).await?;
+        output.emit(&number, |number| number.value.to_string())
+    }
+}
+
+const CONFLICT_COLUMNS: &[Column<Conflict>] = &[
+    ("KEY", |conflict| conflict.key.clone()),
+    ("CONFLICT", |conflict| conflict.id.clone()),
+    ("FIELD", |conflict| conflict.field.clone()),
+    ("LOST", |conflict| conflict.lost.value.to_string()),
+    ("SHOWN", |conflict| conflict.shown.value.to_string()),
+    ("AT", |conflict| conflict.lost.at.clone()),
+];
 
 impl Action {
     /// Runs the command.
@@ -106,23 +151,37 @@ impl Action {
                     }
                 }
             }
-            Self::Put { key, fields, ttl } => {
+            Self::Put {
+                key,
+                fields,
+                lifetime,
+            } => {
+                let client = lifetime.apply(client);
                 let fields = object(fields).await?;
-                let stored = maps.put(&key, &fields, ttl, &Condition::None).await?;
+                let stored = client
+                    .maps()
+                    .put(&key, &fields, None, &Condition::None)
+                    .await?;
                 output.emit(&stored.value, print)?;
             }
-            Self::Patch { key, changes } => {
+            Self::Patch {
+                key,
+                changes,
+                lifetime,
+            } => {
+                let client = lifetime.apply(client);
                 let changes = object(changes).await?;
-                let stored = maps.patch(&key, &changes, &Condition::None).await?;
+                let stored = client
+                    .maps()
+                    .patch(&key, &changes, &Condition::None)
+                    .await?;
                 output.emit(&stored.value, print)?;
             }
-            Self::Incr(Count { key, field, by }) => {
-                let number = maps.add(&key, &field, by).await?;
-                output.emit(&number, |number| number.value.to_string())?;
-            }
-            Self::Decr(Count { key, field, by }) => {
-                let number = maps.add(&key, &field, -by).await?;
-                output.emit(&number, |number| number.value.to_string())?;
+            Self::Incr(count) => count.run(1, client, output).await?,
+            Self::Decr(count) => count.run(-1, client, output).await?,
+            Self::Expire(expire) => {
+                maps.expire(&expire.key, expire.ttl_s()).await?;
+                expire.report(output)?;
             }
             Self::Delete { keys } => {
                 for key in keys {
@@ -140,15 +199,18 @@ impl Action {
                 let list = maps.list(&prefix);
                 limit.print(output, list, columns).await?;
             }
-            Self::Conflicts { key } => {
-                let columns: &[Column<LostField>] = &[
-                    ("FIELD", |lost| lost.field.clone()),
-                    ("LOST VALUE", |lost| lost.value.to_string()),
-                    ("AT", |lost| lost.at.clone()),
-                ];
-                let list = maps.conflicts(&key);
-                let limit = ListLimit::default();
-                limit.print(output, list, columns).await?;
+            Self::Conflicts { key, prefix, limit } => {
+                let list = match key {
+                    Some(key) => maps.conflicts(&key),
+                    None => maps.all_conflicts(&prefix.unwrap_or_default()),
+                };
+                limit.print(output, list, CONFLICT_COLUMNS).await?;
+            }
+            Self::Choose(Settle { key, conflict }) => {
+                output.emit(&maps.choose(&key, &conflict).await?.value, print)?;
+            }
+            Self::Dismiss(Settle { key, conflict }) => {
+                output.emit(&maps.dismiss(&key, &conflict).await?.value, print)?;
             }
         }
         Ok(())

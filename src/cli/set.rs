@@ -1,25 +1,25 @@
 //! `grapevine set`: reads and changes sets.
 
 use anyhow::ensure;
-use clap::Subcommand;
+use clap::{Args, Subcommand};
 use grapevine_api::MAX_MEMBERS_PER_WRITE;
-use grapevine_client::{Client, SetEntry};
+use grapevine_client::{Client, Condition, SetEntry};
 use serde_json::{Value, json};
 
-use super::terminal::{Column, Exit, ListLimit, Output, failure, unquoted, yes_no};
+use super::{
+    lifetime::{Expire, LifetimeFlags},
+    terminal::{Column, Exit, ListLimit, Output, failure, unquoted, yes_no},
+};
 
 /// Read and change sets of members
 #[derive(Debug, Subcommand)]
 pub(super) enum Action {
     /// Add members to a set, and print how many are new
     #[command(after_help = "Example:\n  grapevine set add online ada grace")]
-    Add {
-        /// Key
-        key: String,
-        /// Members
-        #[arg(required = true, value_name = "MEMBER")]
-        members: Vec<String>,
-    },
+    Add(WriteArgs),
+    /// Replace all members of a set with at most 1,000 others, and print its size
+    #[command(after_help = "Example:\n  grapevine set put online ada grace")]
+    Put(WriteArgs),
     /// Print the members of a set
     #[command(after_help = "Example:\n  grapevine set get online")]
     Get {
@@ -42,6 +42,9 @@ pub(super) enum Action {
         /// Key
         key: String,
     },
+    /// Set the lifetime of a set
+    #[command(after_help = "Example:\n  grapevine set expire online 5m")]
+    Expire(Expire),
     /// Remove members of a set, and print how many were in it; without members, remove the whole
     /// set
     #[command(
@@ -65,6 +68,17 @@ pub(super) enum Action {
     },
 }
 
+#[derive(Debug, Args)]
+pub(crate) struct WriteArgs {
+    /// Key
+    key: String,
+    /// Members
+    #[arg(required = true, value_name = "MEMBER")]
+    members: Vec<String>,
+    #[command(flatten)]
+    lifetime: LifetimeFlags,
+}
+
 /// Splits members into the requests that take them.
 fn requests(members: &[String]) -> impl Iterator<Item = Vec<Value>> {
     let requests = members.chunks(MAX_MEMBERS_PER_WRITE);
@@ -76,13 +90,32 @@ impl Action {
     pub(super) async fn run(self, client: &Client, output: &mut Output) -> anyhow::Result<()> {
         let sets = client.sets();
         match self {
-            Self::Add { key, members } => {
+            Self::Add(WriteArgs {
+                key,
+                members,
+                lifetime,
+            }) => {
+                let client = lifetime.apply(client);
                 let mut changed = 0;
                 for members in requests(&members) {
-                    changed += sets.add(&key, &members).await?.changed;
+                    changed += client.sets().add(&key, &members).await?.changed;
                 }
                 let result = json!({ "key": key, "changed": changed });
                 output.emit_text(&result, &changed.to_string())?;
+            }
+            Self::Put(WriteArgs {
+                key,
+                members,
+                lifetime,
+            }) => {
+                let client = lifetime.apply(client);
+                let members: Vec<_> = members.into_iter().map(Value::from).collect();
+                let stored = client.sets().put(&key, &members, &Condition::None).await?;
+                output.emit(&stored.value, |set| set.size.to_string())?;
+            }
+            Self::Expire(expire) => {
+                sets.expire(&expire.key, expire.ttl_s()).await?;
+                expire.report(output)?;
             }
             Self::Delete { key, members } if members.is_empty() => {
                 sets.delete(&key).await?;

@@ -1,8 +1,7 @@
 //! `grapevine topic`: posts and reads messages.
 
 use clap::Subcommand;
-use grapevine_client::{Client, Message};
-use serde_json::Value;
+use grapevine_client::{Client, Message, TopicSettings};
 
 use super::terminal::{Column, ListLimit, Output, following, input, printable};
 
@@ -12,6 +11,9 @@ pub(super) enum Action {
     /// List the topics
     #[command(after_help = "Example:\n  grapevine topic list")]
     List {
+        /// Only topics whose names start with this text
+        #[arg(default_value = "")]
+        prefix: String,
         #[command(flatten)]
         limit: ListLimit,
     },
@@ -53,6 +55,13 @@ pub(super) enum Action {
         #[arg(long, value_name = "TIME")]
         since: Option<String>,
     },
+    /// Delete topics with their settings and messages; a missing topic is not an error
+    #[command(after_help = "Example:\n  grapevine topic delete news")]
+    Delete {
+        /// Names of the topics
+        #[arg(required = true, value_name = "TOPIC")]
+        keys: Vec<String>,
+    },
 }
 
 impl Action {
@@ -60,10 +69,15 @@ impl Action {
     pub(super) async fn run(self, client: &Client, output: &mut Output) -> anyhow::Result<()> {
         let topics = client.topics();
         match self {
-            Self::List { limit } => {
-                let topics = client.raw_data().topics();
-                let name = |topic: &Value| topic["topic"].as_str().unwrap_or("?").to_owned();
-                limit.print(output, topics, &[("TOPIC", name)]).await?;
+            Self::List { prefix, limit } => {
+                let columns: &[Column<TopicSettings>] = &[("KEY", |topic| topic.key.clone())];
+                limit.print(output, topics.list(&prefix), columns).await?;
+            }
+            Self::Delete { keys } => {
+                for key in keys {
+                    topics.delete(&key).await?;
+                    output.deleted("key", &key)?;
+                }
             }
             Self::Post {
                 topic,

@@ -12,7 +12,7 @@ use std::{collections::BTreeMap, ops::ControlFlow, sync::Arc, time::Duration};
 use grapevine_cluster::ClusterView;
 use grapevine_crdt::raw::{Dot, Entity, FieldCell, OrMap, Seq, Timestamp};
 use grapevine_model::{Collection, EntityId, MAX_CONFLICT_AGE_MS, generations};
-use grapevine_store::{Store, StoreError};
+use grapevine_store::{Listing, Store, StoreError};
 use grapevine_util::clock::WallClock;
 use tokio::sync::Mutex;
 
@@ -150,7 +150,8 @@ impl TrimWorker {
         blocking(move || {
             let mut found = TrimCandidates::default();
             let mut left = ENTITIES_PER_STEP;
-            snapshot.list_conflicting(collection, after.as_deref(), &mut |id, entity| {
+            let listing = Listing::new(collection, "", after.as_deref());
+            snapshot.list_conflicting(&listing, &mut |id, entity| {
                 let key = id.key().to_owned();
                 let any_dot = Dot::new(share.ours, Seq::new(u64::MAX));
                 if !trim(collection, &entity, any_dot, now).is_empty()

@@ -32,9 +32,9 @@ async fn writes_of_every_kind_share_one_commit_and_see_those_before_them() {
             {"collection": "contacts", "op": "create", "contact": {"name": "Grace"}},
             {"collection": "contacts", "op": "put", "key": "ada", "contact": {"name": "Ada"}},
             {"collection": "contacts", "op": "patch", "key": "ada", "patch": {"title": "Countess"}},
-            {"collection": "contacts", "op": "delete", "key": "nobody"},
+            {"collection": "contacts", "op": "patch", "key": "nobody", "patch": {"title": "Cook"}},
             {"collection": "counters", "op": "increment", "key": "visits", "by": 3},
-            {"collection": "counters", "op": "decrement", "key": "visits"},
+            {"collection": "counters", "op": "increment", "key": "visits", "by": -1},
             {"collection": "kv", "op": "put", "key": "a", "text": "hi", "content_type": "text/plain", "ttl": 60},
             {"collection": "kv", "op": "put", "key": "a", "base64": "aG8=", "if_none_match": "*"},
             {"collection": "kv", "op": "delete", "key": "a"},
@@ -42,21 +42,25 @@ async fn writes_of_every_kind_share_one_commit_and_see_those_before_them() {
             {"collection": "counters", "op": "delete", "key": "untouched"},
             {"collection": "counters", "op": "reset", "key": "visits"},
             {"collection": "kv", "op": "increment", "key": "stock", "by": 3},
-            {"collection": "kv", "op": "decrement", "key": "stock"},
+            {"collection": "kv", "op": "increment", "key": "stock", "by": -1},
             {"collection": "maps", "op": "put", "key": "ada", "fields": {"theme": "dark"}, "ttl": 60},
             {"collection": "maps", "op": "patch", "key": "ada", "patch": {"theme": "light"}},
             {"collection": "maps", "op": "increment", "key": "ada", "field": "visits", "by": 2},
             {"collection": "maps", "op": "delete", "key": "ada"},
-            {"collection": "sets", "op": "add", "key": "online", "members": ["ada", "bob"]},
-            {"collection": "sets", "op": "remove", "key": "online", "members": ["bob"]},
+            {"collection": "sets", "op": "put", "key": "online", "members": ["ada", "bob"]},
+            {"collection": "sets", "op": "patch", "key": "online", "patch": {"remove": ["bob"]}},
+            {"collection": "sets", "op": "delete", "key": "online"},
+            {"collection": "contacts", "op": "delete", "key": "nobody"},
+            {"collection": "kv", "op": "patch", "key": "stock", "ttl": "5m"},
+            {"collection": "counters", "op": "patch", "key": "visits", "ttl": "none"},
         ]),
     )
     .await;
     assert_eq!(
         statuses(&results),
         [
-            201, 201, 200, 404, 200, 200, 204, 412, 204, 201, 404, 200, 200, 200, 201, 200, 200,
-            204, 200, 200
+            201, 201, 200, 404, 200, 200, 204, 412, 204, 201, 204, 200, 200, 200, 201, 200, 200,
+            204, 201, 200, 204, 204, 204, 200
         ]
     );
     assert_eq!(server.store.stats().commits, commits + 1);
@@ -65,14 +69,17 @@ async fn writes_of_every_kind_share_one_commit_and_see_those_before_them() {
         results[3]["problem"]["type"],
         "urn:problem-type:grapevine:not-found"
     );
-    assert_eq!(results[5]["value"], json!({"name": "visits", "value": 2}));
+    assert_eq!(results[5]["value"], json!({"key": "visits", "value": 2}));
     assert_eq!(results[13]["value"], json!({"key": "stock", "value": 2}));
     assert_eq!(results[15]["value"], json!({"theme": "light"}));
     assert_eq!(
         results[16]["value"],
         json!({"key": "ada", "field": "visits", "value": 2})
     );
-    assert_eq!(results[19]["value"], json!({"key": "online", "changed": 1}));
+    assert_eq!(
+        results[19]["value"],
+        json!({"key": "online", "size": 1, "changed": 1})
+    );
     assert!(results[6]["etag"].is_string());
     assert_eq!(results[7]["problem"]["field"], "If-None-Match");
     let ada = expect(server.get("/v1/contacts/ada").await, 200).await;
@@ -125,7 +132,7 @@ async fn each_count_of_a_repeated_batch_returns_its_first_result() {
         let results = response["results"].as_array().expect("results");
         assert_eq!(results.len(), 1_000);
         for (value, result) in (1_000 * number.min(3) - 999..).zip(results) {
-            assert_eq!(result["value"], json!({"name": "visits", "value": value}));
+            assert_eq!(result["value"], json!({"key": "visits", "value": value}));
         }
     }
 }
@@ -147,7 +154,7 @@ async fn a_write_that_does_not_match_the_schema_refuses_the_whole_batch() {
         (with("x", json!(1)), ".x"),
         (with("key", json!(7)), ".key"),
         (with("key", Value::Null), ".key"),
-        (with("by", json!(0)), ".by"),
+        (with("by", json!(1.5)), ".by"),
         (with("patch", json!([])), ".patch"),
         (with("message", json!({"author": "a"})), ".message.body"),
         (
@@ -194,7 +201,7 @@ async fn invalid_writes_are_named_and_do_not_stop_the_others() {
         ),
         (
             json!({"collection": "topics", "op": "post", "key": "a/b", "message": {"author": "a", "body": "b"}}),
-            "topic",
+            "key",
         ),
     ];
     let mut writes: Vec<Value> = bad.iter().map(|(write, _)| write.clone()).collect();

@@ -155,7 +155,9 @@ async fn a_retry_after_a_lost_answer_takes_effect_once() {
         .delete(&created.id)
         .await
         .expect("the first attempt deleted it");
-    let error = direct.contacts().delete(&created.id).await;
+    let again = direct.contacts().delete(&created.id).await;
+    again.expect("a deletion can be repeated");
+    let error = direct.contacts().get(&created.id).await;
     assert!(error.expect_err("the contact is deleted").is_not_found());
 }
 

@@ -96,7 +96,7 @@ async fn convergence_names_the_members_that_do_not_agree() {
     for wait in [
         "61s",
         "2m",
-        "10",
+        "61",
         "-1s",
         "soon",
         "",

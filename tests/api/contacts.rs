@@ -159,10 +159,8 @@ async fn a_put_after_a_deletion_brings_no_old_field_back() {
 #[tokio::test]
 async fn a_missing_contact_is_not_found() {
     let server = TestServer::start().await;
-    for method in ["GET", "DELETE"] {
-        let response = send(server.request(method, "/v1/contacts/nobody")).await;
-        expect_problem(response, 404, None).await;
-    }
+    expect(server.delete("/v1/contacts/nobody").await, 204).await;
+    expect_problem(server.get("/v1/contacts/nobody").await, 404, None).await;
     let patched = server
         .json("PATCH", "/v1/contacts/nobody", &json!({"name": "Ada"}))
         .await;

@@ -17,12 +17,17 @@ async fn counters_count_both_ways_from_nothing() {
     let server = TestServer::start().await;
     let at = "/v1/counters/visits";
     let untouched = expect(server.get(at).await, 200).await;
-    assert_eq!(untouched, json!({"name": "visits", "value": 0}));
+    assert_eq!(untouched, json!({"key": "visits", "value": 0}));
     let one = send(server.request("POST", "/v1/counters/visits/increment")).await;
     assert_eq!(expect(one, 200).await["value"], 1);
     let more = count(&server, "/v1/counters/visits/increment", &json!({"by": 41})).await;
-    assert_eq!(more, json!({"name": "visits", "value": 42}));
-    let less = count(&server, "/v1/counters/visits/decrement", &json!({"by": 50})).await;
+    assert_eq!(more, json!({"key": "visits", "value": 42}));
+    let less = count(
+        &server,
+        "/v1/counters/visits/increment",
+        &json!({"by": -50}),
+    )
+    .await;
     assert_eq!(less["value"], -8);
     assert_eq!(expect(server.get(at).await, 200).await["value"], -8);
     let reset = send(server.request("POST", "/v1/counters/visits/reset")).await;
@@ -35,16 +40,16 @@ async fn counters_count_both_ways_from_nothing() {
 async fn a_deleted_counter_is_hidden_until_it_is_counted_again() {
     let server = TestServer::start().await;
     let at = "/v1/counters/a%2Fb";
-    expect_problem(server.delete(at).await, 404, None).await;
+    assert_eq!(server.delete(at).await.status(), NO_CONTENT);
     count(&server, "/v1/counters/a%2Fb/increment", &json!({"by": 5})).await;
     let listed = expect(server.get("/v1/counters").await, 200).await;
-    assert_eq!(listed["items"], json!([{"name": "a/b", "value": 5}]));
+    assert_eq!(listed["items"], json!([{"key": "a/b", "value": 5}]));
     assert_eq!(server.delete(at).await.status(), NO_CONTENT);
     let listed = expect(server.get("/v1/counters").await, 200).await;
     assert_eq!(listed["items"], json!([]));
     assert_eq!(expect(server.get(at).await, 200).await["value"], 0);
     let on = count(&server, "/v1/counters/a%2Fb/increment", &json!({"by": 2})).await;
-    assert_eq!(on, json!({"name": "a/b", "value": 2}));
+    assert_eq!(on, json!({"key": "a/b", "value": 2}));
 }
 
 #[tokio::test]
@@ -52,8 +57,7 @@ async fn invalid_counts_are_refused() {
     let server = TestServer::start().await;
     let at = "/v1/counters/visits/increment";
     for by in [
-        json!(0),
-        json!(-1),
+        json!(-1e19),
         json!(1.5),
         json!("3"),
         Value::Null,
@@ -78,7 +82,7 @@ async fn invalid_counts_are_refused() {
         0
     );
     let long = format!("/v1/counters/{}", "x".repeat(1_025));
-    expect_problem(server.get(&long).await, 400, Some("name")).await;
+    expect_problem(server.get(&long).await, 400, Some("key")).await;
 }
 
 #[tokio::test]
@@ -98,10 +102,11 @@ async fn an_overflow_is_refused_and_changes_nothing() {
         u64::MAX
     );
     // Each direction has a slot of 64 bits, so the value can need more than 64.
-    let down = "/v1/counters/low/decrement";
-    let least = server.json("POST", down, &max).await;
+    let down = "/v1/counters/low/increment";
+    count(&server, down, &json!({"by": i64::MIN})).await;
+    let least = server.json("POST", down, &json!({"by": -i64::MAX})).await;
     let text = least.text().await.expect("text");
-    assert_eq!(text, "{\"name\":\"low\",\"value\":-18446744073709551615}");
+    assert_eq!(text, "{\"key\":\"low\",\"value\":-18446744073709551615}");
 }
 
 #[tokio::test]
@@ -136,22 +141,18 @@ async fn keyed(server: &TestServer, path: &str, key: &str, body: &Value) -> reqw
 #[tokio::test]
 async fn a_count_that_is_retried_with_its_key_counts_once() {
     let server = TestServer::start().await;
-    let up = "/v1/counters/k/increment";
-    let down = "/v1/counters/k/decrement";
+    let path = "/v1/counters/k/increment";
+    let down = json!({"by": -1});
     let five = json!({"by": 5});
     for _ in 0..3 {
-        let counter = expect(keyed(&server, up, "first", &five).await, 200).await;
-        assert_eq!(counter, json!({"name": "k", "value": 5}));
+        let counter = expect(keyed(&server, path, "first", &five).await, 200).await;
+        assert_eq!(counter, json!({"key": "k", "value": 5}));
     }
     for _ in 0..2 {
-        let counter = expect(keyed(&server, down, "second", &json!({})).await, 200).await;
+        let counter = expect(keyed(&server, path, "second", &down).await, 200).await;
         assert_eq!(counter["value"], 4);
     }
-    for (path, body) in [
-        (up, json!({"by": 6})),
-        (up, json!({})),
-        (down, five.clone()),
-    ] {
+    for body in [json!({"by": 6}), json!({}), json!({"by": -5})] {
         let refused = keyed(&server, path, "first", &body).await;
         let problem = expect_problem(refused, 409, Some("Idempotency-Key")).await;
         assert_eq!(
@@ -171,16 +172,17 @@ async fn a_count_that_is_retried_with_its_key_counts_once() {
     // After a reset a retry counts nothing, and after a deletion it does not bring the counter
     // back.
     count(&server, "/v1/counters/k/reset", &json!({})).await;
-    let retry = keyed(&server, up, "first", &five).await;
+    let retry = keyed(&server, path, "first", &five).await;
     assert_eq!(expect(retry, 200).await["value"], 5, "the first result");
     assert_eq!(
         expect(server.get("/v1/counters/k").await, 200).await["value"],
         0
     );
     assert_eq!(server.delete("/v1/counters/k").await.status(), NO_CONTENT);
-    let retry = keyed(&server, up, "first", &five).await;
+    let retry = keyed(&server, path, "first", &five).await;
     assert_eq!(expect(retry, 200).await["value"], 5);
-    expect_problem(server.delete("/v1/counters/k").await, 404, None).await;
+    let listed = expect(server.get("/v1/counters?prefix=k").await, 200).await;
+    assert_eq!(listed["items"], json!([]));
 }
 
 #[tokio::test]
@@ -192,13 +194,13 @@ async fn a_counter_keeps_its_lifetime_until_a_request_changes_it() {
     expect_problem(patch("?ttl=5").await, 404, None).await;
     let first = count(&server, "/v1/counters/day/increment?ttl=900", &nothing).await;
     assert!(first["expires_at"].is_string());
-    for operation in ["reset", "decrement"] {
-        let later = count(&server, &format!("{at}/{operation}"), &nothing).await;
+    for (operation, body) in [("reset", json!({})), ("increment", json!({"by": -1}))] {
+        let later = count(&server, &format!("{at}/{operation}"), &body).await;
         assert_eq!(later["expires_at"], first["expires_at"]);
     }
     assert_eq!(
-        expect(patch("").await, 200).await,
-        json!({"name": "day", "value": -1})
+        expect(patch("?ttl=none").await, 200).await,
+        json!({"key": "day", "value": -1})
     );
     expect_problem(patch("?ttl=0").await, 422, Some("ttl")).await;
     expect(patch("?ttl=1").await, 200).await;
@@ -208,7 +210,7 @@ async fn a_counter_keeps_its_lifetime_until_a_request_changes_it() {
     })
     .await;
     let again = count(&server, "/v1/counters/day/increment", &nothing).await;
-    assert_eq!(again, json!({"name": "day", "value": 1}));
+    assert_eq!(again, json!({"key": "day", "value": 1}));
 }
 
 async fn report_count(server: &TestServer, writer: &str, value: u64) -> Value {
@@ -327,7 +329,7 @@ async fn a_sum_beyond_its_range_is_shown_exactly_and_can_only_move_back() {
         .text()
         .await
         .expect("text");
-    assert_eq!(text, "{\"name\":\"sum\",\"value\":36893488147419103230}");
+    assert_eq!(text, "{\"key\":\"sum\",\"value\":36893488147419103230}");
     let listed = server.get("/v1/counters").await.text().await.expect("text");
     assert!(listed.contains("36893488147419103230"), "{listed}");
     let up = server
@@ -341,10 +343,10 @@ async fn a_sum_beyond_its_range_is_shown_exactly_and_can_only_move_back() {
             .starts_with("overflow")
     );
     let down = server
-        .json("POST", "/v1/counters/sum/decrement", &json!({"by": 30}))
+        .json("POST", "/v1/counters/sum/increment", &json!({"by": -30}))
         .await;
     let text = down.text().await.expect("text");
-    assert_eq!(text, "{\"name\":\"sum\",\"value\":36893488147419103200}");
+    assert_eq!(text, "{\"key\":\"sum\",\"value\":36893488147419103200}");
 }
 
 #[tokio::test]
@@ -363,7 +365,7 @@ async fn a_read_can_wait_until_a_counter_reaches_a_value() {
     assert!(reached.headers().contains_key("etag"));
     assert_eq!(
         expect(reached, 200).await,
-        json!({"name": "visits", "value": 3})
+        json!({"key": "visits", "value": 3})
     );
     let late = server.get("/v1/counters/visits?at-least=4&wait=1ms").await;
     let problem = expect_problem(late, 409, Some("at-least")).await;

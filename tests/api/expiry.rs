@@ -90,22 +90,17 @@ async fn invalid_expiry_times_are_refused_and_named() {
 #[tokio::test]
 async fn a_set_is_gone_after_its_time() {
     let server = TestServer::start().await;
-    for (path, member) in [("/v1/sets/k/add?ttl=60", "ada"), ("/v1/sets/k/add", "bob")] {
-        expect(
-            server
-                .json("POST", path, &json!({"members": [member]}))
-                .await,
-            200,
-        )
-        .await;
+    for (path, member, status) in [
+        ("/v1/sets/k?ttl=60", "ada", 201),
+        ("/v1/sets/k", "bob", 200),
+    ] {
+        let patch = json!({"add": [member]});
+        expect(server.json("PATCH", path, &patch).await, status).await;
     }
     let set = expect(server.get("/v1/sets/k").await, 200).await;
     assert!(set["size"] == 2 && set["expires_at"].is_string(), "{set}");
     server.clock.advance(Duration::from_secs(61));
-    assert_eq!(
-        expect(server.get("/v1/sets/k").await, 200).await,
-        json!({"key": "k", "size": 0})
-    );
+    expect_problem(server.get("/v1/sets/k").await, 404, None).await;
     expect_problem(server.get("/v1/sets/k/members/bob").await, 404, None).await;
     for path in ["/v1/sets", "/v1/sets/k/members"] {
         assert_eq!(

@@ -88,7 +88,8 @@ async fn only_the_holder_of_a_lease_writes_to_its_keys() {
     let by = json!({"by": 1});
     for (method, path, body) in [
         ("PUT", "/v1/kv/state", &by),
-        ("POST", "/v1/kv/state", &by),
+        ("POST", "/v1/kv/state/increment", &by),
+        ("PATCH", "/v1/kv/state?ttl=1", &Value::Null),
         ("DELETE", "/v1/kv/state", &Value::Null),
         ("PUT", "/v1/maps/job", &fields),
         ("PATCH", "/v1/maps/job", &fields),
@@ -144,7 +145,7 @@ async fn only_the_holder_of_a_lease_writes_to_its_keys() {
     expect(send(release).await, 204).await;
     hold(&world, "report", 9).await;
     for token in [7, 9] {
-        let added = under("report", token, call("POST", "/v1/kv/state")).json(&by);
+        let added = under("report", token, call("POST", "/v1/kv/state/increment")).json(&by);
         let added = send(added).await;
         let tag = etag(&added);
         assert_eq!(body(added).await["value"], if token == 7 { 8 } else { 9 });

@@ -197,7 +197,7 @@ async fn a_list_shows_the_size_type_and_time_of_each_key() {
 #[tokio::test]
 async fn a_number_is_counted_and_stays_a_key_value() {
     let server = TestServer::start().await;
-    let add = async |body| server.json("POST", "/v1/kv/stock", &body).await;
+    let add = async |body| server.json("POST", "/v1/kv/stock/increment", &body).await;
     let added = add(json!({})).await;
     let tag = etag(&added);
     assert_eq!(
@@ -219,7 +219,7 @@ async fn a_number_is_counted_and_stays_a_key_value() {
     let listed = expect(server.get("/v1/kv").await, 200).await;
     assert_eq!(listed["items"][0]["size"], 2);
     let guarded = |tag: &str| {
-        let request = server.request("POST", "/v1/kv/stock");
+        let request = server.request("POST", "/v1/kv/stock/increment");
         send(request.header("if-match", tag).json(&json!({"by": 2})))
     };
     assert_eq!(expect(guarded(&tag).await, 200).await["value"], 40);
@@ -227,7 +227,7 @@ async fn a_number_is_counted_and_stays_a_key_value() {
     expect_problem(add(json!({"by": i64::MAX})).await, 409, Some("by")).await;
     expect_problem(add(json!({"by": "1"})).await, 422, Some("by")).await;
     let keyed = server
-        .request("POST", "/v1/kv/stock")
+        .request("POST", "/v1/kv/stock/increment")
         .header("idempotency-key", "1");
     expect_problem(send(keyed).await, 422, Some("Idempotency-Key")).await;
     assert_eq!(server.delete("/v1/kv/stock").await.status(), NO_CONTENT);

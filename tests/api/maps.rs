@@ -37,7 +37,7 @@ async fn a_map_is_stored_patched_and_deleted() {
     assert_eq!(listed["items"][0]["key"], "a/b");
     assert_eq!(listed["items"][0]["fields"], expected);
     assert_eq!(server.delete("/v1/maps/a%2Fb").await.status(), NO_CONTENT);
-    expect_problem(server.delete("/v1/maps/a%2Fb").await, 404, None).await;
+    expect_problem(server.get("/v1/maps/a%2Fb").await, 404, None).await;
     let again = server
         .json("PATCH", "/v1/maps/a%2Fb", &json!({"one": 1}))
         .await;

@@ -33,7 +33,7 @@ async fn unknown_paths_and_wrong_methods_get_a_problem() {
         ("GET", "/v1/contacts/import", "POST"),
         ("PUT", "/v1/counters/a", "DELETE"),
         ("GET", "/v1/counters/a/increment", "POST"),
-        ("PATCH", "/v1/kv/a", "PUT"),
+        ("POST", "/v1/kv/a", "PUT"),
         ("PUT", "/ping", "GET"),
         ("BREW", "/v1/cluster", "GET"),
     ] {
@@ -235,7 +235,7 @@ async fn a_client_that_closes_its_sending_side_gets_its_response() {
     let response = response_to_half_closed(&server, request).await;
     assert!(response.starts_with("HTTP/1.1 200"), "{response}");
     assert!(
-        response.contains(r#"{"name":"half","value":1}"#),
+        response.contains(r#"{"key":"half","value":1}"#),
         "{response}"
     );
 }
@@ -352,10 +352,10 @@ async fn a_wrong_path_or_method_names_the_likely_one() {
     let server = TestServer::start().await;
     for (path, status, advice) in [
         ("/contacts", 404, "try /v1/contacts,"),
-        ("/api/counter/a/incr", 404, "/v1/counters/{name}/increment"),
+        ("/api/counter/a/incr", 404, "/v1/counters/{key}/increment"),
         ("/nowhere", 404, "API; see /docs"),
-        ("/v1/counters/a", 405, "POST /v1/counters/{name}/increment"),
-        ("/v1/kv/a", 400, "use PUT"),
+        ("/v1/counters/a", 405, "POST /v1/counters/{key}/increment"),
+        ("/v1/kv/a", 405, "use PUT"),
     ] {
         let response = send(server.request("POST", path).body("hello")).await;
         let problem = expect(response, status).await;

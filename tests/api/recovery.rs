@@ -116,14 +116,14 @@ async fn fill(server: &TestServer) -> String {
         ("PUT", "/v1/kv/a?ttl=3600", json!("one")),
         ("PUT", "/v1/maps/a?ttl=3600", json!({"x": 1, "y": "two"})),
         (
-            "POST",
-            "/v1/sets/a/add",
+            "PUT",
+            "/v1/sets/a",
             json!({"members": ["ada", "b".repeat(2_000)]}),
         ),
-        ("POST", "/v1/counters/a/decrement", json!({"by": 5})),
+        ("POST", "/v1/counters/a/increment", json!({"by": -5})),
         ("PUT", "/v1/counters/a/tallies/kiosk", json!({"value": 12})),
         ("POST", "/v1/counters/zero/increment", json!({})),
-        ("POST", "/v1/counters/zero/decrement", json!({})),
+        ("POST", "/v1/counters/zero/increment", json!({"by": -1})),
         (
             "PUT",
             "/v1/contacts/a",
@@ -268,13 +268,7 @@ async fn only_the_selected_collections_and_prefix_are_recovered() {
     for path in ["kv/in-1", "kv/out", "maps/in-2"] {
         call(&source, "PUT", &format!("/v1/{path}"), json!({"x": 1})).await;
     }
-    call(
-        &source,
-        "POST",
-        "/v1/sets/in-3/add",
-        json!({"members": ["x"]}),
-    )
-    .await;
+    call(&source, "PUT", "/v1/sets/in-3", json!({"members": ["x"]})).await;
     let file = backup(&source).await;
     let report = recover(&target, &file, "collection=kv,sets&prefix=in-").await;
     assert_eq!(
@@ -487,11 +481,11 @@ async fn two_nodes_that_recover_a_counter_at_the_same_time_count_once() {
 #[tokio::test]
 async fn a_recovered_set_has_the_deadline_of_the_backup() {
     let server = TestServer::start().await;
-    let members = json!({"members": ["ada", "bob"]});
-    for path in ["short/add?ttl=10", "long/add?ttl=900", "always/add"] {
+    let members = json!({"add": ["ada", "bob"]});
+    for path in ["short?ttl=10", "long?ttl=900", "always"] {
         call(
             &server,
-            "POST",
+            "PATCH",
             &format!("/v1/sets/{path}"),
             members.clone(),
         )
@@ -500,7 +494,7 @@ async fn a_recovered_set_has_the_deadline_of_the_backup() {
     let long = get(&server, "/v1/sets/long").await;
     let backup = backup(&server).await;
     delete(&server, "/v1/sets/long").await;
-    call(&server, "POST", "/v1/sets/always/add?ttl=10", members).await;
+    call(&server, "PATCH", "/v1/sets/always?ttl=10", members).await;
     server.clock.advance(Duration::from_secs(11));
     assert_eq!(
         counts(&recover(&server, &backup, "").await),

@@ -148,7 +148,8 @@ async fn a_hash_is_a_map_and_a_set_is_a_set_over_http() {
     assert_eq!(client.request("TYPE ada").await, "+string\r\n");
     assert_eq!(client.request("DEL ada online").await, ":2\r\n");
     expect(send(world.request(0, "", "GET", "/v1/maps/ada")).await, 404).await;
-    assert_eq!(read("/v1/sets/online").await["size"], 0);
+    let set = send(world.request(0, "", "GET", "/v1/sets/online")).await;
+    expect(set, 404).await;
     world.close().await;
 }
 
@@ -281,12 +282,11 @@ async fn of_several_types_under_one_key_the_latest_stands() {
     let key = "*1\r\n$1\r\nk\r\n";
     for (name, path, body) in [
         ("string", "/v1/kv/k", json!("text")),
-        ("set", "/v1/sets/k/add", json!({"members": ["a"]})),
+        ("set", "/v1/sets/k", json!({"members": ["a"]})),
         ("hash", "/v1/maps/k", json!({"a": 1})),
         ("string", "/v1/kv/k", json!("text")),
     ] {
-        let method = if name == "set" { "POST" } else { "PUT" };
-        write(method, path, body).await;
+        write("PUT", path, body).await;
         assert_eq!(client.request("TYPE k").await, format!("+{name}\r\n"));
         assert_eq!(client.request("KEYS *").await, key);
         for other in ["string", "hash", "set"] {

@@ -84,7 +84,7 @@ async fn a_batch_refuses_its_key_and_names_the_write_that_a_retry_would_make_aga
         json!({"collection": "kv", "op": "increment", "key": "a"}),
         json!({"collection": "kv", "op": "put", "key": "a", "text": "b"}),
         json!({"collection": "maps", "op": "increment", "key": "a", "field": "b"}),
-        json!({"collection": "sets", "op": "remove", "key": "a", "members": ["b"]}),
+        json!({"collection": "sets", "op": "patch", "key": "a", "patch": {"remove": ["b"]}}),
     ] {
         let body = json!({"writes": [count("a"), write]});
         let problem = expect(post(&server, "/v1/batch", &body).await, 422).await;
@@ -101,7 +101,8 @@ async fn of_two_decrements_with_the_same_tag_only_the_first_and_its_retry_succee
     let server = TestServer::start().await;
     let filled = send(server.request("POST", "/v1/counters/stock/increment")).await;
     for (key, status) in [("first", 200), ("second", 412), ("first", 200)] {
-        let request = server.request("POST", "/v1/counters/stock/decrement");
+        let request = server.request("POST", "/v1/counters/stock/increment");
+        let request = request.json(&json!({"by": -1}));
         let request = request.header("If-Match", &filled.headers()["etag"]);
         expect(send(request.header("Idempotency-Key", key)).await, status).await;
     }

@@ -79,7 +79,7 @@ async fn every_write_returns_a_session_token_that_its_node_accepts_at_once() {
         server.json("PATCH", "/v1/contacts/ada", &contact).await,
         server.delete("/v1/contacts/ada").await,
         send(server.request("POST", "/v1/counters/visits/increment")).await,
-        send(server.request("POST", "/v1/counters/visits/decrement")).await,
+        send(server.request("PATCH", "/v1/counters/visits?ttl=1h")).await,
         send(server.request("POST", "/v1/counters/visits/reset")).await,
         server.delete("/v1/counters/visits").await,
         server
@@ -246,12 +246,20 @@ fn writes_of_every_kind(server: &TestServer) -> Vec<reqwest::RequestBuilder> {
                 "key": "old", "op": "delete",
             }],
         })),
-        server.request("POST", "/v1/kv/number"),
+        server.request("POST", "/v1/kv/number/increment"),
+        server.request("PATCH", "/v1/kv/number?ttl=1h"),
         server.request("PUT", "/v1/maps/m").json(&contact),
         server
-            .request("POST", "/v1/sets/s/add")
+            .request("PUT", "/v1/sets/s")
             .json(&json!({ "members": ["a"] })),
+        server
+            .request("PATCH", "/v1/sets/s")
+            .json(&json!({ "add": ["b"] })),
         server.request("DELETE", "/v1/sets/s"),
+        server
+            .request("PATCH", "/v1/topics/t")
+            .json(&json!({ "retain_count": 5 })),
+        server.request("DELETE", "/v1/topics/t"),
         server
             .request("POST", "/v1/topics/t/messages")
             .json(&json!({ "author": "ada", "body": "hi" })),
@@ -265,7 +273,8 @@ fn writes_of_every_kind(server: &TestServer) -> Vec<reqwest::RequestBuilder> {
             .json(&json!({ "name": "Ada" })),
         server.request("POST", "/v1/counters/sold/increment"),
         server
-            .request("POST", "/v1/counters/sold/decrement")
+            .request("POST", "/v1/counters/sold/increment")
+            .json(&json!({ "by": -1 }))
             .header("idempotency-key", "k"),
         server
             .request("PUT", "/v1/counters/sold/tallies/kiosk")

@@ -7,11 +7,10 @@ use crate::support::{
     server::TestServer,
 };
 
-async fn change(server: &TestServer, what: &str, members: Value) -> Value {
-    let path = format!("/v1/sets/users%2Fonline/{what}");
-    let members = json!({ "members": members });
-    let changed = server.json("POST", &path, &members);
-    expect(changed.await, 200).await["changed"].clone()
+async fn change(server: &TestServer, what: &str, members: Value, status: u16) -> Value {
+    let patch = json!({ what: members });
+    let changed = server.json("PATCH", "/v1/sets/users%2Fonline", &patch);
+    expect(changed.await, status).await["changed"].clone()
 }
 
 #[tokio::test]
@@ -20,8 +19,8 @@ async fn members_are_added_listed_and_removed() {
     let bytes = json!({"$base64": "/wA="});
     let long = "x".repeat(2_000);
     let members = json!(["ada", "a/b", bytes, long, "ada"]);
-    assert_eq!(change(&server, "add", members).await, 4);
-    assert_eq!(change(&server, "add", json!(["ada", "bob"])).await, 1);
+    assert_eq!(change(&server, "add", members, 201).await, 4);
+    assert_eq!(change(&server, "add", json!(["ada", "bob"]), 200).await, 1);
     let size =
         async || expect(server.get("/v1/sets/users%2Fonline").await, 200).await["size"].clone();
     assert_eq!(size().await, 5);
@@ -47,7 +46,10 @@ async fn members_are_added_listed_and_removed() {
         server.get(&path).await.status().as_u16()
     };
     assert_eq!((has("a%2Fb").await, has("cat").await), (200, 404));
-    assert_eq!(change(&server, "remove", json!(["ada", "cat"])).await, 1);
+    assert_eq!(
+        change(&server, "remove", json!(["ada", "cat"]), 200).await,
+        1
+    );
     assert_eq!((has("ada").await, size().await), (404, json!(4)));
     let sets = expect(server.get("/v1/sets?prefix=users/").await, 200).await;
     assert_eq!(sets["items"], json!([{"key": "users/online", "size": 4}]));
@@ -82,7 +84,7 @@ async fn members_are_added_listed_and_removed() {
         server.delete("/v1/sets/users%2Fonline").await.status(),
         NO_CONTENT
     );
-    assert_eq!(size().await, 0);
+    expect_problem(server.get("/v1/sets/users%2Fonline").await, 404, None).await;
     assert_eq!(
         expect(server.get("/v1/sets").await, 200).await["items"],
         json!([])
@@ -99,9 +101,9 @@ async fn invalid_sets_and_members_are_refused() {
         json!([{"$base64": "?"}]),
     ] {
         let refused = server
-            .json("POST", "/v1/sets/s/add", &json!({"members": members}))
+            .json("PUT", "/v1/sets/s", &json!({"members": members}))
             .await;
         expect_problem(refused, 422, Some("members")).await;
     }
-    expect_problem(server.get("/v1/sets/a%00b").await, 400, Some("set")).await;
+    expect_problem(server.get("/v1/sets/a%00b").await, 400, Some("key")).await;
 }

@@ -154,7 +154,7 @@ async fn a_message_is_read_and_removed_by_its_id() {
     assert_eq!(unchanged.status().as_u16(), 304);
     assert_eq!(server.delete(&path).await.status(), NO_CONTENT);
     expect_problem(server.get(&path).await, 404, None).await;
-    expect_problem(server.delete(&path).await, 404, None).await;
+    assert_eq!(server.delete(&path).await.status(), NO_CONTENT);
     assert_eq!(
         bodies(&server, "/v1/topics/caf%C3%A9/messages").await,
         [""; 0]
@@ -217,7 +217,7 @@ async fn invalid_messages_are_refused_and_the_field_is_named() {
     for topic in ["a%2Fb", "a%0A", &"x".repeat(129)] {
         let path = format!("/v1/topics/{topic}/messages");
         let refused = server.json("POST", &path, &message).await;
-        expect_problem(refused, 400, Some("topic")).await;
+        expect_problem(refused, 400, Some("key")).await;
     }
     assert_eq!(
         body(server.get("/v1/topics").await).await["items"],
@@ -234,7 +234,7 @@ async fn a_topic_is_listed_while_it_has_messages_or_settings() {
         let items = list["items"].as_array().expect("items").clone();
         items
             .iter()
-            .map(|item| item["topic"].as_str().expect("a name").to_owned())
+            .map(|item| item["key"].as_str().expect("a name").to_owned())
             .collect::<Vec<_>>()
     };
     let mut ids = Vec::new();
@@ -251,7 +251,7 @@ async fn a_topic_is_listed_while_it_has_messages_or_settings() {
     let page = expect(server.get("/v1/topics?limit=2").await, 200).await;
     let next = page["next"].as_str().expect("there is more");
     let rest = expect(server.get(&format!("/v1/topics?cursor={next}")).await, 200).await;
-    assert_eq!(rest["items"][0]["topic"], "c");
+    assert_eq!(rest["items"][0]["key"], "c");
     assert_eq!(
         server
             .delete(&format!("/v1/topics/b/messages/{}", ids[0]))
@@ -276,16 +276,15 @@ async fn a_topic_is_listed_while_it_has_messages_or_settings() {
 #[tokio::test]
 async fn the_settings_of_a_topic_are_checked_stored_and_guarded_by_a_tag() {
     let server = TestServer::start().await;
-    let unset = expect(server.get("/v1/topics/news").await, 200).await;
-    assert_eq!(
-        unset,
-        json!({"topic": "news", "retain_count": null, "retain_seconds": null})
-    );
+    expect_problem(server.get("/v1/topics/news").await, 404, None).await;
     let set = server
         .json("PUT", "/v1/topics/news", &json!({"retain_count": 10}))
         .await;
     let tag = etag(&set);
-    assert_eq!(expect(set, 200).await["retain_count"], 10);
+    assert_eq!(
+        expect(set, 201).await,
+        json!({"key": "news", "retain_count": 10, "retain_seconds": null})
+    );
     let read = server.get("/v1/topics/news").await;
     assert_eq!(etag(&read), tag);
     assert_eq!(expect(read, 200).await["retain_count"], 10);
@@ -298,14 +297,14 @@ async fn the_settings_of_a_topic_are_checked_stored_and_guarded_by_a_tag() {
         (json!({"retain_count": 0}), "retain_count"),
         (json!({"retain_count": 1_000_000_000}), "retain_count"),
         (json!({"retain_seconds": -1}), "retain_seconds"),
-        (json!({"retain_seconds": "1"}), "retain_seconds"),
+        (json!({"retain_seconds": "soon"}), "retain_seconds"),
         (json!({"keep": 1}), "keep"),
     ] {
         let refused = server.json("PUT", "/v1/topics/news", &bad).await;
         expect_problem(refused, 422, Some(field)).await;
     }
     assert_eq!(
-        expect(server.get("/v1/topics").await, 200).await["items"][0]["topic"],
+        expect(server.get("/v1/topics").await, 200).await["items"][0]["key"],
         "news"
     );
     server.stop().await;

@@ -100,7 +100,7 @@ async fn familiar_names_of_commands_work() {
     text_of(&node, &["contact", "new", "Ada"]);
     text_of(&node, &["contacts", "remove", "Ada"]);
     text_of(&node, &["topic", "post", "news", "hello"]);
-    assert_eq!(json_of(&node, &["topic", "list"])[0]["topic"], "news");
+    assert_eq!(json_of(&node, &["topic", "list"])[0]["key"], "news");
 }
 
 #[cfg(unix)]
@@ -118,6 +118,48 @@ fn a_secret_file_is_private_and_never_replaced() {
     stdout_of(&run(grapevine().args(["secret", "show"]).arg(&file)));
     assert_eq!(new().status.code(), Some(1));
     assert_eq!(fs::read(&file).expect("the file exists"), secret);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn lifetimes_work_alike_in_all_collections() {
+    let directory = tempfile::tempdir().expect("a temporary directory can be made");
+    let node = node(directory.path(), "one", &[]).await;
+    let node = url(&node);
+    let lines = |command: &str| json_of(&node, &command.split(' ').collect::<Vec<_>>());
+    for (kind, write) in [
+        ("kv", "incr kv"),
+        ("counter", "incr counter"),
+        ("map", "incr map field"),
+        ("set", "add set member"),
+    ] {
+        let deadline_after = |command: String| {
+            lines(&format!("{kind} {command}"));
+            lines(&format!("{kind} list"))[0]["expires_at"].clone()
+        };
+        let first = deadline_after(format!("{write} --initial-ttl 1h"));
+        assert!(first.is_string(), "{kind}");
+        assert_eq!(deadline_after(format!("{write} --initial-ttl 2h")), first);
+        assert!(deadline_after(format!("{write} --ttl none")).is_null());
+        assert!(deadline_after(format!("expire {kind} 2h")).as_str() > first.as_str());
+        assert!(deadline_after(format!("expire {kind}")).is_null());
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_set_can_be_replaced_and_a_topic_deleted() {
+    let directory = tempfile::tempdir().expect("a temporary directory can be made");
+    let node = node(directory.path(), "one", &[]).await;
+    let node = url(&node);
+    let lines = |command: &str| json_of(&node, &command.split(' ').collect::<Vec<_>>());
+    assert_eq!(lines("set size online")[0]["size"], 0);
+    lines("set add online ada");
+    lines("set put online grace");
+    assert_eq!(lines("set get online"), [json!("grace")]);
+    lines("topic post news hello");
+    for _ in 0..2 {
+        lines("topic delete news");
+        assert!(lines("topic list").is_empty());
+    }
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -144,8 +186,8 @@ async fn a_count_with_a_key_takes_effect_once() {
     assert_eq!(
         counters,
         [
-            json!({ "name": "sold", "value": u64::MAX }),
-            json!({ "name": "visits", "value": 40 })
+            json!({ "key": "sold", "value": u64::MAX }),
+            json!({ "key": "visits", "value": 40 })
         ]
     );
     assert!(text_of(&node, &["counter", "list", "vi"]).contains("visits"));

@@ -359,7 +359,7 @@ async fn a_photo_is_returned_unchanged() {
     assert_eq!(refused.status.code(), Some(1));
     let rm = ["contacts", "photo", "delete", id];
     assert_eq!(json_of(&node, &rm)[0], json!({"id": id, "deleted": true}));
-    assert_eq!(run_on(&node, &rm).status.code(), Some(1));
+    assert_eq!(run_on(&node, &rm).status.code(), Some(0));
     assert_eq!(run_on(&node, &get).stdout, b"");
 }
 

@@ -94,8 +94,8 @@ async fn fill(node: &NodeClient) {
     for (method, path, body) in [
         (Method::PUT, "/v1/maps/ada", json!({"theme": "dark"})),
         (
-            Method::POST,
-            "/v1/sets/online/add?ttl=3600",
+            Method::PUT,
+            "/v1/sets/online?ttl=3600",
             json!({"members": ["ada", "bob"]}),
         ),
     ] {
@@ -107,8 +107,8 @@ async fn fill(node: &NodeClient) {
         let members: Vec<String> = (0..75)
             .map(|number| format!("{half} {number:0>60000}"))
             .collect();
-        let body = Some(json!({ "members": members }));
-        let added = node.json(Method::POST, "/v1/sets/online/add", body).await;
+        let body = Some(json!({ "add": members }));
+        let added = node.json(Method::PATCH, "/v1/sets/online", body).await;
         added.expect("the write is acknowledged");
     }
 }
@@ -171,6 +171,24 @@ async fn loading_a_dump_twice_gives_the_same_data_as_loading_it_once() {
         "{}",
         error_message(&refused)
     );
+}
+
+#[test]
+fn counters_and_topics_of_an_older_dump_keep_their_names() {
+    let directory = tempfile::tempdir().expect("a temporary directory can be made");
+    let node = NodeProcess::start(Start::new("one", directory.path(), &[]));
+    let file = directory.path().join("dump");
+    let older = r#"{"grapevine_dump": 2, "id": "x"}
+{"counter": {"name": "visits", "value": 3}}
+{"topic": {"topic": "news", "retain_count": 5}}
+{"end": {"counter": 1, "topic": 1}}
+"#;
+    fs::write(&file, older).expect("the file can be written");
+    report(&load(&node, &file));
+    dump(&node, &file);
+    let items = items(&file);
+    assert_eq!(items[0]["counter"], json!({"key": "visits", "value": 3}));
+    assert_eq!(items[1]["topic"]["key"], "news");
 }
 
 /// Returns all cards in both versions, and the card data of each contact.
@@ -252,11 +270,10 @@ async fn counters_beyond_63_bits_and_maps_beyond_one_request_are_loaded_and_dump
         .node(&from.url())
         .and_then(ClientOptions::connect)
         .expect("the address is valid");
-    client
-        .counters()
-        .decrement_once("a", u64::MAX, "a")
-        .await
-        .expect("it counts");
+    for by in [1 << 63, (1 << 63) - 1] {
+        let counted = client.counters().decrement("a", by).await;
+        counted.expect("it counts");
+    }
     client
         .counters()
         .increment_once("b", u64::MAX, "b")

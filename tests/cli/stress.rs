@@ -98,13 +98,13 @@ async fn stress_reports_a_counter_that_was_reset_during_the_run() {
     })
     .await;
     let counters = client.counters();
-    let reset = counters.reset(&counted.name, &Condition::None).await;
+    let reset = counters.reset(&counted.key, &Condition::None).await;
     reset.expect("the write is acknowledged");
     let output = loading.await.expect("the program runs");
     let report = String::from_utf8_lossy(&output.stdout).into_owned();
     assert_eq!(output.status.code(), Some(1), "{report}");
     assert!(report.contains("1 wrong"), "{report}");
-    assert!(report.contains(&counted.name), "{report}");
+    assert!(report.contains(&counted.key), "{report}");
     assert!(error_message(&output).contains("acknowledged"));
 }
 

@@ -55,7 +55,7 @@ pub(crate) async fn write_randomly(
     let contact = contacts[rng.random_range(0..contacts.len())].clone();
     let key = rng.random_range(0..4);
     let text = rng.random::<u32>().to_string();
-    let members = json!({ "members": [key.to_string()] });
+    let members = [key.to_string()];
     let (method, path, body) = match rng.random_range(0..14) {
         0..3 => ("PUT", contact, json!({ "name": text })),
         3 | 4 => ("PATCH", contact, json!({ "note": text })),
@@ -65,8 +65,12 @@ pub(crate) async fn write_randomly(
         8 => ("DELETE", format!("/v1/kv/{key}"), json!({})),
         9 => ("PUT", format!("/v1/maps/m/fields/{key}"), json!(text)),
         10 => ("DELETE", format!("/v1/maps/m/fields/{key}"), json!({})),
-        11 => ("POST", "/v1/sets/s/add".to_owned(), members),
-        12 => ("POST", "/v1/sets/s/remove".to_owned(), members),
+        11 => ("PATCH", "/v1/sets/s".to_owned(), json!({ "add": members })),
+        12 => (
+            "PATCH",
+            "/v1/sets/s".to_owned(),
+            json!({ "remove": members }),
+        ),
         _ => (
             "POST",
             "/v1/counters/n/increment".to_owned(),
@@ -201,9 +205,7 @@ async fn pages_of_a_large_partition_end_when_nodes_take_turns() {
     let cluster = ManualCluster::start(2).await;
     let members: Vec<String> = (0..150).map(|number| number.to_string()).collect();
     let body = json!({ "members": members }).to_string();
-    cluster.nodes[0]
-        .write("POST", "/v1/sets/s/add", &body)
-        .await;
+    cluster.nodes[0].write("PUT", "/v1/sets/s", &body).await;
     cluster.sync().await;
     let mut mirror = Mirror::new(Protocol::Changes);
     assert_eq!(

@@ -15,7 +15,7 @@ async fn send(at: &Island, method: &str, path: &str, body: String) -> String {
 }
 
 async fn add(at: &Island, key: &str, by: i64) {
-    let path = format!("/v1/kv/{key}");
+    let path = format!("/v1/kv/{key}/increment");
     send(at, "POST", &path, json!({"by": by}).to_string()).await;
 }
 
@@ -64,8 +64,8 @@ async fn both_sides_change_fields_and_count_and_add_members() {
         send(at, "PATCH", "/v1/maps/ada", fields.to_string()).await;
     };
     let members = async |at: &Island, what: &str, members: Value| {
-        let url = format!("/v1/sets/online/{what}");
-        send(at, "POST", &url, json!({ "members": members }).to_string()).await;
+        let body = json!({ what: members }).to_string();
+        send(at, "PATCH", "/v1/sets/online", body).await;
     };
     let get = async |at: &Island, path: &str| -> Value {
         let text = send(at, "GET", path, String::new()).await;

@@ -45,6 +45,7 @@ async fn result(earlier: &[Request<'_>], last: Request<'_>, path: &str) -> Value
 }
 
 const KEY: &str = "/v1/kv/k";
+const INCREMENT: &str = "/v1/kv/k/increment";
 
 #[tokio::test]
 async fn a_put_replaces_an_earlier_put() {
@@ -64,12 +65,12 @@ async fn a_put_in_a_batch_replaces_an_earlier_put() {
 #[tokio::test]
 async fn an_increment_after_a_deletion_counts_from_zero() {
     let earlier = [("PUT", KEY, "7"), ("DELETE", KEY, "")];
-    assert_eq!(result(&earlier, ("POST", KEY, ""), KEY).await, 1);
+    assert_eq!(result(&earlier, ("POST", INCREMENT, ""), KEY).await, 1);
 }
 
 #[tokio::test]
 async fn a_put_cancels_an_earlier_increment() {
-    let earlier = [("POST", KEY, r#"{"by": 5}"#)];
+    let earlier = [("POST", INCREMENT, r#"{"by": 5}"#)];
     assert_eq!(result(&earlier, ("PUT", KEY, "0"), KEY).await, 0);
 }
 

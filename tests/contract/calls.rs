@@ -1,11 +1,11 @@
-//! Commands and replies between nodes have the CBOR of version 0.2.0, also those of features.
+//! Commands and replies between nodes keep their CBOR encoding, also those of features.
 
 use ciborium::{Value, cbor};
 use grapevine_api::Counter;
 use grapevine_contacts::{ContactCommand, ContactReply, SCHEMA};
 use grapevine_model::Schema;
 use grapevine_redis::keyspace::{KeyReply, KeysCommand, KeysReply};
-use grapevine_service::{Command, Features, KvCommand, Reply, cbor};
+use grapevine_service::{Command, Features, KvCommand, Lifetime, Reply, cbor};
 use serde::{Serialize, de::DeserializeOwned};
 
 fn all_features() -> Features {
@@ -33,8 +33,11 @@ fn round_trip<T: Serialize + DeserializeOwned>(sent: Result<Value, ciborium::val
 
 #[test]
 fn a_command_is_decoded_by_the_feature_that_knows_it() {
-    let core = round_trip(cbor!({"Kv" => {"Add" => -5}}));
-    assert!(matches!(core, Command::Kv(KvCommand::Add(-5))));
+    let core = round_trip(cbor!({"Kv" => {"Add" => [-5, "Keep"]}}));
+    assert!(matches!(
+        core,
+        Command::Kv(KvCommand::Add(-5, Lifetime::Keep))
+    ));
     let contact: Command = round_trip(cbor!({"Contact" => {"Patch" => {"note" => 0.1}}}));
     assert!(matches!(
         contact.as_feature(),
@@ -72,9 +75,9 @@ fn a_reply_is_decoded_by_the_feature_that_knows_it() {
 fn a_reply_keeps_counts_beyond_64_bits() {
     let limit = i128::from(u64::MAX);
     for value in [-3 * limit, -limit, -1, limit, 3 * limit] {
-        let name = "visits".to_owned();
+        let key = "visits".to_owned();
         let bytes = encode(&Reply::Counter(Counter {
-            name,
+            key,
             value,
             expires_at: None,
         }));

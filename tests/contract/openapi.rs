@@ -27,17 +27,24 @@ async fn described(client: &Client, node: &str) -> Value {
 }
 
 /// Sends an offline edit that had not seen a note, so that one of the two becomes a conflict.
-async fn conflict(client: &Client, node: &str) {
+/// Returns the id of a conflict of the item.
+async fn conflict(client: &Client, node: &str, collection: &str, key: &str) -> String {
+    let item = format!("/v1/{collection}/{key}");
     let patch = json!({"note": uuid::Uuid::now_v7()});
-    let noted = client.patch(format!("{node}/v1/contacts/ada")).json(&patch);
+    let noted = client.patch(format!("{node}{item}")).json(&patch);
     let noted = noted.send().await.expect("the node answers").status();
     assert!(noted.is_success(), "{noted}");
-    let edit = json!({"id": uuid::Uuid::now_v7(), "at": "2020-01-01T00:00:00Z", "collection": "contacts", "key": "ada",
+    let edit = json!({"id": uuid::Uuid::now_v7(), "at": "2020-01-01T00:00:00Z",
+        "collection": collection, "key": key,
         "op": "patch", "patch": {"note": uuid::Uuid::now_v7()}});
     let edits = json!({"now": "2020-01-01T00:00:00Z", "edits": [edit]});
     let merged = client.post(format!("{node}/v1/merge")).json(&edits);
     let merged = merged.send().await.expect("the node answers").status();
     assert!(merged.is_success(), "{merged}");
+    let page = get(client, node, &format!("{item}/conflicts")).await;
+    let page: Value = page.json().await.expect("the text is JSON");
+    let id = page["items"][0]["id"].as_str();
+    id.expect("the item has a conflict").to_owned()
 }
 
 /// Creates the data that the examples name. Returns the values that only the nodes can know, by the
@@ -80,19 +87,11 @@ async fn seed(client: &Client, node: &str) -> BTreeMap<String, String> {
     let settings = json!({"theme": "dark", "visits": 7});
     send("PUT", "/v1/maps/settings-ada", settings).await;
     let members = json!({"members": ["ada"]});
-    send("POST", "/v1/sets/online/add", members).await;
+    send("PUT", "/v1/sets/online", members).await;
     let message = json!({"author": "ada", "body": "hello"});
     let message = send("POST", "/v1/topics/news/messages", message).await;
-    conflict(client, node).await;
-    let conflicts = client
-        .get(format!("{node}/v1/contacts/ada/conflicts"))
-        .send()
-        .await;
-    let conflicts: Value = conflicts
-        .expect("the node answers")
-        .json()
-        .await
-        .expect("the text is JSON");
+    let contact_conflict = conflict(client, node, "contacts", "ada").await;
+    let map_conflict = conflict(client, node, "maps", "settings-ada").await;
     let token = send(
         "POST",
         "/v1/tokens",
@@ -111,7 +110,8 @@ async fn seed(client: &Client, node: &str) -> BTreeMap<String, String> {
     BTreeMap::from([
         ("message".to_owned(), text(&message["id"])),
         ("token".to_owned(), text(&token["id"])),
-        ("conflict".to_owned(), text(&conflicts["items"][0]["id"])),
+        ("conflict".to_owned(), contact_conflict),
+        ("map conflict".to_owned(), map_conflict),
     ])
 }
 
@@ -247,6 +247,9 @@ async fn every_example_in_the_api_description_works() {
                         uuid::Uuid::now_v7().to_string(),
                     ),
                 };
+                if operation.path.starts_with("/v1/maps/") {
+                    known.insert("conflict".to_owned(), seeded["map conflict"].clone());
+                }
                 if operation.name() == "acquireLease" {
                     let free = uuid::Uuid::now_v7().to_string();
                     known.insert("lease".to_owned(), free);
@@ -260,7 +263,8 @@ async fn every_example_in_the_api_description_works() {
                 }
                 let mut request = operation.request(&client, &target, &known, with_optional);
                 if ["importBundle", "recover"].contains(&operation.name()) {
-                    let bundle = get(&client, &http, "/v1/bundle").await.bytes().await;
+                    let export = client.post(format!("{http}/v1/bundle/export")).send().await;
+                    let bundle = export.expect("the node answers").bytes().await;
                     request = request.body(bundle.expect("the response is complete"));
                 } else if operation.name() == "revokeAllTokens" {
                     request = request.json(&json!({"keep": [created["id"]]}));
@@ -307,9 +311,13 @@ async fn exactly_the_documented_operations_exist() {
     let paths = description["paths"].as_object().expect("there are paths");
     for (path, item) in paths {
         let target = path.replace(['{', '}'], "");
+        // A key may have slashes, so `/v1/kv/key/increment` is also the path of a key.
+        let is_of_key = |method: &str| {
+            path == "/v1/kv/{key}/increment" && paths["/v1/kv/{key}"][method].is_object()
+        };
         let mut allowed: Vec<String> = METHODS
             .into_iter()
-            .filter(|method| item[method].is_object())
+            .filter(|method| item[method].is_object() || is_of_key(method))
             .map(str::to_uppercase)
             .collect();
         if allowed.contains(&"GET".to_owned()) {

@@ -113,7 +113,9 @@ impl Fixture {
         let read = |release: PathBuf| {
             let folder = release.join(kind);
             let json = fs::read(folder.join("checks.json")).expect("the file exists");
-            let recording: Recording = serde_json::from_slice(&json).expect("the file is valid");
+            let mut recording: Recording =
+                serde_json::from_slice(&json).expect("the file is valid");
+            recording.checks.iter_mut().for_each(Check::rename_keys);
             let secret = fs::read_to_string(release.join("secret")).expect("the file exists");
             Self {
                 secrets: Secrets::parse(&secret).expect("the secret is valid"),
@@ -166,6 +168,29 @@ impl Fixture {
 }
 
 impl Check {
+    /// Versions 0.2.0 and 0.3.0 had other names for the field `key` in some responses.
+    fn rename_keys(&mut self) {
+        let segments: Vec<&str> = self.path.split('/').skip(2).collect();
+        let old_name = match segments[..] {
+            ["counters"] | ["counters", _] => "name",
+            ["topics", _] => "topic",
+            ["contacts", _, "conflicts"] => "contact",
+            _ => return,
+        };
+        let rename = |item: &mut Value| {
+            if let Some(fields) = item.as_object_mut()
+                && let Some(key) = fields.remove(old_name)
+            {
+                fields.insert("key".to_owned(), key);
+            }
+        };
+        if let Some(json) = &mut self.json {
+            rename(json);
+            let items = json.get_mut("items").and_then(Value::as_array_mut);
+            items.into_iter().flatten().for_each(rename);
+        }
+    }
+
     /// Returns the response as an error if it is not the expected one.
     async fn run(&self, client: &Client, base: &str, token: &str) -> Result<(), String> {
         let method = self.method.parse().expect("the method is valid");

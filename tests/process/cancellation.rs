@@ -164,7 +164,7 @@ async fn lists_and_feeds_lose_nothing_when_their_calls_are_dropped() -> Result<(
     let mut unseen = keys.clone();
     for point in 0.. {
         if let Some(counters) = cancel_at(point, list.take(usize::MAX)).await {
-            assert!(counters?.iter().map(|counter| &counter.name).eq(&keys));
+            assert!(counters?.iter().map(|counter| &counter.key).eq(&keys));
             break;
         }
     }

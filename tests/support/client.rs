@@ -136,8 +136,8 @@ impl NodeClient {
     pub(crate) async fn decrement(&self, counter: &str, by: u64) -> Result<(), RequestError> {
         self.json(
             Method::POST,
-            &format!("/v1/counters/{counter}/decrement"),
-            Some(json!({ "by": by })),
+            &format!("/v1/counters/{counter}/increment"),
+            Some(json!({ "by": -i128::from(by) })),
         )
         .await
         .map(drop)

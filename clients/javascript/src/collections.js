@@ -5,9 +5,9 @@ import { idempotent, LONE_SURROGATE, path, setBounded } from "./util.js";
 
 /** @import { Grapevine } from "./grapevine.js" */
 /** @import { CardReport, Conflict, Contact, ContactChange, ContactsSummary, Counter } from "./types.js" */
-/** @import { Duplicates, Fields, ImportCounts, KeyEntry, LostField } from "./types.js" */
-/** @import { MapEntry, Message, Page, Paging, SetMember } from "./types.js" */
-/** @import { SubscriptionOptions, Tally, TopicSettings } from "./types.js" */
+/** @import { Duplicates, Fields, ImportCounts, KeyEntry, Lifetime } from "./types.js" */
+/** @import { MapEntry, Message, Page, Paging, Retention, SetChange, SetMember } from "./types.js" */
+/** @import { SubscriptionOptions, Tally, TopicSettings, Ttl } from "./types.js" */
 
 /** The address book. */
 export class Contacts {
@@ -92,11 +92,7 @@ export class Contacts {
    * @returns {Promise<Page<Conflict>>}
    */
   conflicts(id, query) {
-    return this.#client.request(
-      "GET",
-      id === undefined ? "/v1/conflicts" : path("contacts", id, "conflicts"),
-      { query },
-    );
+    return listConflicts(this.#client, "contacts", id, query);
   }
   /**
    * Shows the value of a conflict, and settles the field.
@@ -150,7 +146,9 @@ export class Contacts {
    * @returns {Promise<Contact>}
    */
   unmerge(id, other) {
-    return this.#client.request("DELETE", path("contacts", id, "merge", other));
+    return this.#client.request("POST", path("contacts", id, "unmerge", other), {
+      repeatable: true,
+    });
   }
   /**
    * Imports a file of contacts. The same file again changes nothing, so a failed import can be
@@ -209,35 +207,34 @@ export class Counters {
   }
   /**
    * Adds to a counter, once for each `key`. The default is a new key, so the client can retry on
-   * another node. With `ttl`, the counter expires after that many seconds.
+   * another node. `by` may be negative.
    * @param {string} name
    * @param {number | bigint} [by]
-   * @param {{ key?: string, ttl?: number }} [options]
+   * @param {Lifetime & { key?: string }} [options]
    * @returns {Promise<Counter>}
    */
-  increment(name, by = 1, options = {}) {
-    return this.#count(name, "increment", by, options);
+  async increment(name, by = 1, { key, ...lifetime } = {}) {
+    const call = { json: { by: BigInt(by) }, query: lifetimeQuery(lifetime), ...idempotent(key) };
+    return this.#client.request("POST", path("counters", name, "increment"), call);
   }
   /**
    * Subtracts from a counter: see `increment`.
    * @param {string} name
    * @param {number | bigint} [by]
-   * @param {{ key?: string, ttl?: number }} [options]
+   * @param {Lifetime & { key?: string }} [options]
    * @returns {Promise<Counter>}
    */
-  decrement(name, by = 1, options = {}) {
-    return this.#count(name, "decrement", by, options);
+  async decrement(name, by = 1, options = {}) {
+    return this.increment(name, -BigInt(by), options);
   }
   /**
+   * Changes only the lifetime. Fails with the kind `not-found` if the item is missing.
    * @param {string} name
-   * @param {string} op
-   * @param {number | bigint} by
-   * @param {{ key?: string, ttl?: number }} options
+   * @param {Ttl} ttl
    * @returns {Promise<Counter>}
    */
-  async #count(name, op, by, { key, ttl }) {
-    const call = { json: { by: BigInt(by) }, query: { ttl }, ...idempotent(key) };
-    return this.#client.request("POST", path("counters", name, op), call);
+  expire(name, ttl) {
+    return this.#client.request("PATCH", path("counters", name), { query: { ttl } });
   }
   /** @param {string} name @returns {Promise<Counter>} */
   reset(name) {
@@ -291,13 +288,13 @@ export class KeyValues {
     return ifFound(this.#client.open("GET", path("kv", key)));
   }
   /**
-   * Stores a value. `ttl` is its lifetime in seconds.
+   * Stores a value.
    * @param {string} key
    * @param {string | Blob | BufferSource} value
-   * @param {{ type?: string, ttl?: number }} [options]
+   * @param {Lifetime & { type?: string }} [options]
    * @returns {Promise<void>}
    */
-  async put(key, value, { type, ttl } = {}) {
+  async put(key, value, { type, ...lifetime } = {}) {
     const isBytes =
       value instanceof Blob || value instanceof ArrayBuffer || ArrayBuffer.isView(value);
     // `fetch` would store an object as "[object Object]".
@@ -312,16 +309,33 @@ export class KeyValues {
           ? value.type
           : "";
     const headers = { "Content-Type": type || defaultType || "application/octet-stream" };
-    return this.#client.request("PUT", path("kv", key), { body: value, headers, query: { ttl } });
+    return this.#client.request("PUT", path("kv", key), {
+      body: value,
+      headers,
+      query: lifetimeQuery(lifetime),
+    });
   }
   /**
    * Adds to a value that is a whole number. `by` may be negative. The client sends this once.
    * @param {string} key
    * @param {number | bigint} [by]
+   * @param {Lifetime} [lifetime]
    * @returns {Promise<{ key: string, value: number | bigint }>}
    */
-  async add(key, by = 1) {
-    return this.#client.request("POST", path("kv", key), { json: { by: BigInt(by) } });
+  async add(key, by = 1, lifetime) {
+    return this.#client.request("POST", path("kv", key, "increment"), {
+      json: { by: BigInt(by) },
+      query: lifetimeQuery(lifetime),
+    });
+  }
+  /**
+   * Changes only the lifetime. Fails with the kind `not-found` if the item is missing.
+   * @param {string} key
+   * @param {Ttl} ttl
+   * @returns {Promise<void>}
+   */
+  expire(key, ttl) {
+    return this.#client.request("PATCH", path("kv", key), { query: { ttl } });
   }
   /** @param {string} key @returns {Promise<void>} */
   delete(key) {
@@ -349,53 +363,98 @@ export class Maps {
     return ifFound(this.#client.request("GET", path("maps", key)));
   }
   /**
-   * Replaces all fields. `ttl` is the lifetime in seconds.
+   * Replaces all fields.
    * @param {string} key
    * @param {Fields} fields
-   * @param {{ ttl?: number }} [options]
+   * @param {Lifetime} [lifetime]
    * @returns {Promise<Fields>}
    */
-  put(key, fields, { ttl } = {}) {
-    return this.#client.request("PUT", path("maps", key), { json: fields, query: { ttl } });
+  put(key, fields, lifetime) {
+    return this.#client.request("PUT", path("maps", key), {
+      json: fields,
+      query: lifetimeQuery(lifetime),
+    });
   }
   /**
    * Changes some fields; `null` deletes one. Returns all fields.
    * @param {string} key
    * @param {Fields} patch
+   * @param {Lifetime} [lifetime]
    * @returns {Promise<Fields>}
    */
-  patch(key, patch) {
-    return this.#client.request("PATCH", path("maps", key), { json: patch });
+  patch(key, patch, lifetime) {
+    return this.#client.request("PATCH", path("maps", key), {
+      json: patch,
+      query: lifetimeQuery(lifetime),
+    });
   }
   /**
    * Sets one field, and settles its conflicts.
    * @param {string} key
    * @param {string} field
    * @param {unknown} value
+   * @param {Lifetime} [lifetime]
    * @returns {Promise<any>}
    */
-  set(key, field, value) {
-    return this.#client.request("PUT", path("maps", key, "fields", field), { json: value });
+  set(key, field, value, lifetime) {
+    return this.#client.request("PUT", path("maps", key, "fields", field), {
+      json: value,
+      query: lifetimeQuery(lifetime),
+    });
   }
   /**
    * Adds to a field that is a whole number. `by` may be negative. The client sends this once.
    * @param {string} key
    * @param {string} field
    * @param {number | bigint} [by]
+   * @param {Lifetime} [lifetime]
    * @returns {Promise<{ key: string, field: string, value: number | bigint }>}
    */
-  async add(key, field, by = 1) {
+  async add(key, field, by = 1, lifetime) {
     return this.#client.request("POST", path("maps", key, "fields", field, "increment"), {
       json: { by: BigInt(by) },
+      query: lifetimeQuery(lifetime),
     });
+  }
+  /**
+   * Changes only the lifetime. Fails with the kind `not-found` if the item is missing.
+   * @param {string} key
+   * @param {Ttl} ttl
+   * @returns {Promise<Fields>}
+   */
+  expire(key, ttl) {
+    return this.#client.request("PATCH", path("maps", key), { query: { ttl } });
   }
   /** @param {string} key @returns {Promise<void>} */
   delete(key) {
     return this.#client.request("DELETE", path("maps", key));
   }
-  /** @param {string} key @returns {Promise<Page<LostField>>} */
-  conflicts(key) {
-    return this.#client.request("GET", path("maps", key, "conflicts"));
+  /**
+   * The conflicts of a map, or of all maps. `prefix` applies only to the list of all.
+   * @param {string} [key]
+   * @param {Paging & { prefix?: string }} [query]
+   * @returns {Promise<Page<Conflict>>}
+   */
+  conflicts(key, query) {
+    return listConflicts(this.#client, "maps", key, query);
+  }
+  /**
+   * Shows the value of a conflict, and settles the field.
+   * @param {string} key
+   * @param {string} conflict
+   * @returns {Promise<Fields>}
+   */
+  choose(key, conflict) {
+    return this.#client.request("POST", path("maps", key, "conflicts", conflict, "choose"));
+  }
+  /**
+   * Keeps the visible value, and settles the field.
+   * @param {string} key
+   * @param {string} conflict
+   * @returns {Promise<Fields>}
+   */
+  dismiss(key, conflict) {
+    return this.#client.request("POST", path("maps", key, "conflicts", conflict, "dismiss"));
   }
 }
 
@@ -413,9 +472,13 @@ export class Sets {
   list(query) {
     return this.#client.request("GET", "/v1/sets", { query });
   }
-  /** @param {string} key @returns {Promise<{ key: string, size: number }>} */
+  /**
+   * Returns undefined if the set has no members.
+   * @param {string} key
+   * @returns {Promise<{ key: string, size: number, expires_at?: string } | undefined>}
+   */
   get(key) {
-    return this.#client.request("GET", path("sets", key));
+    return ifFound(this.#client.request("GET", path("sets", key)));
   }
   /** @param {string} key @param {Paging} [query] @returns {Promise<Page<SetMember>>} */
   members(key, query) {
@@ -429,25 +492,53 @@ export class Sets {
     );
   }
   /**
+   * Replaces all members. The client sends this once, because it removes members.
+   * @param {string} key
+   * @param {SetMember[]} members
+   * @param {Lifetime} [lifetime]
+   * @returns {Promise<SetChange>}
+   */
+  put(key, members, lifetime) {
+    const call = { json: { members }, query: lifetimeQuery(lifetime), repeatable: false };
+    return this.#client.request("PUT", path("sets", key), call);
+  }
+  /**
+   * Adds and removes members in one write. The client sends this once if it removes members.
+   * @param {string} key
+   * @param {{ add?: SetMember[], remove?: SetMember[] }} patch
+   * @param {Lifetime} [lifetime]
+   * @returns {Promise<SetChange>}
+   */
+  patch(key, patch, lifetime) {
+    const call = { json: patch, query: lifetimeQuery(lifetime), repeatable: !patch.remove?.length };
+    return this.#client.request("PATCH", path("sets", key), call);
+  }
+  /**
    * Adds members. `changed` is the number of new ones.
    * @param {string} key
    * @param {...SetMember} members
-   * @returns {Promise<{ key: string, changed: number }>}
+   * @returns {Promise<SetChange>}
    */
   add(key, ...members) {
-    return this.#client.request("POST", path("sets", key, "add"), {
-      json: { members },
-      repeatable: true,
-    });
+    return this.patch(key, { add: members });
   }
   /**
    * Removes members. The client sends this once, because somebody may add them again meanwhile.
    * @param {string} key
    * @param {...SetMember} members
-   * @returns {Promise<{ key: string, changed: number }>}
+   * @returns {Promise<SetChange>}
    */
   remove(key, ...members) {
-    return this.#client.request("POST", path("sets", key, "remove"), { json: { members } });
+    return this.patch(key, { remove: members });
+  }
+  /**
+   * Changes only the lifetime. Fails with the kind `not-found` if the item is missing.
+   * @param {string} key
+   * @param {Ttl} ttl
+   * @returns {Promise<SetChange>}
+   */
+  expire(key, ttl) {
+    return this.#client.request("PATCH", path("sets", key), { query: { ttl } });
   }
   /** Removes all members. @param {string} key @returns {Promise<void>} */
   delete(key) {
@@ -462,7 +553,7 @@ export class Topics {
   constructor(client) {
     this.#client = client;
   }
-  /** @param {Paging} [query] @returns {Promise<Page<TopicSettings>>} */
+  /** @param {Paging & { prefix?: string }} [query] @returns {Promise<Page<TopicSettings>>} */
   list(query) {
     return this.#client.request("GET", "/v1/topics", { query });
   }
@@ -486,14 +577,23 @@ export class Topics {
       ...idempotent(),
     });
   }
-  /** @param {string} topic @param {string} id @returns {Promise<void>} */
+  /** Deletes one message. @param {string} topic @param {string} id @returns {Promise<void>} */
   delete(topic, id) {
     return this.#client.request("DELETE", path("topics", topic, "messages", id));
   }
   /**
+   * Deletes the settings and all messages that the node has. The client sends this once, because
+   * somebody may post meanwhile.
+   * @param {string} topic
+   * @returns {Promise<void>}
+   */
+  deleteTopic(topic) {
+    return this.#client.request("DELETE", path("topics", topic), { repeatable: false });
+  }
+  /**
    * How many messages the topic keeps, and for how long.
    * @param {string} topic
-   * @param {{ retain_count: number | null, retain_seconds: number | null }} settings
+   * @param {Retention} settings
    * @returns {Promise<TopicSettings>}
    */
   configure(topic, settings) {
@@ -536,6 +636,25 @@ export class Topics {
       { onGap: () => {}, ...options },
     );
   }
+}
+
+/** @param {Lifetime} [lifetime] */
+function lifetimeQuery({ ttl, initialTtl } = {}) {
+  return { ttl, initial_ttl: initialTtl };
+}
+
+/**
+ * Lists the conflicts of one item, or without `key` those of the whole collection.
+ * @param {Grapevine} client
+ * @param {Conflict["collection"]} collection
+ * @param {string} [key]
+ * @param {Paging} [query]
+ * @returns {Promise<Page<Conflict>>}
+ */
+function listConflicts(client, collection, key, query) {
+  return key === undefined
+    ? client.request("GET", "/v1/conflicts", { query: { ...query, collection } })
+    : client.request("GET", path(collection, key, "conflicts"), { query });
 }
 
 /**

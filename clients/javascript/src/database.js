@@ -1,6 +1,6 @@
 // The IndexedDB database of a local copy.
 
-/** @import { SetMember } from "./types.js" */
+/** @import { SetMember, StoredEntity } from "./types.js" */
 
 /** Stands between the key of a set and a member: a copy keeps each member by itself. */
 export const MEMBER_SEPARATOR = "\u0000";
@@ -68,6 +68,16 @@ export function rowKey({ collection, key, member, value }) {
   return collection === "sets"
     ? key + MEMBER_SEPARATOR + JSON.stringify(member ?? value.member)
     : key;
+}
+
+/**
+ * Returns the value of a row. In a copy of 0.3.0 or earlier, a counter has `name` instead of `key`.
+ * @param {StoredEntity} row
+ */
+export function rowValue({ collection, key, value }) {
+  if (collection !== "counters") return value;
+  const { name, ...counter } = value;
+  return { key, ...counter };
 }
 
 /** Puts the members of each set together. @param {{ key: string, value: any }[]} rows */

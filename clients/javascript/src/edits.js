@@ -4,7 +4,7 @@ import { exactInteger, formatJson, readJson, writeJson } from "./util.js";
 
 /** @import { GrapevineError } from "./error.js" */
 /** @import { Grapevine } from "./grapevine.js" */
-/** @import { Conflict, Edit, LostField, Outcome, PendingEdit } from "./types.js" */
+/** @import { Conflict, Edit, Outcome, PendingEdit } from "./types.js" */
 
 /** @param {any} value */
 const isObject = (value) => typeof value === "object" && value !== null && !Array.isArray(value);
@@ -109,20 +109,12 @@ export async function lostFields(client, { collection, key, patch }) {
   /** @type {Outcome["later"]} */
   let later;
   try {
-    if (collection === "maps") {
-      const fields = await client.maps.get(key);
-      const { items } = fields ? await client.maps.conflicts(key) : { items: [] };
-      const isOurs = (/** @type {LostField} */ { field, value }) =>
-        formatJson(patch[field]) === formatJson(value);
-      later = items.filter(isOurs).map(({ field, at }) => ({ field, value: fields?.[field], at }));
-    } else {
-      const { items } = await client.contacts.conflicts(key);
-      const isOurs = (/** @type {Conflict} */ { field, element, value }) =>
-        element ? element in (patch[field] ?? {}) : patch[field] === value;
-      later = items
-        .filter(isOurs)
-        .map(({ field, shown }) => ({ field, value: shown.value, at: shown.at }));
-    }
+    const { items } = await client[collection === "maps" ? "maps" : "contacts"].conflicts(key);
+    const isOurs = (/** @type {Conflict} */ { field, element, value }) =>
+      element ? element in (patch[field] ?? {}) : formatJson(patch[field]) === formatJson(value);
+    later = items
+      .filter(isOurs)
+      .map(({ field, shown }) => ({ field, value: shown.value, at: shown.at }));
   } catch (error) {
     // Somebody has deleted it since. That must not hold up the queue.
     if (/** @type {GrapevineError} */ (error).kind !== "not-found") throw error;
@@ -144,9 +136,9 @@ export function applyEdit(value, edit) {
     case "contacts patch":
       return value && { ...value, ...patchContact(value, edit), updated_at: at };
     case "counters increment":
-      return { name: key, value: exactInteger(BigInt(value?.value ?? 0) + BigInt(by)) };
+      return { key, value: exactInteger(BigInt(value?.value ?? 0) + BigInt(by)) };
     case "counters decrement":
-      return { name: key, value: exactInteger(BigInt(value?.value ?? 0) - BigInt(by)) };
+      return { key, value: exactInteger(BigInt(value?.value ?? 0) - BigInt(by)) };
     case "kv put":
       return {
         content_type: edit.content_type ?? "text/plain",

@@ -291,9 +291,6 @@ export class Grapevine {
           return result;
         } catch (error) {
           if (!(error instanceof GrapevineError)) throw error;
-          // An earlier attempt has probably deleted it.
-          if (inDoubt && method === "DELETE" && error.status === 404 && !SYSTEM_PATH.test(path))
-            return /** @type {T} */ (undefined);
           const isWrite = method !== "GET" && error.mayHaveHappened;
           error.mayHaveHappened ||= inDoubt;
           if (!error.isTemporary || (isWrite && !repeatable)) throw error;

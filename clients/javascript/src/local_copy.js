@@ -8,6 +8,7 @@ import {
   prefixRange,
   resultOf,
   rowKey,
+  rowValue,
   withMembers,
 } from "./database.js";
 import { download, readProgress } from "./download.js";
@@ -168,7 +169,7 @@ export class LocalCopy extends EventTarget {
     ]);
     // Nothing updates the rows that were copied for another prefix.
     const current = rows.filter(({ key, round }) => !round || key.startsWith(this.#prefix));
-    const values = new Map(current.map(({ key, value }) => [key, value]));
+    const values = new Map(current.map((row) => [row.key, rowValue(row)]));
     waiting.sort((one, other) => one.seq - other.seq);
     for (const edit of waiting) values.set(rowKey(edit), applyEdit(values.get(rowKey(edit)), edit));
     const listed = [...values]

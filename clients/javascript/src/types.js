@@ -40,6 +40,17 @@
  */
 
 /**
+ * @typedef {number | string} Duration Whole seconds, or a text with a unit, such as `500ms` or `7d`.
+ * @typedef {Duration | "none"} Ttl A lifetime. `none` removes it.
+ */
+/**
+ * @typedef {object} Lifetime Give at most one option. Without one, `put` removes the lifetime, and
+ *   other writes keep it.
+ * @property {Ttl} [ttl] Sets the lifetime.
+ * @property {Duration} [initialTtl] Sets the lifetime only if the write creates the item.
+ */
+
+/**
  * @template T
  * @typedef {{ items: T[], next: string | null }} Page A part of a list. `next` is the `cursor` of
  *   the next one.
@@ -92,8 +103,8 @@
  *   author: string | null, at: string }} FieldVersion `author` is the name of the access token.
  */
 /**
- * @typedef {FieldVersion & { id: string, contact: string, field: string, element: string | null,
- *   shown: FieldVersion }} Conflict
+ * @typedef {FieldVersion & { id: string, collection: "contacts" | "maps", key: string,
+ *   field: string, element: string | null, shown: FieldVersion }} Conflict
  */
 /** @typedef {{ field: string, element: string | null, before: any, after: any }} FieldChange */
 /**
@@ -125,8 +136,8 @@
  *   ImportCounts
  */
 /**
- * @typedef {{ name: string, value: number | bigint, expires_at?: string }} Counter `value` is a `bigint` if a `number`
- *   cannot hold it exactly.
+ * @typedef {{ key: string, value: number | bigint, expires_at?: string }} Counter `value` is a
+ *   `bigint` if a `number` cannot hold it exactly.
  */
 /** @typedef {{ writer: string, value: number | bigint, counted: number | bigint }} Tally */
 /**
@@ -139,16 +150,17 @@
  *   expires_at?: string, version: string }} MapEntry
  */
 /**
- * @typedef {{ field: string, value: any, at: string, by: string }} LostField A value that somebody
- *   set without having seen the visible one.
+ * @typedef {{ key: string, size: number, changed: number, expires_at?: string }} SetChange
+ *   `changed` is the number of members that were added or removed.
  */
 /**
  * @typedef {string | { $base64: string }} SetMember A member of a set. The second form is for bytes
  *   that are not text.
  */
 /** @typedef {{ id: string, topic: string, author: string, body: string, at: string }} Message */
+/** @typedef {{ retain_count: number | null, retain_seconds: Duration | null }} Retention */
 /**
- * @typedef {{ topic: string, retain_count: number | null, retain_seconds: number | null }}
+ * @typedef {{ key: string, retain_count: number | null, retain_seconds: number | null }}
  *   TopicSettings
  */
 /** @typedef {{ collection: string, key: string, deleted: boolean, value?: any }} Change */

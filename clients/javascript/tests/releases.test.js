@@ -39,4 +39,6 @@ for (const name of readdirSync(RELEASES))
     const { nickname, title } = await copy.get("contacts", "logged");
     assert.deepEqual([nickname, title], ["offline", "Captain"]);
     assert.deepEqual([copy.state.waiting, copy.state.failed], [6, 1]);
+    await copy.discardAll();
+    assert.deepEqual(await copy.get("counters", "logged"), { key: "logged", value: 43 });
   });

@@ -1,8 +1,8 @@
 // Requests: other nodes take over, and a write takes effect once.
 import assert from "node:assert/strict";
 import { after, before, test } from "node:test";
-import { Grapevine, GrapevineError } from "../src/client.js";
-import { Cluster, Link, until } from "./cluster.js";
+import { Grapevine, GrapevineError, uuid } from "../src/client.js";
+import { Cluster, Link, later, until } from "./cluster.js";
 
 /** @type {Cluster} */
 let cluster;
@@ -119,7 +119,99 @@ test("maps and sets are read and changed", async () => {
   assert.deepEqual([await sets.has("online", "ada"), await sets.has("online", "grace")], [false, true]);
   assert.deepEqual((await sets.members("online")).items, ["grace"]);
   await sets.delete("online");
-  assert.equal((await sets.get("online")).size, 0);
+  assert.equal(await sets.get("online"), undefined);
+});
+
+test("counts go down, also under a key with slashes", async () => {
+  const { counters, kv } = client();
+  assert.deepEqual(await counters.decrement("debt", 3), { key: "debt", value: -3 });
+  assert.equal((await counters.increment("debt", -2)).value, -5);
+  assert.deepEqual(await kv.add("stock/nails", -4), { key: "stock/nails", value: -4 });
+});
+
+test("a set is replaced and patched", async () => {
+  const { sets } = client();
+  await sets.add("crew", "ada", "grace");
+  assert.equal((await sets.put("crew", ["grace", "joan"])).size, 2);
+  assert.deepEqual(await sets.patch("crew", { add: ["hedy"], remove: ["grace"] }), { key: "crew", size: 2, changed: 2 });
+  assert.deepEqual((await sets.members("crew")).items, ["hedy", "joan"]);
+});
+
+test("a topic is deleted with its messages and settings, also twice", async () => {
+  const { topics } = client();
+  await topics.configure("old", { retain_count: 5, retain_seconds: "1h" });
+  await topics.post("old", { author: "ada", body: "hello" });
+  assert.deepEqual((await topics.list({ prefix: "old" })).items, [{ key: "old", retain_count: 5, retain_seconds: 3_600 }]);
+  await topics.deleteTopic("old");
+  await topics.deleteTopic("old");
+  assert.deepEqual((await topics.list({ prefix: "old" })).items, []);
+  assert.deepEqual((await topics.messages("old")).items, []);
+});
+
+test("after a lost response, a write is repeated only if it removes no members or messages", async (t) => {
+  t.after(() => links[0].set("open"));
+  const afterLoss = async () => {
+    const grapevine = client();
+    links[0].set("open");
+    await grapevine.kv.get("ready");
+    links[0].set("deaf");
+    return grapevine;
+  };
+  assert.equal((await (await afterLoss()).sets.add("lossy", "ada")).size, 1);
+  await (await afterLoss()).maps.delete("lossy");
+  const inDoubt = { mayHaveHappened: true };
+  await assert.rejects((await afterLoss()).sets.remove("lossy", "ada"), inDoubt);
+  await assert.rejects((await afterLoss()).sets.put("lossy", ["joan"]), inDoubt);
+  await assert.rejects((await afterLoss()).topics.deleteTopic("lossy"), inDoubt);
+});
+
+for (const collection of /** @type {const} */ (["kv", "counters", "maps", "sets"]))
+  test(`in ${collection}, only the first write sets an initial lifetime, and expire changes it`, async () => {
+    const grapevine = client();
+    const key = "limited";
+    const write = (/** @type {import("../src/client.js").Lifetime} */ lifetime) =>
+      ({
+        kv: () => grapevine.kv.add(key, 1, lifetime),
+        counters: () => grapevine.counters.increment(key, 1, lifetime),
+        maps: () => grapevine.maps.add(key, "calls", 1, lifetime),
+        sets: () => grapevine.sets.patch(key, { add: ["ada"] }, lifetime),
+      })[collection]();
+    const hoursLeft = async () => {
+      const response = await grapevine.open("GET", `/v1/${collection}/${key}`);
+      await response.text();
+      const expires = response.headers.get("Grapevine-Expires");
+      return expires && Math.round((Date.parse(expires) - Date.now()) / 3_600_000);
+    };
+    await assert.rejects(grapevine[collection].expire(key, 60), { kind: "not-found" });
+    await write({ initialTtl: "1h" });
+    await write({ initialTtl: "5h" });
+    assert.equal(await hoursLeft(), 1);
+    await grapevine[collection].expire(key, 7_200);
+    assert.equal(await hoursLeft(), 2);
+    await grapevine[collection].expire(key, "none");
+    assert.equal(await hoursLeft(), null);
+  });
+
+test("the conflicts of maps are listed apart from those of contacts, and are settled", async () => {
+  const grapevine = client();
+  const { maps, contacts } = grapevine;
+  const key = "ship";
+  await maps.put(key, { name: "first", port: "first" });
+  const [{ version }] = (await maps.list({ prefix: key })).items;
+  await later();
+  const patch = { name: "offline", port: "offline" };
+  const edits = [{ id: uuid(), at: new Date().toISOString(), collection: "maps", key, op: "patch", patch, version }];
+  await later();
+  await maps.patch(key, { name: "online", port: "online" });
+  await grapevine.request("POST", "/v1/merge", { json: { now: new Date().toISOString(), edits } });
+  const { items } = await maps.conflicts();
+  const { name, port } = Object.fromEntries(items.map((conflict) => [conflict.field, conflict]));
+  assert.deepEqual([name.collection, name.key], ["maps", key]);
+  assert.deepEqual([name.value, name.shown.value].sort(), ["offline", "online"]);
+  assert.deepEqual((await contacts.conflicts()).items, []);
+  await maps.choose(key, name.id);
+  assert.deepEqual(await maps.dismiss(key, port.id), { name: name.value, port: port.shown.value });
+  assert.deepEqual((await maps.conflicts(key)).items, []);
 });
 
 test("an import reports every card while it runs", async () => {

@@ -1,10 +1,10 @@
 //! Batches.
 
-use serde::{Deserialize, Serialize};
+use serde::{Deserialize, Deserializer, Serialize};
 use serde_json::Value;
 use utoipa::ToSchema;
 
-use super::MessageBody;
+use crate::{ApiDuration, MessageBody, Ttl, duration::DurationSchema, kv::whole_number};
 
 /// Writes that become durable together.
 #[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
@@ -23,9 +23,9 @@ pub struct WriteBody {
     /// The collection.
     #[schema(pattern = "^(contacts|counters|kv|maps|sets|topics)$")]
     pub collection: String,
-    /// The operation. Contacts: `create`, `put`, `patch`, `delete`. Counters: `increment`,
-    /// `decrement`, `reset`, `delete`. Kv: `put`, `increment`, `decrement`, `delete`. Maps: `put`,
-    /// `patch`, `increment`, `decrement`, `delete`. Sets: `add`, `remove`. Topics: `post`.
+    /// The operation. Kv and maps: `put`, `patch`, `increment`, `delete`. Counters: `increment`,
+    /// `patch`, `reset`, `delete`. Sets: `put`, `patch`, `delete`. Topics: `post`. Contacts:
+    /// `create`, `put`, `patch`, `delete`.
     pub op: String,
     /// The key of the entity. Not allowed with `create`.
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -35,7 +35,7 @@ pub struct WriteBody {
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false, value_type = Option<Object>)]
     pub contact: Option<Value>,
-    /// The merge patch (RFC 7396), for `patch`.
+    /// For `patch`: a merge patch (RFC 7396), or the lists `add` and `remove` of a set.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false, value_type = Option<Object>)]
     pub patch: Option<Value>,
@@ -47,14 +47,15 @@ pub struct WriteBody {
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub field: Option<String>,
-    /// The members to add to a set, or to remove.
+    /// The members of the set, for `put`.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub members: Option<Vec<Value>>,
-    /// The amount to add or subtract.
+    /// The amount to add, which may be negative. The default is 1.
     #[serde(skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false, value_type = Option<u64>, minimum = 1)]
-    pub by: Option<std::num::NonZeroU64>,
+    #[schema(nullable = false)]
+    #[serde(default, deserialize_with = "some_whole_number")]
+    pub by: Option<i128>,
     /// The value to store, as text. Give either this or `base64`.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
@@ -67,9 +68,14 @@ pub struct WriteBody {
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub content_type: Option<String>,
-    /// The lifetime of the value, in seconds.
+    /// The new lifetime, or `none` to remove it.
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub ttl: Option<u64>,
+    #[schema(value_type = Option<DurationSchema>)]
+    pub ttl: Option<Ttl>,
+    /// The lifetime, if this write creates the item.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(value_type = Option<DurationSchema>)]
+    pub initial_ttl: Option<ApiDuration>,
     /// The message, for `post`.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
@@ -91,9 +97,13 @@ impl WriteBody {
     pub fn accepts_idempotency_key(collection: &str, op: &str) -> bool {
         matches!(
             (collection, op),
-            ("counters", "increment" | "decrement") | ("topics", "post") | ("contacts", "create")
+            ("counters", "increment") | ("topics", "post") | ("contacts", "create")
         )
     }
+}
+
+fn some_whole_number<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Option<i128>, D::Error> {
+    whole_number(deserializer).map(Some)
 }
 
 /// The result of one write.

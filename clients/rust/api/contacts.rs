@@ -1,4 +1,4 @@
-//! Contacts, their conflicts and their history.
+//! Contacts and their history.
 //!
 //! Where they differ, responses and requests have separate types. A node refuses unknown fields in
 //! a request. A client ignores unknown fields in a response, because a newer node may send more.
@@ -354,42 +354,6 @@ fn null_is_empty<'de, D: Deserializer<'de>, T: Deserialize<'de>>(
     list: D,
 ) -> Result<Vec<T>, D::Error> {
     Ok(Option::deserialize(list)?.unwrap_or_default())
-}
-
-/// One write to a field of a contact.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
-pub struct FieldVersion {
-    /// The value, in the same form as in the contact; null for a deletion.
-    pub value: Value,
-    /// Whether the write deleted the field.
-    pub deleted: bool,
-    /// The replica id of the writer.
-    pub replica: String,
-    /// The name of the node that wrote it, if it is known.
-    pub node: Option<String>,
-    /// The name of the access token that made the write, or its id if it has no name. Null for a
-    /// write without a token.
-    pub author: Option<String>,
-    /// The time of the write (RFC 3339).
-    pub at: String,
-}
-
-/// A value that lost a merge and that the writer of the shown value had not seen.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
-pub struct Conflict {
-    /// The id of the conflict within its contact, the same on every node.
-    pub id: String,
-    /// The id of the contact.
-    pub contact: String,
-    /// The field of the contact, such as `note` or `phones`.
-    pub field: String,
-    /// The id of the entry or the name of the group, if the field is a list.
-    pub element: Option<String>,
-    /// The value that lost.
-    #[serde(flatten)]
-    pub lost: FieldVersion,
-    /// The value that is shown in its place.
-    pub shown: FieldVersion,
 }
 
 /// The kind of a change.

@@ -1,7 +1,5 @@
 //! Counters.
 
-use std::num::NonZeroU64;
-
 use serde::{Deserialize, Serialize};
 use serde_json::{Number, Value, json};
 use utoipa::ToSchema;
@@ -9,8 +7,8 @@ use utoipa::ToSchema;
 /// A counter.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct Counter {
-    /// The name.
-    pub name: String,
+    /// The name of the counter.
+    pub key: String,
     /// The exact value. It may need more than 64 bits, because separated nodes count independently.
     pub value: i128,
     /// When the counter expires, if it does (RFC 3339).
@@ -25,28 +23,11 @@ impl Counter {
     pub fn to_json(&self) -> Value {
         let number = Number::from_i128(self.value);
         let value = number.map_or_else(|| self.value.to_string().into(), Value::Number);
-        let mut json = json!({ "name": self.name, "value": value });
+        let mut json = json!({ "key": self.key, "value": value });
         if let Some(expires_at) = &self.expires_at {
             json["expires_at"] = json!(expires_at);
         }
         json
-    }
-}
-
-/// The amount to add or subtract.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
-#[serde(deny_unknown_fields, default)]
-pub struct CountBody {
-    /// At least 1, which is the default.
-    #[schema(value_type = u64, minimum = 1)]
-    pub by: NonZeroU64,
-}
-
-impl Default for CountBody {
-    fn default() -> Self {
-        Self {
-            by: NonZeroU64::MIN,
-        }
     }
 }
 

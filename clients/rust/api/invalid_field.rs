@@ -53,9 +53,11 @@ impl From<serde_path_to_error::Error<serde_json::Error>> for InvalidField {
             wrong.split_once(": ").map_or(wrong, |(_, found)| found)
         };
         let detail = match expected {
+            "" if wrong.starts_with("must ") => wrong.to_owned(),
             "" => format!("is not valid: {wrong}"),
-            "u64" | "u32" | "u16" | "i64" => format!("must be a whole number, not {found}"),
-            "a nonzero u64" => format!("must be a whole number from 1, not {found}"),
+            "u64" | "u32" | "u16" | "i64" | "a JSON number" => {
+                format!("must be a whole number, not {found}")
+            }
             "a sequence" => format!("must be a list, not {found}"),
             "a map" => format!("must be an object, not {found}"),
             expected if expected.starts_with("struct ") => {

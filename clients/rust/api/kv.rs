@@ -1,6 +1,6 @@
 //! Key-values.
 
-use serde::{Deserialize, Serialize};
+use serde::{Deserialize, Deserializer, Serialize, de::Error as _};
 use utoipa::ToSchema;
 
 /// The number under a key.
@@ -12,18 +12,26 @@ pub struct Number {
     pub value: i64,
 }
 
-/// The amount to add to a number.
+/// The amount to add to a counter or a number.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields, default)]
 pub struct AddBody {
     /// The amount, which may be negative. The default is 1.
-    pub by: i64,
+    #[serde(deserialize_with = "whole_number")]
+    pub by: i128,
 }
 
 impl Default for AddBody {
     fn default() -> Self {
         Self { by: 1 }
     }
+}
+
+/// Reads an `i128`. Without this, `serde_json` reports any other value as a syntax error.
+pub(crate) fn whole_number<'de, D: Deserializer<'de>>(deserializer: D) -> Result<i128, D::Error> {
+    serde_json::Number::deserialize(deserializer)?
+        .as_i128()
+        .ok_or_else(|| D::Error::custom("must be a whole number of at most 64 bits"))
 }
 
 /// A key in a list.

@@ -3,6 +3,8 @@
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
+use crate::duration::{self, DurationSchema};
+
 /// How long a lease lasts without a renewal if the request does not say it, in seconds.
 pub const DEFAULT_LEASE_TTL_S: u64 = 15;
 
@@ -37,13 +39,13 @@ pub struct AcquireBody {
         pattern = "^[^\\x00-\\x1f\\x7f-\\x9f]+$"
     )]
     pub holder: String,
-    /// How long the lease lasts without a renewal, in seconds.
-    #[serde(default = "default_ttl")]
-    #[schema(minimum = 3, maximum = 3600)]
+    /// How long the lease lasts without a renewal: 3 to 3,600 seconds.
+    #[serde(default = "default_ttl", deserialize_with = "duration::seconds")]
+    #[schema(value_type = DurationSchema)]
     pub ttl: u64,
-    /// How long to wait while another holder has the lease, in seconds.
-    #[serde(default)]
-    #[schema(minimum = 0, maximum = 60)]
+    /// How long to wait while another holder has the lease: 0 to 60 seconds.
+    #[serde(default, deserialize_with = "duration::seconds")]
+    #[schema(value_type = DurationSchema)]
     pub wait: u64,
 }
 

@@ -9,9 +9,11 @@ mod batch;
 mod bundles;
 mod card_data;
 mod cluster;
+mod conflicts;
 mod contacts;
 mod counters;
 mod duplicates;
+mod duration;
 mod export;
 mod hints;
 mod import;
@@ -40,13 +42,14 @@ pub use cluster::{
     Alarms, Blocker, Check, ClusterStatus, Converged, Divergence, GarbageCollection, Health,
     LeaveResult, LogLevel, Member, Namesakes, NodeStatus, RefusedPeer, Route,
 };
+pub use conflicts::{Conflict, FieldVersion};
 pub use contacts::{
-    AddressBody, ChangeKind, Conflict, Contact, ContactBody, ContactChange, Email, EmailBody,
-    Entry, FieldChange, FieldVersion, NameParts, Phone, PhoneBody, Photo, PostalAddress, Url,
-    UrlBody,
+    AddressBody, ChangeKind, Contact, ContactBody, ContactChange, Email, EmailBody, Entry,
+    FieldChange, NameParts, Phone, PhoneBody, Photo, PostalAddress, Url, UrlBody,
 };
-pub use counters::{CountBody, Counter, Tally, TallyBody};
+pub use counters::{Counter, Tally, TallyBody};
 pub use duplicates::{ContactName, DuplicateReason, Duplicates};
+pub use duration::{ApiDuration, InvalidDuration, Ttl};
 pub use export::ExportFormat;
 pub use grapevine_consistency::{InvalidWriteConcern, WriteConcern, session};
 pub use hints::{Hint, Hinted, HintsSummary};
@@ -64,14 +67,14 @@ pub use leases::{
     UnbindBody, UnbindReport, Voter, Voters, VotersBody,
 };
 pub use live::{Change, ChangesPage};
-pub use maps::{FieldNumber, LostField, MapEntry};
+pub use maps::{FieldNumber, MapEntry};
 pub use offline::{MergeBody, MergeResult, MergeResults, WinningEdit};
 pub use problem_kind::ProblemKind;
 pub use recovery::{
     MAX_RECOVERY_KEYS, RecoveryCounts, RecoveryKey, RecoveryOptions, RecoveryOutcome,
     RecoveryReport,
 };
-pub use sets::{MAX_MEMBERS_PER_WRITE, MembersBody, SetChange, SetEntry};
+pub use sets::{MAX_MEMBERS_PER_WRITE, MembersBody, SetChange, SetEntry, SetPatch};
 pub use summary::{ContactsSummary, GroupSize};
 pub use tokens::{NewToken, RevokeAllBody, Ticket, TokenDraft, TokenInfo, TokenRights};
 pub use topics::{Message, MessageBody, MessageOrder, RetentionBody, TopicSettings};

@@ -24,19 +24,6 @@ pub struct MapEntry {
     pub version: String,
 }
 
-/// A value of a field that lost a merge, and that the writer of the shown value had not seen.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, ToSchema)]
-pub struct LostField {
-    /// The field.
-    pub field: String,
-    /// The value that lost.
-    pub value: Value,
-    /// The time at which it was set (RFC 3339).
-    pub at: String,
-    /// The replica that set it.
-    pub by: String,
-}
-
 /// The number in a field.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct FieldNumber {

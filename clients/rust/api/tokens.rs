@@ -3,6 +3,8 @@
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
+use crate::duration::{self, DurationSchema};
+
 /// The properties of a new access token.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
@@ -25,7 +27,8 @@ pub struct TokenDraft {
     pub key: Option<String>,
     /// The lifetime in seconds. Without it, the token does not expire.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schema(minimum = 1, maximum = 3_153_600_000_u64)]
+    #[serde(deserialize_with = "duration::optional_seconds")]
+    #[schema(value_type = Option<DurationSchema>)]
     pub expires_in: Option<u64>,
 }
 

@@ -3,6 +3,8 @@
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
+use crate::duration::{self, DurationSchema};
+
 /// A message. It never changes.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct Message {
@@ -78,7 +80,7 @@ pub enum MessageOrder {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct TopicSettings {
     /// The name of the topic.
-    pub topic: String,
+    pub key: String,
     /// The maximum number of messages that the topic keeps; null for the limit of the node.
     pub retain_count: Option<u64>,
     /// How many seconds a message is kept; null for the limit of the node.
@@ -93,6 +95,7 @@ pub struct RetentionBody {
     #[schema(minimum = 1, maximum = 100_000)]
     pub retain_count: Option<u64>,
     /// How many seconds to keep a message.
-    #[schema(minimum = 1, maximum = 31_536_000)]
+    #[serde(default, deserialize_with = "duration::optional_seconds")]
+    #[schema(value_type = Option<DurationSchema>)]
     pub retain_seconds: Option<u64>,
 }

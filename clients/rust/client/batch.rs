@@ -56,12 +56,15 @@ fn accepts_key(write: &Value) -> bool {
     WriteBody::accepts_idempotency_key(collection, op)
 }
 
-/// A patch is not: after a later `put` of the same batch, it could fail or succeed differently.
+/// A patch is not idempotent, unless it only adds members to a set: after a later `put` of the same
+/// batch, it could fail or succeed differently.
 fn is_idempotent(write: &Value) -> bool {
+    let has_members = |list: &str| !write["patch"][list][0].is_null();
     write["if_match"].is_null()
         && write["if_none_match"].is_null()
-        && matches!(
-            kind(write),
-            ["kv" | "maps" | "contacts", "put" | "delete"] | ["sets", "add"]
-        )
+        && match kind(write) {
+            ["kv" | "maps" | "contacts", "put" | "delete"] => true,
+            ["sets", "patch"] => has_members("add") && !has_members("remove"),
+            _ => false,
+        }
 }

@@ -3,6 +3,7 @@
 use std::{fmt::Display, time::Duration};
 
 use bytes::Bytes;
+use grapevine_api::Ttl;
 use hyper::{
     HeaderMap, Method, StatusCode,
     header::{self, HeaderName, HeaderValue},
@@ -105,6 +106,12 @@ impl Call {
         Self::new(Method::DELETE, path.into())
     }
 
+    /// Creates a request that changes only the lifetime of an item. `None` removes it.
+    pub(super) fn expire(path: String, ttl_s: Option<u64>) -> Self {
+        let ttl = ttl_s.map(Duration::from_secs).map_or(Ttl::None, Ttl::from);
+        Self::patch(path).parameter("ttl", ttl)
+    }
+
     pub(super) fn timeout(mut self, timeout: Duration) -> Self {
         self.timeout = Some(timeout);
         self
@@ -113,6 +120,12 @@ impl Call {
     /// Marks a POST as idempotent.
     pub(super) fn repeatable(mut self) -> Self {
         self.idempotent = true;
+        self
+    }
+
+    /// Marks a request as not idempotent, whatever its method.
+    pub(super) fn unrepeatable(mut self) -> Self {
+        self.idempotent = false;
         self
     }
 
@@ -175,13 +188,12 @@ impl Call {
     /// Adds a condition. The write is then not idempotent: if it happened and its response was
     /// lost, its condition no longer holds.
     pub(super) fn with_condition(self, condition: &Condition) -> Result<Self> {
-        let mut call = match condition {
+        let call = match condition {
             Condition::None => return Ok(self),
             Condition::Unchanged(tag) => self.header(header::IF_MATCH, tag)?,
             Condition::Absent => self.header(header::IF_NONE_MATCH, "*")?,
         };
-        call.idempotent = false;
-        Ok(call)
+        Ok(call.unrepeatable())
     }
 }
 

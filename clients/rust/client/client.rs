@@ -3,7 +3,7 @@
 use std::{sync::Arc, time::Duration};
 
 use bytes::BytesMut;
-use grapevine_api::{SKIP_DAMAGED_HEADER, WriteConcern};
+use grapevine_api::{SKIP_DAMAGED_HEADER, Ttl, WriteConcern};
 use hyper::{
     Request, Response,
     header::{self, HeaderName, HeaderValue},
@@ -46,6 +46,8 @@ pub struct Client(Arc<Inner>, RequestOptions);
 struct RequestOptions {
     lease: Option<Arc<HeldLease>>,
     concern: Option<WriteConcern>,
+    /// The parameter `ttl` or `initial_ttl`, with its value.
+    lifetime: Option<(&'static str, Ttl)>,
     /// If it is set, reads go on without damaged entities.
     on_damage: Option<fn(&Problem)>,
 }
@@ -96,6 +98,7 @@ impl Client {
         let request_options = RequestOptions {
             lease: None,
             concern: options.write_concern,
+            lifetime: None,
             on_damage: None,
         };
         let inner = Inner {
@@ -145,6 +148,32 @@ impl Client {
         let mut client = self.clone();
         client.1.concern = Some(concern);
         client
+    }
+
+    /// Returns a client of the same session whose puts, patches and increments set the lifetime of
+    /// a key-value, counter, map or set. [`Ttl::None`] removes it. Batches are not affected.
+    #[must_use]
+    pub fn with_ttl(&self, ttl: impl Into<Ttl>) -> Self {
+        let mut client = self.clone();
+        client.1.lifetime = Some(("ttl", ttl.into()));
+        client
+    }
+
+    /// Like [`Self::with_ttl`], but a write sets the lifetime only if it creates the item. For
+    /// example, the window of a rate limiter begins with the first count.
+    #[must_use]
+    pub fn with_initial_ttl(&self, ttl: Duration) -> Self {
+        let mut client = self.clone();
+        client.1.lifetime = Some(("initial_ttl", ttl.into()));
+        client
+    }
+
+    /// Adds `ttl_s` to a write, or else the lifetime of this client.
+    pub(super) fn apply_lifetime(&self, call: Call, ttl_s: Option<u64>) -> Call {
+        match self.1.lifetime {
+            Some((name, ttl)) if ttl_s.is_none() => call.parameter(name, ttl),
+            _ => call.optional("ttl", ttl_s),
+        }
     }
 
     /// Returns a client of the same session for exports from a damaged node. If no node has an

@@ -111,13 +111,12 @@ impl Contacts<'_> {
         self.0.send(call).await?.tagged()
     }
 
-    /// Removes the contact `id`.
+    /// Removes the contact `id`. A missing contact is not an error.
     ///
     /// If cancelled, the change may still happen.
     ///
     /// # Errors
-    /// [`NotFound`](crate::ProblemKind::NotFound) if it does not exist.
-    /// Also the [common errors](crate::ClientError#common-errors).
+    /// The [common errors](crate::ClientError#common-errors).
     pub async fn delete(&self, id: &str) -> Result<()> {
         self.0.send(Call::delete(path(id))).await.map(drop)
     }
@@ -156,13 +155,12 @@ impl Contacts<'_> {
         self.0.send(call).await?.tagged()
     }
 
-    /// Removes the photo of the contact `id`.
+    /// Removes the photo of the contact `id`. A missing photo is not an error.
     ///
     /// If cancelled, the change may still happen.
     ///
     /// # Errors
-    /// [`NotFound`](crate::ProblemKind::NotFound) if it does not exist.
-    /// Also the [common errors](crate::ClientError#common-errors).
+    /// The [common errors](crate::ClientError#common-errors).
     pub async fn delete_photo(&self, id: &str) -> Result<()> {
         self.0.send(Call::delete(photo_path(id))).await.map(drop)
     }
@@ -256,8 +254,8 @@ impl Contacts<'_> {
         file.import(self.0, report).await
     }
 
-    /// Imports the cards of a small file (see `docs/api.md`). Importing the same cards again
-    /// changes nothing.
+    /// Imports the cards of a small file (see `docs/api-address-book.md`). Importing the same cards
+    /// again changes nothing.
     ///
     /// If cancelled, a part of the data may have been written.
     ///
@@ -320,7 +318,8 @@ impl Contacts<'_> {
     /// Lists the conflicts of all contacts.
     #[must_use]
     pub fn conflicts(&self) -> List<Conflict> {
-        List::new(self.0, Call::get("/v1/conflicts"))
+        let call = Call::get("/v1/conflicts").parameter("collection", "contacts");
+        List::new(self.0, call)
     }
 
     /// Settles all conflicts of a field with the value of this conflict.

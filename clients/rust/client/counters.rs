@@ -1,5 +1,6 @@
 //! Counters, and external counts (in the API: tallies).
 
+use grapevine_api::AddBody;
 use serde_json::json;
 
 use super::{
@@ -43,10 +44,10 @@ impl Counters<'_> {
     /// [`Conflict`](crate::ProblemKind::Conflict) if the counter would overflow.
     /// Also the [common errors](crate::ClientError#common-errors).
     pub async fn increment(&self, name: &str, by: u64) -> Result<Counter> {
-        self.count(name, "increment", by, &unique_key()).await
+        self.count(name, by.into(), &unique_key()).await
     }
 
-    /// Decrements a counter by `by`: see [`Self::increment`].
+    /// Decrements a counter by `by`, at most 2^63: see [`Self::increment`].
     ///
     /// If cancelled, the change may still happen.
     ///
@@ -54,7 +55,7 @@ impl Counters<'_> {
     /// [`Conflict`](crate::ProblemKind::Conflict) if the counter would overflow.
     /// Also the [common errors](crate::ClientError#common-errors).
     pub async fn decrement(&self, name: &str, by: u64) -> Result<Counter> {
-        self.count(name, "decrement", by, &unique_key()).await
+        self.count(name, -i128::from(by), &unique_key()).await
     }
 
     /// Like [`Self::increment`], with a `key` of your own, such as the number of an order. Nodes
@@ -66,7 +67,7 @@ impl Counters<'_> {
     /// [`Conflict`](crate::ProblemKind::Conflict) if the key was used for another request.
     /// Also the [common errors](crate::ClientError#common-errors).
     pub async fn increment_once(&self, name: &str, by: u64, key: &str) -> Result<Counter> {
-        self.count(name, "increment", by, key).await
+        self.count(name, by.into(), key).await
     }
 
     /// Decrements a counter by `by`, exactly once for each `key`. See [`Self::increment_once`].
@@ -77,7 +78,7 @@ impl Counters<'_> {
     /// [`Conflict`](crate::ProblemKind::Conflict) if the key was used for another request.
     /// Also the [common errors](crate::ClientError#common-errors).
     pub async fn decrement_once(&self, name: &str, by: u64, key: &str) -> Result<Counter> {
-        self.count(name, "decrement", by, key).await
+        self.count(name, -i128::from(by), key).await
     }
 
     /// Lets a counter expire in `ttl_s` seconds, or never.
@@ -88,7 +89,7 @@ impl Counters<'_> {
     /// [`NotFound`](crate::ProblemKind::NotFound) if it does not exist.
     /// Also the [common errors](crate::ClientError#common-errors).
     pub async fn expire(&self, name: &str, ttl_s: Option<u64>) -> Result<Counter> {
-        let call = Call::patch(path(name, "")).optional("ttl", ttl_s);
+        let call = Call::expire(path(name, ""), ttl_s);
         self.0.send(call).await?.json()
     }
 
@@ -105,17 +106,15 @@ impl Counters<'_> {
         self.0.send(call).await?.json()
     }
 
-    /// Resets a counter, and hides it until the next count.
+    /// Resets a counter, and hides it until the next count. A missing counter is not an error.
     ///
     /// If cancelled, the change may still happen.
     ///
     /// # Errors
-    /// [`NotFound`](crate::ProblemKind::NotFound) if it does not exist.
-    /// Also the [common errors](crate::ClientError#common-errors).
+    /// The [common errors](crate::ClientError#common-errors).
     pub async fn delete(&self, name: &str) -> Result<()> {
         // A retry through another node could delete newer counts.
-        let mut call = Call::delete(path(name, ""));
-        call.idempotent = false;
+        let call = Call::delete(path(name, "")).unrepeatable();
         self.0.send(call).await.map(drop)
     }
 
@@ -158,9 +157,9 @@ impl Counters<'_> {
         List::new(self.0, Call::get(path(name, "/tallies")))
     }
 
-    async fn count(&self, name: &str, operation: &str, by: u64, key: &str) -> Result<Counter> {
-        let path = path(name, &format!("/{operation}"));
-        let call = Call::post(path).json(&json!({ "by": by }))?;
+    async fn count(&self, name: &str, by: i128, key: &str) -> Result<Counter> {
+        let call = Call::post(path(name, "/increment")).json(&AddBody { by })?;
+        let call = self.0.apply_lifetime(call, None);
         self.0.send(call.with_idempotency_key(key)?).await?.json()
     }
 }

@@ -48,7 +48,7 @@ impl ContactsFile {
         }
     }
 
-    /// Maps CSV columns to fields: `Column=field;Column=field` (see `docs/api.md`).
+    /// Maps CSV columns to fields: `Column=field;Column=field` (see `docs/api-address-book.md`).
     #[must_use]
     pub fn with_map(mut self, map: impl Into<String>) -> Self {
         self.map = Some(map.into());

@@ -90,6 +90,7 @@ impl KeyValues<'_> {
         let call = Call::put(path(key))
             .body(content_type, Payload::Bytes(bytes.into()))?
             .with_condition(condition)?;
+        let call = self.0.apply_lifetime(call, None);
         Ok(self.0.send(call).await?.text_header(&header::ETAG))
     }
 
@@ -130,8 +131,23 @@ impl KeyValues<'_> {
     /// client does not hold.
     /// Also the [common errors](crate::ClientError#common-errors).
     pub async fn add(&self, key: &str, by: i64) -> Result<Number> {
-        let call = Call::post(path(key)).json(&AddBody { by })?;
+        let call = Call::post(path(key) + "/increment").json(&AddBody { by: by.into() })?;
+        let call = self.0.apply_lifetime(call, None);
         self.0.send(call).await?.json()
+    }
+
+    /// Lets a key expire in `ttl_s` seconds, or never.
+    ///
+    /// If cancelled, the change may still happen.
+    ///
+    /// # Errors
+    /// [`NotFound`](crate::ProblemKind::NotFound) if it does not exist.
+    /// [`LeaseNotHeld`](crate::ProblemKind::LeaseNotHeld) if the key is bound to a lease that this
+    /// client does not hold.
+    /// Also the [common errors](crate::ClientError#common-errors).
+    pub async fn expire(&self, key: &str, ttl_s: Option<u64>) -> Result<()> {
+        let call = Call::expire(path(key), ttl_s);
+        self.0.send(call).await.map(drop)
     }
 
     /// Deletes `key`. A missing key is not an error.

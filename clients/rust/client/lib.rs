@@ -71,25 +71,25 @@ pub use dump::RawData;
 pub use error::ClientError;
 pub use feed::Feed;
 pub use grapevine_api::{
-    BoundKey, BundleImported, CardReport, CardStatus, ClusterLayout, ClusterStatus, ContactName,
-    DuplicateReason, Duplicates, ExportFormat, Hint, Hinted, HintsSummary, ImportCounts,
-    ImportReport, KeyLocation, KeyReplica, LayoutBlock, Member, MemberMoves, MemberPartitions,
-    NewToken, NodeStatus, PartitionSize, RebalanceBody, RebalancePlan, RecoveryCounts, RecoveryKey,
-    RecoveryOptions, RecoveryOutcome, RecoveryReport, RejectedProperty, Replacement, RestoreResult,
-    Route, ShardingStatus, TokenDraft, TokenInfo, TokenRights, TrashEntry, UnbindBody,
-    UnbindReport, WriteConcern,
+    ApiDuration, BoundKey, BundleImported, CardReport, CardStatus, ClusterLayout, ClusterStatus,
+    ContactName, DuplicateReason, Duplicates, ExportFormat, Hint, Hinted, HintsSummary,
+    ImportCounts, ImportReport, KeyLocation, KeyReplica, LayoutBlock, Member, MemberMoves,
+    MemberPartitions, NewToken, NodeStatus, PartitionSize, RebalanceBody, RebalancePlan,
+    RecoveryCounts, RecoveryKey, RecoveryOptions, RecoveryOutcome, RecoveryReport,
+    RejectedProperty, Replacement, RestoreResult, Route, ShardingStatus, TokenDraft, TokenInfo,
+    TokenRights, TrashEntry, Ttl, UnbindBody, UnbindReport, WriteConcern,
 };
 pub use import::ContactsFile;
 pub use kv::{KeyEntry, KeyValues, Number, Value};
 pub use leases::{Leadership, Lease, LeaseState, Leases, Voters, VotersBody};
 pub use list::List;
-pub use maps::{FieldNumber, Fields, LostField, MapEntry, Maps};
+pub use maps::{FieldNumber, Fields, MapEntry, Maps};
 pub use options::{ClientOptions, MAX_NODES};
 pub use problem::{Problem, ProblemKind};
 pub use sets::{SetChange, SetEntry, Sets};
 pub use table::{Record, RecordChange, Table};
 pub use tokens::Tokens;
-pub use topics::{Change, Message, MessageBody, Topics};
+pub use topics::{Change, Message, MessageBody, TopicSettings, Topics};
 pub use trash::Trash;
 
 pub use grapevine_api::{

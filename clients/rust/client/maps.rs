@@ -1,6 +1,6 @@
 //! The operations on maps.
 
-use grapevine_api::AddBody;
+use grapevine_api::{AddBody, Conflict};
 use serde_json::{Map, Value};
 
 use super::{
@@ -10,7 +10,7 @@ use super::{
     list::List,
 };
 
-pub use grapevine_api::{FieldNumber, LostField, MapEntry};
+pub use grapevine_api::{FieldNumber, MapEntry};
 
 /// The fields of a map.
 pub type Fields = Map<String, Value>;
@@ -57,7 +57,7 @@ impl Maps<'_> {
         ttl_s: Option<u64>,
         condition: &Condition,
     ) -> Result<Tagged<Fields>> {
-        let call = Call::put(path(key, "")).optional("ttl", ttl_s);
+        let call = self.0.apply_lifetime(Call::put(path(key, "")), ttl_s);
         let call = call.json(fields)?.with_condition(condition)?;
         self.0.send(call).await?.tagged()
     }
@@ -79,6 +79,7 @@ impl Maps<'_> {
         condition: &Condition,
     ) -> Result<Tagged<Fields>> {
         let call = Call::patch(path(key, "")).json(patch)?;
+        let call = self.0.apply_lifetime(call, None);
         self.0.send(call.with_condition(condition)?).await?.tagged()
     }
 
@@ -99,6 +100,7 @@ impl Maps<'_> {
         condition: &Condition,
     ) -> Result<Tagged<Fields>> {
         let call = Call::patch(path(key, "/fields")).json(fields)?;
+        let call = self.0.apply_lifetime(call, None);
         self.0.send(call.with_condition(condition)?).await?.tagged()
     }
 
@@ -113,6 +115,7 @@ impl Maps<'_> {
     pub async fn set(&self, key: &str, field: &str, value: &Value) -> Result<()> {
         let path = path(key, &format!("/fields/{}", escaped(field)));
         let call = Call::put(path).json(value)?;
+        let call = self.0.apply_lifetime(call, None);
         self.0.send(call).await.map(drop)
     }
 
@@ -128,16 +131,30 @@ impl Maps<'_> {
     /// Also the [common errors](crate::ClientError#common-errors).
     pub async fn add(&self, key: &str, field: &str, by: i64) -> Result<FieldNumber> {
         let path = path(key, &format!("/fields/{}/increment", escaped(field)));
-        let call = Call::post(path).json(&AddBody { by })?;
+        let call = Call::post(path).json(&AddBody { by: by.into() })?;
+        let call = self.0.apply_lifetime(call, None);
         self.0.send(call).await?.json()
     }
 
-    /// Deletes a map.
+    /// Lets a map expire in `ttl_s` seconds, or never.
     ///
     /// If cancelled, the change may still happen.
     ///
     /// # Errors
     /// [`NotFound`](crate::ProblemKind::NotFound) if it does not exist.
+    /// [`LeaseNotHeld`](crate::ProblemKind::LeaseNotHeld) if the key is bound to a lease that this
+    /// client does not hold.
+    /// Also the [common errors](crate::ClientError#common-errors).
+    pub async fn expire(&self, key: &str, ttl_s: Option<u64>) -> Result<()> {
+        let call = Call::expire(path(key, ""), ttl_s);
+        self.0.send(call).await.map(drop)
+    }
+
+    /// Deletes a map. A missing map is not an error.
+    ///
+    /// If cancelled, the change may still happen.
+    ///
+    /// # Errors
     /// [`LeaseNotHeld`](crate::ProblemKind::LeaseNotHeld) if the key is bound to a lease that this
     /// client does not hold.
     /// Also the [common errors](crate::ClientError#common-errors).
@@ -153,11 +170,49 @@ impl Maps<'_> {
 
     /// Lists the values of a map that lost a merge.
     #[must_use]
-    pub fn conflicts(&self, key: &str) -> List<LostField> {
-        List::without_limit(self.0, Call::get(path(key, "/conflicts")))
+    pub fn conflicts(&self, key: &str) -> List<Conflict> {
+        List::new(self.0, Call::get(path(key, "/conflicts")))
+    }
+
+    /// Lists the conflicts of all maps whose keys begin with `prefix`.
+    #[must_use]
+    pub fn all_conflicts(&self, prefix: &str) -> List<Conflict> {
+        let call = Call::get("/v1/conflicts").parameter("collection", "maps");
+        List::new(self.0, call.parameter("prefix", prefix))
+    }
+
+    /// Settles all conflicts of a field with the value of this conflict.
+    ///
+    /// If cancelled, the change may still happen.
+    ///
+    /// # Errors
+    /// [`NotFound`](crate::ProblemKind::NotFound) if the conflict does not exist.
+    /// [`LeaseNotHeld`](crate::ProblemKind::LeaseNotHeld) if the key is bound to a lease that this
+    /// client does not hold.
+    /// Also the [common errors](crate::ClientError#common-errors).
+    pub async fn choose(&self, key: &str, conflict: &str) -> Result<Tagged<Fields>> {
+        self.settle(key, conflict, "choose").await
+    }
+
+    /// Settles all conflicts of a field with the current value.
+    ///
+    /// If cancelled, the change may still happen.
+    ///
+    /// # Errors
+    /// [`NotFound`](crate::ProblemKind::NotFound) if the conflict does not exist.
+    /// [`LeaseNotHeld`](crate::ProblemKind::LeaseNotHeld) if the key is bound to a lease that this
+    /// client does not hold.
+    /// Also the [common errors](crate::ClientError#common-errors).
+    pub async fn dismiss(&self, key: &str, conflict: &str) -> Result<Tagged<Fields>> {
+        self.settle(key, conflict, "dismiss").await
+    }
+
+    async fn settle(&self, key: &str, conflict: &str, action: &str) -> Result<Tagged<Fields>> {
+        let path = path(key, &format!("/conflicts/{}/{action}", escaped(conflict)));
+        self.0.send(Call::post(path)).await?.tagged()
     }
 }
 
-fn path(key: &str, rest: &str) -> String {
+pub(super) fn path(key: &str, rest: &str) -> String {
     format!("/v1/maps/{}{rest}", escaped(key))
 }

@@ -106,11 +106,14 @@ impl<'a> RetryState<'a> {
 
     /// Returns true if the item is missing because an earlier attempt probably deleted it.
     pub(super) fn deleted_before(&self, problem: &Problem) -> bool {
-        // Another node may never have had the access token or the hint.
-        let is_same_node = self.in_doubt.contains(&self.node());
-        (is_same_node || (!self.in_doubt.is_empty() && self.call.writes_user_data()))
-            && self.call.method == Method::DELETE
-            && problem.kind == Some(ProblemKind::NotFound)
+        self.call.method == Method::DELETE
+            && match problem.kind {
+                // Another node may never have had the access token or the hint.
+                Some(ProblemKind::NotFound) => self.in_doubt.contains(&self.node()),
+                // The only condition of a repeated deletion is `If-Match: *`.
+                Some(ProblemKind::PreconditionFailed) => !self.in_doubt.is_empty(),
+                _ => false,
+            }
     }
 
     /// Records a failure. Returns an error if the request must not be repeated.

@@ -3,7 +3,7 @@
 use serde_json::{Value, json};
 
 use super::{
-    call::{Call, escaped},
+    call::{Call, Condition, Tagged, escaped},
     client::Client,
     error::{Result, found},
     list::List,
@@ -25,14 +25,42 @@ impl Client {
 }
 
 impl Sets<'_> {
-    /// Returns the size of a set.
+    /// Returns the size of a set. The size of a missing set is 0.
     ///
     /// Cancel safe.
     ///
     /// # Errors
     /// The [common errors](crate::ClientError#common-errors).
     pub async fn get(&self, key: &str) -> Result<SetEntry> {
-        self.0.send(Call::get(path(key, ""))).await?.json()
+        match found(self.0.send(Call::get(path(key, ""))).await)? {
+            Some(response) => response.json(),
+            None => Ok(SetEntry {
+                key: key.to_owned(),
+                size: 0,
+                expires_at: None,
+            }),
+        }
+    }
+
+    /// Replaces all members of a set with 1 to 1,000 others, or creates it.
+    ///
+    /// If cancelled, the change may still happen.
+    ///
+    /// # Errors
+    /// [`PreconditionFailed`](crate::ProblemKind::PreconditionFailed) if the condition does not
+    /// hold.
+    /// Also the [common errors](crate::ClientError#common-errors).
+    pub async fn put(
+        &self,
+        key: &str,
+        members: &[Value],
+        condition: &Condition,
+    ) -> Result<Tagged<SetChange>> {
+        // A retry through another node could remove newer members.
+        let call = Call::put(path(key, "")).unrepeatable();
+        let call = self.0.apply_lifetime(call, None);
+        let call = call.json(&json!({ "members": members }))?;
+        self.0.send(call.with_condition(condition)?).await?.tagged()
     }
 
     /// Adds members, at most 1,000. It is safe to add them again.
@@ -57,9 +85,8 @@ impl Sets<'_> {
         members: &[Value],
         ttl_s: Option<u64>,
     ) -> Result<SetChange> {
-        let call = Call::post(path(key, "/add")).repeatable();
-        let call = call.optional("ttl", ttl_s);
-        let call = call.json(&json!({ "members": members }))?;
+        let call = Call::patch(path(key, "")).json(&json!({ "add": members }))?;
+        let call = self.0.apply_lifetime(call, ttl_s);
         self.0.send(call).await?.json()
     }
 
@@ -70,8 +97,10 @@ impl Sets<'_> {
     /// # Errors
     /// The [common errors](crate::ClientError#common-errors).
     pub async fn remove(&self, key: &str, members: &[Value]) -> Result<SetChange> {
-        let call = Call::post(path(key, "/remove"));
-        let call = call.json(&json!({ "members": members }))?;
+        // A retry through another node could remove newer members.
+        let call = Call::patch(path(key, "")).unrepeatable();
+        let call = self.0.apply_lifetime(call, None);
+        let call = call.json(&json!({ "remove": members }))?;
         self.0.send(call).await?.json()
     }
 
@@ -86,6 +115,18 @@ impl Sets<'_> {
         Ok(found(self.0.send(call).await)?.is_some())
     }
 
+    /// Lets a set expire in `ttl_s` seconds, or never.
+    ///
+    /// If cancelled, the change may still happen.
+    ///
+    /// # Errors
+    /// [`NotFound`](crate::ProblemKind::NotFound) if it does not exist.
+    /// Also the [common errors](crate::ClientError#common-errors).
+    pub async fn expire(&self, key: &str, ttl_s: Option<u64>) -> Result<()> {
+        let call = Call::expire(path(key, ""), ttl_s);
+        self.0.send(call).await.map(drop)
+    }
+
     /// Removes all members.
     ///
     /// If cancelled, the change may still happen.
@@ -94,8 +135,7 @@ impl Sets<'_> {
     /// The [common errors](crate::ClientError#common-errors).
     pub async fn delete(&self, key: &str) -> Result<()> {
         // A retry through another node could remove newer members.
-        let mut call = Call::delete(path(key, ""));
-        call.idempotent = false;
+        let call = Call::delete(path(key, "")).unrepeatable();
         self.0.send(call).await.map(drop)
     }
 

@@ -3,11 +3,12 @@
 use std::{fmt, marker::PhantomData};
 
 use futures_util::{Stream, TryStreamExt as _};
-use grapevine_api::{Change, LostField, MapEntry};
+use grapevine_api::{Change, Conflict, MapEntry};
+use hyper::header;
 use serde::{Serialize, de::DeserializeOwned};
 use serde_json::Value;
 
-use super::error::{Result, found};
+use super::{call::Call, error::Result, maps::path};
 use crate::{Client, ClientError, Condition, Feed, Fields, ProblemKind};
 
 /// An update gives up when other writes have changed its record this many times.
@@ -137,7 +138,15 @@ impl<T: Serialize + DeserializeOwned + 'static> Table<T> {
     /// # Errors
     /// The [common errors](crate::ClientError#common-errors).
     pub async fn delete(&self, key: &str) -> Result<bool> {
-        Ok(found(self.client.maps().delete(&self.map_key(key)).await)?.is_some())
+        let call = Call::delete(path(&self.map_key(key), "")).header(header::IF_MATCH, "*")?;
+        match self.client.send(call).await {
+            Err(error) if error.is(ProblemKind::PreconditionFailed) => {
+                // The record may have expired here, while another node has renewed it.
+                self.client.maps().delete(&self.map_key(key)).await?;
+                Ok(false)
+            }
+            result => result.map(|_| true),
+        }
     }
 
     /// Lists all records with their keys, sorted by key.
@@ -154,7 +163,7 @@ impl<T: Serialize + DeserializeOwned + 'static> Table<T> {
     ///
     /// # Errors
     /// The [common errors](crate::ClientError#common-errors).
-    pub async fn conflicts(&self, key: &str) -> Result<Vec<LostField>> {
+    pub async fn conflicts(&self, key: &str) -> Result<Vec<Conflict>> {
         let mut conflicts = self.client.maps().conflicts(&self.map_key(key));
         conflicts.take(usize::MAX).await
     }

@@ -3,12 +3,12 @@
 use super::{
     call::{Call, escaped, unique_key},
     client::Client,
-    error::{Result, found},
+    error::Result,
     feed::Feed,
     list::List,
 };
 
-pub use grapevine_api::{Change, Message, MessageBody};
+pub use grapevine_api::{Change, Message, MessageBody, TopicSettings};
 
 /// The operations on topics.
 #[derive(Clone, Copy, Debug)]
@@ -85,7 +85,7 @@ impl Topics<'_> {
         message: &MessageBody,
         key: &str,
     ) -> Result<Message> {
-        let call = Call::post(path(topic, "messages"))
+        let call = Call::post(path(topic, "/messages"))
             .with_idempotency_key(key)?
             .json(message)?;
         self.0.send(call).await?.json()
@@ -98,21 +98,40 @@ impl Topics<'_> {
     /// # Errors
     /// The [common errors](crate::ClientError#common-errors).
     pub async fn remove(&self, topic: &str, id: &str) -> Result<()> {
-        let path = format!("{}/{}", path(topic, "messages"), escaped(id));
-        found(self.0.send(Call::delete(path)).await).map(drop)
+        let path = format!("{}/{}", path(topic, "/messages"), escaped(id));
+        self.0.send(Call::delete(path)).await.map(drop)
+    }
+
+    /// Removes the settings of a topic, and the messages that the node has. A missing topic is not
+    /// an error.
+    ///
+    /// If cancelled, the change may still happen.
+    ///
+    /// # Errors
+    /// The [common errors](crate::ClientError#common-errors).
+    pub async fn delete(&self, topic: &str) -> Result<()> {
+        // A retry through another node could remove newer messages.
+        let call = Call::delete(path(topic, "")).unrepeatable();
+        self.0.send(call).await.map(drop)
+    }
+
+    /// Lists the topics whose names begin with `prefix`, sorted by name.
+    #[must_use]
+    pub fn list(&self, prefix: &str) -> List<TopicSettings> {
+        List::new(self.0, Call::get("/v1/topics").parameter("prefix", prefix))
     }
 
     /// Lists the messages of a topic, oldest first: all, or those since a time (RFC 3339).
     #[must_use]
     pub fn messages(&self, topic: &str, since: Option<&str>) -> List<Message> {
-        let call = Call::get(path(topic, "messages"));
+        let call = Call::get(path(topic, "/messages"));
         List::new(self.0, call.optional("since", since))
     }
 
     /// Like [`Self::messages`], but newest first.
     #[must_use]
     pub fn newest_messages(&self, topic: &str, since: Option<&str>) -> List<Message> {
-        let call = Call::get(path(topic, "messages")).parameter("order", "newest");
+        let call = Call::get(path(topic, "/messages")).parameter("order", "newest");
         List::new(self.0, call.optional("since", since))
     }
 
@@ -124,12 +143,12 @@ impl Topics<'_> {
     /// # Errors
     /// The [common errors](crate::ClientError#common-errors).
     pub async fn follow(&self, topic: &str, since: Option<&str>) -> Result<Feed<Message>> {
-        let again = Call::get(path(topic, "stream"));
+        let again = Call::get(path(topic, "/stream"));
         let first = again.clone().optional("since", since);
         Feed::open(self.0, [first, again], None).await
     }
 }
 
 fn path(topic: &str, rest: &str) -> String {
-    format!("/v1/topics/{}/{rest}", escaped(topic))
+    format!("/v1/topics/{}{rest}", escaped(topic))
 }

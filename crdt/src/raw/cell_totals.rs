@@ -3,7 +3,7 @@
 
 use crate::raw::{
     Field, FieldKey, Value,
-    or_map::{Content, content},
+    or_map::{Content, content, is_single_value},
 };
 
 /// The totals that every write needs, also for a small entity.
@@ -15,7 +15,7 @@ pub(crate) struct CellTotals {
     pub(crate) value_bytes: usize,
     /// The number of tombstones, removals and clearings.
     pub(crate) deletions: usize,
-    /// The number of values that lost in an attribute.
+    /// The number of values that lost in an attribute, or that a map stores beside a concurrent one.
     pub(crate) conflicts: usize,
     /// The number of cells that a user wrote, without tombstones.
     pub(crate) contents: usize,
@@ -54,7 +54,8 @@ impl CellTotals {
         let is_removal = matches!(key, FieldKey::Removal(_) | FieldKey::Clearing(_));
         for (index, cell) in field.cells().enumerate() {
             let is_tombstone = matches!(cell.value, Value::Tombstone);
-            let is_conflict = index > 0 && !is_tombstone && key.attribute().is_some();
+            let is_conflict = (index > 0 && !is_tombstone && key.attribute().is_some())
+                || is_single_value(key, cell);
             let is_temporary = content(cell).is_some_and(Content::is_temporary);
             sign.apply(&mut self.value_bytes, cell.value.size());
             sign.apply(&mut self.deletions, (is_removal || is_tombstone).into());

@@ -19,7 +19,8 @@ pub(crate) struct Import {
     /// File format [default: from the file extension, else vcard]
     #[arg(long)]
     format: Option<Format>,
-    /// Mapping of CSV columns to fields: `Column=field;Column=field` (see docs/api.md)
+    /// Mapping of CSV columns to fields: `Column=field;Column=field` (see
+    /// docs/api-address-book.md)
     #[arg(long)]
     map: Option<String>,
     /// Character set of text that does not declare one [default: UTF-8]

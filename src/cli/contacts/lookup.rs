@@ -30,8 +30,10 @@ pub(crate) async fn any_id_of(client: &Client, named: &str) -> anyhow::Result<St
 }
 
 /// Like [`id_of`], but the name must match exactly: removing `ada` twice must not remove Ada.
+/// An unknown name is an error, so that a typo does not look like a deletion.
 pub(crate) async fn exact_id_of(client: &Client, named: &str) -> anyhow::Result<String> {
-    as_id(find(client, named, str::eq).await?, named)
+    let id = find(client, named, str::eq).await?;
+    id.with_context(|| format!("no contact is called {}", printable(named)))
 }
 
 /// Returns the id that was found, or else `named` if it can be an id.

@@ -7,8 +7,9 @@ use anyhow::{Context as _, bail, ensure};
 use grapevine_model::check_exact_json;
 use serde_json::Value;
 
-/// The version of the format. Version 1 had no metadata.
-pub(crate) const DUMP_VERSION: u64 = 2;
+/// The version of the format. Version 1 had no metadata. Up to version 2, the key of a counter was
+/// called `name`, and that of a topic `topic`.
+pub(crate) const DUMP_VERSION: u64 = 3;
 
 /// Maximum number of bytes of a line. A value of 64 MiB in base64 fits, together with its key.
 const MAX_LINE_BYTES: u64 = 96 * 1024 * 1024;
@@ -183,7 +184,7 @@ mod tests {
             lines.remove(missing);
             assert!(kinds(&lines.concat()).is_err(), "without line {missing}");
         }
-        assert!(kinds(&DUMP.replacen('1', "3", 1)).is_err());
+        assert!(kinds(&DUMP.replacen('1', "4", 1)).is_err());
         assert!(kinds(&format!("{DUMP}{{}}\n")).is_err());
         assert!(kinds(&DUMP.replacen("\"kv\"", "\"other\"", 1)).is_err());
     }

@@ -208,9 +208,12 @@ impl Loader {
 fn name(kind: Kind, item: &Value) -> &str {
     let field = match kind {
         Kind::Contact | Kind::Message => "id",
-        Kind::Counter => "name",
-        Kind::KeyValue | Kind::Map | Kind::Set | Kind::Metadata => "key",
-        Kind::Topic => "topic",
+        // Dumps before version 3 have these names.
+        Kind::Counter if item["key"].is_null() => "name",
+        Kind::Topic if item["key"].is_null() => "topic",
+        Kind::Counter | Kind::KeyValue | Kind::Map | Kind::Set | Kind::Topic | Kind::Metadata => {
+            "key"
+        }
     };
     item[field].as_str().unwrap_or("?")
 }

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use anyhow::bail;
 use clap::Args;
-use grapevine_client::{Client, ClientError};
+use grapevine_client::Client;
 use tokio::{sync::watch, task::JoinSet, time::Instant};
 use uuid::Uuid;
 
@@ -138,28 +138,19 @@ impl Stress {
 }
 
 async fn remove(client: &Client, names: Names, ledger: &Ledger) -> anyhow::Result<()> {
-    let ignore_missing = |result: Result<(), ClientError>| match result {
-        Err(error) if error.is_not_found() => Ok(()),
-        result => result,
-    };
     for counter in ledger.counters.keys() {
-        ignore_missing(client.counters().delete(&names.counter(*counter)).await)?;
+        client.counters().delete(&names.counter(*counter)).await?;
     }
     for target in ledger.values.keys() {
         let name = names.value(target);
-        let removed = match target.kind {
-            Kind::Kv => client.kv().delete(&name).await,
-            Kind::Contacts => client.contacts().delete(&name).await,
-            Kind::Counter | Kind::Topic => Ok(()),
-        };
-        ignore_missing(removed)?;
+        match target.kind {
+            Kind::Kv => client.kv().delete(&name).await?,
+            Kind::Contacts => client.contacts().delete(&name).await?,
+            Kind::Counter | Kind::Topic => {}
+        }
     }
     for connection in ledger.posted.keys() {
-        let topic = names.topic(*connection);
-        let mut messages = client.topics().messages(&topic, None);
-        while let Some(message) = messages.next().await? {
-            client.topics().remove(&topic, &message.id).await?;
-        }
+        client.topics().delete(&names.topic(*connection)).await?;
     }
     Ok(())
 }

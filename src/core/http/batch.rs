@@ -12,24 +12,25 @@ use std::collections::BTreeMap;
 use base64::{Engine as _, engine::general_purpose::STANDARD};
 use grapevine_api::{BatchBody, BatchResults, InvalidField, WriteBody, WriteResult};
 use grapevine_model::{
-    Collection, Direction, EntityId, IdempotencyKey, MessageDraft, Topic, kv::DEFAULT_CONTENT_TYPE,
+    Collection, EntityId, IdempotencyKey, MessageDraft, Topic,
+    kv::{self, DEFAULT_CONTENT_TYPE},
     set::SetKey,
 };
 use grapevine_service::{
-    Command, CounterCommand, KvCommand, MapCommand, Preconditions, Reply, ServiceError, SetCommand,
-    Write,
+    Command, CounterCommand, KvCommand, Lifetime, MapCommand, Preconditions, Reply, ServiceError,
+    SetCommand, Write,
 };
 use serde::{Serialize, de::DeserializeOwned};
 use serde_json::{Value, value::RawValue};
 
 use crate::{
     counters::counter_id,
-    kv::kv_id,
+    kv::{amount, kv_id},
     maps::map_id,
     openapi::describe::{FencingHeaders, IdempotencyKeyHeader, SessionTokenHeader},
     problem::Problem,
     request::{ApiRequest, ApiResult, conditions, idempotency, ok_json, with_token},
-    sets::read_members,
+    sets,
     state::{HttpState, MissingFeature},
 };
 
@@ -45,7 +46,7 @@ const WHOLE_WRITE: &str = "body";
 ///
 /// With `Idempotency-Key`, a batch may only count counters, post messages and create contacts.
 #[utoipa::path(
-    post, path = "/v1/batch", tag = "many", operation_id = "batch",
+    post, path = "/v1/batch", tag = "batches", operation_id = "batch",
     params(IdempotencyKeyHeader, FencingHeaders, SessionTokenHeader),
     request_body(
         content = BatchBody,
@@ -144,7 +145,7 @@ fn check_schema(write: Value) -> Result<WriteBody, InvalidField> {
             {
                 &format!("must be one of: {}", Collection::names_of_users())
             }
-            name if name != "ttl" && value.is_null() => "must not be null; remove it",
+            name if !name.ends_with("ttl") && value.is_null() => "must not be null; remove it",
             _ => continue,
         };
         return Err(InvalidField::new(name, detail));
@@ -169,39 +170,10 @@ fn read_write(
     let collection = std::mem::take(&mut body.collection);
     let op = std::mem::take(&mut body.op);
     let (id, command) = match (&*collection, &*op) {
-        ("counters", "increment" | "decrement" | "reset" | "delete") => {
-            let id = counter_id(required("key", body.key.take())?)?;
-            let mut count = |direction| {
-                let ttl_s = body.ttl.take();
-                state
-                    .expires_ms(ttl_s)
-                    .map(|expires_ms| CounterCommand::Count {
-                        direction,
-                        by: body.by.take().map_or(1, std::num::NonZero::get),
-                        key: key.map(|key| idempotency::count_key(key, ttl_s)),
-                        expires_ms,
-                    })
-            };
-            let command = match &*op {
-                "increment" => count(Direction::Increment)?,
-                "decrement" => count(Direction::Decrement)?,
-                "reset" => CounterCommand::Reset,
-                _ => CounterCommand::Delete,
-            };
-            (id, command.into())
-        }
+        ("counters", _) => counter(state, &op, &mut body, key)?,
         ("kv", _) => key_value(state, &op, &mut body)?,
         ("maps", _) => map(state, &op, &mut body)?,
-        ("sets", "add" | "remove") => {
-            let key = SetKey::new(required("key", body.key.take())?)?;
-            let members = read_members(required("members", body.members.take())?)?;
-            let id = key.id();
-            let command = match &*op {
-                "add" => SetCommand::Add(key, members),
-                _ => SetCommand::Remove(key, members),
-            };
-            (id, command.into())
-        }
+        ("sets", _) => set(state, &op, &mut body)?,
         ("topics", "post") => {
             let topic = Topic::new(required("key", body.key.take())?)?;
             let message = required("message", body.message.take())?;
@@ -211,10 +183,7 @@ fn read_write(
         }
         _ => feature_write(state, &collection, &op, &mut body, key)?,
     };
-    let is_guarded = !matches!(
-        &*op,
-        "create" | "increment" | "decrement" | "post" | "add" | "remove"
-    );
+    let is_guarded = !matches!(&*op, "create" | "post");
     let preconditions = if is_guarded {
         conditions::read_texts(body.if_match.take(), body.if_none_match.take())?
     } else {
@@ -265,9 +234,11 @@ fn key_value(
             };
             let content_type = body.content_type.take();
             let content_type = content_type.as_deref().unwrap_or(DEFAULT_CONTENT_TYPE);
-            state.put_value(content_type, &bytes, body.ttl.take())?
+            let value = kv::encode(content_type, &bytes, None)?;
+            KvCommand::Put(value, take_lifetime(state, body)?.or_remove())
         }
-        "increment" | "decrement" => KvCommand::Add(added(op, body)?),
+        "patch" => KvCommand::Expire(take_lifetime(state, body)?),
+        "increment" => KvCommand::Add(amount(take_by(body))?, take_lifetime(state, body)?),
         "delete" => KvCommand::Delete,
         _ => return Err(unknown("kv", op)),
     };
@@ -282,15 +253,15 @@ fn map(
     let command = match op {
         "put" => MapCommand::Put {
             fields: read(required("fields", body.fields.take())?)?,
-            expires_ms: state.expires_ms(body.ttl.take())?,
+            lifetime: take_lifetime(state, body)?.or_remove(),
         },
         "patch" => MapCommand::Patch {
-            patch: read(required("patch", body.patch.take())?)?,
-            expires_ms: state.expires_ms(body.ttl.take())?,
+            patch: take_patch(body)?,
+            lifetime: take_lifetime(state, body)?,
         },
-        "increment" | "decrement" => {
+        "increment" => {
             let field = required("field", body.field.take())?;
-            MapCommand::Add(field, added(op, body)?)
+            MapCommand::Add(field, amount(take_by(body))?, take_lifetime(state, body)?)
         }
         "delete" => MapCommand::Delete,
         _ => return Err(unknown("maps", op)),
@@ -298,14 +269,59 @@ fn map(
     Ok((map_id(required("key", body.key.take())?)?, command.into()))
 }
 
-/// Returns what an operation adds to a number.
-fn added(op: &str, body: &mut WriteBody) -> Result<i64, ServiceError> {
-    let by = body.by.take().map_or(1, std::num::NonZero::get);
-    let by = i64::try_from(by).map_err(|_| {
-        let detail = format!("by must be at most {}", i64::MAX);
-        ServiceError::invalid("by", detail)
-    })?;
-    Ok(if op == "decrement" { -by } else { by })
+fn counter(
+    state: &HttpState,
+    op: &str,
+    body: &mut WriteBody,
+    idempotency_key: Option<&str>,
+) -> Result<(EntityId, Command), ServiceError> {
+    let command = match op {
+        "increment" => CounterCommand::Count {
+            by: take_by(body),
+            key: idempotency_key.map(|key| idempotency::count_key(key, body.ttl, body.initial_ttl)),
+            lifetime: take_lifetime(state, body)?,
+        },
+        "patch" => CounterCommand::Expire(take_lifetime(state, body)?),
+        "reset" => CounterCommand::Reset,
+        "delete" => CounterCommand::Delete,
+        _ => return Err(unknown("counters", op)),
+    };
+    Ok((
+        counter_id(required("key", body.key.take())?)?,
+        command.into(),
+    ))
+}
+
+fn set(
+    state: &HttpState,
+    op: &str,
+    body: &mut WriteBody,
+) -> Result<(EntityId, Command), ServiceError> {
+    let key = SetKey::new(required("key", body.key.take())?)?;
+    let id = key.id();
+    let command = match op {
+        "put" => {
+            let members = required("members", body.members.take())?;
+            sets::put_command(key, members, take_lifetime(state, body)?)?
+        }
+        "patch" => sets::patch_command(key, take_patch(body)?, take_lifetime(state, body)?)?,
+        "delete" => SetCommand::Delete(key),
+        _ => return Err(unknown("sets", op)),
+    };
+    Ok((id, command.into()))
+}
+
+fn take_by(body: &mut WriteBody) -> i128 {
+    body.by.take().unwrap_or(1)
+}
+
+/// Takes the patch. A write without one changes only the lifetime.
+fn take_patch<T: DeserializeOwned + Default>(body: &mut WriteBody) -> Result<T, ServiceError> {
+    body.patch.take().map_or_else(|| Ok(T::default()), read)
+}
+
+fn take_lifetime(state: &HttpState, body: &mut WriteBody) -> Result<Lifetime, ServiceError> {
+    Lifetime::new(body.ttl.take(), body.initial_ttl.take(), state.now_ms())
 }
 
 fn unknown(collection: &str, op: &str) -> ServiceError {

@@ -9,8 +9,7 @@ use std::time::Duration;
 use axum::http::{HeaderValue, StatusCode};
 use grapevine_api::{BundleImported, BundleToken, ExportBody, FILE_KEY_HEADER};
 use grapevine_model::MAX_CUT_BYTES;
-use grapevine_service::{Caller, Service, ServiceError};
-use serde::Deserialize;
+use grapevine_service::ServiceError;
 use utoipa::IntoParams;
 
 use crate::{
@@ -24,14 +23,6 @@ pub(super) const MAX_IMPORT_TIME: Duration = Duration::from_secs(60 * 60);
 /// The maximum size of an imported bundle: 64 GiB.
 pub(super) const MAX_BUNDLE_BYTES: u64 = 64 * 1_024 * 1_024 * 1_024;
 const MEDIA_TYPE: HeaderValue = HeaderValue::from_static("application/vnd.grapevine.bundle");
-
-#[derive(Deserialize, IntoParams)]
-#[serde(deny_unknown_fields)]
-#[into_params(parameter_in = Query)]
-pub(super) struct BundleQuery {
-    /// A bundle token: export only the changes that it does not cover.
-    since: Option<String>,
-}
 
 /// The key for a file whose secret the node does not have.
 #[derive(IntoParams)]
@@ -48,43 +39,31 @@ struct FileKeyHeader {
 ///
 /// With a cluster secret, the file is encrypted and authenticated.
 #[utoipa::path(
-    get, path = "/v1/bundle", tag = "bundles", operation_id = "exportBundle",
-    params(BundleQuery, SkipDamagedHeader),
-    responses(
-        (status = 200, description = "The bundle", content(("application/vnd.grapevine.bundle")))
-    )
-)]
-pub(super) async fn get(request: ApiRequest<BundleQuery>) -> ApiResult {
-    export(&request.state, &request.caller, request.query.since).await
-}
-
-/// Export a bundle since a token that is too long for a URL
-#[utoipa::path(
-    post, path = "/v1/bundle/export", tag = "bundles", operation_id = "exportBundleSince",
+    post, path = "/v1/bundle/export", tag = "admin: backups", operation_id = "exportBundle",
     params(SkipDamagedHeader),
     request_body(content = Option<ExportBody>, example = json!({"since": null})),
     responses(
         (status = 200, description = "The bundle", content(("application/vnd.grapevine.bundle")))
     )
 )]
-pub(super) async fn post_export(mut request: ApiRequest) -> ApiResult {
+pub(super) async fn export(mut request: ApiRequest) -> ApiResult {
     // The token of an old cluster can be larger than any other body.
     request.caller.require_everything()?;
     request.caller.check_sees_cluster()?;
     let bytes = request.bytes(MAX_CUT_BYTES * 3 / 2).await?;
     let ExportBody { since } = parse(request.headers(), &bytes)?.unwrap_or_default();
-    export(&request.state, &request.caller, since).await
-}
-
-async fn export(service: &Service, caller: &Caller, since: Option<String>) -> ApiResult {
-    respond(service.export_bundle(caller, since.as_deref()).await?).await
+    let bundle = request
+        .state
+        .export_bundle(&request.caller, since.as_deref())
+        .await?;
+    respond(bundle).await
 }
 
 /// Get a token for everything that this node holds
 ///
 /// Give it to another node as `since`: that node then exports only what is missing here.
 #[utoipa::path(
-    get, path = "/v1/bundle/token", tag = "bundles", operation_id = "getBundleToken",
+    get, path = "/v1/bundle/token", tag = "admin: backups", operation_id = "getBundleToken",
     responses((status = 200, description = "The bundle token", body = BundleToken))
 )]
 pub(super) async fn token(request: ApiRequest) -> ApiResult {
@@ -96,7 +75,7 @@ pub(super) async fn token(request: ApiRequest) -> ApiResult {
 /// The file is checked to its end before any of it is applied. A second import of the same file
 /// changes nothing. A node that was evicted rejoins from a bundle that was exported without a token.
 #[utoipa::path(
-    post, path = "/v1/bundle", tag = "bundles", operation_id = "importBundle",
+    post, path = "/v1/bundle", tag = "admin: backups", operation_id = "importBundle",
     params(FileKeyHeader),
     request_body(
         content(("application/octet-stream")),
@@ -132,7 +111,7 @@ pub(super) async fn post(mut request: ApiRequest) -> ApiResult {
 /// makes one backup at a time. With a cluster secret, the file is encrypted, and a restore needs
 /// that secret.
 #[utoipa::path(
-    get, path = "/v1/backup", tag = "bundles", operation_id = "backUp",
+    get, path = "/v1/backup", tag = "admin: backups", operation_id = "backUp",
     params(SkipDamagedHeader),
     responses((
         status = 200, description = "The backup; `grapevine restore` reads it",

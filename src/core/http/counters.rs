@@ -2,21 +2,20 @@
 
 use std::time::Duration;
 
-use grapevine_api::{CountBody, Counter, Nothing, Page};
-use grapevine_model::{Collection, Direction, EntityId};
+use grapevine_api::{AddBody, Counter, Nothing, Page};
+use grapevine_model::{Collection, EntityId};
 use grapevine_service::{CounterCommand, ServiceError};
 use serde::Deserialize;
 use utoipa::IntoParams;
 
 use crate::{
-    kv::TtlQuery,
     openapi::describe::{
         ConditionalHeaders, CounterPath, IdempotencyKeyHeader, SessionTokenHeader,
     },
     problem::Problem,
     request::{
-        ApiRequest, ApiResult, ListKind, Path, PrefixQuery, idempotency, page, query::Wait,
-        read_response,
+        ApiRequest, ApiResult, LifetimeQuery, ListKind, Path, PrefixQuery, idempotency,
+        outcome::set_expires_at, page, query::Wait, read_response,
     },
 };
 
@@ -29,7 +28,7 @@ pub(super) const MAX_COUNTER_WAIT: Duration = Duration::from_secs(60);
     params(PrefixQuery, SessionTokenHeader),
     responses((
         status = 200, description = "A page, in the order of the names", body = Page<Counter>,
-        example = json!({"items": [{"name": "visits", "value": 42}], "next": null})
+        example = json!({"items": [{"key": "visits", "value": 42}], "next": null})
     ))
 )]
 pub(super) async fn list(request: ApiRequest<PrefixQuery>) -> ApiResult {
@@ -48,7 +47,7 @@ pub(super) struct CounterQuery {
     #[serde(rename = "at-least")]
     #[param(value_type = Option<i128>, example = 0)]
     at_least: Option<String>,
-    /// How long to wait for that, such as 500ms, 10s or 1m; at most 60s.
+    /// How long to wait for that: seconds, or a duration such as 500ms; at most 60s.
     #[serde(default)]
     #[param(value_type = String, example = "100ms")]
     wait: Wait,
@@ -58,12 +57,13 @@ pub(super) struct CounterQuery {
 ///
 /// A counter that was never changed stands at 0.
 #[utoipa::path(
-    get, path = "/v1/counters/{name}", tag = "counters", operation_id = "getCounter",
+    get, path = "/v1/counters/{key}", tag = "counters", operation_id = "getCounter",
     params(CounterPath, CounterQuery, ConditionalHeaders, SessionTokenHeader),
     responses(
         (
             status = 200, description = "The counter", body = Counter,
-            example = json!({"name": "visits", "value": 42})
+            headers(("Grapevine-Expires" = String)),
+            example = json!({"key": "visits", "value": 42})
         ),
         (
             status = 409,
@@ -91,21 +91,23 @@ pub(super) async fn get(Path(name): Path<String>, request: ApiRequest<CounterQue
         let wait = wait.unwrap_or_default();
         counter = state.wait_for_counter(caller, &id, least, wait).await?;
     }
-    read_response(&preconditions, &counter)
+    let mut response = read_response(&preconditions, &counter)?;
+    set_expires_at(response.headers_mut(), counter.expires_at.as_deref());
+    Ok(response)
 }
 
 /// Increment a counter
 ///
-/// By 1 if the request has no body. With `ttl`, the counter expires that long after this count.
+/// By 1 if the request has no body. A negative `by` counts down.
 #[utoipa::path(
-    post, path = "/v1/counters/{name}/increment", tag = "counters",
+    post, path = "/v1/counters/{key}/increment", tag = "counters",
     operation_id = "incrementCounter",
-    params(CounterPath, TtlQuery, IdempotencyKeyHeader, ConditionalHeaders, SessionTokenHeader),
-    request_body(content = Option<CountBody>, example = json!({"by": 3})),
+    params(CounterPath, LifetimeQuery, IdempotencyKeyHeader, ConditionalHeaders, SessionTokenHeader),
+    request_body(content = Option<AddBody>, example = json!({"by": 3})),
     responses(
         (
             status = 200, description = "The counter after the change", body = Counter,
-            example = json!({"name": "visits", "value": 42})
+            example = json!({"key": "visits", "value": 42})
         ),
         (
             status = 409,
@@ -115,73 +117,40 @@ pub(super) async fn get(Path(name): Path<String>, request: ApiRequest<CounterQue
 )]
 pub(super) async fn increment(
     Path(name): Path<String>,
-    request: ApiRequest<TtlQuery>,
+    mut request: ApiRequest<LifetimeQuery>,
 ) -> ApiResult {
-    count(name, request, Direction::Increment).await
-}
-
-/// Decrement a counter
-///
-/// By 1 if the request has no body. With `ttl`, the counter expires that long after this count.
-#[utoipa::path(
-    post, path = "/v1/counters/{name}/decrement", tag = "counters",
-    operation_id = "decrementCounter",
-    params(CounterPath, TtlQuery, IdempotencyKeyHeader, ConditionalHeaders, SessionTokenHeader),
-    request_body(content = Option<CountBody>, example = json!({"by": 3})),
-    responses(
-        (
-            status = 200, description = "The counter after the change", body = Counter,
-            example = json!({"name": "visits", "value": 42})
-        ),
-        (
-            status = 409,
-            description = "The counter would overflow, or the key was used for another count"
-        )
-    )
-)]
-pub(super) async fn decrement(
-    Path(name): Path<String>,
-    request: ApiRequest<TtlQuery>,
-) -> ApiResult {
-    count(name, request, Direction::Decrement).await
-}
-
-async fn count(name: String, mut request: ApiRequest<TtlQuery>, direction: Direction) -> ApiResult {
     let id = counter_id(name)?;
     let preconditions = request.preconditions()?;
-    let ttl_s = request.query.seconds()?;
+    let ttl = request.query.ttl()?;
+    let initial_ttl = request.query.initial_ttl()?;
     let key = request
         .idempotency_key()?
-        .map(|key| idempotency::count_key(&key, ttl_s));
-    let CountBody { by } = request.json_or_default().await?;
-    let command = CounterCommand::Count {
-        direction,
-        by: by.get(),
-        key,
-        expires_ms: request.state.expires_ms(ttl_s)?,
-    };
+        .map(|key| idempotency::count_key(&key, ttl, initial_ttl));
+    let AddBody { by } = request.json_or_default().await?;
+    let lifetime = request.lifetime()?;
+    let command = CounterCommand::Count { by, key, lifetime };
     request.write(id, command, preconditions).await
 }
 
-/// Set the lifetime of a counter
+/// Change the lifetime of a counter
 ///
-/// Without `ttl`, the counter no longer expires. Of concurrent changes, the longest lifetime wins.
+/// Of concurrent changes, the longest lifetime wins.
 #[utoipa::path(
-    patch, path = "/v1/counters/{name}", tag = "counters", operation_id = "expireCounter",
-    params(CounterPath, TtlQuery, ConditionalHeaders, SessionTokenHeader),
+    patch, path = "/v1/counters/{key}", tag = "counters", operation_id = "patchCounter",
+    params(CounterPath, LifetimeQuery, ConditionalHeaders, SessionTokenHeader),
     request_body(content = Option<Nothing>),
     responses(
         (status = 200, description = "The counter after the change", body = Counter),
         (status = 404, description = "")
     )
 )]
-pub(super) async fn expire(
+pub(super) async fn patch(
     Path(name): Path<String>,
-    mut request: ApiRequest<TtlQuery>,
+    mut request: ApiRequest<LifetimeQuery>,
 ) -> ApiResult {
     let id = counter_id(name)?;
     let preconditions = request.preconditions()?;
-    let command = CounterCommand::Expire(request.state.expires_ms(request.query.seconds()?)?);
+    let command = CounterCommand::Expire(request.lifetime()?);
     let Nothing {} = request.json_or_default().await?;
     request.write(id, command, preconditions).await
 }
@@ -190,7 +159,7 @@ pub(super) async fn expire(
 ///
 /// Counts that this node has not received yet are kept.
 #[utoipa::path(
-    post, path = "/v1/counters/{name}/reset", tag = "counters", operation_id = "resetCounter",
+    post, path = "/v1/counters/{key}/reset", tag = "counters", operation_id = "resetCounter",
     params(CounterPath, ConditionalHeaders, SessionTokenHeader),
     request_body(content = Option<Nothing>),
     responses((status = 200, description = "The counter after the reset", body = Counter))
@@ -208,12 +177,9 @@ pub(super) async fn reset(Path(name): Path<String>, mut request: ApiRequest) -> 
 ///
 /// Resets the counter, and hides it until it is changed again.
 #[utoipa::path(
-    delete, path = "/v1/counters/{name}", tag = "counters", operation_id = "deleteCounter",
+    delete, path = "/v1/counters/{key}", tag = "counters", operation_id = "deleteCounter",
     params(CounterPath, ConditionalHeaders, SessionTokenHeader),
-    responses(
-        (status = 204, description = "The counter is removed"),
-        (status = 404, description = "")
-    )
+    responses((status = 204, description = "The counter is removed"))
 )]
 pub(super) async fn delete(Path(name): Path<String>, request: ApiRequest) -> ApiResult {
     let id = counter_id(name)?;
@@ -228,7 +194,7 @@ pub(super) async fn delete(Path(name): Path<String>, request: ApiRequest) -> Api
 /// For admins, after a client has made a counter useless. All nodes forget its counts, its external
 /// counts and its idempotency keys, also those that this node has not received yet.
 #[utoipa::path(
-    post, path = "/v1/counters/{name}/purge", tag = "counters", operation_id = "purgeCounter",
+    post, path = "/v1/counters/{key}/purge", tag = "admin: cluster", operation_id = "purgeCounter",
     params(CounterPath, ConditionalHeaders, SessionTokenHeader),
     responses((status = 204, description = "The counter is like one that was never used"))
 )]
@@ -243,5 +209,5 @@ pub(super) async fn purge(Path(name): Path<String>, request: ApiRequest) -> ApiR
 /// Returns the id of the counter `name`.
 pub(super) fn counter_id(name: String) -> Result<EntityId, ServiceError> {
     let id = EntityId::new(Collection::Counters, name);
-    id.map_err(|error| ServiceError::key("name", error))
+    id.map_err(|error| ServiceError::key("key", error))
 }

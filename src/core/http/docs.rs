@@ -33,7 +33,7 @@ const POLICY: &str = "default-src 'none'; script-src 'self'; style-src 'self' 'u
 ///
 /// In `OpenAPI` 3.1.
 #[utoipa::path(
-    get, path = "/openapi.json", tag = "description", operation_id = "getDescription",
+    get, path = "/openapi.json", tag = "admin: health", operation_id = "getDescription",
     responses((status = 200, description = "The API description", body = Object))
 )]
 pub(crate) async fn get_description(
@@ -58,7 +58,7 @@ pub(crate) async fn get_description(
 ///
 /// The page can send requests to this node, and works without a network.
 #[utoipa::path(
-    get, path = "/docs", tag = "description", operation_id = "getDocs",
+    get, path = "/docs", tag = "admin: health", operation_id = "getDocs",
     responses((status = 200, description = "The page", body = String, content_type = "text/html"))
 )]
 pub(crate) async fn get() -> ApiResult {

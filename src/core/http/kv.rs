@@ -3,16 +3,16 @@
 //! A handler only translates. For a write, it checks the form of the request, and gives a command to
 //! [`ApiRequest::write`]. The service decides what the command means.
 
-use axum::http::{HeaderMap, HeaderValue, StatusCode, header};
+use axum::http::{HeaderMap, HeaderValue, StatusCode, Uri, header};
 use base64::{Engine as _, prelude::BASE64_STANDARD};
-use grapevine_api::{AddBody, KeyEntry, Number, Page};
+use grapevine_api::{AddBody, KeyEntry, Nothing, Number, Page};
 use grapevine_crdt::raw::Timestamp;
 use grapevine_model::{
     Collection, EntityId,
-    kv::{DEFAULT_CONTENT_TYPE, InvalidValue, KeyValue, MAX_VALUE_BYTES},
+    kv::{self, DEFAULT_CONTENT_TYPE, InvalidValue, KeyValue, MAX_VALUE_BYTES},
     rfc3339,
 };
-use grapevine_service::{KvCommand, MAX_TTL_S, ServiceError, value_tag};
+use grapevine_service::{KvCommand, ServiceError, value_tag};
 use serde::Deserialize;
 use utoipa::IntoParams;
 
@@ -20,10 +20,10 @@ use crate::{
     openapi::describe::{
         ConditionalHeaders, FencingHeaders, KeyPath, NumberPath, SessionTokenHeader,
     },
-    problem::Problem,
+    problem::{Problem, ProblemKind},
     request::{
-        ApiRequest, ApiResult, Cursor, Limit, ListKind, Path, content, outcome::set_expiry, page,
-        query::flag, tagged_response, to_json,
+        ApiRequest, ApiResult, Cursor, LifetimeQuery, Limit, ListKind, Path, content,
+        outcome::set_expiry, page, query::flag, tagged_response, to_json,
     },
 };
 
@@ -122,27 +122,12 @@ pub(super) async fn get(Path(key): Path<String>, request: ApiRequest) -> ApiResu
     })?
 }
 
-#[derive(Deserialize, IntoParams)]
-#[serde(deny_unknown_fields)]
-#[into_params(parameter_in = Query)]
-pub(super) struct TtlQuery {
-    /// The lifetime, in seconds.
-    #[param(value_type = Option<u64>, example = 3600, minimum = 1, maximum = 3_153_600_000_u64)]
-    ttl: Option<String>,
-}
-
-impl TtlQuery {
-    pub(super) fn seconds(&self) -> Result<Option<u64>, Problem> {
-        self.ttl.as_deref().map(parse_ttl).transpose()
-    }
-}
-
 /// Store a value under a key
 ///
 /// The content type is stored with the value. A value has at most 8 MiB.
 #[utoipa::path(
     put, path = "/v1/kv/{*key}", tag = "key-values", operation_id = "putKeyValue",
-    params(KeyPath, TtlQuery, ConditionalHeaders, FencingHeaders, SessionTokenHeader),
+    params(KeyPath, LifetimeQuery, ConditionalHeaders, FencingHeaders, SessionTokenHeader),
     request_body(
         content(("application/octet-stream", example = json!("hello"))),
         description = "The value. It can have any other content type too"
@@ -155,20 +140,43 @@ impl TtlQuery {
         (status = 422, description = "`ttl` or `Content-Type` is not valid")
     )
 )]
-pub(super) async fn put(Path(key): Path<String>, mut request: ApiRequest<TtlQuery>) -> ApiResult {
+pub(super) async fn put(
+    Path(key): Path<String>,
+    mut request: ApiRequest<LifetimeQuery>,
+) -> ApiResult {
     let id = kv_id(key)?;
-    let ttl_s = request.query.seconds()?;
+    let lifetime = request.lifetime()?.or_remove();
     let preconditions = request.preconditions()?;
     let max_bytes = request.state.limits.max_body_bytes.min(MAX_VALUE_BYTES);
     let bytes = request.bytes(max_bytes).await?;
     let content_type = content_type(request.headers())?;
-    let command = request.state.put_value(content_type, &bytes, ttl_s)?;
+    let value = kv::encode(content_type, &bytes, None).map_err(ServiceError::from)?;
+    let command = KvCommand::Put(value, lifetime);
+    request.write(id, command, preconditions).await
+}
+
+/// Change the lifetime of a key
+#[utoipa::path(
+    patch, path = "/v1/kv/{*key}", tag = "key-values", operation_id = "patchKeyValue",
+    params(KeyPath, LifetimeQuery, ConditionalHeaders, FencingHeaders, SessionTokenHeader),
+    request_body(content = Option<Nothing>),
+    responses(
+        (status = 204, description = "The lifetime is set", headers(("Grapevine-Expires" = String))),
+        (status = 404, description = "")
+    )
+)]
+pub(super) async fn patch(
+    Path(key): Path<String>,
+    mut request: ApiRequest<LifetimeQuery>,
+) -> ApiResult {
+    let id = kv_id(key)?;
+    let command = KvCommand::Expire(request.lifetime()?);
+    let preconditions = request.preconditions()?;
+    let Nothing {} = request.json_or_default().await?;
     request.write(id, command, preconditions).await
 }
 
 /// Remove a key
-///
-/// The answer is 204 even if the key did not exist.
 #[utoipa::path(
     delete, path = "/v1/kv/{*key}", tag = "key-values", operation_id = "deleteKeyValue",
     params(KeyPath, ConditionalHeaders, FencingHeaders, SessionTokenHeader),
@@ -185,8 +193,8 @@ pub(super) async fn delete(Path(key): Path<String>, request: ApiRequest) -> ApiR
 /// By 1 if the request has no body. A key without a value stands at 0. If another client stores a
 /// number at the same time, the result is that number with everything that was added to it.
 #[utoipa::path(
-    post, path = "/v1/kv/{*key}", tag = "key-values", operation_id = "addToKeyValue",
-    params(NumberPath, ConditionalHeaders, FencingHeaders, SessionTokenHeader),
+    post, path = "/v1/kv/{*key}/increment", tag = "key-values", operation_id = "incrementKeyValue",
+    params(NumberPath, LifetimeQuery, ConditionalHeaders, FencingHeaders, SessionTokenHeader),
     request_body(content = Option<AddBody>, example = json!({"by": 3})),
     responses(
         (
@@ -197,27 +205,53 @@ pub(super) async fn delete(Path(key): Path<String>, request: ApiRequest) -> ApiR
         (status = 409, description = "The value is not a whole number, or would not fit 64 bits")
     )
 )]
-pub(super) async fn add(Path(key): Path<String>, mut request: ApiRequest) -> ApiResult {
-    let id = kv_id(key)?;
+pub(super) async fn increment(
+    Path(path): Path<String>,
+    mut request: ApiRequest<LifetimeQuery>,
+) -> ApiResult {
+    // A key may have slashes, so the router passes the whole rest of the path.
+    let Some(key) = path
+        .strip_suffix("/increment")
+        .filter(|_| !is_only_key(&request.parts.uri))
+    else {
+        return Err(wrong_method());
+    };
+    let id = kv_id(key.to_owned())?;
     let preconditions = request.preconditions()?;
-    let suggest_put =
-        |problem: Problem| problem.after("POST adds to a number; to store a value, use PUT");
-    let AddBody { by } = request.json_or_default().await.map_err(suggest_put)?;
-    request.write(id, KvCommand::Add(by), preconditions).await
+    let AddBody { by } = request.json_or_default().await?;
+    let command = KvCommand::Add(amount(by)?, request.lifetime()?);
+    request.write(id, command, preconditions).await
+}
+
+/// Returns true for the path of a key that does not end with `/increment`. An escaped slash belongs
+/// to the key.
+pub(super) fn is_only_key(uri: &Uri) -> bool {
+    uri.path()
+        .strip_prefix("/v1/kv/")
+        .is_some_and(|rest| !rest.ends_with("/increment"))
+}
+
+/// Refuses a method on such a path. The router would list `POST` among its methods.
+pub(super) fn wrong_method() -> Problem {
+    let methods = HeaderValue::from_static("GET,HEAD,PUT,PATCH,DELETE");
+    Problem::new(
+        ProblemKind::MethodNotAllowed,
+        "a key does not support this method",
+    )
+    .with_header(header::ALLOW, methods)
+}
+
+/// Checks the amount to add to the number under a key or in a field.
+pub(super) fn amount(by: i128) -> Result<i64, ServiceError> {
+    i64::try_from(by).map_err(|_| {
+        let detail = format!("by must be from {} to {}", i64::MIN, i64::MAX);
+        ServiceError::invalid("by", detail)
+    })
 }
 
 /// Returns the id of the key-value `key`.
 pub(super) fn kv_id(key: String) -> Result<EntityId, ServiceError> {
     EntityId::new(Collection::Kv, key).map_err(|error| ServiceError::key("key", error))
-}
-
-/// Parses a lifetime in seconds.
-fn parse_ttl(text: &str) -> Result<u64, Problem> {
-    let Ok(seconds @ 1..=MAX_TTL_S) = text.parse() else {
-        let detail = format!("ttl must be a whole number of seconds from 1 to {MAX_TTL_S}");
-        return Err(Problem::invalid("ttl", detail));
-    };
-    Ok(seconds)
 }
 
 fn content_type(headers: &HeaderMap) -> Result<&str, ServiceError> {

@@ -12,6 +12,7 @@ pub mod batch;
 mod bundle;
 mod cluster;
 mod compression;
+pub mod conflicts;
 mod counters;
 mod docs;
 mod kv;

@@ -1,19 +1,19 @@
 //! `/v1/maps`: JSON objects whose fields merge one by one.
 
-use grapevine_api::{AddBody, FieldNumber, LostField, MapEntry, Page};
+use grapevine_api::{AddBody, FieldNumber, MapEntry, Page};
 use grapevine_model::{Collection, EntityId};
 use grapevine_service::{MapCommand, ServiceError, no_field};
 use serde_json::{Map, Value};
 
 use crate::{
-    kv::TtlQuery,
+    kv::amount,
     openapi::describe::{
         ConditionalHeaders, FencingHeaders, FieldPath, MapPath, NumberFieldPath, SessionTokenHeader,
     },
     problem::Problem,
     request::{
-        ApiRequest, ApiResult, ListKind, Path, PrefixQuery, ok_json, outcome::set_expiry, page,
-        read_response,
+        ApiRequest, ApiResult, LifetimeQuery, ListKind, Path, PrefixQuery, outcome::set_expiry,
+        page, read_response,
     },
 };
 
@@ -34,7 +34,7 @@ pub(super) async fn list(request: ApiRequest<PrefixQuery>) -> ApiResult {
 
 /// Get a map
 #[utoipa::path(
-    get, path = "/v1/maps/{map}", tag = "maps", operation_id = "getMap",
+    get, path = "/v1/maps/{key}", tag = "maps", operation_id = "getMap",
     params(MapPath, ConditionalHeaders, SessionTokenHeader),
     responses(
         (
@@ -59,8 +59,8 @@ pub(super) async fn get(Path(key): Path<String>, request: ApiRequest) -> ApiResu
 /// Replaces all fields. If other clients change other fields at the same time, those changes stay.
 /// Integers of 64 bits and doubles come back equal. A larger integer is refused.
 #[utoipa::path(
-    put, path = "/v1/maps/{map}", tag = "maps", operation_id = "putMap",
-    params(MapPath, TtlQuery, ConditionalHeaders, FencingHeaders, SessionTokenHeader),
+    put, path = "/v1/maps/{key}", tag = "maps", operation_id = "putMap",
+    params(MapPath, LifetimeQuery, ConditionalHeaders, FencingHeaders, SessionTokenHeader),
     request_body(content = Object, example = json!({"theme": "dark", "visits": 7})),
     responses(
         (
@@ -70,39 +70,48 @@ pub(super) async fn get(Path(key): Path<String>, request: ApiRequest) -> ApiResu
         (status = 201, description = "The fields of the new map", body = Object)
     )
 )]
-pub(super) async fn put(Path(key): Path<String>, mut request: ApiRequest<TtlQuery>) -> ApiResult {
+pub(super) async fn put(
+    Path(key): Path<String>,
+    mut request: ApiRequest<LifetimeQuery>,
+) -> ApiResult {
     let id = map_id(key)?;
-    let ttl_s = request.query.seconds()?;
-    let expires_ms = request.state.expires_ms(ttl_s)?;
+    let lifetime = request.lifetime()?.or_remove();
     let preconditions = request.preconditions()?;
     let fields = object(request.any_json().await?)?;
-    let put = MapCommand::Put { fields, expires_ms };
+    let put = MapCommand::Put { fields, lifetime };
     request.write(id, put, preconditions).await
 }
 
 /// Change fields of a map
 ///
 /// The body is a merge patch (RFC 7396). If two nodes change different fields, both changes stay.
+/// Without a body, only the lifetime changes.
 #[utoipa::path(
-    patch, path = "/v1/maps/{map}", tag = "maps", operation_id = "patchMap",
-    params(MapPath, TtlQuery, ConditionalHeaders, FencingHeaders, SessionTokenHeader),
-    request_body(content = Object, example = json!({"theme": "light", "draft": null})),
+    patch, path = "/v1/maps/{key}", tag = "maps", operation_id = "patchMap",
+    params(MapPath, LifetimeQuery, ConditionalHeaders, FencingHeaders, SessionTokenHeader),
+    request_body(content = Option<Object>, example = json!({"theme": "light", "draft": null})),
     responses(
         (
             status = 200, description = "The fields", body = Object,
             headers(("Grapevine-Expires" = String))
         ),
-        (status = 201, description = "The fields of the new map", body = Object)
+        (status = 201, description = "The fields of the new map", body = Object),
+        (status = 404, description = "The map does not exist, and the request has no fields")
     )
 )]
-pub(super) async fn patch(Path(key): Path<String>, mut request: ApiRequest<TtlQuery>) -> ApiResult {
+pub(super) async fn patch(
+    Path(key): Path<String>,
+    mut request: ApiRequest<LifetimeQuery>,
+) -> ApiResult {
     let id = map_id(key)?;
-    let ttl_s = request.query.seconds()?;
-    let expires_ms = request.state.expires_ms(ttl_s)?;
+    let lifetime = request.lifetime()?;
     let preconditions = request.preconditions()?;
-    let patch = object(request.any_json().await?)?;
+    let patch = request
+        .optional_any_json()
+        .await?
+        .map_or(Ok(Map::new()), object)?;
     request
-        .write(id, MapCommand::Patch { patch, expires_ms }, preconditions)
+        .write(id, MapCommand::Patch { patch, lifetime }, preconditions)
         .await
 }
 
@@ -111,8 +120,8 @@ pub(super) async fn patch(Path(key): Path<String>, mut request: ApiRequest<TtlQu
 /// Unlike a merge patch, an object in the body replaces the stored one as a whole. A null deletes its
 /// field, and the other fields stay.
 #[utoipa::path(
-    patch, path = "/v1/maps/{map}/fields", tag = "maps", operation_id = "putMapFields",
-    params(MapPath, ConditionalHeaders, FencingHeaders, SessionTokenHeader),
+    patch, path = "/v1/maps/{key}/fields", tag = "maps", operation_id = "putMapFields",
+    params(MapPath, LifetimeQuery, ConditionalHeaders, FencingHeaders, SessionTokenHeader),
     request_body(content = Object, example = json!({"window": {"width": 800}, "draft": null})),
     responses(
         (
@@ -122,20 +131,22 @@ pub(super) async fn patch(Path(key): Path<String>, mut request: ApiRequest<TtlQu
         (status = 201, description = "The fields of the new map", body = Object)
     )
 )]
-pub(super) async fn put_fields(Path(key): Path<String>, mut request: ApiRequest) -> ApiResult {
+pub(super) async fn put_fields(
+    Path(key): Path<String>,
+    mut request: ApiRequest<LifetimeQuery>,
+) -> ApiResult {
     let id = map_id(key)?;
     let preconditions = request.preconditions()?;
     let fields = object(request.any_json().await?)?;
-    request
-        .write(id, MapCommand::PutFields(fields), preconditions)
-        .await
+    let command = MapCommand::PutFields(fields, request.lifetime()?);
+    request.write(id, command, preconditions).await
 }
 
 /// Remove a map
 #[utoipa::path(
-    delete, path = "/v1/maps/{map}", tag = "maps", operation_id = "deleteMap",
+    delete, path = "/v1/maps/{key}", tag = "maps", operation_id = "deleteMap",
     params(MapPath, ConditionalHeaders, FencingHeaders, SessionTokenHeader),
-    responses((status = 204, description = "The map is removed"), (status = 404, description = ""))
+    responses((status = 204, description = "The map is removed"))
 )]
 pub(super) async fn delete(Path(key): Path<String>, request: ApiRequest) -> ApiResult {
     let id = map_id(key)?;
@@ -143,28 +154,9 @@ pub(super) async fn delete(Path(key): Path<String>, request: ApiRequest) -> ApiR
     request.write(id, MapCommand::Delete, preconditions).await
 }
 
-/// List the conflicts of a map
-///
-/// A conflict is a value that lost a merge and that the writer of the winning value had not seen.
-/// To settle it, set the field again.
-#[utoipa::path(
-    get, path = "/v1/maps/{map}/conflicts", tag = "maps", operation_id = "listMapConflicts",
-    params(MapPath, SessionTokenHeader),
-    responses(
-        (status = 200, description = "All conflicts, in one page", body = Page<LostField>),
-        (status = 404, description = "")
-    )
-)]
-pub(super) async fn conflicts(Path(key): Path<String>, request: ApiRequest) -> ApiResult {
-    let id = map_id(key)?;
-    let reader = request.read_entity(&id).await?;
-    let items = reader.lost_fields(&id)?;
-    ok_json(&Page { items, next: None })
-}
-
 /// Get a field of a map
 #[utoipa::path(
-    get, path = "/v1/maps/{map}/fields/{field}", tag = "maps", operation_id = "getField",
+    get, path = "/v1/maps/{key}/fields/{field}", tag = "maps", operation_id = "getField",
     params(MapPath, FieldPath, ConditionalHeaders, SessionTokenHeader),
     responses(
         (status = 200, description = "The value", body = Value),
@@ -184,8 +176,8 @@ pub(super) async fn get_field(
 
 /// Set a field of a map
 #[utoipa::path(
-    put, path = "/v1/maps/{map}/fields/{field}", tag = "maps", operation_id = "putField",
-    params(MapPath, FieldPath, ConditionalHeaders, FencingHeaders, SessionTokenHeader),
+    put, path = "/v1/maps/{key}/fields/{field}", tag = "maps", operation_id = "putField",
+    params(MapPath, FieldPath, LifetimeQuery, ConditionalHeaders, FencingHeaders, SessionTokenHeader),
     request_body(content = Value, example = json!("dark")),
     responses(
         (status = 200, description = "The value", body = Value),
@@ -194,24 +186,20 @@ pub(super) async fn get_field(
 )]
 pub(super) async fn put_field(
     Path((key, field)): Path<(String, String)>,
-    mut request: ApiRequest,
+    mut request: ApiRequest<LifetimeQuery>,
 ) -> ApiResult {
     let id = map_id(key)?;
     let preconditions = request.preconditions()?;
     let value = request.any_json().await?;
-    request
-        .write(id, MapCommand::PutField(field, value), preconditions)
-        .await
+    let command = MapCommand::PutField(field, value, request.lifetime()?);
+    request.write(id, command, preconditions).await
 }
 
 /// Remove a field of a map
 #[utoipa::path(
-    delete, path = "/v1/maps/{map}/fields/{field}", tag = "maps", operation_id = "deleteField",
+    delete, path = "/v1/maps/{key}/fields/{field}", tag = "maps", operation_id = "deleteField",
     params(MapPath, FieldPath, ConditionalHeaders, FencingHeaders, SessionTokenHeader),
-    responses(
-        (status = 204, description = "The field is removed"),
-        (status = 404, description = "")
-    )
+    responses((status = 204, description = "The field is removed"))
 )]
 pub(super) async fn delete_field(
     Path((key, field)): Path<(String, String)>,
@@ -229,34 +217,36 @@ pub(super) async fn delete_field(
 /// By 1 if the request has no body. A missing field stands at 0. If two nodes add at the same time,
 /// both count.
 #[utoipa::path(
-    post, path = "/v1/maps/{map}/fields/{field}/increment", tag = "maps",
-    operation_id = "addToField",
-    params(MapPath, NumberFieldPath, ConditionalHeaders, FencingHeaders, SessionTokenHeader),
+    post, path = "/v1/maps/{key}/fields/{field}/increment", tag = "maps",
+    operation_id = "incrementField",
+    params(
+        MapPath, NumberFieldPath, LifetimeQuery, ConditionalHeaders, FencingHeaders,
+        SessionTokenHeader
+    ),
     request_body(content = Option<AddBody>, example = json!({"by": 3})),
     responses(
         (status = 200, description = "The number after the change", body = FieldNumber),
         (status = 409, description = "The value is not a whole number, or would not fit 64 bits")
     )
 )]
-pub(super) async fn add(
+pub(super) async fn increment(
     Path((key, field)): Path<(String, String)>,
-    mut request: ApiRequest,
+    mut request: ApiRequest<LifetimeQuery>,
 ) -> ApiResult {
     let id = map_id(key)?;
     let preconditions = request.preconditions()?;
     let AddBody { by } = request.json_or_default().await?;
-    request
-        .write(id, MapCommand::Add(field, by), preconditions)
-        .await
+    let command = MapCommand::Add(field, amount(by)?, request.lifetime()?);
+    request.write(id, command, preconditions).await
 }
 
 /// Returns the id of the map `key`.
 pub(super) fn map_id(key: String) -> Result<EntityId, ServiceError> {
     let id = EntityId::new(Collection::Maps, key);
-    id.map_err(|error| ServiceError::key("map", error))
+    id.map_err(|error| ServiceError::key("key", error))
 }
 
-fn object(body: Value) -> Result<Map<String, Value>, Problem> {
+pub(super) fn object(body: Value) -> Result<Map<String, Value>, Problem> {
     match body {
         Value::Object(object) => Ok(object),
         _ => Err(Problem::invalid("body", "the body must be a JSON object")),

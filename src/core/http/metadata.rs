@@ -26,7 +26,7 @@ struct MetadataItem {
 /// For `grapevine dump`: the external counts of counters, the bindings of keys, the idempotency keys
 /// and the other state that later requests depend on.
 #[utoipa::path(
-    get, path = "/v1/metadata/{collection}", tag = "bundles", operation_id = "listMetadata",
+    get, path = "/v1/metadata/{collection}", tag = "admin: backups", operation_id = "listMetadata",
     params(
         (
             "collection" = String, Path, example = "counters",
@@ -54,7 +54,7 @@ pub(super) async fn list(
 ///
 /// For `grapevine load`, as an admin. It is safe to repeat.
 #[utoipa::path(
-    post, path = "/v1/metadata", tag = "bundles", operation_id = "loadMetadata",
+    post, path = "/v1/metadata", tag = "admin: backups", operation_id = "loadMetadata",
     params(SessionTokenHeader),
     request_body(
         content = MetadataItem,

@@ -30,28 +30,19 @@ const PROBLEM: &str = "#/components/schemas/Problem";
     ),
     servers((url = "/", description = "This node; every other node takes the same requests")),
     tags(
-        (name = "counters", description = "Counters that every node can change at any time"),
         (name = "key-values", description = "Values of any content type under keys"),
+        (name = "counters", description = "Counters that every node can change at any time"),
         (name = "maps", description = "JSON objects whose fields merge one by one"),
         (name = "sets", description = "Sets of members that every node can add and remove"),
         (name = "topics", description = "Messages, in the same order on every node"),
+        (name = "conflicts", description = "Values that lost a merge, and how to settle them"),
         (name = "live", description = "Live streams of messages and changes"),
-        (name = "many", description = "Batches: many writes in one request"),
-        (
-            name = "offline",
-            description = "Changes since the last read, and merging of offline edits"
-        ),
-        (
-            name = "bundles",
-            description = "Files that carry data between nodes without a network, and backups"
-        ),
-        (
-            name = "cluster",
-            description = "Members of the cluster, and whether they hold the same data"
-        ),
-        (name = "access", description = "Access tokens"),
-        (name = "health", description = "Health checks and metrics"),
-        (name = "description", description = "The description of this API")
+        (name = "batches", description = "Many writes in one request"),
+        (name = "offline", description = "Changes since the last read, and offline edits"),
+        (name = "admin: cluster", description = "Members, sharding and repairs"),
+        (name = "admin: access", description = "Access tokens"),
+        (name = "admin: backups", description = "Backups, and bundles that carry data as files"),
+        (name = "admin: health", description = "Health checks, metrics and this description")
     )
 )]
 struct Introduction;
@@ -100,6 +91,17 @@ pub(crate) struct DescribedOperation {
     method: &'static str,
     policy: Policy,
     pub(crate) description: Operation,
+}
+
+impl DescribedOperation {
+    /// Returns the path for the router. It ends with a wildcard such as `{*key}`, if there is one,
+    /// because axum allows nothing after it. The handler then checks the rest.
+    pub(crate) fn route(&self) -> &str {
+        match self.path.rfind('}') {
+            Some(end) if self.path.contains("{*") => &self.path[..=end],
+            _ => &self.path,
+        }
+    }
 }
 
 impl Description {
@@ -186,19 +188,23 @@ pub(crate) fn description(parts: &[Description]) -> Value {
 pub(crate) struct Usage {
     pub(crate) method: String,
     pub(crate) path: String,
+    /// The part of the path that the router knows.
+    pub(crate) route: String,
     pub(crate) summary: String,
     /// `None` if the operation takes no JSON.
     pub(crate) example: Option<Value>,
 }
 
 pub(crate) fn usages(parts: &[Description]) -> Vec<Usage> {
-    let mut description = description(parts);
-    let usages = operations(&mut description["paths"]).map(|(path, method, operation)| {
-        let body = operation.pointer("/requestBody/content/application~1json");
+    let operations = parts.iter().flat_map(|part| &part.operations);
+    let usages = operations.map(|operation| {
+        let description = json!(operation.description);
+        let body = description.pointer("/requestBody/content/application~1json");
         Usage {
-            method: method.to_uppercase(),
-            path: path.to_owned(),
-            summary: operation["summary"].as_str().unwrap_or_default().to_owned(),
+            method: operation.method.to_uppercase(),
+            path: operation.path.replace('*', ""),
+            route: operation.route().replace('*', ""),
+            summary: operation.description.summary.clone().unwrap_or_default(),
             example: body.map(|body| body.get("example").cloned().unwrap_or(json!({}))),
         }
     });
@@ -251,19 +257,6 @@ fn name_items(schemas: &mut Value) {
             schemas[format!("Page_{item}")]["properties"]["items"]["items"] = reference;
         }
     }
-}
-
-/// Iterates over all operations, with their path and method.
-fn operations(paths: &mut Value) -> impl Iterator<Item = (&str, &str, &mut Value)> {
-    let items = paths
-        .as_object_mut()
-        .into_iter()
-        .flatten()
-        .filter_map(|(path, item)| item.as_object_mut().map(|item| (path.as_str(), item)));
-    items.flat_map(|(path, item)| {
-        item.iter_mut()
-            .map(move |(method, operation)| (path, method.as_str(), operation))
-    })
 }
 
 /// Removes `null` from the types of optional parameters and bodies. A parameter is always text, and
@@ -397,7 +390,7 @@ fn complete_success(response: &mut Value, tagged: bool, in_session: bool) {
         *schema = json!({"description": "Server-sent events, each with JSON in its `data`"});
     }
     if let Some(header) = response.pointer_mut("/headers/Grapevine-Expires") {
-        header["description"] = "When the value or the map expires, if it does (RFC 3339)".into();
+        header["description"] = "When the item expires, if it does (RFC 3339)".into();
     }
     if tagged {
         let text = "The strong entity tag of the current state";

@@ -38,7 +38,7 @@ pub(super) struct RecoveryQuery {
 /// key is deleted. Expired and fenced keys are skipped and listed. Repeating the request on a node
 /// that has its writes changes nothing.
 #[utoipa::path(
-    post, path = "/v1/recover", tag = "bundles", operation_id = "recover",
+    post, path = "/v1/recover", tag = "admin: backups", operation_id = "recover",
     params(RecoveryQuery, SessionTokenHeader),
     request_body(content(("application/octet-stream")), description = "A backup"),
     responses(

@@ -22,6 +22,7 @@ use crate::{
         members::{self, MAX_CONVERGENCE_WAIT, MAX_LEAVE_WAIT},
         metrics,
     },
+    conflicts,
     counters::{self, MAX_COUNTER_WAIT},
     docs, kv,
     live::{changes, watch},
@@ -75,11 +76,13 @@ pub(crate) fn assemble(
 }
 
 fn collection_routes() -> Routes {
+    let long_deletion = Policy::WRITE.with_extra_time(MAX_IMPORT_TIME);
     let wait_for_counter = Policy::READ.with_extra_time(MAX_COUNTER_WAIT);
     Routes::default()
         .route(Policy::READ, routes!(kv::get))
         .route(Policy::WRITE, routes!(kv::put))
-        .route(Policy::WRITE, routes!(kv::add))
+        .route(Policy::WRITE, routes!(kv::patch))
+        .route(Policy::WRITE, routes!(kv::increment))
         .route(Policy::WRITE, routes!(kv::delete))
         .route(Policy::READ, routes!(kv::list))
         .route(Policy::READ, routes!(maps::list))
@@ -87,25 +90,27 @@ fn collection_routes() -> Routes {
         .route(Policy::WRITE, routes!(maps::put))
         .route(Policy::WRITE, routes!(maps::patch))
         .route(Policy::WRITE, routes!(maps::delete))
-        .route(Policy::READ, routes!(maps::conflicts))
+        .route(Policy::READ, routes!(conflicts::list_all))
+        .route(Policy::READ, routes!(conflicts::list))
+        .route(Policy::WRITE, routes!(conflicts::choose))
+        .route(Policy::WRITE, routes!(conflicts::dismiss))
         .route(Policy::READ, routes!(maps::get_field))
         .route(Policy::WRITE, routes!(maps::put_field))
         .route(Policy::WRITE, routes!(maps::put_fields))
         .route(Policy::WRITE, routes!(maps::delete_field))
-        .route(Policy::WRITE, routes!(maps::add))
+        .route(Policy::WRITE, routes!(maps::increment))
         .route(Policy::READ, routes!(sets::list))
         .route(Policy::READ, routes!(sets::get))
-        .route(Policy::WRITE, routes!(sets::delete))
+        .route(long_deletion, routes!(sets::delete))
         .route(Policy::READ, routes!(sets::members))
         .route(Policy::READ, routes!(sets::member))
-        .route(Policy::WRITE, routes!(sets::add))
-        .route(Policy::WRITE, routes!(sets::remove))
+        .route(Policy::WRITE, routes!(sets::put))
+        .route(Policy::WRITE, routes!(sets::patch))
         .route(Policy::READ, routes!(counters::list))
         .route(wait_for_counter, routes!(counters::get))
         .route(Policy::WRITE, routes!(counters::delete))
         .route(Policy::ADD, routes!(counters::increment))
-        .route(Policy::WRITE, routes!(counters::decrement))
-        .route(Policy::WRITE, routes!(counters::expire))
+        .route(Policy::WRITE, routes!(counters::patch))
         .route(Policy::WRITE, routes!(counters::reset))
         .route(Policy::ADMIN, routes!(counters::purge))
         .route(Policy::READ, routes!(tallies::list))
@@ -118,6 +123,8 @@ fn collection_routes() -> Routes {
         .route(Policy::READ, routes!(topic_settings::list))
         .route(Policy::READ, routes!(topic_settings::get))
         .route(Policy::WRITE, routes!(topic_settings::put))
+        .route(Policy::WRITE, routes!(topic_settings::patch))
+        .route(long_deletion, routes!(topic_settings::delete))
 }
 
 /// The routes that read or write many entities at once.
@@ -133,9 +140,8 @@ fn transfer_routes() -> Routes {
         .route(Policy::READ, routes!(changes::get))
         .route(Policy::ADD, routes!(batch::post))
         .route(Policy::WRITE, routes!(offline::post))
-        .route(Policy::READ, routes!(bundle::get))
         .route(long_job.spooled(), routes!(bundle::post))
-        .route(Policy::READ, routes!(bundle::post_export))
+        .route(Policy::READ, routes!(bundle::export))
         .route(Policy::READ, routes!(bundle::token))
         .route(Policy::ADMIN, routes!(bundle::backup))
         .route(long_job.spooled(), routes!(recovery::post))
@@ -183,6 +189,9 @@ async fn unknown_path(Extension(state): Extension<Arc<HttpState>>, uri: Uri) -> 
 }
 
 async fn unknown_method(method: Method, uri: Uri) -> Problem {
+    if kv::is_only_key(&uri) {
+        return kv::wrong_method();
+    }
     let path = uri.path();
     let detail = format!("{path} does not support {method}; the header `Allow` lists its methods");
     Problem::new(ProblemKind::MethodNotAllowed, detail)

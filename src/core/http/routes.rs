@@ -52,7 +52,7 @@ impl<S: Clone + Send + Sync + 'static> Routes<S> {
     ) -> Self {
         let operation = self.description.add(policy, paths, schemas);
         let headers = WriteHeaders::described(&operation.description, policy);
-        let path = operation.path.clone();
+        let path = operation.route().to_owned();
         self.with_labels(&[&path])
             .add(&path, RouteGuard { policy, headers }, handler)
     }

@@ -1,21 +1,23 @@
 //! `/v1/sets`: sets of members that every node can add and remove.
 
+use std::collections::BTreeSet;
+
 use axum::http::StatusCode;
-use grapevine_api::{MAX_MEMBERS_PER_WRITE, MembersBody, Page, SetChange, SetEntry};
+use grapevine_api::{MAX_MEMBERS_PER_WRITE, MembersBody, Page, SetChange, SetEntry, SetPatch};
 use grapevine_model::{
     Collection,
     set::{SetKey, member_json, member_of_json},
 };
-use grapevine_service::{Preconditions, ServiceError, SetCommand};
+use grapevine_service::{Lifetime, ServiceError, SetCommand};
 use serde_json::Value;
 
 use crate::{
-    kv::TtlQuery,
     openapi::describe::{ConditionalHeaders, MemberPath, SessionTokenHeader, SetPath},
     problem::Problem,
     request::{
-        ApiRequest, ApiResult, ListKind, PageQuery, Path, PrefixQuery, empty, page, read_response,
-        to_json, with_token,
+        ApiRequest, ApiResult, LifetimeQuery, ListKind, PageQuery, Path, PrefixQuery, empty,
+        json_bytes, outcome::set_expires_at, page, read_response, tagged_response, to_json,
+        with_token,
     },
 };
 
@@ -36,38 +38,50 @@ pub(super) async fn list(request: ApiRequest<PrefixQuery>) -> ApiResult {
 
 /// Get the size of a set
 ///
-/// A set that was never changed has no members.
+/// A set without members does not exist. The `ETag` changes with the members.
 #[utoipa::path(
-    get, path = "/v1/sets/{set}", tag = "sets", operation_id = "getSet",
+    get, path = "/v1/sets/{key}", tag = "sets", operation_id = "getSet",
     params(SetPath, ConditionalHeaders, SessionTokenHeader),
-    responses((status = 200, description = "The set, without its members", body = SetEntry))
+    responses(
+        (
+            status = 200, description = "The set, without its members", body = SetEntry,
+            headers(("Grapevine-Expires" = String))
+        ),
+        (status = 404, description = "")
+    )
 )]
 pub(super) async fn get(Path(key): Path<String>, request: ApiRequest) -> ApiResult {
     let key = SetKey::new(key).map_err(ServiceError::from)?;
     let preconditions = request.preconditions()?;
     let reader = request.read_entity(&key.id()).await?;
-    read_response(&preconditions, &reader.set(&key)?)
+    let (set, tag) = reader.set(&key)?;
+    let json = to_json(&set)?;
+    let mut response = tagged_response(&preconditions, &tag, || json_bytes(StatusCode::OK, json))?;
+    set_expires_at(response.headers_mut(), set.expires_at.as_deref());
+    Ok(response)
 }
 
 /// Remove a set
 ///
 /// Removes all members that this node has. An addition at the same time stays.
 #[utoipa::path(
-    delete, path = "/v1/sets/{set}", tag = "sets", operation_id = "deleteSet",
-    params(SetPath, SessionTokenHeader),
+    delete, path = "/v1/sets/{key}", tag = "sets", operation_id = "deleteSet",
+    params(SetPath, ConditionalHeaders, SessionTokenHeader),
     responses((status = 204, description = "The members are removed"))
 )]
 pub(super) async fn delete(Path(key): Path<String>, request: ApiRequest) -> ApiResult {
     let key = SetKey::new(key).map_err(ServiceError::from)?;
-    let deleted = request
+    let preconditions = request.preconditions()?;
+    let token = request
         .state
-        .delete_set(&request.caller, request.session, key);
-    Ok(with_token(empty(StatusCode::NO_CONTENT), &deleted.await?))
+        .delete_set(&request.caller, request.session, key, preconditions)
+        .await?;
+    Ok(with_token(empty(StatusCode::NO_CONTENT), &token))
 }
 
 /// List the members of a set
 #[utoipa::path(
-    get, path = "/v1/sets/{set}/members", tag = "sets", operation_id = "listMembers",
+    get, path = "/v1/sets/{key}/members", tag = "sets", operation_id = "listMembers",
     params(SetPath, PageQuery, SessionTokenHeader),
     responses((
         status = 200,
@@ -89,7 +103,7 @@ pub(super) async fn members(Path(key): Path<String>, request: ApiRequest<PageQue
 
 /// Check whether a text is in a set
 #[utoipa::path(
-    get, path = "/v1/sets/{set}/members/{member}", tag = "sets", operation_id = "getMember",
+    get, path = "/v1/sets/{key}/members/{member}", tag = "sets", operation_id = "getMember",
     params(SetPath, MemberPath, ConditionalHeaders, SessionTokenHeader),
     responses(
         (
@@ -114,56 +128,102 @@ pub(super) async fn member(
     read_response(&preconditions, &member_json(member.as_bytes()))
 }
 
-/// Add members to a set
+/// Store a set
 ///
-/// With `ttl`, the whole set gets this lifetime.
+/// Replaces all members that this node has. An addition on another node at the same time stays.
 #[utoipa::path(
-    post, path = "/v1/sets/{set}/add", tag = "sets", operation_id = "addMembers",
-    params(SetPath, TtlQuery, SessionTokenHeader),
+    put, path = "/v1/sets/{key}", tag = "sets", operation_id = "putSet",
+    params(SetPath, LifetimeQuery, ConditionalHeaders, SessionTokenHeader),
     request_body(content = MembersBody, example = json!({"members": ["ada", "grace"]})),
-    responses((
-        status = 200, description = "The number of new members", body = SetChange,
-        example = json!({"key": "online", "changed": 1})
-    ))
+    responses(
+        (status = 200, description = "The set, without its members", body = SetChange),
+        (status = 201, description = "The new set, without its members", body = SetChange)
+    )
 )]
-pub(super) async fn add(Path(key): Path<String>, mut request: ApiRequest<TtlQuery>) -> ApiResult {
+pub(super) async fn put(
+    Path(key): Path<String>,
+    mut request: ApiRequest<LifetimeQuery>,
+) -> ApiResult {
     let key = SetKey::new(key).map_err(ServiceError::from)?;
+    let id = key.id();
+    let preconditions = request.preconditions()?;
     let MembersBody { members } = request.json().await?;
-    let members = read_members(members)?;
-    let add = match request.state.expires_ms(request.query.seconds()?)? {
-        Some(expires_ms) => SetCommand::AddUntil(key.clone(), members, expires_ms),
-        None => SetCommand::Add(key.clone(), members),
-    };
-    request.write(key.id(), add, Preconditions::default()).await
+    let command = put_command(key, members, request.lifetime()?)?;
+    request.write(id, command, preconditions).await
 }
 
-/// Remove members of a set
+/// Add and remove members of a set
 ///
-/// An addition that this node has not received yet stays.
+/// A removal does not affect an addition that this node has not received yet. Without a body, only
+/// the lifetime changes.
 #[utoipa::path(
-    post, path = "/v1/sets/{set}/remove", tag = "sets", operation_id = "removeMembers",
-    params(SetPath, SessionTokenHeader),
-    request_body(content = MembersBody, example = json!({"members": ["ada"]})),
-    responses((
-        status = 200, description = "The number of removed members", body = SetChange,
-        example = json!({"key": "online", "changed": 1})
-    ))
+    patch, path = "/v1/sets/{key}", tag = "sets", operation_id = "patchSet",
+    params(SetPath, LifetimeQuery, ConditionalHeaders, SessionTokenHeader),
+    request_body(content = Option<SetPatch>, example = json!({"add": ["ada"], "remove": ["bob"]})),
+    responses(
+        (
+            status = 200, description = "The set, without its members", body = SetChange,
+            example = json!({"key": "online", "size": 2, "changed": 1})
+        ),
+        (status = 201, description = "The new set, without its members", body = SetChange),
+        (status = 404, description = "The set does not exist, and the request has no members")
+    )
 )]
-pub(super) async fn remove(Path(key): Path<String>, mut request: ApiRequest) -> ApiResult {
+pub(super) async fn patch(
+    Path(key): Path<String>,
+    mut request: ApiRequest<LifetimeQuery>,
+) -> ApiResult {
     let key = SetKey::new(key).map_err(ServiceError::from)?;
-    let MembersBody { members } = request.json().await?;
-    let remove = SetCommand::Remove(key.clone(), read_members(members)?);
-    request
-        .write(key.id(), remove, Preconditions::default())
-        .await
+    let id = key.id();
+    let preconditions = request.preconditions()?;
+    let patch = request.json_or_default().await?;
+    let command = patch_command(key, patch, request.lifetime()?)?;
+    request.write(id, command, preconditions).await
 }
 
-/// Reads the members of a write.
-pub(super) fn read_members(members: Vec<Value>) -> Result<Vec<Vec<u8>>, ServiceError> {
+pub(super) fn put_command(
+    key: SetKey,
+    members: Vec<Value>,
+    lifetime: Lifetime,
+) -> Result<SetCommand, ServiceError> {
     if !(1..=MAX_MEMBERS_PER_WRITE).contains(&members.len()) {
         let detail = format!("members must be a list of 1 to {MAX_MEMBERS_PER_WRITE} members");
         return Err(ServiceError::invalid("members", detail));
     }
-    let members = members.into_iter().map(member_of_json);
-    Ok(members.collect::<Result<_, _>>()?)
+    Ok(SetCommand::Put {
+        key,
+        members: parse_members(members)?,
+        lifetime: lifetime.or_remove(),
+    })
+}
+
+pub(super) fn patch_command(
+    key: SetKey,
+    patch: SetPatch,
+    lifetime: Lifetime,
+) -> Result<SetCommand, ServiceError> {
+    if patch.add.len() + patch.remove.len() > MAX_MEMBERS_PER_WRITE {
+        let detail = format!("add and remove may have {MAX_MEMBERS_PER_WRITE} members together");
+        return Err(ServiceError::invalid("body", detail));
+    }
+    let add = parse_members(patch.add)?;
+    let remove = parse_members(patch.remove)?;
+    let removals: BTreeSet<_> = remove.iter().collect();
+    if add.iter().any(|member| removals.contains(member)) {
+        let detail = "a member must not be in both add and remove";
+        return Err(ServiceError::invalid("remove", detail));
+    }
+    Ok(SetCommand::Patch {
+        key,
+        add,
+        remove,
+        lifetime,
+    })
+}
+
+fn parse_members(members: Vec<Value>) -> Result<Vec<Vec<u8>>, ServiceError> {
+    members
+        .into_iter()
+        .map(|member| Ok(member_of_json(member)?))
+        .collect()
 }

@@ -2,7 +2,7 @@
 //!
 //! They all come from the routes and their description, so a new route needs no code here.
 
-use axum::response::Response;
+use axum::{http::StatusCode, response::Response};
 
 use crate::{openapi::usages, problem::WrongRequest, state::HttpState};
 
@@ -21,9 +21,11 @@ pub(crate) fn add_usage(state: &HttpState, method: &str, route: &str, response: 
     };
     let route = route.replace('*', "");
     let usages = state.usages.get_or_init(|| usages(&state.descriptions));
-    if let Some(usage) = usages
-        .iter()
-        .find(|usage| usage.path == route && usage.method == method)
+    let has_method = response.status() != StatusCode::METHOD_NOT_ALLOWED;
+    if has_method
+        && let Some(usage) = usages
+            .iter()
+            .find(|usage| usage.route == route && usage.method == method)
     {
         let Some(example) = &usage.example else {
             return;

@@ -1,4 +1,4 @@
-//! `/v1/counters/{name}/tallies`: external counts, the absolute counts of writers that are not
+//! `/v1/counters/{key}/tallies`: external counts, the absolute counts of writers that are not
 //! nodes.
 //!
 //! An external count only rises, so repeating a request, late or through another node, changes
@@ -10,6 +10,7 @@ use grapevine_model::{EntityId, counter};
 use grapevine_service::CounterCommand;
 
 use crate::{
+    compression::compressible,
     counters::counter_id,
     openapi::describe::{ConditionalHeaders, CounterPath, SessionTokenHeader, WriterPath},
     problem::Problem,
@@ -18,7 +19,7 @@ use crate::{
 
 /// List the external counts of a counter
 #[utoipa::path(
-    get, path = "/v1/counters/{name}/tallies", tag = "counters", operation_id = "listTallies",
+    get, path = "/v1/counters/{key}/tallies", tag = "counters", operation_id = "listTallies",
     params(CounterPath, PageQuery, SessionTokenHeader),
     responses((
         status = 200, description = "A page of external counts, sorted by writer",
@@ -37,12 +38,12 @@ pub(super) async fn list(Path(name): Path<String>, request: ApiRequest<PageQuery
     items.truncate(page_request.limit);
     let last = items.last().filter(|_| has_more);
     let next = last.map(|tally| cursor::write(ListKind::Tallies, tally.writer.as_bytes()));
-    ok_json(&Page { items, next })
+    ok_json(&Page { items, next }).map(compressible)
 }
 
 /// Get the external count of a writer
 #[utoipa::path(
-    get, path = "/v1/counters/{name}/tallies/{writer}", tag = "counters", operation_id = "getTally",
+    get, path = "/v1/counters/{key}/tallies/{writer}", tag = "counters", operation_id = "getTally",
     params(CounterPath, WriterPath, ConditionalHeaders, SessionTokenHeader),
     responses(
         (
@@ -65,7 +66,7 @@ pub(super) async fn get(Path(path): Path<(String, String)>, request: ApiRequest)
 ///
 /// Send the writer's own absolute count. It only rises, so repeating a request changes nothing.
 #[utoipa::path(
-    put, path = "/v1/counters/{name}/tallies/{writer}", tag = "counters", operation_id = "putTally",
+    put, path = "/v1/counters/{key}/tallies/{writer}", tag = "counters", operation_id = "putTally",
     params(CounterPath, WriterPath, ConditionalHeaders, SessionTokenHeader),
     request_body(content = TallyBody, example = json!({"value": 12})),
     responses(

@@ -17,7 +17,7 @@ use crate::{
 
 /// Create an access token
 #[utoipa::path(
-    post, path = "/v1/tokens", tag = "access", operation_id = "createToken",
+    post, path = "/v1/tokens", tag = "admin: access", operation_id = "createToken",
     request_body(
         content = TokenDraft,
         example = json!({
@@ -43,7 +43,7 @@ pub(super) async fn create(mut request: ApiRequest) -> ApiResult {
 ///
 /// It has the role `admin`. From then on, every request needs a token.
 #[utoipa::path(
-    post, path = "/v1/tokens/first", tag = "access", operation_id = "createFirstToken",
+    post, path = "/v1/tokens/first", tag = "admin: access", operation_id = "createFirstToken",
     request_body(content = Option<Nothing>),
     responses(
         (
@@ -66,7 +66,7 @@ pub(super) async fn create_first(mut request: ApiRequest) -> ApiResult {
 
 /// List the access tokens
 #[utoipa::path(
-    get, path = "/v1/tokens", tag = "access", operation_id = "listTokens",
+    get, path = "/v1/tokens", tag = "admin: access", operation_id = "listTokens",
     params(PageQuery),
     responses((
         status = 200, description = "A page of tokens, without their secrets",
@@ -82,7 +82,7 @@ pub(super) async fn list(request: ApiRequest<PageQuery>) -> ApiResult {
 
 /// Get an access token
 #[utoipa::path(
-    get, path = "/v1/tokens/{id}", tag = "access", operation_id = "getToken",
+    get, path = "/v1/tokens/{id}", tag = "admin: access", operation_id = "getToken",
     params(AccessTokenPath),
     responses(
         (
@@ -105,7 +105,7 @@ pub(super) async fn get(Path(id): Path<String>, request: ApiRequest) -> ApiResul
 ///
 /// It says what the client may do.
 #[utoipa::path(
-    get, path = "/v1/tokens/self", tag = "access", operation_id = "getOwnToken",
+    get, path = "/v1/tokens/self", tag = "admin: access", operation_id = "getOwnToken",
     responses(
         (
             status = 200, description = "The token, without its secret", body = TokenInfo,
@@ -127,7 +127,7 @@ pub(super) async fn get_own(request: ApiRequest) -> ApiResult {
 /// `EventSource` and `WebSocket` of browsers cannot send an access token. They send the ticket in
 /// the URL instead. Every node accepts it.
 #[utoipa::path(
-    post, path = "/v1/tickets", tag = "access", operation_id = "createTicket",
+    post, path = "/v1/tickets", tag = "admin: access", operation_id = "createTicket",
     responses((status = 200, description = "The ticket: use it within a minute", body = Ticket))
 )]
 pub(super) async fn create_ticket(request: ApiRequest) -> ApiResult {
@@ -137,7 +137,7 @@ pub(super) async fn create_ticket(request: ApiRequest) -> ApiResult {
 
 /// Revoke an access token
 #[utoipa::path(
-    delete, path = "/v1/tokens/{id}", tag = "access", operation_id = "revokeToken",
+    delete, path = "/v1/tokens/{id}", tag = "admin: access", operation_id = "revokeToken",
     params(AccessTokenPath),
     responses(
         (status = 204, description = "The token is no longer valid"),
@@ -155,7 +155,7 @@ pub(super) async fn revoke(Path(id): Path<String>, request: ApiRequest) -> ApiRe
 /// All tokens except those in `keep` are suspended, also those that this node does not know yet.
 /// All live streams end. Use it after the cluster secret was stolen and changed.
 #[utoipa::path(
-    post, path = "/v1/tokens/revoke-all", tag = "access", operation_id = "revokeAllTokens",
+    post, path = "/v1/tokens/revoke-all", tag = "admin: access", operation_id = "revokeAllTokens",
     request_body(content = RevokeAllBody, example = json!({"keep": ["0123456789abcdef"]})),
     responses(
         (
@@ -188,7 +188,7 @@ pub(super) async fn revoke_all(mut request: ApiRequest) -> ApiResult {
 /// is not true for the ids of version 0.2.0, with 16 digits. For these, send the rights that you
 /// expect.
 #[utoipa::path(
-    post, path = "/v1/tokens/{id}/confirm", tag = "access", operation_id = "confirmToken",
+    post, path = "/v1/tokens/{id}/confirm", tag = "admin: access", operation_id = "confirmToken",
     params(AccessTokenPath),
     request_body(content = Option<TokenRights>, example = json!({"role": "read"})),
     responses(

@@ -1,22 +1,28 @@
-//! `/v1/topics` and `/v1/topics/{topic}`: the list of topics, and how many messages each one keeps.
+//! `/v1/topics` and `/v1/topics/{key}`: the list of topics, and how many messages each one keeps.
 
+use axum::http::StatusCode;
 use grapevine_api::{Page, RetentionBody, TopicSettings};
 use grapevine_model::Topic;
+use grapevine_service::TopicCommand;
 
 use crate::{
+    batch::read,
+    maps::object,
     openapi::describe::{ConditionalHeaders, SessionTokenHeader, TopicPath},
-    request::{ApiRequest, ApiResult, ListKind, PageQuery, Path, page, read_response},
+    request::{
+        ApiRequest, ApiResult, ListKind, Path, PrefixQuery, empty, page, read_response, with_token,
+    },
 };
 
 /// List the topics
 #[utoipa::path(
     get, path = "/v1/topics", tag = "topics", operation_id = "listTopics",
-    params(PageQuery, SessionTokenHeader),
+    params(PrefixQuery, SessionTokenHeader),
     responses((
         status = 200, description = "A page of topics, sorted by name", body = Page<TopicSettings>
     ))
 )]
-pub(super) async fn list(request: ApiRequest<PageQuery>) -> ApiResult {
+pub(super) async fn list(request: ApiRequest<PrefixQuery>) -> ApiResult {
     let kind = ListKind::Topics;
     let page_request = request.query.page(kind)?;
     let reader = request.read().await?;
@@ -24,39 +30,90 @@ pub(super) async fn list(request: ApiRequest<PageQuery>) -> ApiResult {
 }
 
 /// Get the retention of a topic
+///
+/// A topic exists while it has a message or a retention of its own.
 #[utoipa::path(
-    get, path = "/v1/topics/{topic}", tag = "topics", operation_id = "getTopic",
+    get, path = "/v1/topics/{key}", tag = "topics", operation_id = "getTopic",
     params(TopicPath, ConditionalHeaders, SessionTokenHeader),
-    responses((
-        status = 200, description = "How many messages the topic keeps, and for how long",
-        body = TopicSettings
-    ))
+    responses(
+        (status = 200, description = "The retention", body = TopicSettings),
+        (status = 404, description = "")
+    )
 )]
 pub(super) async fn get(Path(topic): Path<String>, request: ApiRequest) -> ApiResult {
     let topic = Topic::new(topic)?;
     let preconditions = request.preconditions()?;
-    let reader = request.read_entity(&topic.settings_id()).await?;
-    read_response(&preconditions, &reader.topic(&topic)?)
+    let reader = request.read_near(&topic.settings_id()).await?;
+    read_response(&preconditions, &reader.topic(topic).await?)
 }
 
 /// Set the retention of a topic
 #[utoipa::path(
-    put, path = "/v1/topics/{topic}", tag = "topics", operation_id = "putTopic",
+    put, path = "/v1/topics/{key}", tag = "topics", operation_id = "putTopic",
     params(TopicPath, ConditionalHeaders, SessionTokenHeader),
     request_body(
         content = RetentionBody,
         example = json!({"retain_count": 1000, "retain_seconds": 604_800})
     ),
-    responses((status = 200, description = "The new retention", body = TopicSettings))
+    responses(
+        (status = 200, description = "The new retention", body = TopicSettings),
+        (status = 201, description = "The retention of the new topic", body = TopicSettings)
+    )
 )]
 pub(super) async fn put(Path(topic): Path<String>, mut request: ApiRequest) -> ApiResult {
     let topic = Topic::new(topic)?;
     let preconditions = request.preconditions()?;
-    let retention = request.json().await?;
-    let write = request
+    let body = request.json().await?;
+    let command = TopicCommand::SetRetention {
+        retention: request.state.check_retention(body)?,
+        keeps_count: false,
+        keeps_seconds: false,
+    };
+    request
+        .write(topic.settings_id(), command, preconditions)
+        .await
+}
+
+/// Change a part of the retention of a topic
+///
+/// The body is a merge patch (RFC 7396).
+#[utoipa::path(
+    patch, path = "/v1/topics/{key}", tag = "topics", operation_id = "patchTopic",
+    params(TopicPath, ConditionalHeaders, SessionTokenHeader),
+    request_body(content = RetentionBody, example = json!({"retain_seconds": "7d"})),
+    responses(
+        (status = 200, description = "The new retention", body = TopicSettings),
+        (status = 201, description = "The retention of the new topic", body = TopicSettings)
+    )
+)]
+pub(super) async fn patch(Path(topic): Path<String>, mut request: ApiRequest) -> ApiResult {
+    let topic = Topic::new(topic)?;
+    let preconditions = request.preconditions()?;
+    let patch = object(request.any_json().await?)?;
+    let command = TopicCommand::SetRetention {
+        keeps_count: !patch.contains_key("retain_count"),
+        keeps_seconds: !patch.contains_key("retain_seconds"),
+        retention: request.state.check_retention(read(patch.into())?)?,
+    };
+    request
+        .write(topic.settings_id(), command, preconditions)
+        .await
+}
+
+/// Remove a topic
+///
+/// Removes its retention, and all messages that this node has. Messages that arrive later stay.
+#[utoipa::path(
+    delete, path = "/v1/topics/{key}", tag = "topics", operation_id = "deleteTopic",
+    params(TopicPath, ConditionalHeaders, SessionTokenHeader),
+    responses((status = 204, description = "The topic is removed"))
+)]
+pub(super) async fn delete(Path(topic): Path<String>, request: ApiRequest) -> ApiResult {
+    let topic = Topic::new(topic)?;
+    let preconditions = request.preconditions()?;
+    let token = request
         .state
-        .set_retention(&topic, retention, preconditions)?;
-    let written = request.state.write(&request.caller, request.session, write);
-    let (reply, token) = written.await?;
-    request.state.respond(&reply, &token)
+        .delete_topic(&request.caller, request.session, &topic, preconditions)
+        .await?;
+    Ok(with_token(empty(StatusCode::NO_CONTENT), &token))
 }

@@ -15,7 +15,7 @@ use crate::{
 /// An absent node may have bound further keys of the prefix or the lease. They are not bound when
 /// they arrive, and a key that exists here keeps its value.
 #[utoipa::path(
-    post, path = "/v1/unbind", tag = "cluster", operation_id = "unbind",
+    post, path = "/v1/unbind", tag = "admin: cluster", operation_id = "unbind",
     params(SessionTokenHeader),
     request_body(content = UnbindBody, example = json!({"prefix": "report/", "dry_run": true})),
     responses((status = 200, description = "The keys that were bound", body = UnbindReport))

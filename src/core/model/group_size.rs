@@ -6,6 +6,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use grapevine_crdt::raw::{Entity, GenerationId};
 use serde::{Deserialize, Serialize};
 
+use crate::short_hash;
+
 /// The generations in which one entity has values. Usually there is one.
 pub type Generations = BTreeSet<GenerationId>;
 
@@ -19,20 +21,32 @@ pub fn generations(entity: &Entity) -> Generations {
 
 /// The numbers of the entities of a group that have values, expired ones included.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct KeyGroupSize(BTreeMap<Generations, u64>);
+pub struct KeyGroupSize(BTreeMap<Generations, Totals>);
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+struct Totals {
+    count: u64,
+    /// The wrapping sum of the hashes of the keys.
+    key_hash: u128,
+}
 
 impl KeyGroupSize {
-    /// Counts an entity, unless it has no generation.
-    pub fn add(&mut self, generations: Generations) {
+    /// Counts the entity with `key`, unless it has no generation.
+    pub fn add(&mut self, key: &str, generations: Generations) {
         if !generations.is_empty() {
-            *self.0.entry(generations).or_default() += 1;
+            let totals = self.0.entry(generations).or_default();
+            totals.count += 1;
+            totals.key_hash = totals.key_hash.wrapping_add(short_hash(key.as_bytes()));
         }
     }
 
     /// Undoes [`Self::add`].
-    pub fn remove(&mut self, generations: &Generations) {
+    pub fn remove(&mut self, key: &str, generations: &Generations) {
         match self.0.get_mut(generations) {
-            Some(count @ 2..) => *count -= 1,
+            Some(totals) if totals.count > 1 => {
+                totals.count -= 1;
+                totals.key_hash = totals.key_hash.wrapping_sub(short_hash(key.as_bytes()));
+            }
             Some(_) | None => drop(self.0.remove(generations)),
         }
     }
@@ -45,9 +59,21 @@ impl KeyGroupSize {
 
     /// Returns the number of entities with a value in a generation that `includes` accepts.
     pub fn count(&self, includes: impl Fn(GenerationId) -> bool) -> u64 {
-        let counts = self.0.iter();
-        let counts = counts.filter(|(generations, _)| generations.iter().copied().any(&includes));
-        counts.map(|(_, count)| count).sum()
+        self.totals(includes).map(|totals| totals.count).sum()
+    }
+
+    /// Returns a hash of the keys of the entities that [`Self::count`] counts.
+    pub fn key_hash(&self, includes: impl Fn(GenerationId) -> bool) -> u128 {
+        self.totals(includes)
+            .map(|totals| totals.key_hash)
+            .fold(0, u128::wrapping_add)
+    }
+
+    fn totals(&self, includes: impl Fn(GenerationId) -> bool) -> impl Iterator<Item = &Totals> {
+        self.0
+            .iter()
+            .filter(move |(generations, _)| generations.iter().copied().any(&includes))
+            .map(|(_, totals)| totals)
     }
 
     /// Returns all generations that have values.

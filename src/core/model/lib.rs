@@ -12,6 +12,7 @@ mod channel;
 mod cluster_mark;
 mod collection;
 mod condition;
+pub mod conflict;
 pub mod counter;
 mod exact_json;
 mod expiry_index;

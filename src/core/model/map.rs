@@ -10,11 +10,12 @@ mod offline;
 use std::collections::BTreeMap;
 
 use base64::{Engine as _, engine::general_purpose::STANDARD};
-use grapevine_crdt::raw::{Dot, Entity, FieldCell, LazyOrMap, OrMap, OrMapWrite, Timestamp};
+use grapevine_crdt::raw::{Cell, Dot, Entity, FieldCell, LazyOrMap, OrMap, OrMapWrite, Timestamp};
 use serde::{Deserialize, Serialize};
 use serde_json::{Map as Object, Value, json};
 
 use super::{
+    conflict::{Conflict, ConflictPosition, Settlement, Version},
     exact_json::RESERVED_NAME,
     merged,
     number::{AddError, added, read_number},
@@ -163,9 +164,7 @@ pub struct LostValue<'a> {
     /// The value.
     pub value: FieldValue,
     /// The write that set it.
-    pub dot: Dot,
-    /// The time of that write.
-    pub at: Timestamp,
+    pub cell: &'a Cell,
 }
 
 impl<'a> Map<'a> {
@@ -231,11 +230,35 @@ impl<'a> Map<'a> {
             Some(LostValue {
                 field: entry.name,
                 value: FieldValue::decode(entry.bytes)?,
-                dot: entry.cell.dot,
-                at: entry.cell.rank.time(),
+                cell: entry.cell,
             })
         })
         .collect()
+    }
+
+    /// Returns the [conflicts](Self::conflicts) with their ids and the values that are shown.
+    #[must_use]
+    pub fn describe_conflicts(&self) -> Vec<Conflict> {
+        let version = |value: &FieldValue, cell: &Cell| Version {
+            value: value.to_json(),
+            deleted: false,
+            replica: cell.dot.replica,
+            author: None,
+            at: cell.rank.time(),
+        };
+        let conflicts = self.conflicts().into_iter().filter_map(|lost| {
+            let winner = self.state.whole().get(lost.field, self.now_ms)?;
+            let position = ConflictPosition::new(lost.field, lost.cell);
+            Some(Conflict {
+                id: position.id(),
+                position,
+                field: lost.field.to_owned(),
+                element: None,
+                lost: version(&lost.value, lost.cell),
+                winner: version(&self.get(lost.field)?, winner.cell),
+            })
+        });
+        conflicts.collect()
     }
 }
 
@@ -338,6 +361,19 @@ impl<'a> MapEdit<'a> {
         let map = self.state.partial([name]);
         let mut write = map.write(self.dot, self.time, self.now_ms);
         Ok((write.add(name, by).finish(), after))
+    }
+
+    /// Settles the conflict `id` and all others of its field; `None` if there is no such conflict.
+    #[must_use]
+    pub fn settle(&self, id: &str, settlement: Settlement) -> Option<Vec<FieldCell>> {
+        let lost = Map::read(self.entity, self.now_ms)?
+            .conflicts()
+            .into_iter()
+            .find(|lost| ConflictPosition::new(lost.field, lost.cell).id() == id)?;
+        Some(match settlement {
+            Settlement::Choose => self.write().set(lost.field, lost.value.encode()).finish(),
+            Settlement::Dismiss => self.write().dismiss_conflicts(lost.field).finish(),
+        })
     }
 
     /// Deletes the map. That includes expired fields, which another node may have renewed.

@@ -137,6 +137,12 @@ impl Retention {
         SETTINGS.put(&self, dot, time)
     }
 
+    /// Returns the cells of the write `dot` at `time` that deletes the settings, if there are any.
+    #[must_use]
+    pub fn remove(entity: &Entity, dot: Dot, time: Timestamp) -> Vec<FieldCell> {
+        SETTINGS.remove(entity, dot, time)
+    }
+
     /// Returns the settings, lowered to at most `max`.
     #[must_use]
     pub fn within(self, max: Self) -> Self {

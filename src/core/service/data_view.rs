@@ -127,14 +127,12 @@ impl DataView {
     /// Like [`Snapshot::list_conflicting`].
     pub fn list_conflicting(
         &self,
-        collection: Collection,
-        after: Option<&str>,
+        listing: &Listing<'_>,
         visit: &mut VisitEntity<'_>,
     ) -> Result<(), StoreError> {
-        let listing = Listing::new(collection, "", after);
         match self {
-            Self::Local(snapshot) => snapshot.list_conflicting(collection, after, visit),
-            Self::Cluster(rows) => rows.list_entities(&listing, true, visit),
+            Self::Local(snapshot) => snapshot.list_conflicting(listing, visit),
+            Self::Cluster(rows) => rows.list_entities(listing, true, visit),
         }
     }
 

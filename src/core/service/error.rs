@@ -283,7 +283,7 @@ impl From<InvalidMap> for ServiceError {
 impl From<InvalidSet> for ServiceError {
     fn from(error: InvalidSet) -> Self {
         match error {
-            InvalidSet::Key => Self::malformed("set", error.to_string()),
+            InvalidSet::Key => Self::malformed("key", error.to_string()),
             _ => Self::invalid("members", error.to_string()),
         }
     }
@@ -291,7 +291,7 @@ impl From<InvalidSet> for ServiceError {
 
 impl From<InvalidTopic> for ServiceError {
     fn from(error: InvalidTopic) -> Self {
-        Self::malformed("topic", error.to_string())
+        Self::malformed("key", error.to_string())
     }
 }
 

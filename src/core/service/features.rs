@@ -8,7 +8,8 @@ use std::{fmt::Debug, sync::Arc};
 
 use grapevine_crdt::raw::Entity;
 use grapevine_model::{
-    Attributes, Collection, EntityId, OfflineEdit, OfflineOperation, Schema, kv::offline_operation,
+    Attributes, Collection, EntityId, OfflineEdit, OfflineOperation, Schema, conflict::Conflict,
+    kv::offline_operation,
 };
 use grapevine_store::{Rows, StoreError};
 use uuid::Uuid;
@@ -40,6 +41,9 @@ pub trait Feature: Debug + Send + Sync {
 pub trait FeatureCollection: Sync {
     /// Returns an entity as a list of changes shows it; `None` if it is deleted.
     fn to_json(&self, key: &str, entity: &Entity) -> Option<serde_json::Value>;
+
+    /// Returns the conflicts of an entity; `None` if it is deleted.
+    fn conflicts(&self, entity: &Entity) -> Option<Vec<Conflict>>;
 
     /// Writes an offline edit, with [`OfflineCommand::merge`].
     fn merge_offline(

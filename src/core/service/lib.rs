@@ -15,6 +15,7 @@ pub mod cbor;
 mod cluster;
 pub mod commands;
 mod concern;
+mod conflicts;
 mod data_view;
 mod error;
 mod features;
@@ -26,6 +27,7 @@ mod live;
 mod long_read;
 mod maps;
 mod metadata;
+mod node_names;
 mod offline;
 mod page;
 mod preconditions;
@@ -56,9 +58,9 @@ pub use calls::{Call, CallFailure, CallKind, FeatureCalls};
 pub use cluster::{Convergence, HealthCheck};
 pub use commands::{
     Command, CommandPart, CommitContext, CommitResult, CounterCommand, EditSource, FeatureCommand,
-    FeatureReply, HintedChange, KvCommand, MAX_TTL_S, MapCommand, OfflineCommand, OtherPartitions,
-    Outcome, PendingWrites, RecoverCommand, Replies, Reply, RequestContext, SetCommand,
-    SharedCommits, TopicCommand, Write, WriteList, Writer, bytes_of, check_reply_size,
+    FeatureReply, HintedChange, KvCommand, Lifetime, MAX_TTL_S, MapCommand, OfflineCommand,
+    OtherPartitions, Outcome, PendingWrites, RecoverCommand, Replies, Reply, RequestContext,
+    SetCommand, SharedCommits, TopicCommand, Write, WriteList, Writer, bytes_of, check_reply_size,
     delete_value, map_edit, message_tag, run_all, value_tag,
 };
 pub use concern::WriteTracker;
@@ -78,7 +80,7 @@ pub use live::filter::{Filter, Selection};
 pub use live::listener::Listener;
 pub use long_read::long_read;
 pub use maps::no_field;
-pub(crate) use page::MAX_SCANNED_PER_PAGE;
+pub use node_names::NodeNames;
 pub use page::{MAX_PAGE_LIMIT, Page, PageBuilder, PageRequest};
 pub use preconditions::{ListedTag, Preconditions, Tags};
 pub use reader::Reader;

@@ -1,6 +1,6 @@
 //! Reads of maps.
 
-use grapevine_api::{LostField, MapEntry};
+use grapevine_api::MapEntry;
 use grapevine_crdt::raw::Entity;
 use grapevine_model::{Collection, EntityId, EntityVersion, map::Map, rfc3339};
 
@@ -25,20 +25,6 @@ impl Reader {
             entry.as_ref().map(to_api::json).transpose()
         })
         .await
-    }
-
-    /// Returns the values of a map that lost a merge, and that the writers of the shown values had
-    /// not seen.
-    pub fn lost_fields(&self, id: &EntityId) -> Result<Vec<LostField>, ServiceError> {
-        self.map(id, |map| {
-            let lost = map.conflicts().into_iter().map(|lost| LostField {
-                field: lost.field.to_owned(),
-                value: lost.value.to_json(),
-                at: rfc3339(lost.at),
-                by: lost.dot.replica.to_string(),
-            });
-            Ok(lost.collect())
-        })
     }
 }
 

@@ -14,7 +14,7 @@ use super::ServiceError;
 /// The maximum number of items in a page.
 pub const MAX_PAGE_LIMIT: usize = 1_000;
 /// The maximum number of entities that are read for one page, hidden ones included.
-pub(crate) const MAX_SCANNED_PER_PAGE: usize = 20_000;
+const MAX_SCANNED_PER_PAGE: usize = 20_000;
 /// The maximum size in bytes of stored values that are read for one page, hidden ones included. The
 /// entity that reaches this limit is the last.
 const MAX_READ_BYTES_PER_PAGE: usize = 64 * 1_024 * 1_024;

@@ -95,7 +95,7 @@ impl Reader {
     pub fn counter(&self, id: &EntityId) -> Result<Counter, ServiceError> {
         let (value, expires_ms) = PnCounter::read(&self.entity(id)?, self.now_ms);
         Ok(Counter {
-            name: id.key().to_owned(),
+            key: id.key().to_owned(),
             value,
             expires_at: expires_ms.map(to_api::time),
         })

@@ -12,26 +12,28 @@ use grapevine_model::{
 use grapevine_store::{EntityRow, Listing};
 
 use super::{
-    Caller, Page, PageBuilder, PageRequest, Reader, Service, ServiceError, Session, SetCommand,
-    Write, long_read,
+    Caller, Page, PageBuilder, PageRequest, Preconditions, Reader, Service, ServiceError, Session,
+    SetCommand, Tag, Write, long_read,
 };
 use crate::to_api;
 
 pub use clean_up::SetCleanUp;
 pub use members::{first_members, read_set};
-pub(crate) use members::{list_members, with_lifetimes};
+pub(crate) use members::{list_members, no_set, set_tag, with_lifetimes};
 pub use sample::{sample_items, sample_members};
 
 impl Reader {
-    /// Returns the size of a set. One that was never changed has no members.
-    pub fn set(&self, key: &SetKey) -> Result<SetEntry, ServiceError> {
+    /// Returns a set without its members, and its tag.
+    pub fn set(&self, key: &SetKey) -> Result<(SetEntry, Tag), ServiceError> {
         self.caller.check(&key.id())?;
         let state = read_set(&self.view, key, self.now_ms)?;
-        Ok(SetEntry {
+        let tag = set_tag(&state).ok_or_else(no_set)?;
+        let entry = SetEntry {
             key: key.text().to_owned(),
             size: state.size(),
             expires_at: state.expires_ms().map(to_api::time),
-        })
+        };
+        Ok((entry, tag))
     }
 
     /// Returns true if `member` is in the set.
@@ -94,8 +96,11 @@ impl Reader {
                     let Ok(key) = SetKey::new(name) else {
                         return Ok(None);
                     };
-                    let entry = reader.set(&key)?;
-                    (entry.size > 0).then(|| render(&entry)).transpose()
+                    match reader.set(&key) {
+                        Ok((entry, _)) => render(&entry).map(Some),
+                        Err(ServiceError::NotFound(_)) => Ok(None),
+                        Err(error) => Err(error),
+                    }
                 })
             };
             let listing = Listing::new(Collection::Sets, &prefix, request.after.as_deref());
@@ -108,19 +113,22 @@ impl Reader {
 
 impl Service {
     /// Removes all members of a set that this node holds now. A large set takes several commits.
-    /// Returns the new session token.
+    /// The first one checks the preconditions. Returns the new session token.
     pub async fn delete_set(
         &self,
         caller: &Caller,
         session: Session,
         key: SetKey,
+        preconditions: Preconditions,
     ) -> Result<String, ServiceError> {
-        let (mut token, mut next) = self.delete_members(caller, session, &key, None).await?;
+        let (mut token, mut next) = self
+            .delete_members(caller, session, &key, None, preconditions)
+            .await?;
         while next.is_some() {
             let session = Session::parse(Some(&token))?;
             // Most errors would tell the client that nothing was written.
             (token, next) = self
-                .delete_members(caller, session, &key, next)
+                .delete_members(caller, session, &key, next, Preconditions::default())
                 .await
                 .map_err(|error| {
                     ServiceError::Unavailable(format!(
@@ -138,6 +146,7 @@ impl Service {
         session: Session,
         key: &SetKey,
         after: Option<String>,
+        preconditions: Preconditions,
     ) -> Result<(String, Option<String>), ServiceError> {
         let reader = self.read_partition(caller, &session, key.id().partition());
         let mut reader = reader.await?;
@@ -147,7 +156,11 @@ impl Service {
             Ok(member.bytes.clone().unwrap_or_default())
         });
         let Page { items, next } = members.await?;
-        let write = Write::new(key.id(), SetCommand::Remove(key.clone(), items));
+        let write = Write {
+            id: key.id(),
+            command: SetCommand::Remove(key.clone(), items).into(),
+            preconditions,
+        };
         let (_reply, token) = self.write(caller, session, write).await?;
         Ok((token, next))
     }

@@ -9,7 +9,7 @@ use crate::ServiceError;
 
 pub(crate) fn counter(name: &str, counter: &PnCounter<'_>) -> Counter {
     Counter {
-        name: name.to_owned(),
+        key: name.to_owned(),
         value: counter.value(),
         expires_at: counter.expires_ms().map(time),
     }
@@ -37,7 +37,7 @@ pub(crate) fn message(draft: MessageDraft, topic: &Topic, id: MessageId) -> Mess
 
 pub(crate) fn topic_settings(retention: Retention, topic: &Topic) -> TopicSettings {
     TopicSettings {
-        topic: topic.name().to_owned(),
+        key: topic.name().to_owned(),
         retain_count: retention.count,
         retain_seconds: retention.seconds,
     }

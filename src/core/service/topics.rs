@@ -1,4 +1,6 @@
-//! Reads of topics and their messages.
+//! Reads of topics and their messages, and the deletion of a whole topic.
+
+pub(crate) mod rows;
 
 use grapevine_api::{Message, MessageOrder, TopicSettings};
 use grapevine_crdt::raw::{Entity, Timestamp};
@@ -7,17 +9,16 @@ use grapevine_model::{
     read_topic_key,
 };
 use grapevine_store::{
-    EntityRow, Listing, Range, Rows, StoreError, break_if, list_range, list_range_reversed,
-    read_entity,
+    EntityRow, Listing, Range, Rows, StoreError, list_range, list_range_reversed, read_entity,
 };
 
 use super::{
-    MAX_SCANNED_PER_PAGE, Page, PageBuilder, PageRequest, Reader, ServiceError,
-    commands::no_message, to_api,
+    Caller, Page, PageBuilder, PageRequest, Preconditions, Reader, Reply, Service, ServiceError,
+    Session, TopicCommand, Write, commands::no_message, to_api,
 };
 
-/// Bounds for message ids: one before the first and one after the last.
-pub(crate) const IDS: [&str; 2] = ["0", "g"];
+pub(crate) use rows::IDS;
+use rows::{MAX_SKIPPED_MESSAGES, topic_exists};
 
 impl Reader {
     /// Returns a message.
@@ -72,7 +73,20 @@ impl Reader {
     }
 
     /// Returns how many messages a topic keeps, and for how long.
-    pub fn topic(&self, topic: &Topic) -> Result<TopicSettings, ServiceError> {
+    pub async fn topic(self, topic: Topic) -> Result<TopicSettings, ServiceError> {
+        self.page(1, move |reader| {
+            let settings = reader.topic_settings(&topic)?;
+            let mut budget = MAX_SKIPPED_MESSAGES;
+            if !topic_exists(&reader.view, &topic, &mut budget)? {
+                let detail = "there is no topic with this key";
+                return Err(ServiceError::NotFound(detail.to_owned()));
+            }
+            Ok(settings)
+        })
+        .await
+    }
+
+    fn topic_settings(&self, topic: &Topic) -> Result<TopicSettings, ServiceError> {
         let retention = Retention::read(&self.entity(&topic.settings_id())?);
         Ok(to_api::topic_settings(retention, topic))
     }
@@ -85,11 +99,11 @@ impl Reader {
         };
         self.page(request.limit, move |reader| {
             let mut page = PageBuilder::new(request.limit);
-            let mut left = MAX_SCANNED_PER_PAGE;
+            let mut budget = MAX_SKIPPED_MESSAGES;
             let mut take = |name: &str| {
                 page.take(name, || match Topic::new(name) {
-                    Ok(topic) if is_visible(&reader.view, &topic, &mut left)? => {
-                        to_api::json(&reader.topic(&topic)?).map(Some)
+                    Ok(topic) if topic_exists(&reader.view, &topic, &mut budget)? => {
+                        to_api::json(&reader.topic_settings(&topic)?).map(Some)
                     }
                     Ok(_) | Err(_) => Ok(None),
                 })
@@ -99,6 +113,37 @@ impl Reader {
             page.finish()
         })
         .await
+    }
+}
+
+impl Service {
+    /// Deletes the settings of a topic, and the messages that this node has now. A large topic takes
+    /// several commits. The first one checks the preconditions. Returns the new session token.
+    pub async fn delete_topic(
+        &self,
+        caller: &Caller,
+        session: Session,
+        topic: &Topic,
+        preconditions: Preconditions,
+    ) -> Result<String, ServiceError> {
+        let step = |before| Write::new(topic.settings_id(), TopicCommand::DeleteTopic { before });
+        let first = Write {
+            preconditions,
+            ..step(None)
+        };
+        let (mut reply, mut token) = self.write(caller, session, first).await?;
+        while let Reply::PartlyDeleted(cursor) = reply {
+            let session = Session::parse(Some(&token))?;
+            // Most errors would tell the client that nothing was written.
+            (reply, token) = self
+                .write(caller, session, step(Some(cursor)))
+                .await
+                .map_err(|error| {
+                    let detail = format!("only a part of the topic was deleted: {error}");
+                    ServiceError::Unavailable(detail)
+                })?;
+        }
+        Ok(token)
     }
 }
 
@@ -122,19 +167,4 @@ pub(super) fn listed_message(
         }
     }
     Ok(Some(to_api::message(draft, &topic, id)))
-}
-
-/// Returns true if anything in a topic is visible. Also returns true if finding out would take too
-/// long.
-fn is_visible(rows: &dyn Rows, topic: &Topic, left: &mut usize) -> Result<bool, StoreError> {
-    let prefix = topic.prefix();
-    let end = format!("{prefix}~");
-    let range = Range::in_group_of(&topic.settings_id(), &prefix, &end);
-    let mut is_visible = false;
-    list_range(rows, &range, &mut |_, row| {
-        is_visible = !row.is_hidden() || *left == 0;
-        *left = left.saturating_sub(1);
-        break_if(is_visible)
-    })?;
-    Ok(is_visible)
 }

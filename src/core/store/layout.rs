@@ -80,7 +80,7 @@ pub(super) fn count_in(
 ) {
     let generations = counted_generations(id, stored.hash, &stored.entity);
     if let Some(key) = size_key(id.partition(), id).filter(|_| !generations.is_empty()) {
-        sizes.entry(key).or_default().add(generations);
+        sizes.entry(key).or_default().add(id.key(), generations);
     }
 }
 

@@ -151,17 +151,14 @@ impl Snapshot {
         list_entities(self, listing, visit)
     }
 
-    /// Calls `visit` for the entities of `collection` that may have conflicts and whose keys are
-    /// above `after`, in the order of the keys, until it breaks. The model of the collection
+    /// Like [`Self::list`], for the entities that may have conflicts. The model of the collection
     /// decides whether one really has conflicts.
     pub fn list_conflicting(
         &self,
-        collection: Collection,
-        after: Option<&str>,
+        listing: &Listing<'_>,
         visit: &mut dyn FnMut(EntityId, Entity) -> ControlFlow<()>,
     ) -> Result<(), StoreError> {
-        let listing = Listing::new(collection, "", after);
-        list_indexed(self, Table::Conflicts, &listing, visit)
+        list_indexed(self, Table::Conflicts, listing, visit)
     }
 
     /// Returns one page of the cells of `partition` that `base` does not cover.

@@ -3,8 +3,8 @@
 use std::{ops::ControlFlow, sync::Arc};
 
 use grapevine_contacts_model::{
-    IndexList, membership::MembershipChange, offline_creation, offline_patch, offline_upsert,
-    read_contact, recovery,
+    Conflict, IndexList, conflicts::conflicts, membership::MembershipChange, offline_creation,
+    offline_patch, offline_upsert, read_contact, recovery,
 };
 use grapevine_crdt::raw::Entity;
 use grapevine_model::{Attributes, Collection, EntityId, OfflineOperation};
@@ -52,6 +52,10 @@ impl Feature for Hooks {
 impl FeatureCollection for Hooks {
     fn to_json(&self, key: &str, entity: &Entity) -> Option<Value> {
         read_contact(key, entity).map(|contact| json!(contact))
+    }
+
+    fn conflicts(&self, entity: &Entity) -> Option<Vec<Conflict>> {
+        entity.is_visible().then(|| conflicts(entity))
     }
 
     fn merge_offline(

@@ -14,7 +14,6 @@ pub mod http;
 mod import;
 mod lists;
 mod merges;
-mod node_names;
 mod reads;
 pub mod search;
 mod service;

@@ -1,26 +1,19 @@
-//! Reads of contacts, their photos, conflicts and histories.
+//! Reads of contacts, their photos and histories.
 
-use std::ops::ControlFlow;
-
-use base64::{Engine as _, prelude::BASE64_URL_SAFE_NO_PAD};
-use grapevine_api::{CardData, Conflict, ContactChange, FieldVersion};
+use grapevine_api::{CardData, ContactChange};
 use grapevine_contacts_model::{
-    Contact, PhotoContent, Version, card_data,
-    conflicts::{self, ConflictPosition},
-    history::field_changes,
-    photo, read_contact,
+    Contact, PhotoContent, card_data, history::field_changes, photo, read_contact,
 };
-use grapevine_crdt::raw::{Entity, Timestamp};
-use grapevine_model::{Collection, EntityId, rfc3339};
-use grapevine_service::{Caller, Page, PageBuilder, PageRequest, ServiceError, Session, long_read};
+use grapevine_crdt::raw::Timestamp;
+use grapevine_model::{EntityId, rfc3339};
+use grapevine_service::{
+    Caller, NodeNames, Page, PageBuilder, PageRequest, ServiceError, Session, long_read,
+};
 use grapevine_store::read_history;
-use grapevine_util::codec;
-use serde::{Deserialize, Serialize};
 
 use crate::{
     Contacts,
     commands::{no_contact, no_photo},
-    node_names::NodeNames,
     service::page_item,
 };
 
@@ -60,69 +53,6 @@ impl Contacts {
             return Err(no_contact());
         }
         photo::content(&entity).ok_or_else(no_photo)
-    }
-
-    /// Lists the conflicts of a contact, or of all contacts in the order of their ids.
-    pub async fn conflicts(
-        &self,
-        caller: &Caller,
-        session: &Session,
-        contact: Option<EntityId>,
-        request: PageRequest,
-    ) -> Result<Page, ServiceError> {
-        let after = request.after.as_deref().map(ConflictCursor::from_text);
-        let after = after.transpose()?;
-        let reader = match &contact {
-            Some(id) => self.read_entity(caller, session, id).await?,
-            None => self.read(caller, session).await?,
-        };
-        let names = NodeNames::read(self).await?;
-        let mut page = PageBuilder::new(request.limit);
-        long_read(move || {
-            let within = after
-                .as_ref()
-                .and_then(|after| Some((&after.contact, after.within.as_ref()?)));
-            let mut add = |id: &EntityId, entity: &Entity| {
-                for conflict in conflicts::conflicts(entity) {
-                    if within.is_some_and(|(contact, position)| {
-                        contact == id.key() && conflict.position <= *position
-                    }) {
-                        continue;
-                    }
-                    let cursor = ConflictCursor::text(id, Some(conflict.position.clone()));
-                    page.take(&cursor, || {
-                        page_item(&conflict_to_api(id, conflict, &names))
-                    })?;
-                }
-                // Counts the contact itself as read, also if it has no conflict.
-                page.take(&ConflictCursor::text(id, None), || Ok(None))
-            };
-            if let Some(id) = contact {
-                let entity = reader.entity(&id)?;
-                if !entity.is_visible() {
-                    return Err(no_contact());
-                }
-                let _complete = add(&id, &entity);
-                return page.finish();
-            }
-            reader.caller.check_all(Collection::Contacts, "")?;
-            let mut flow = ControlFlow::Continue(());
-            if let Some((contact, _)) = within {
-                // The previous page ended within this contact.
-                let id = EntityId::new(Collection::Contacts, contact.clone());
-                let id = id.map_err(|error| ServiceError::key("cursor", error))?;
-                flow = add(&id, &reader.entity(&id)?);
-            }
-            if flow.is_continue() {
-                let after = after.as_ref().map(|after| after.contact.as_str());
-                let visit = &mut |id: EntityId, entity: Entity| add(&id, &entity);
-                reader
-                    .view
-                    .list_conflicting(Collection::Contacts, after, visit)?;
-            }
-            page.finish()
-        })
-        .await
     }
 
     /// Lists the changes of a contact that this node remembers, the newest first.
@@ -169,47 +99,5 @@ impl Contacts {
             page.finish()
         })
         .await
-    }
-}
-
-/// The end of a page of conflicts: after a conflict of a contact, or after all of them.
-#[derive(Debug, Serialize, Deserialize)]
-struct ConflictCursor {
-    contact: String,
-    within: Option<ConflictPosition>,
-}
-
-impl ConflictCursor {
-    fn text(contact: &EntityId, within: Option<ConflictPosition>) -> String {
-        let contact = contact.key().to_owned();
-        let bytes = codec::encode(&Self { contact, within });
-        BASE64_URL_SAFE_NO_PAD
-            .encode(bytes.expect("a place is far smaller than the limit of the codec"))
-    }
-
-    fn from_text(text: &str) -> Result<Self, ServiceError> {
-        let bytes = BASE64_URL_SAFE_NO_PAD.decode(text).ok();
-        bytes
-            .and_then(|bytes| codec::decode(&bytes).ok())
-            .ok_or_else(ServiceError::foreign_cursor)
-    }
-}
-
-fn conflict_to_api(id: &EntityId, conflict: conflicts::Conflict, names: &NodeNames) -> Conflict {
-    let to_api = |version: Version| FieldVersion {
-        value: version.value,
-        deleted: version.deleted,
-        replica: version.replica.to_string(),
-        node: names.get(version.replica),
-        author: version.author,
-        at: rfc3339(version.at),
-    };
-    Conflict {
-        id: conflict.id,
-        contact: id.key().to_owned(),
-        field: conflict.field,
-        element: conflict.element,
-        lost: to_api(conflict.lost),
-        shown: to_api(conflict.winner),
     }
 }

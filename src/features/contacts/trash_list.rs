@@ -8,13 +8,13 @@ use grapevine_contacts_model::{
 use grapevine_crdt::raw::{Entity, Timestamp};
 use grapevine_model::{Collection, EntityId, PartitionSet, Role, rfc3339};
 use grapevine_service::{
-    Caller, MAX_PAGE_LIMIT, Page, PageBuilder, PageRequest, ServiceError, Session, Write, Writes,
+    Caller, MAX_PAGE_LIMIT, NodeNames, Page, PageBuilder, PageRequest, ServiceError, Session,
+    Write, Writes,
 };
 
 use crate::{
     ContactCommand, ContactReply, Contacts,
     commands::contact_id,
-    node_names::NodeNames,
     search::list_trash,
     service::{page_item, read_query},
 };

@@ -199,8 +199,11 @@ async fn a_revoked_token_ends_an_export_and_a_read_that_waits() {
     let id = created["id"].as_str().expect("an id");
     let token = token_of(&created);
     let mut exports = Vec::new();
-    for path in ["/v1/contacts/export", "/v1/bundle"] {
-        let mut export = send(world.request(0, &token, "GET", path)).await;
+    for (method, path) in [
+        ("GET", "/v1/contacts/export"),
+        ("POST", "/v1/bundle/export"),
+    ] {
+        let mut export = send(world.request(0, &token, method, path)).await;
         assert_eq!(export.status().as_u16(), 200, "{path}");
         export
             .chunk()

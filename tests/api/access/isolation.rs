@@ -12,13 +12,14 @@ use crate::support::{
 async fn a_counter_beyond_64_bits_is_shown_in_streams_changes_and_batches() {
     let world = World::with_nodes(1).await;
     let mut changes = Events::open(world.request(0, "", "GET", "/v1/watch")).await;
-    let write = json!({"collection": "counters", "op": "decrement", "key": "debt", "by": u64::MAX});
+    let writes = [i64::MIN, -i64::MAX]
+        .map(|by| json!({"collection": "counters", "op": "increment", "key": "debt", "by": by}));
     let batch = world
         .request(0, "", "POST", "/v1/batch")
-        .json(&json!({"writes": [write]}));
-    let expected = json!({"name": "debt", "value": "-18446744073709551615"});
+        .json(&json!({"writes": writes}));
+    let expected = json!({"key": "debt", "value": "-18446744073709551615"});
     assert_eq!(
-        expect(send(batch).await, 200).await["results"][0]["value"],
+        expect(send(batch).await, 200).await["results"][1]["value"],
         expected
     );
     assert_eq!(changes.expect().await.data["value"], expected);

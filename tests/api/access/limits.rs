@@ -69,14 +69,11 @@ async fn lists_show_only_what_the_token_allows() {
     );
     let counters = world.limited(&admin, "read", "counters", "mine").await;
     assert_eq!(
-        keys(&list(&counters, "/v1/counters").await, "name"),
+        keys(&list(&counters, "/v1/counters").await, "key"),
         ["mine-a"]
     );
     let topics = world.limited(&admin, "read", "topics", "mine").await;
-    assert_eq!(
-        keys(&list(&topics, "/v1/topics").await, "topic"),
-        ["mine-a"]
-    );
+    assert_eq!(keys(&list(&topics, "/v1/topics").await, "key"), ["mine-a"]);
     let contacts = world.limited(&admin, "read", "contacts", "mine").await;
     let some = list(&contacts, "/v1/contacts?fields=name").await;
     assert_eq!(keys(&some, "id"), ["mine-a"]);
@@ -92,7 +89,7 @@ async fn lists_show_only_what_the_token_allows() {
         (&contacts, "/v1/contacts/duplicates"),
         (&contacts, "/v1/contacts/summary"),
         (&contacts, "/v1/contacts/mine-a/merge?with=yours-a"),
-        (&contacts, "/v1/conflicts"),
+        (&contacts, "/v1/conflicts?collection=maps"),
         (&contacts, "/v1/trash"),
         (&contacts, "/v1/contacts/yours-a"),
         (&contacts, "/v1/kv"),
@@ -100,7 +97,6 @@ async fn lists_show_only_what_the_token_allows() {
         (&kv, "/v1/topics"),
         (&kv, "/v1/counters"),
         (&kv, "/v1/kv/yours/a"),
-        (&kv, "/v1/bundle"),
         (&kv, "/v1/bundle/token"),
         (&topics, "/v1/topics/yours-a/messages"),
         (&topics, "/v1/topics/yours-a/stream"),

@@ -39,8 +39,8 @@ async fn a_token_for_a_web_page_only_adds_to_its_counter_or_topic() {
         (
             &visits,
             "POST",
-            "counters/visits/decrement",
-            Value::Null,
+            "counters/visits/increment",
+            json!({"by": -1}),
             403,
         ),
         (&visits, "POST", "counters/visits/reset", Value::Null, 403),
@@ -64,6 +64,7 @@ async fn a_token_for_a_web_page_only_adds_to_its_counter_or_topic() {
         (&news, "POST", "topics/news/messages", message.clone(), 201),
         (&news, "GET", "topics/news/messages", Value::Null, 200),
         (&news, "PUT", "topics/news", json!({"retain_count": 1}), 403),
+        (&news, "DELETE", "topics/news", Value::Null, 403),
         (&news, "POST", "topics/news2/messages", message.clone(), 403),
     ] {
         let request = world.request(0, token, method, &format!("/v1/{path}"));
@@ -74,6 +75,10 @@ async fn a_token_for_a_web_page_only_adds_to_its_counter_or_topic() {
         };
         let actual = send(request).await.status().as_u16();
         assert_eq!(actual, status, "{method} {path} {body}");
+    }
+    for query in ["ttl=1", "ttl=none", "initial_ttl=1"] {
+        let path = format!("/v1/counters/visits/increment?{query}");
+        assert_eq!(world.status(&visits, "POST", &path).await, 403, "{query}");
     }
     let posted = send(world.request(0, &news, "GET", "/v1/topics/news/messages")).await;
     let posted = expect(posted, 200).await;

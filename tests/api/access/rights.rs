@@ -39,14 +39,13 @@ const ADMIN: [&str; 21] = [
     "unbind",
 ];
 /// The operations that change nothing, although they are a POST.
-const READ_BY_POST: [&str; 2] = ["exportBundleSince", "createTicket"];
+const READ_BY_POST: [&str; 2] = ["exportBundle", "createTicket"];
 /// The operations that the role `add` allows beyond `read`. A batch refuses each write on its own.
 const ADD: [&str; 2] = ["postMessage", "batch"];
 /// The operations that the role `read` allows, and `add` does not.
-const HIDDEN_FROM_PAGES: [&str; 12] = [
+const HIDDEN_FROM_PAGES: [&str; 11] = [
     "listMetadata",
     "exportBundle",
-    "exportBundleSince",
     "getCluster",
     "getConvergence",
     "getLayout",
@@ -58,7 +57,8 @@ const HIDDEN_FROM_PAGES: [&str; 12] = [
     "streamLease",
 ];
 /// The operations that every token may use, however it is limited. They show only what it allows.
-const FILTERED: [&str; 11] = [
+const FILTERED: [&str; 12] = [
+    "listAllConflicts",
     "batch",
     "createTicket",
     "getChanges",
@@ -126,7 +126,7 @@ impl<'a> Operation<'a> {
     /// Returns true if a token that may write only in `collection` may use the operation.
     fn is_within(&self, collection: &str) -> bool {
         let target = match self.path.split('/').nth(2).unwrap_or_default() {
-            "conflicts" | "trash" => "contacts",
+            "trash" => "contacts",
             segment => segment,
         };
         let is_own = target == collection && self.role() != Some("admin");
@@ -272,7 +272,12 @@ async fn a_limit_holds_for_every_spelling_of_a_key() {
         }
     }
     let token = world.limited(&admin, "write", "contacts", "a").await;
-    for (path, is_allowed) in [("a/merge/b", false), ("a/merge/ab", true)] {
+    for (path, is_allowed) in [
+        ("a/merge/b", false),
+        ("a/merge/ab", true),
+        ("a/unmerge/b", false),
+        ("a/unmerge/ab", true),
+    ] {
         let path = format!("/v1/contacts/{path}");
         let status = world.status(&token, "POST", &path).await;
         assert_eq!(status != 403, is_allowed, "{path}: {status}");

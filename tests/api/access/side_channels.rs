@@ -53,10 +53,11 @@ async fn a_token_for_one_collection_hides_no_key_of_another_from_redis_clients()
             .await,
         200
     );
-    for (collection, (method, suffix), commands) in [
-        ("kv", ("PUT", ""), ["SET {} 9", "INCR {}"]),
-        ("maps", ("PATCH", ""), ["HSET {} f 9", "HINCRBY {} f 9"]),
-        ("sets", ("POST", "/add"), ["SADD {} 9", "SADD {} 8"]),
+    for (collection, method, field, commands) in [
+        ("kv", "PUT", "f", ["SET {} 9", "INCR {}"]),
+        ("maps", "PATCH", "f", ["HSET {} f 9", "HINCRBY {} f 9"]),
+        ("sets", "PUT", "members", ["SADD {} 9", "SADD {} 8"]),
+        ("sets", "PATCH", "add", ["SADD {} 9", "SADD {} 8"]),
     ] {
         let token = world.limited(&admin, "write", collection, "").await;
         let mut limited = world.redis(&token).await;
@@ -65,13 +66,8 @@ async fn a_token_for_one_collection_hides_no_key_of_another_from_redis_clients()
             .into_iter()
             .filter(|other| *other != collection)
         {
-            let request = world.request(
-                0,
-                &token,
-                method,
-                &format!("/v1/{collection}/{key}{suffix}"),
-            );
-            expect(send(request.json(&json!({"members": ["9"]}))).await, 409).await;
+            let request = world.request(0, &token, method, &format!("/v1/{collection}/{key}"));
+            expect(send(request.json(&json!({field: ["9"]}))).await, 409).await;
             for command in commands.map(|command| command.replace("{}", key)) {
                 assert!(
                     limited.request(&command).await.starts_with('-'),

@@ -48,7 +48,7 @@ async fn a_token_is_shown_once_and_listed_without_its_secret() {
         ),
         (json!({"role": "read", "prefix": "a"}), "prefix"),
         (json!({"role": "read", "expires_in": 0}), "expires_in"),
-        (json!({"role": "read", "expires_in": "1"}), "expires_in"),
+        (json!({"role": "read", "expires_in": "soon"}), "expires_in"),
         (json!({"role": "admin", "collection": "kv"}), "body"),
         (json!({"role": "read", "name": "x".repeat(129)}), "body"),
         (json!({"role": "read", "secret": "x"}), "secret"),

@@ -109,7 +109,8 @@ async fn a_lost_value_is_listed_with_its_writer_its_time_and_the_shown_value() {
     };
     let conflict = |lost: Value, field: &str, element: Value, visible: &Value| {
         let mut lost = lost;
-        lost["contact"] = json!("ada");
+        lost["collection"] = json!("contacts");
+        lost["key"] = json!("ada");
         lost["field"] = json!(field);
         lost["element"] = element;
         lost["shown"] = visible.clone();

@@ -130,7 +130,7 @@ async fn an_export_has_the_requested_contacts_in_the_requested_format() {
 }
 
 /// Sends a request and reads only the beginning of the response.
-async fn unread(server: &TestServer, path: &str) -> TcpStream {
+async fn unread(server: &TestServer, method: &str, path: &str) -> TcpStream {
     let socket = TcpSocket::new_v4().expect("a socket");
     socket
         .set_recv_buffer_size(4_096)
@@ -139,7 +139,7 @@ async fn unread(server: &TestServer, path: &str) -> TcpStream {
         .connect(server.http.address)
         .await
         .expect("the node listens");
-    let request = format!("GET {path} HTTP/1.1\r\nhost: localhost\r\n\r\n");
+    let request = format!("{method} {path} HTTP/1.1\r\nhost: localhost\r\n\r\n");
     stream
         .write_all(request.as_bytes())
         .await
@@ -170,9 +170,12 @@ fn exports_that_no_client_reads_do_not_hold_up_other_requests() {
             expect(server.json("PUT", &path, &contact).await, 201).await;
         }
         let mut slow = Vec::new();
-        for path in ["/v1/contacts/export", "/v1/bundle"] {
+        for (method, path) in [
+            ("GET", "/v1/contacts/export"),
+            ("POST", "/v1/bundle/export"),
+        ] {
             for _ in 0..THREADS {
-                slow.push(unread(&server, path).await);
+                slow.push(unread(&server, method, path).await);
             }
         }
         let listed = expect(server.get("/v1/contacts?limit=1").await, 200).await;

@@ -99,7 +99,7 @@ async fn a_merge_gives_what_its_preview_showed_and_its_undo_keeps_later_edits() 
     let patch = json!({"note": "later"});
     expect(server.json("PATCH", "/v1/contacts/a", &patch).await, 200).await;
     for other in ["c", "b", "b"] {
-        call(&server, "DELETE", &format!("a/merge/{other}")).await;
+        call(&server, "POST", &format!("a/unmerge/{other}")).await;
     }
     a["note"] = json!("later");
     for (id, expected) in [("a", a), ("b", b), ("c", c)] {
@@ -107,7 +107,7 @@ async fn a_merge_gives_what_its_preview_showed_and_its_undo_keeps_later_edits() 
     }
     expect(server.delete("/v1/contacts/b").await, 204).await;
     expect_problem(
-        server.delete("/v1/contacts/a/merge/b").await,
+        send(server.request("POST", "/v1/contacts/a/unmerge/b")).await,
         404,
         Some("other"),
     )
@@ -157,7 +157,7 @@ async fn the_undo_of_a_merge_leaves_a_group_that_a_program_made() {
     let merged = call(&server, "POST", "a/merge/b").await;
     assert_eq!(merged["groups"], json!(["Crew", "Own"]));
     assert_eq!(
-        call(&server, "DELETE", "a/merge/b").await["groups"],
+        call(&server, "POST", "a/unmerge/b").await["groups"],
         json!(["Own"])
     );
     assert_eq!(call(&server, "GET", "b").await["groups"], merged["groups"]);

@@ -70,7 +70,7 @@ async fn a_photo_is_returned_byte_for_byte_until_it_is_removed() {
     let server = with_ada().await;
     assert_eq!(ada(&server).await["photo"], Value::Null);
     expect_problem(server.get(PHOTO).await, 404, None).await;
-    expect_problem(server.delete(PHOTO).await, 404, None).await;
+    assert_eq!(server.delete(PHOTO).await.status(), NO_CONTENT);
     let created = put(&server, "image/PNG; a=b", PNG).await;
     let tag = etag(&created);
     assert!(created.headers().contains_key("grapevine-token"));
@@ -101,7 +101,7 @@ async fn a_photo_is_returned_byte_for_byte_until_it_is_removed() {
     assert_eq!(ada(&server).await["vcard"], json!(["PHOTO"]));
     assert_eq!(server.delete(PHOTO).await.status(), NO_CONTENT);
     expect_problem(server.get(PHOTO).await, 404, None).await;
-    expect_problem(server.delete(PHOTO).await, 404, None).await;
+    assert_eq!(server.delete(PHOTO).await.status(), NO_CONTENT);
     assert_eq!(ada(&server).await["photo"], Value::Null);
     assert_eq!(ada(&server).await["vcard"], json!([]));
 }
@@ -173,7 +173,6 @@ async fn an_invalid_or_too_large_photo_is_refused_and_writes_nothing() {
         ("PUT", "/v1/contacts/a%20b/photo", 400, Some("id")),
         ("GET", "/v1/contacts/bob/photo", 404, None),
         ("PUT", "/v1/contacts/bob/photo", 404, None),
-        ("DELETE", "/v1/contacts/bob/photo", 404, None),
         ("GET", "/v1/contacts/ada/photo?size=9", 400, Some("size")),
         ("PUT", "/v1/contacts/ada/photo?size=9", 400, Some("size")),
     ] {
@@ -181,6 +180,7 @@ async fn an_invalid_or_too_large_photo_is_refused_and_writes_nothing() {
         let request = request.header("content-type", "image/png");
         expect_problem(send(request.body(PNG)).await, status, field).await;
     }
+    expect(server.delete("/v1/contacts/bob/photo").await, 204).await;
     let post = send(server.request("POST", PHOTO)).await;
     expect_problem(post, 405, None).await;
 }

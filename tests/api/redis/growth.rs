@@ -48,10 +48,7 @@ async fn dbsize_counts_each_key_once_whatever_collections_have_it() {
             request = request.json(&serde_json::json!({ "f": 1 }));
         }
         let status = send(request).await.status();
-        assert!(
-            status.is_success() || status == 404,
-            "{method} {path}: {status}"
-        );
+        assert!(status.is_success(), "{method} {path}: {status}");
         largest = largest.max(count_keys(&mut client).await);
     }
     assert_eq!(largest, 3);

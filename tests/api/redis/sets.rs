@@ -121,12 +121,8 @@ async fn a_number_stays_a_number_while_the_large_set_behind_it_is_deleted() {
         let members: Vec<_> = (first..first + 1_000)
             .map(|number| number.to_string())
             .collect();
-        let request = world.request(0, "", "POST", "/v1/sets/k/add");
-        expect(
-            send(request.json(&json!({ "members": members }))).await,
-            200,
-        )
-        .await;
+        let request = world.request(0, "", "PATCH", "/v1/sets/k");
+        expect(send(request.json(&json!({ "add": members }))).await, 200).await;
     }
     assert_eq!(client.request("INCR k").await, ":6\r\n");
     world.close().await;

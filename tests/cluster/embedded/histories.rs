@@ -77,10 +77,7 @@ impl Values {
                 node.sets().remove("set", &[json!(key)]).await.map(drop)
             }
         };
-        match result {
-            Err(error) if !error.is_not_found() => Err(error.into()),
-            _ => Ok(()),
-        }
+        Ok(result?)
     }
 
     fn pull(&mut self, other: &Self) {

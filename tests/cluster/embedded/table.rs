@@ -80,7 +80,7 @@ async fn records_that_were_edited_apart_merge_by_whole_fields() -> Result<()> {
             .conflicts("saw")
             .await?
             .into_iter()
-            .map(|conflict| conflict.value)
+            .map(|conflict| conflict.lost.value)
             .collect();
         assert_eq!(lost, [json!(State::Lent { days: 7 })]);
         assert!(matches!(

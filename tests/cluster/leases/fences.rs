@@ -172,7 +172,7 @@ async fn unbinding_keeps_values_and_wins_over_fences_that_arrive_later() {
         }
         assert_eq!(read(node, "/v1/kv/a%2Fgone").await, Value::Null);
         let add = node
-            .request("POST", "/v1/kv/a%2Funknown")
+            .request("POST", "/v1/kv/a%2Funknown/increment")
             .json(&json!({"by": 1}));
         assert_eq!(accepted(add).await["value"], sum);
         assert_eq!(status(node.request("PUT", "/v1/kv/stays")).await, 409);
@@ -213,7 +213,9 @@ async fn a_reset_repairs_a_lease_that_an_invented_token_has_damaged() {
     let token = absent.acquire("job", 600, 0).await.token();
     assert!(token < 9, "{token}");
     for path in ["/v1/kv/config", "/v1/kv/late"] {
-        let add = absent.under(token, "POST", path).json(&json!({"by": 1}));
+        let add = absent
+            .under(token, "POST", &format!("{path}/increment"))
+            .json(&json!({"by": 1}));
         assert_eq!(accepted(add).await["value"], 8);
         assert_eq!(status(absent.request("PUT", path)).await, 409);
     }

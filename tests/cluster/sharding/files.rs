@@ -47,10 +47,8 @@ async fn two_shards() -> Shards {
     shards
 }
 
-async fn download(node: &Node, path: &str) -> Vec<u8> {
-    let bytes = NodeClient::new(url(node))
-        .bytes(Method::GET, path, None)
-        .await;
+async fn download(node: &Node, method: Method, path: &str) -> Vec<u8> {
+    let bytes = NodeClient::new(url(node)).bytes(method, path, None).await;
     bytes.expect("the file is downloaded")
 }
 
@@ -58,7 +56,7 @@ async fn download(node: &Node, path: &str) -> Vec<u8> {
 async fn an_import_names_the_partitions_of_a_bundle_that_the_node_lacks() {
     let shards = two_shards().await;
     let [one, other] = [&shards.replicas[0], &shards.replicas[1]];
-    let bundle = download(one, "/v1/bundle").await;
+    let bundle = download(one, Method::POST, "/v1/bundle/export").await;
     let listed = verify(&bundle[..]).expect("the bundle is valid").listed;
     assert_eq!(listed.into_iter().collect::<PartitionSet>(), present(one));
 
@@ -82,7 +80,10 @@ async fn a_cluster_is_restored_from_one_backup_of_each_shard() {
     let mut shards = two_shards().await;
     let mut backups = Vec::new();
     for node in &shards.replicas {
-        backups.push((download(node, "/v1/backup").await, present(node)));
+        backups.push((
+            download(node, Method::GET, "/v1/backup").await,
+            present(node),
+        ));
     }
     shards.replicas.push(shards.gateway);
     close(shards.replicas).await;

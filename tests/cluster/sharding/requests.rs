@@ -140,10 +140,10 @@ async fn every_list_has_the_items_of_a_node_without_a_layout_in_the_same_order()
     for (path, field) in [
         ("kv?limit=1000", "key"),
         ("kv?limit=7&prefix=n1", "key"),
-        ("counters?limit=170", "name"),
+        ("counters?limit=170", "key"),
         ("sets?limit=150", "key"),
         ("sets/big/members?limit=1000", ""),
-        ("topics?limit=1", "topic"),
+        ("topics?limit=1", "key"),
         ("topics/t1/messages?limit=1000", "body"),
         ("topics/t1/messages?limit=140&order=newest", "body"),
         ("contacts?limit=1000", "id"),

@@ -57,7 +57,8 @@ async fn a_replica_without_the_writes_of_a_session_refuses_it_and_keeps_their_or
 
     cluster.restart(0).await;
     let backup = cluster.api(cluster.replica(1));
-    let increment = succeed(|| backup.in_session(&session, "POST", KEY)).await;
+    let increment_path = format!("{KEY}/increment");
+    let increment = succeed(|| backup.in_session(&session, "POST", &increment_path)).await;
     assert_eq!(gateway.read(&token(&increment), KEY).await, 8);
     cluster.close().await;
 }

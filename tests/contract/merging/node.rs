@@ -11,13 +11,14 @@ use grapevine_contacts::{
 };
 use grapevine_crdt::raw::{Entity, OrMap, PnCounter, Rank, ReplicaId, VersionVector};
 use grapevine_model::{
-    Claim, Collection, Direction, EntityId, IdempotencyKey, Op, RejoinBuilder, RejoinCause,
-    kv::KeyValue, map::Map, set::SetKey,
+    Claim, Collection, EntityId, IdempotencyKey, Op, RejoinBuilder, RejoinCause, kv::KeyValue,
+    map::Map, set::SetKey,
 };
 use grapevine_redis::keyspace::{ExpiryCondition, KeyOperation, KeyReply, KeysCommand, KeysReply};
 use grapevine_service::{
-    Command, CommitContext, CounterCommand, Features, IdempotencyKeys, KvCommand, MapCommand,
-    RecordPlan, Reply, RequestContext, ServiceError, SetCleanUp, SetCommand, Write, cbor, read_set,
+    Command, CommitContext, CounterCommand, Features, IdempotencyKeys, KvCommand, Lifetime,
+    MapCommand, RecordPlan, Reply, RequestContext, ServiceError, SetCleanUp, SetCommand, Write,
+    cbor, read_set,
 };
 use grapevine_store::{
     BatchWriter, DeltaBudget, Snapshot, Store, StoreOptions, WriteBatch, read_delta, read_state,
@@ -366,53 +367,60 @@ fn object(values: &[(Name, String)]) -> serde_json::Map<String, Value> {
 }
 
 fn http_command(data_type: DataType, operation: &Operation) -> Option<Command> {
+    let lifetime = |deadline| Lifetime::Set(expires_ms(deadline));
     Some(match (data_type, operation.clone()) {
         (DataType::KeyValue, Operation::Put(values, deadline)) => {
-            let encoded =
-                grapevine_model::kv::encode("a/b", values[0].1.as_bytes(), expires_ms(deadline));
-            KvCommand::Put(encoded.expect("a valid value")).into()
+            let encoded = grapevine_model::kv::encode("a/b", values[0].1.as_bytes(), None);
+            KvCommand::Put(encoded.expect("a valid value"), lifetime(deadline)).into()
         }
-        (DataType::KeyValue, Operation::Add(_, by)) => KvCommand::Add(by).into(),
+        (DataType::KeyValue, Operation::Add(_, by)) => KvCommand::Add(by, Lifetime::Keep).into(),
+        (DataType::KeyValue, Operation::Expire(deadline)) => {
+            KvCommand::Expire(lifetime(deadline)).into()
+        }
         (DataType::KeyValue, Operation::Delete) => KvCommand::Delete.into(),
         (DataType::Map, Operation::Put(values, deadline)) => MapCommand::Put {
             fields: object(&values),
-            expires_ms: expires_ms(deadline),
+            lifetime: lifetime(deadline),
         }
         .into(),
         (DataType::Map, Operation::Set(name, value)) => {
-            MapCommand::PutField(name.into(), value.into()).into()
+            MapCommand::PutField(name.into(), value.into(), Lifetime::Keep).into()
         }
-        (DataType::Map, Operation::Add(name, by)) => MapCommand::Add(name.into(), by).into(),
+        (DataType::Map, Operation::Add(name, by)) => {
+            MapCommand::Add(name.into(), by, Lifetime::Keep).into()
+        }
         (DataType::Map, Operation::Remove(name)) => MapCommand::DeleteField(name.into()).into(),
         (DataType::Map, Operation::Delete) => MapCommand::Delete.into(),
-        (DataType::Map, Operation::Expire(deadline)) if deadline != NEVER => MapCommand::Patch {
+        (DataType::Map, Operation::Expire(deadline)) => MapCommand::Patch {
             patch: object(&[]),
-            expires_ms: Some(deadline),
+            lifetime: lifetime(deadline),
         }
         .into(),
-        (DataType::Set, Operation::Set(name, _)) => {
-            SetCommand::Add(set_key(), vec![name.into()]).into()
+        (DataType::Set, Operation::Set(name, _)) => SetCommand::Patch {
+            key: set_key(),
+            add: vec![name.into()],
+            remove: Vec::new(),
+            lifetime: Lifetime::Keep,
         }
-        (DataType::Set, Operation::Remove(name)) => {
-            SetCommand::Remove(set_key(), vec![name.into()]).into()
+        .into(),
+        (DataType::Set, Operation::Remove(name)) => SetCommand::Patch {
+            key: set_key(),
+            add: Vec::new(),
+            remove: vec![name.into()],
+            lifetime: Lifetime::Keep,
         }
+        .into(),
         (DataType::Counter, Operation::Expire(deadline)) => {
-            CounterCommand::Expire(expires_ms(deadline)).into()
+            CounterCommand::Expire(lifetime(deadline)).into()
         }
         (DataType::Counter, Operation::Add(_, by) | Operation::AddOnce(by)) => {
-            let direction = if by < 0 {
-                Direction::Decrement
-            } else {
-                Direction::Increment
-            };
             CounterCommand::Count {
-                direction,
-                by: by.unsigned_abs(),
+                by: by.into(),
                 key: matches!(operation, Operation::AddOnce(_)).then(|| IdempotencyKey {
                     digest: [by.to_le_bytes()[0]; 14],
                     fingerprint: 0,
                 }),
-                expires_ms: None,
+                lifetime: Lifetime::Keep,
             }
             .into()
         }

@@ -64,7 +64,7 @@ async fn fill(url: &str) {
             json!({"collection": "kv", "op": "put", "key": key, "text": text}),
             json!({"collection": "counters", "op": "increment", "key": key, "by": 1_000_000}),
             json!({"collection": "maps", "op": "put", "key": key, "fields": {"a": number, "b": "c"}}),
-            json!({"collection": "sets", "op": "add", "key": "set", "members": [key]}),
+            json!({"collection": "sets", "op": "patch", "key": "set", "patch": {"add": [key]}}),
             json!({"collection": "topics", "op": "post", "key": "topic", "message": {"author": "ann", "body": key}}),
             json!({"collection": "contacts", "op": "put", "key": key, "contact": {"name": format!("Person {number}")}}),
         ]);

@@ -281,9 +281,8 @@ impl Client {
             Call::Remove(path) => request(Method::DELETE, path),
             Call::Read(path) => request(Method::GET, path),
             Call::Count(counter, by, key) => {
-                let way = if *by < 0 { "decrement" } else { "increment" };
-                let path = format!("/v1/counters/{counter}/{way}");
-                let request = request(Method::POST, &path).json(&json!({ "by": by.abs() }));
+                let path = format!("/v1/counters/{counter}/increment");
+                let request = request(Method::POST, &path).json(&json!({ "by": by }));
                 match key {
                     Some(key) => request.header("idempotency-key", key),
                     None => request,

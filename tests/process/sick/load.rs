@@ -125,7 +125,7 @@ pub(super) async fn assert_counted_once(node: &NodeClient, rounds: &[Round]) {
     );
     for round in rounds.iter().filter(|round| round.result.is_ok()) {
         assert!(
-            counters.iter().any(|counter| counter["name"] == round.key),
+            counters.iter().any(|counter| counter["key"] == round.key),
             "{round:?} is lost"
         );
     }

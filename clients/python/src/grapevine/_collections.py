@@ -1,17 +1,57 @@
-"""The operations on each kind of data. A `ttl` is a lifetime in seconds."""
+"""The operations on each kind of data."""
 
 from collections.abc import Iterator
+from typing import TypedDict, Unpack
 
 from ._feed import Feed
 from ._transport import Json, Transport, path
 
 
+class Lifetime(TypedDict, total=False):
+    """Options of a write: whole seconds, or a text such as `500ms` or `7d`.
+
+    `ttl` sets the lifetime, and `ttl="none"` removes it. `initial_ttl` sets it only if the write
+    creates the item. Without them, `put` removes the lifetime, and other writes keep it.
+    """
+
+    ttl: int | str | None
+    initial_ttl: int | str | None
+
+
 class Collection:
+    _name: str
+
     def __init__(self, transport: Transport) -> None:
         self._transport = transport
 
 
-class Contacts(Collection):
+class ExpiryMixin(Collection):
+    def expire(self, key: str, ttl: int | str) -> None:
+        """Changes only the lifetime. Fails with the kind `not-found` if the item is missing."""
+        self._transport.send("PATCH", path(self._name, key), params={"ttl": ttl})
+
+
+class ConflictsMixin(Collection):
+    def conflicts(self, key: str | None = None) -> Iterator[Json]:
+        """Lists the conflicts of one item, or of the whole collection."""
+        if key is None:
+            return self._transport.items(path("conflicts"), collection=self._name)
+        return self._transport.items(path(self._name, key, "conflicts"))
+
+    def choose(self, key: str, conflict_id: str) -> Json:
+        """Makes the value of a conflict the visible one, and returns the item."""
+        url = path(self._name, key, "conflicts", conflict_id, "choose")
+        return self._transport.json("POST", url, repeatable=False)
+
+    def dismiss(self, key: str, conflict_id: str) -> Json:
+        """Keeps the visible value, and returns the item."""
+        url = path(self._name, key, "conflicts", conflict_id, "dismiss")
+        return self._transport.json("POST", url, repeatable=False)
+
+
+class Contacts(ConflictsMixin):
+    _name = "contacts"
+
     def create(self, contact: Json) -> Json:
         """Returns the contact with its new `id`."""
         return self._transport.post_once(path("contacts"), json=contact)
@@ -28,36 +68,49 @@ class Contacts(Collection):
         return self._transport.json("PATCH", path("contacts", id), json=fields)
 
     def delete(self, id: str) -> None:
-        self._transport.if_found("DELETE", path("contacts", id))
+        self._transport.send("DELETE", path("contacts", id))
 
     def list(self, search: str | None = None, *, group: str | None = None) -> Iterator[Json]:
         return self._transport.items(path("contacts"), q=search, group=group)
 
 
-class Counters(Collection):
+class Counters(ExpiryMixin):
+    _name = "counters"
+
     def get(self, name: str) -> int:
         return int(self._transport.json("GET", path("counters", name))["value"])
 
-    def increment(self, name: str, by: int = 1, *, idempotency_key: str | None = None) -> int:
+    def increment(
+        self,
+        name: str,
+        by: int = 1,
+        *,
+        idempotency_key: str | None = None,
+        **lifetime: Unpack[Lifetime],
+    ) -> int:
         """Adds `by`, which may be negative, and returns the value on the responding node."""
-        url = path("counters", name, "decrement" if by < 0 else "increment")
-        return int(self._transport.post_once(url, idempotency_key, json={"by": abs(by)})["value"])
+        url = path("counters", name, "increment")
+        counter = self._transport.post_once(url, idempotency_key, json={"by": by}, params=lifetime)
+        return int(counter["value"])
 
     def delete(self, name: str) -> None:
-        self._transport.if_found("DELETE", path("counters", name), repeatable=False)
+        self._transport.send("DELETE", path("counters", name), repeatable=False)
 
 
-class KeyValues(Collection):
+class KeyValues(ExpiryMixin):
+    _name = "kv"
+
     def get(self, key: str) -> bytes | None:
         response = self._transport.if_found("GET", path("kv", key))
         return response.content if response else None
 
-    def put(self, key: str, value: str | bytes, *, ttl: int | None = None) -> None:
+    def put(self, key: str, value: str | bytes, **lifetime: Unpack[Lifetime]) -> None:
         if not isinstance(value, str | bytes):
             raise TypeError("the value must be str or bytes; store a dict in `maps`")
         kind = "text/plain; charset=utf-8" if isinstance(value, str) else "application/octet-stream"
-        headers, params = {"Content-Type": kind}, {"ttl": ttl}
-        self._transport.send("PUT", path("kv", key), content=value, headers=headers, params=params)
+        url = path("kv", key)
+        headers = {"Content-Type": kind}
+        self._transport.send("PUT", url, content=value, headers=headers, params=lifetime)
 
     def delete(self, key: str) -> None:
         self._transport.send("DELETE", path("kv", key))
@@ -66,30 +119,44 @@ class KeyValues(Collection):
         return (item["key"] for item in self._transport.items(path("kv"), prefix=prefix))
 
 
-class Maps(Collection):
+class Maps(ExpiryMixin, ConflictsMixin):
+    _name = "maps"
+
     def get(self, key: str) -> Json | None:
         response = self._transport.if_found("GET", path("maps", key))
         return response.json() if response else None
 
-    def put(self, key: str, fields: Json, *, ttl: int | None = None) -> None:
-        self._transport.send("PUT", path("maps", key), json=fields, params={"ttl": ttl})
+    def put(self, key: str, fields: Json, **lifetime: Unpack[Lifetime]) -> None:
+        self._transport.send("PUT", path("maps", key), json=fields, params=lifetime)
 
-    def patch(self, key: str, fields: Json) -> None:
+    def patch(self, key: str, fields: Json, **lifetime: Unpack[Lifetime]) -> None:
         """Changes some fields. `None` deletes a field."""
-        self._transport.send("PATCH", path("maps", key), json=fields)
+        self._transport.send("PATCH", path("maps", key), json=fields, params=lifetime)
 
     def delete(self, key: str) -> None:
-        self._transport.if_found("DELETE", path("maps", key))
+        self._transport.send("DELETE", path("maps", key))
 
 
-class Sets(Collection):
-    def add(self, key: str, *members: str) -> None:
-        self._transport.send("POST", path("sets", key, "add"), json={"members": members})
+class Sets(ExpiryMixin):
+    _name = "sets"
 
-    def remove(self, key: str, *members: str) -> None:
+    def add(self, key: str, *members: str, **lifetime: Unpack[Lifetime]) -> None:
+        self._transport.send("PATCH", path("sets", key), json={"add": members}, params=lifetime)
+
+    def remove(self, key: str, *members: str, **lifetime: Unpack[Lifetime]) -> None:
         """Is never repeated, because another client may add the members again meanwhile."""
-        url = path("sets", key, "remove")
-        self._transport.send("POST", url, json={"members": members}, repeatable=False)
+        url = path("sets", key)
+        body = {"remove": members}
+        self._transport.send("PATCH", url, json=body, params=lifetime, repeatable=False)
+
+    def put(self, key: str, *members: str, **lifetime: Unpack[Lifetime]) -> None:
+        """Replaces all members. Like `remove`, it is never repeated."""
+        url = path("sets", key)
+        body = {"members": members}
+        self._transport.send("PUT", url, json=body, params=lifetime, repeatable=False)
+
+    def delete(self, key: str) -> None:
+        self._transport.send("DELETE", path("sets", key), repeatable=False)
 
     def contains(self, key: str, member: str) -> bool:
         return self._transport.if_found("GET", path("sets", key, "members", member)) is not None
@@ -106,6 +173,10 @@ class Topics(Collection):
 
     def messages(self, topic: str) -> Iterator[Json]:
         return self._transport.items(path("topics", topic, "messages"))
+
+    def delete(self, topic: str) -> None:
+        """Deletes the settings and all messages that the node has. It is never repeated."""
+        self._transport.send("DELETE", path("topics", topic), repeatable=False)
 
     def follow(self, topic: str, *, since: str | None = None) -> Feed:
         """Follows the messages from now on, or since a position or a time (RFC 3339)."""

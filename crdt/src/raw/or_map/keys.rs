@@ -41,6 +41,12 @@ pub(super) fn single_value_key(name: &str, dot: Dot) -> FieldKey {
     FieldKey::Attribute(format!("~{name}{}", dot_text(dot)))
 }
 
+/// Returns true for a value under a [`single_value_key`].
+pub(crate) fn is_single_value(key: &FieldKey, cell: &Cell) -> bool {
+    matches!(content(cell), Some(Content::Value(..)))
+        && key.attribute().is_some_and(|key| key.starts_with('~'))
+}
+
 pub(crate) fn slot_key(name: &str, owner: Origin) -> FieldKey {
     FieldKey::Attribute(format!("+{name}{owner}"))
 }

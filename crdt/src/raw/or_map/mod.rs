@@ -36,7 +36,7 @@ mod write;
 
 pub(crate) use corrections::{Correction, Corrections};
 pub(crate) use count::Count;
-pub(crate) use keys::{content, slot_key};
+pub(crate) use keys::{content, is_single_value, slot_key};
 pub use lazy::LazyOrMap;
 pub(crate) use lifetimes::Generation;
 pub use lifetimes::{Deadline, GenerationId};

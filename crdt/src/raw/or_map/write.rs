@@ -194,6 +194,18 @@ impl<'a> OrMapWrite<'a> {
         self
     }
 
+    /// Writes the visible value of the field `name` again, which cancels its conflicts. Unlike
+    /// [`Self::set`], it keeps the increments. Not for offline edits.
+    pub fn dismiss_conflicts(&mut self, name: &str) -> &mut Self {
+        let map = self.map;
+        if let Some(visible) = map.values(name, self.now_ms).next() {
+            let value = Content::Value(self.join(), visible.bytes.to_vec()).into();
+            self.cancel_values(map.entries_of(Some(name)), |_| true);
+            self.replace(value_key(name), value);
+        }
+        self
+    }
+
     /// Adds `by` to the number in the field `name`. No other call of this write may change it.
     pub fn add(&mut self, name: &str, by: impl Into<i128>) -> &mut Self {
         let (key, mut slot) = self.slot(name, self.dot.replica.into());

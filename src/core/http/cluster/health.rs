@@ -18,7 +18,7 @@ use crate::{
 
 /// Check whether the process answers
 #[utoipa::path(
-    get, path = "/ping", tag = "health", operation_id = "ping",
+    get, path = "/ping", tag = "admin: health", operation_id = "ping",
     responses((
         status = 200, description = "`pong`", body = String,
         content_type = "text/plain; charset=utf-8"
@@ -32,7 +32,7 @@ pub(crate) async fn ping() -> &'static str {
 ///
 /// The process answers, and its store has not stopped.
 #[utoipa::path(
-    get, path = "/healthz", tag = "health", operation_id = "getHealth",
+    get, path = "/healthz", tag = "admin: health", operation_id = "getHealth",
     responses((
         status = 200, description = "The process is live", body = Health,
         example = json!({"status": "ok", "checks": {"store": {"ok": true, "reason": null}}})
@@ -47,7 +47,7 @@ pub(crate) async fn live(Extension(state): Extension<Arc<HttpState>>) -> ApiResu
 /// A node is ready if its store reads and writes, it has met its cluster, it has caught up since its
 /// start and has its partitions, its clock is right, and it is neither stopping nor leaving.
 #[utoipa::path(
-    get, path = "/readyz", tag = "health", operation_id = "getReadiness",
+    get, path = "/readyz", tag = "admin: health", operation_id = "getReadiness",
     responses((
         status = 200, description = "The node is ready", body = Health,
         example = json!({"status": "ready", "checks": {"clock": {"ok": true, "reason": null}}})

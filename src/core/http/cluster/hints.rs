@@ -14,7 +14,7 @@ use crate::{
 /// A hint is a write with the write concern `any` that has not reached a replica yet. The oldest
 /// comes first.
 #[utoipa::path(
-    get, path = "/v1/cluster/hints", tag = "cluster", operation_id = "listHints",
+    get, path = "/v1/cluster/hints", tag = "admin: cluster", operation_id = "listHints",
     params(PageQuery),
     responses((status = 200, description = "A page of hints", body = Page<Hint>))
 )]
@@ -28,7 +28,7 @@ pub(crate) async fn list(request: ApiRequest<PageQuery>) -> ApiResult {
 ///
 /// Its write is lost, unless a replica has already received it.
 #[utoipa::path(
-    delete, path = "/v1/cluster/hints/{id}", tag = "cluster", operation_id = "dropHint",
+    delete, path = "/v1/cluster/hints/{id}", tag = "admin: cluster", operation_id = "dropHint",
     params((
         "id" = String, Path, description = "The id of the hint",
         example = "01974c2e-8a00-7000-8000-00000000000a",

@@ -11,7 +11,7 @@ use crate::request::{ApiRequest, ApiResult, ok_json};
 ///
 /// The response also shows the progress of a rebalance, and the members that block it.
 #[utoipa::path(
-    get, path = "/v1/cluster/layout", tag = "cluster", operation_id = "getLayout",
+    get, path = "/v1/cluster/layout", tag = "admin: cluster", operation_id = "getLayout",
     responses((status = 200, description = "The layout as this node sees it", body = ClusterLayout))
 )]
 pub(crate) async fn get(request: ApiRequest) -> ApiResult {
@@ -30,7 +30,7 @@ pub(crate) struct LocateQuery {
 
 /// Show the nodes that store a key
 #[utoipa::path(
-    get, path = "/v1/cluster/locate", tag = "cluster", operation_id = "locateKey",
+    get, path = "/v1/cluster/locate", tag = "admin: cluster", operation_id = "locateKey",
     params(LocateQuery),
     responses((status = 200, description = "Its partition and its owners", body = KeyLocation))
 )]
@@ -44,7 +44,7 @@ pub(crate) async fn locate(request: ApiRequest<LocateQuery>) -> ApiResult {
 /// The node computes a layout from the zones and weights of all members, and stores it. The
 /// partitions move in the background. A cluster never goes back to having no layout.
 #[utoipa::path(
-    post, path = "/v1/cluster/rebalance", tag = "cluster", operation_id = "rebalance",
+    post, path = "/v1/cluster/rebalance", tag = "admin: cluster", operation_id = "rebalance",
     request_body(
         content = RebalanceBody, example = json!({"replication_factor": 1, "dry_run": true})
     ),

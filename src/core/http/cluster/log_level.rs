@@ -6,7 +6,7 @@ use crate::request::{ApiRequest, ApiResult, ok_json};
 
 /// Get the log level
 #[utoipa::path(
-    get, path = "/v1/admin/log-level", tag = "cluster", operation_id = "getLogLevel",
+    get, path = "/v1/admin/log-level", tag = "admin: cluster", operation_id = "getLogLevel",
     responses(
         (status = 200, description = "The log level, or levels by module", body = LogLevel),
         (status = 409, description = "The log of this process is not managed by Grapevine")
@@ -21,7 +21,7 @@ pub(crate) async fn get(request: ApiRequest) -> ApiResult {
 /// The level is valid until the next restart. `null` restores the level with which the node
 /// started.
 #[utoipa::path(
-    put, path = "/v1/admin/log-level", tag = "cluster", operation_id = "setLogLevel",
+    put, path = "/v1/admin/log-level", tag = "admin: cluster", operation_id = "setLogLevel",
     request_body(content = LogLevel, example = json!({"level": null})),
     responses(
         (status = 200, description = "The log level, or levels by module", body = LogLevel),

@@ -29,7 +29,7 @@ const DEFAULT_LEAVE_WAIT: Duration = Duration::from_secs(10);
 ///
 /// The answer has this node, the other members with their lag, and all known problems.
 #[utoipa::path(
-    get, path = "/v1/cluster", tag = "cluster", operation_id = "getCluster",
+    get, path = "/v1/cluster", tag = "admin: cluster", operation_id = "getCluster",
     responses((
         status = 200, description = "The cluster as this node sees it", body = ClusterStatus
     ))
@@ -55,7 +55,7 @@ pub(crate) struct ConvergenceQuery {
 ///
 /// A member that is not alive cannot be compared. It may have writes that this node lacks.
 #[utoipa::path(
-    get, path = "/v1/cluster/convergence", tag = "cluster", operation_id = "getConvergence",
+    get, path = "/v1/cluster/convergence", tag = "admin: cluster", operation_id = "getConvergence",
     params(ConvergenceQuery),
     responses(
         (
@@ -108,7 +108,7 @@ pub(crate) async fn convergence(request: ApiRequest<ConvergenceQuery>) -> ApiRes
 ///
 /// Use this for a member that will not come back.
 #[utoipa::path(
-    delete, path = "/v1/cluster/members/{id}", tag = "cluster", operation_id = "forgetMember",
+    delete, path = "/v1/cluster/members/{id}", tag = "admin: cluster", operation_id = "forgetMember",
     params((
         "id" = String, Path, description = "The replica id of the member",
         example = "01974c2e-8a00-7000-8000-00000000000a",
@@ -153,7 +153,7 @@ pub(crate) struct LeaveQuery {
 /// With a layout, the node first rebalances without itself, and releases its partitions. They keep
 /// moving after a 504, so repeat the request.
 #[utoipa::path(
-    post, path = "/v1/cluster/leave", tag = "cluster", operation_id = "leaveCluster",
+    post, path = "/v1/cluster/leave", tag = "admin: cluster", operation_id = "leaveCluster",
     params(LeaveQuery),
     request_body(content = Option<Nothing>),
     responses(

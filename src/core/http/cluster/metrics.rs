@@ -10,7 +10,7 @@ use crate::{
 
 /// Get the metrics of this node
 #[utoipa::path(
-    get, path = "/metrics", tag = "health", operation_id = "getMetrics",
+    get, path = "/metrics", tag = "admin: health", operation_id = "getMetrics",
     responses((
         status = 200, description = "The metrics, in the Prometheus text format", body = String,
         content_type = "text/plain; version=0.0.4; charset=utf-8"

@@ -1,4 +1,4 @@
-//! `/v1/topics/{topic}/stream` and `/v1/watch`: live streams of the changes that this node
+//! `/v1/topics/{key}/stream` and `/v1/watch`: live streams of the changes that this node
 //! receives.
 //!
 //! Both send server-sent events; `/v1/watch` can also be a WebSocket. The stream gives positions,
@@ -51,7 +51,7 @@ pub(crate) struct StreamQuery {
 ///
 /// Sends each message that this node receives, from clients and from other nodes.
 #[utoipa::path(
-    get, path = "/v1/topics/{topic}/stream", tag = "live", operation_id = "streamTopic",
+    get, path = "/v1/topics/{key}/stream", tag = "live", operation_id = "streamTopic",
     params(TopicPath, StreamQuery, LastEvent),
     responses((
         status = 200,
@@ -144,7 +144,7 @@ pub(crate) async fn watch(mut request: ApiRequest<WatchQuery>) -> ApiResult {
 }
 
 /// Reads the collection and the prefix that a client asks for.
-pub(super) fn read_filter(collection: Option<&str>, prefix: &str) -> Result<Filter, Problem> {
+pub(crate) fn read_filter(collection: Option<&str>, prefix: &str) -> Result<Filter, Problem> {
     let collection = collection.map(read_collection);
     Ok(Filter {
         collection: collection.transpose()?,

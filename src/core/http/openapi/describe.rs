@@ -40,7 +40,7 @@ pub(crate) type FencingHeaders = CompiledOnce<headers::Fencing>;
 pub(crate) struct CounterPath {
     /// The name of the counter: 1 to 1,024 bytes without control characters.
     #[param(example = "visits", min_length = 1, max_length = 1024)]
-    name: String,
+    key: String,
 }
 
 /// The writer of an external count that a path names.
@@ -86,7 +86,7 @@ pub(crate) struct NumberPath {
 pub(crate) struct MapPath {
     /// The key of the map: 1 to 1,024 bytes.
     #[param(example = "settings-ada", min_length = 1, max_length = 1024)]
-    map: String,
+    key: String,
 }
 
 /// The field of a map that a path names.
@@ -113,7 +113,7 @@ pub(crate) struct NumberFieldPath {
 pub(crate) struct SetPath {
     /// The key of the set: 1 to 512 bytes.
     #[param(example = "online", min_length = 1, max_length = 512)]
-    set: String,
+    key: String,
 }
 
 /// The member of a set that a path names.
@@ -136,7 +136,7 @@ pub(crate) struct TopicPath {
         max_length = 128,
         pattern = "^[^/\\x00-\\x1f\\x7f-\\x9f]+$"
     )]
-    topic: String,
+    key: String,
 }
 
 /// An error (RFC 9457). It may have more fields.

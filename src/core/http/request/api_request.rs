@@ -135,12 +135,17 @@ impl<Q> ApiRequest<Q> {
 
     /// Reads the body as any JSON. No object may have a field twice.
     pub async fn any_json(&mut self) -> Result<Value, Problem> {
+        self.optional_any_json().await?.ok_or_else(no_body)
+    }
+
+    /// Like [`Self::any_json`], and returns `None` if the body is empty.
+    pub(crate) async fn optional_any_json(&mut self) -> Result<Option<Value>, Problem> {
         let bytes = self.bytes(self.state.limits.max_body_bytes).await?;
         if bytes.is_empty() {
-            return Err(no_body());
+            return Ok(None);
         }
         body::check_is_json(&self.parts.headers)?;
-        json::read(&bytes)
+        json::read(&bytes).map(Some)
     }
 
     async fn optional_json<T: DeserializeOwned>(&mut self) -> Result<Option<T>, Problem> {

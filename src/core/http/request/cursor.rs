@@ -24,7 +24,11 @@ pub enum ListKind {
     Hints,
     /// The metadata of a collection.
     Metadata,
-    /// A list of a feature, with a number that no other list has: 0xe0, 0xf1, 0xf2, 0xf4, 0xf5, 0xf7
+    /// The conflicts of one item.
+    ItemConflicts,
+    /// The conflicts of many items.
+    Conflicts,
+    /// A list of a feature, with a number that no other list has: 0xe0, 0xf4, 0xf5, 0xf7
     /// and 0xf8 are in use.
     Feature(u8),
 }
@@ -35,6 +39,8 @@ impl ListKind {
             Self::Entities(collection) => collection.into(),
             // Above the numbers of collections.
             Self::Tallies => 0xf0,
+            Self::ItemConflicts => 0xf1,
+            Self::Conflicts => 0xf2,
             Self::Topics => 0xf3,
             Self::NewestMessages => 0xf6,
             Self::Sets => 0xf9,

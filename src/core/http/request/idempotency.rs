@@ -7,6 +7,7 @@ use axum::{
     http::{HeaderMap, HeaderName, HeaderValue},
     response::Response,
 };
+use grapevine_api::{ApiDuration, Ttl};
 use grapevine_model::{Collection, IdempotencyKey};
 use uuid::Uuid;
 
@@ -48,12 +49,24 @@ pub fn mark_replay(response: &mut Response, is_replay: bool) {
     }
 }
 
-/// Returns the idempotency key of a count with the lifetime `ttl_s`. The service compares the
+/// Returns the idempotency key of a count with these options. The service compares the
 /// amount itself.
-pub(crate) fn count_key(key: &str, ttl_s: Option<u64>) -> IdempotencyKey {
+pub(crate) fn count_key(
+    key: &str,
+    ttl: Option<Ttl>,
+    initial_ttl: Option<ApiDuration>,
+) -> IdempotencyKey {
+    let hash = |name, value: String| {
+        u64::from_be_bytes(digest("grapevine 2026 lifetime", &[name, &value]))
+    };
+    let fingerprint = match (ttl, initial_ttl) {
+        (None, None) => 0,
+        (Some(ttl), _) => hash("ttl", ttl.to_string()),
+        (None, Some(ttl)) => hash("initial_ttl", ttl.to_string()),
+    };
     IdempotencyKey {
         digest: digest("grapevine 2026 counted request", &[key]),
-        fingerprint: ttl_s.unwrap_or(0),
+        fingerprint,
     }
 }
 

@@ -4,7 +4,7 @@ use axum::{
     http::{HeaderMap, HeaderValue, StatusCode},
     response::Response,
 };
-
+use grapevine_api::{Counter, SetChange};
 use grapevine_crdt::raw::Timestamp;
 use grapevine_model::rfc3339;
 use grapevine_service::{Reply, ServiceError, Tag, message_tag};
@@ -56,10 +56,20 @@ impl WriteOutcome {
                 let tag = Tag::from_json(&number.value)?;
                 (Some(to_json(number)?), false, Some(tag))
             }
-            Reply::Set(change) => (Some(to_json(change)?), false, None),
+            Reply::Set {
+                change,
+                tag,
+                is_new,
+            } => {
+                let outcome = Self::new(Some(to_json(change)?), *is_new, None);
+                return Ok(Self {
+                    tag: tag.clone(),
+                    ..outcome
+                });
+            }
             Reply::Counter(counter) => (Some(to_json(counter)?), false, None),
             Reply::Tally(tally) => (Some(to_json(tally)?), false, None),
-            Reply::Topic(topic) => (Some(to_json(topic)?), false, None),
+            Reply::Topic { settings, is_new } => (Some(to_json(settings)?), *is_new, None),
             Reply::Hinted(hinted) => {
                 return Ok(Self {
                     status: StatusCode::ACCEPTED,
@@ -74,6 +84,7 @@ impl WriteOutcome {
             }
             Reply::Replayed(first) => return Self::from_reply(first),
             Reply::Deleted
+            | Reply::PartlyDeleted(_)
             | Reply::Done
             | Reply::Recovered(_)
             | Reply::Transaction(_)
@@ -98,6 +109,14 @@ impl WriteOutcome {
         {
             set_expiry(response.headers_mut(), *expires_ms);
         }
+        if let Reply::Counter(Counter { expires_at, .. })
+        | Reply::Set {
+            change: SetChange { expires_at, .. },
+            ..
+        } = reply.original()
+        {
+            set_expires_at(response.headers_mut(), expires_at.as_deref());
+        }
         mark_replay(&mut response, matches!(reply, Reply::Replayed(_)));
         with_token(response, token)
     }
@@ -106,7 +125,12 @@ impl WriteOutcome {
 /// Sets the header with the time at which a value expires.
 pub(crate) fn set_expiry(headers: &mut HeaderMap, expires_ms: Option<u64>) {
     let expires = expires_ms.map(|expires| rfc3339(Timestamp::from_unix_ms(expires)));
-    if let Some(Ok(value)) = expires.map(HeaderValue::try_from) {
+    set_expires_at(headers, expires.as_deref());
+}
+
+/// Like [`set_expiry`], for a time in RFC 3339.
+pub(crate) fn set_expires_at(headers: &mut HeaderMap, expires_at: Option<&str>) {
+    if let Some(Ok(value)) = expires_at.map(HeaderValue::try_from) {
         headers.insert(EXPIRES, value);
     }
 }

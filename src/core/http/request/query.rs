@@ -6,6 +6,7 @@
 use std::time::Duration;
 
 use axum::{extract::Query, http::Uri};
+use grapevine_api::ApiDuration;
 use grapevine_service::{MAX_PAGE_LIMIT, PageRequest, ServiceError};
 use serde::{
     Deserialize,
@@ -164,18 +165,18 @@ impl Cursor {
     }
 }
 
-/// The parameter `wait`: a duration such as `500ms`, `10s` or `1m`.
+/// The parameter `wait`: seconds, or a duration such as `500ms`, `10s` or `1m`.
 #[derive(Default, Deserialize)]
 pub(crate) struct Wait(Option<String>);
 
 impl Wait {
     pub(crate) fn at_most(&self, max: Duration) -> Result<Option<Duration>, Problem> {
-        match self.0.as_deref().map(humantime::parse_duration) {
+        match self.0.as_deref().map(str::parse) {
             None => Ok(None),
-            Some(Ok(duration)) if duration <= max => Ok(Some(duration)),
+            Some(Ok(ApiDuration(duration))) if duration <= max => Ok(Some(duration)),
             Some(_) => Err(Problem::malformed(
                 "wait",
-                format!("wait must be a duration such as 500ms, 10s or 1m, at most {max:?}"),
+                format!("wait must be seconds, or a duration such as 500ms or 1m, at most {max:?}"),
             )),
         }
     }

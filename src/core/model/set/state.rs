@@ -29,6 +29,12 @@ impl SetState {
         self.size.count(|id| self.is_live(id))
     }
 
+    /// Returns a hash of the members. It does not depend on who added them, or when.
+    #[must_use]
+    pub fn members_hash(&self) -> u128 {
+        self.size.key_hash(|id| self.is_live(id))
+    }
+
     /// Returns the number of stored members, expired ones included.
     #[must_use]
     pub fn stored(&self) -> u64 {

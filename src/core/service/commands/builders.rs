@@ -1,36 +1,15 @@
 //! Builds the commands that need the clock or the settings of this node.
 
 use grapevine_api::{MessageBody, RetentionBody};
-use grapevine_model::{Channel, EntityId, MessageDraft, MessageId, Retention, Topic, kv};
+use grapevine_model::{Channel, EntityId, MessageDraft, MessageId, Retention, Topic};
 
 use super::{
-    Command, KvCommand, MAX_TTL_S, TopicCommand, Write,
+    Command, TopicCommand, Write,
     topics::{message_draft, message_id},
 };
-use crate::{Preconditions, Service, ServiceError};
+use crate::{Service, ServiceError};
 
 impl Service {
-    /// Returns the command that stores `bytes` with a media type and a lifetime in seconds.
-    pub fn put_value(
-        &self,
-        content_type: &str,
-        bytes: &[u8],
-        ttl_s: Option<u64>,
-    ) -> Result<KvCommand, ServiceError> {
-        let expires_ms = self.expires_ms(ttl_s)?;
-        Ok(KvCommand::Put(kv::encode(content_type, bytes, expires_ms)?))
-    }
-
-    /// Returns the time at which something with a lifetime of `ttl_s` seconds expires (milliseconds
-    /// since 1970).
-    pub fn expires_ms(&self, ttl_s: Option<u64>) -> Result<Option<u64>, ServiceError> {
-        if ttl_s.is_some_and(|seconds| !(1..=MAX_TTL_S).contains(&seconds)) {
-            let detail = format!("ttl must be a whole number of seconds from 1 to {MAX_TTL_S}");
-            return Err(ServiceError::invalid("ttl", detail));
-        }
-        Ok(ttl_s.map(|seconds| self.now_ms().saturating_add(seconds.saturating_mul(1_000))))
-    }
-
     /// Returns the write that posts a message to `topic`. `request` is the digest of the
     /// idempotency key.
     pub fn post_message(
@@ -90,14 +69,8 @@ impl Service {
         Ok(topic.message_id(&id))
     }
 
-    /// Returns the write that sets how many messages `topic` keeps, and for how long. The limits of
-    /// the node are the highest values.
-    pub fn set_retention(
-        &self,
-        topic: &Topic,
-        body: RetentionBody,
-        preconditions: Preconditions,
-    ) -> Result<Write, ServiceError> {
+    /// Checks the retention of a topic. The limits of the node are the highest values.
+    pub fn check_retention(&self, body: RetentionBody) -> Result<Retention, ServiceError> {
         let count = body.retain_count;
         let seconds = body.retain_seconds;
         for (field, value, max) in [
@@ -110,10 +83,6 @@ impl Service {
                 return Err(ServiceError::invalid(field, detail));
             }
         }
-        Ok(Write {
-            id: topic.settings_id(),
-            command: Command::Topic(TopicCommand::SetRetention(Retention { count, seconds })),
-            preconditions,
-        })
+        Ok(Retention { count, seconds })
     }
 }

@@ -9,7 +9,7 @@ use grapevine_store::Snapshot;
 use serde::{Deserialize, Serialize, Serializer};
 
 use super::{
-    CounterCommand, FeatureCommand, HintedChange, KvCommand, MapCommand, OfflineCommand,
+    CounterCommand, FeatureCommand, HintedChange, KvCommand, Lifetime, MapCommand, OfflineCommand,
     RecoverCommand, SetCommand, TopicCommand,
 };
 use crate::{
@@ -70,6 +70,12 @@ impl From<CounterCommand> for Command {
 impl From<MapCommand> for Command {
     fn from(command: MapCommand) -> Self {
         Self::Map(command)
+    }
+}
+
+impl From<TopicCommand> for Command {
+    fn from(command: TopicCommand) -> Self {
+        Self::Topic(command)
     }
 }
 
@@ -157,10 +163,10 @@ impl Write {
             _ if self.preconditions != Preconditions::default() => {
                 Err("only a replica can check its condition or its lease")
             }
-            Command::Kv(KvCommand::Put(value)) if value.expires_ms.is_some() => {
-                Err("it has a lifetime")
+            Command::Kv(KvCommand::Put(value, Lifetime::Set(None))) => {
+                Ok(HintedChange::Put(value.clone()))
             }
-            Command::Kv(KvCommand::Put(value)) => Ok(HintedChange::Put(value.clone())),
+            Command::Kv(KvCommand::Put(..)) => Err("it has a lifetime"),
             Command::Kv(KvCommand::Delete) => Ok(HintedChange::Delete),
             command => command
                 .feature()

@@ -1,34 +1,32 @@
 //! Changes of counters.
 
 use grapevine_api::Counter;
-use grapevine_crdt::raw::{CounterError, Entity, FieldCell, OrMap, PnCounter, Timestamp};
-use grapevine_model::{Direction, EntityId, IdempotencyKey, merged, rfc3339};
+use grapevine_crdt::raw::{CounterError, Entity, FieldCell, OrMap, PnCounter};
+use grapevine_model::{EntityId, IdempotencyKey, merged};
 use grapevine_store::Edit;
 use serde::{Deserialize, Serialize};
 
 use super::{
-    Reply, Writer,
+    Lifetime, Reply, Writer,
     keyed_request::{KeyScope, KeyedCount, Lookup},
 };
-use crate::{Preconditions, ServiceError, Tag, to_api};
+use crate::{Preconditions, ServiceError, Tag, Tags, to_api};
 
 /// A change of a counter.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub enum CounterCommand {
     /// Counts up or down.
     Count {
-        /// The direction.
-        direction: Direction,
-        /// The amount.
-        by: u64,
+        /// The amount, which may be negative.
+        by: i128,
         /// The idempotency key of the request, if it has one. Repeating such a request does not
         /// count again.
         key: Option<IdempotencyKey>,
-        /// The new deadline of the counter (milliseconds since 1970). `None` keeps the old one.
-        expires_ms: Option<u64>,
+        /// The change of the deadline.
+        lifetime: Lifetime,
     },
     /// Sets the deadline of the counter, or removes it.
-    Expire(Option<u64>),
+    Expire(Lifetime),
     /// Sets the counter to 0. Counts that this node has not seen stay.
     Reset,
     /// Resets the counter and hides it until somebody counts again.
@@ -66,9 +64,8 @@ impl CounterCommand {
         matches!(
             self,
             Self::Count {
-                direction: Direction::Increment,
                 by: 1,
-                expires_ms: None,
+                lifetime: Lifetime::Keep,
                 ..
             }
         )
@@ -78,11 +75,10 @@ impl CounterCommand {
     pub(super) fn plain_count(&self) -> Option<i128> {
         match self {
             Self::Count {
-                direction,
                 by,
                 key: None,
-                expires_ms: None,
-            } => Some(direction.signed(*by)),
+                lifetime: Lifetime::Keep,
+            } => Some(*by),
             _ => None,
         }
     }
@@ -95,14 +91,9 @@ impl CounterCommand {
         // Near the limits of a counter, each count has its own check.
         counter.value = i64::try_from(counter.value + by).ok()?.into();
         let both = Self::Count {
-            direction: if sum + by < 0 {
-                Direction::Decrement
-            } else {
-                Direction::Increment
-            },
-            by: (sum + by).unsigned_abs().try_into().ok()?,
+            by: sum + by,
             key: None,
-            expires_ms: None,
+            lifetime: Lifetime::Keep,
         };
         Some((both, Reply::Counter(counter)))
     }
@@ -115,10 +106,15 @@ impl CounterCommand {
     ) -> Result<Reply, ServiceError> {
         let now_ms = writer.context.now_ms;
         let check = |entity: &Entity| {
-            // A counter that does not exist has a tag too: it stands at 0.
-            let tag =
-                || Tag::from_json(&to_api::counter(id.key(), &PnCounter::new(entity, now_ms)));
-            preconditions.check_write(|| tag().map(Some))
+            preconditions.check_write(|| {
+                let counter = PnCounter::new(entity, now_ms);
+                // A counter that does not exist reads as 0, so `If-Match` can name that tag.
+                let has_tag =
+                    counter.exists() || matches!(preconditions.if_match, Some(Tags::Listed(_)));
+                has_tag
+                    .then(|| Tag::from_json(&to_api::counter(id.key(), &counter)))
+                    .transpose()
+            })
         };
         let change = |writer: &mut Writer<'_, '_>, cells: &CounterEdit<'_>| {
             writer.write(id, |edit| {
@@ -130,13 +126,7 @@ impl CounterCommand {
             })
         };
         match self {
-            Self::Count {
-                direction,
-                by,
-                key,
-                expires_ms,
-            } => {
-                let by = direction.signed(by);
+            Self::Count { by, key, lifetime } => {
                 let begin = |key| KeyedCount::begin(id, KeyScope::Token(key), by, writer);
                 let keyed = match key.map(begin).transpose()? {
                     Some(Lookup::Retry(first)) => return replay(id, first, writer),
@@ -145,18 +135,7 @@ impl CounterCommand {
                 };
                 let (after, dot) = writer.write(id, |edit| {
                     check(edit.entity)?;
-                    let counter = PnCounter::new(edit.entity, now_ms);
-                    let cells = counter.add(by, expires_ms, edit.dot, edit.time)?;
-                    // A merge of the cells would copy all slots.
-                    let mut after = to_api::counter(id.key(), &counter);
-                    after.value = after.value.saturating_add(by);
-                    let deadline = expires_ms.map(Timestamp::from_unix_ms);
-                    after.expires_at = deadline.map(rfc3339).or(after.expires_at);
-                    // The deadline may have passed while the request waited.
-                    if expires_ms.is_some_and(|ms| ms <= now_ms) {
-                        after.value = 0;
-                        after.expires_at = None;
-                    }
+                    let (cells, after) = count(id, edit, by, lifetime, now_ms)?;
                     Ok((cells, (after, edit.dot)))
                 })?;
                 if let Some(keyed) = keyed {
@@ -168,19 +147,16 @@ impl CounterCommand {
             Self::Reset => change(writer, &|counter, edit| {
                 Ok(counter.reset(edit.dot, edit.time))
             }),
-            Self::Expire(expires_ms) => change(writer, &|counter, edit| {
-                let cells = counter.expire(expires_ms.into(), edit.dot, edit.time);
+            Self::Expire(lifetime) => change(writer, &|counter, edit| {
+                let mut cells = Vec::new();
+                lifetime.add_cells(&mut cells, edit, now_ms);
                 counter.exists().then_some(cells).ok_or_else(no_counter)
             }),
-            Self::Delete => {
-                writer.not_found = writer.write(id, |edit| {
-                    check(edit.entity)?;
-                    let counter = PnCounter::new(edit.entity, now_ms);
-                    let not_found = (!counter.exists()).then(no_counter);
-                    Ok((counter.delete(edit.dot, edit.time), not_found))
-                })?;
-                Ok(Reply::Deleted)
-            }
+            Self::Delete => writer.write(id, |edit| {
+                check(edit.entity)?;
+                let counter = PnCounter::new(edit.entity, now_ms);
+                Ok((counter.delete(edit.dot, edit.time), Reply::Deleted))
+            }),
             Self::Purge => {
                 writer.replace(id, now_ms, &mut |edit| {
                     check(edit.entity)?;
@@ -195,6 +171,35 @@ impl CounterCommand {
             } => raise_tally(id, (&name, value), preconditions, writer),
         }
     }
+}
+
+/// Returns the cells of a count, and the counter after it.
+fn count(
+    id: &EntityId,
+    edit: &Edit<'_>,
+    by: i128,
+    lifetime: Lifetime,
+    now_ms: u64,
+) -> Result<(Vec<FieldCell>, Counter), ServiceError> {
+    let counter = PnCounter::new(edit.entity, now_ms);
+    // A merge of the cells would copy all slots, so the result is computed here.
+    let mut after = to_api::counter(id.key(), &counter);
+    after.value = after.value.saturating_add(by);
+    let Lifetime::Set(deadline) = lifetime.resolve(counter.exists()) else {
+        return Ok((counter.add(by, None, edit.dot, edit.time)?, after));
+    };
+    let mut cells = counter.add(by, deadline, edit.dot, edit.time)?;
+    after.expires_at = deadline.map(to_api::time);
+    match deadline {
+        None => cells.extend(counter.expire(deadline.into(), edit.dot, edit.time)),
+        // The deadline has passed while the request waited.
+        Some(deadline) if deadline <= now_ms => {
+            after.value = 0;
+            after.expires_at = None;
+        }
+        Some(_) => {}
+    }
+    Ok((cells, after))
 }
 
 /// Returns the first response to a count. Its preconditions were checked then.

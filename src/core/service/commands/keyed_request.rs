@@ -62,7 +62,7 @@ impl<'a> KeyedCount<'a> {
             Some(_) => Ok(Lookup::Retry(first.and_then(|first| {
                 let (value, expires_at) = first.response?;
                 Some(Counter {
-                    name: first.counter,
+                    key: first.counter,
                     value,
                     expires_at,
                 })

@@ -4,7 +4,7 @@
 //! returns the cells of its change. No other write can come between these steps.
 
 use grapevine_api::Number;
-use grapevine_crdt::raw::{Entity, FieldCell};
+use grapevine_crdt::raw::{Entity, FieldCell, OrMap};
 use grapevine_model::{
     EntityId,
     kv::{self, EncodedValue, KeyValue},
@@ -13,31 +13,30 @@ use grapevine_model::{
 use grapevine_store::Edit;
 use serde::{Deserialize, Serialize};
 
-use super::{Reply, Writer};
+use super::{Lifetime, Reply, Writer};
 use crate::{Preconditions, ServiceError, Tag};
-
-/// The maximum lifetime of a value: a hundred years, in seconds.
-pub const MAX_TTL_S: u64 = 3_153_600_000;
 
 /// A change of a key-value.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub enum KvCommand {
-    /// Stores a value, and replaces the one that was there: see
-    /// [`Service::put_value`](crate::Service::put_value).
-    Put(EncodedValue),
+    /// Replaces the value. The deadline comes from the lifetime alone.
+    Put(EncodedValue, Lifetime),
+    /// Changes only the lifetime.
+    Expire(Lifetime),
     /// Deletes the value.
     Delete,
     /// Adds to the number, which may be negative. A key without a value stands at 0.
-    Add(i64),
+    Add(i64, Lifetime),
 }
 
 impl KvCommand {
     /// Returns the name of the command in the audit log.
     pub(super) const fn name(&self) -> &'static str {
         match self {
-            Self::Put(_) => "kv put",
+            Self::Put(..) => "kv put",
+            Self::Expire(_) => "kv expire",
             Self::Delete => "kv delete",
-            Self::Add(_) => "kv increment",
+            Self::Add(..) => "kv increment",
         }
     }
 
@@ -54,8 +53,10 @@ impl KvCommand {
             preconditions.check_write(|| Ok(KeyValue::read(entity, now_ms).as_ref().map(value_tag)))
         };
         match self {
-            Self::Put(value) => writer.write(id, |edit| {
+            Self::Put(mut value, lifetime) => writer.write(id, |edit| {
                 check_preconditions(edit.entity)?;
+                value.expires_ms =
+                    lifetime.deadline_after(|| OrMap::new(edit.entity).deadline(now_ms));
                 let reply = Reply::Stored {
                     tag: Tag::from_dot(edit.dot),
                     expires_ms: value.expires_ms,
@@ -67,43 +68,56 @@ impl KvCommand {
                 delete(id, writer, check_preconditions)?;
                 Ok(Reply::Deleted)
             }
-            Self::Add(amount) => writer.write(id, |edit| {
+            Self::Expire(lifetime) => writer.write(id, |edit| {
                 check_preconditions(edit.entity)?;
-                add(id, edit, amount, preconditions, now_ms)
+                let (cells, tag, expires_ms) =
+                    update(edit, Vec::new(), lifetime, preconditions, now_ms)?;
+                Ok((cells, Reply::Stored { tag, expires_ms }))
+            }),
+            Self::Add(amount, lifetime) => writer.write(id, |edit| {
+                check_preconditions(edit.entity)?;
+                let (cells, sum) = kv::add(edit.entity, amount, now_ms, edit.dot, edit.time)?;
+                let (cells, tag, expires_ms) =
+                    update(edit, cells, lifetime, preconditions, now_ms)?;
+                let number = Number {
+                    key: id.key().to_owned(),
+                    value: sum,
+                };
+                Ok((
+                    cells,
+                    Reply::Number {
+                        number,
+                        tag,
+                        expires_ms,
+                    },
+                ))
             }),
         }
     }
 }
 
-/// Returns the cells that add `amount` to a number, and the reply with the new number.
-fn add(
-    id: &EntityId,
+/// Completes the `cells` of a write that does not replace the value. Returns them with the new tag
+/// and the new deadline.
+fn update(
     edit: &Edit<'_>,
-    amount: i64,
+    mut cells: Vec<FieldCell>,
+    lifetime: Lifetime,
     preconditions: &Preconditions,
     now_ms: u64,
-) -> Result<(Vec<FieldCell>, Reply), ServiceError> {
-    let (mut cells, sum) = kv::add(edit.entity, amount, now_ms, edit.dot, edit.time)?;
+) -> Result<(Vec<FieldCell>, Tag, Option<u64>), ServiceError> {
     let new_entity = merged(edit.entity, &cells);
-    let mut value = KeyValue::read(&new_entity, now_ms)
-        .ok_or_else(|| ServiceError::internal("a number is absent after an increment"))?;
+    let value = KeyValue::read(&new_entity, now_ms)
+        .ok_or_else(|| ServiceError::NotFound("there is no value for this key".to_owned()))?;
+    let expires_ms = lifetime.deadline_after(|| OrMap::new(edit.entity).deadline(now_ms));
     if preconditions.lease.is_some() {
-        // The holder of a lease is the only writer, so no other increments must merge with this
-        // one. The sum is stored as an ordinary value.
-        let encoded = kv::encode(value.content_type, &value.bytes, value.expires_ms)?;
-        cells = kv::put(edit.entity, encoded, edit.dot, edit.time);
-        value.dot = edit.dot;
-        value.counted = 0;
+        // The holder of a lease is the only writer, so no other change must merge with this one.
+        // The result is stored as an ordinary value.
+        let encoded = kv::encode(value.content_type, &value.bytes, expires_ms)?;
+        let cells = kv::put(edit.entity, encoded, edit.dot, edit.time);
+        return Ok((cells, Tag::from_dot(edit.dot), expires_ms));
     }
-    let reply = Reply::Number {
-        number: Number {
-            key: id.key().to_owned(),
-            value: sum,
-        },
-        tag: value_tag(&value),
-        expires_ms: value.expires_ms,
-    };
-    Ok((cells, reply))
+    lifetime.add_cells(&mut cells, edit, now_ms);
+    Ok((cells, value_tag(&value), expires_ms))
 }
 
 /// Deletes a key-value if it passes `check`.

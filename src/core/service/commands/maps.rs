@@ -1,21 +1,19 @@
 //! Changes of maps.
 
 use grapevine_api::FieldNumber;
-use grapevine_crdt::raw::{Entity, FieldCell};
+use grapevine_crdt::raw::{Entity, FieldCell, OrMap};
 use grapevine_model::{
     EntityId,
-    map::{self, FieldChanges, FieldValue, Map, MapEdit},
+    conflict::Settlement,
+    map::{self, FieldChanges, FieldValue, Map},
     merged,
 };
 
 use serde::{Deserialize, Serialize};
 use serde_json::{Map as Object, Value};
 
-use super::{Reply, Writer, map_edit};
-use crate::{
-    Preconditions, ServiceError, Tag,
-    maps::{no_field, no_map},
-};
+use super::{Lifetime, Reply, Writer, map_edit};
+use crate::{Preconditions, ServiceError, Tag, maps::no_map};
 
 /// A change of a map.
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -24,38 +22,41 @@ pub enum MapCommand {
     Put {
         /// The fields.
         fields: Object<String, Value>,
-        /// When the map expires, if it does (milliseconds since 1970).
-        expires_ms: Option<u64>,
+        /// The change of the deadline.
+        lifetime: Lifetime,
     },
     /// Changes some fields, as a JSON merge patch (RFC 7396) says. Creates the map if it is
     /// missing.
     Patch {
         /// The changes. A null deletes its field.
         patch: Object<String, Value>,
-        /// The new deadline (milliseconds since 1970); `None` keeps the lifetime.
-        expires_ms: Option<u64>,
+        /// The change of the deadline.
+        lifetime: Lifetime,
     },
     /// Replaces some fields, each as a whole. A null deletes its field.
-    PutFields(Object<String, Value>),
+    PutFields(Object<String, Value>, Lifetime),
     /// Sets one field.
-    PutField(String, Value),
+    PutField(String, Value, Lifetime),
     /// Deletes one field.
     DeleteField(String),
     /// Adds to the number in a field. A missing field stands at 0.
-    Add(String, i64),
+    Add(String, i64, Lifetime),
     /// Deletes the map.
     Delete,
+    /// Settles the conflict with this id, and all others of its field.
+    Settle(String, Settlement),
 }
 
 impl MapCommand {
     pub(super) const fn name(&self) -> &'static str {
         match self {
             Self::Put { .. } => "maps put",
-            Self::Patch { .. } | Self::PutFields(_) => "maps patch",
+            Self::Patch { .. } | Self::PutFields(..) => "maps patch",
             Self::PutField(..) => "maps put field",
             Self::DeleteField(_) => "maps delete field",
             Self::Add(..) => "maps increment",
             Self::Delete => "maps delete",
+            Self::Settle(..) => "maps settle",
         }
     }
 
@@ -66,65 +67,72 @@ impl MapCommand {
         writer: &mut Writer<'_, '_>,
     ) -> Result<Reply, ServiceError> {
         let now_ms = writer.context.now_ms;
-        let mut not_found = None;
-        let reply = writer.write(id, |edit| {
+        writer.write(id, |edit| {
             let write = map_edit(edit, now_ms);
             preconditions.check_write(|| match &self {
-                Self::PutField(name, _) | Self::DeleteField(name) | Self::Add(name, _) => {
+                Self::PutField(name, ..) | Self::DeleteField(name) | Self::Add(name, ..) => {
                     let value = write.get(name);
                     value
                         .map(|value| Tag::from_json(&value.to_json()))
                         .transpose()
                 }
-                Self::Put { .. } | Self::Patch { .. } | Self::PutFields(_) | Self::Delete => {
+                Self::Put { .. }
+                | Self::Patch { .. }
+                | Self::PutFields(..)
+                | Self::Delete
+                | Self::Settle(..) => {
                     let map = Map::read(edit.entity, now_ms);
                     map.map(|map| Tag::from_json(&map.to_json())).transpose()
                 }
             })?;
             let is_new = !write.exists();
             let written = |cells| Ok(reply(edit.entity, cells, now_ms, is_new));
+            let with_lifetime = |mut cells, lifetime: Lifetime| {
+                lifetime.add_cells(&mut cells, edit, now_ms);
+                cells
+            };
             match self {
-                Self::Put { fields, expires_ms } => {
+                Self::Put { fields, lifetime } => {
                     let fields = values(fields)?;
                     if fields.is_empty() {
                         let detail = "a map has at least one field; to remove it, delete it";
                         return Err(ServiceError::invalid("body", detail));
                     }
+                    let expires_ms =
+                        lifetime.deadline_after(|| OrMap::new(edit.entity).deadline(now_ms));
                     written(write.put(&fields, expires_ms))
                 }
-                Self::Patch { patch, expires_ms } => {
-                    let mut cells = write.change(&write.changes(patch)?);
-                    if expires_ms.is_some() {
-                        let after = merged(edit.entity, &cells);
-                        cells.extend(
-                            MapEdit::new(&after, edit.dot, edit.time, now_ms).expire(expires_ms),
-                        );
-                    }
-                    written(cells)
+                Self::Patch { patch, .. } if patch.is_empty() && is_new => Err(no_map()),
+                Self::Patch { patch, lifetime } => {
+                    let changes = write.changes(patch)?;
+                    written(with_lifetime(write.change(&changes), lifetime))
                 }
-                Self::PutFields(fields) => {
+                Self::PutFields(fields, lifetime) => {
                     let (deleted, set) = fields.into_iter().partition(|(_, value)| value.is_null());
                     let mut changes = write.changes(deleted)?;
                     changes.extend(values(set)?);
-                    written(write.change(&changes))
+                    written(with_lifetime(write.change(&changes), lifetime))
                 }
-                Self::PutField(name, value) => {
+                Self::PutField(name, value, lifetime) => {
                     map::check_field(&name)?;
                     let is_new = write.get(&name).is_none();
                     let value = FieldValue::from_json(value)?;
                     let json = value.to_json();
                     let cells = write.change(&[(name, Some(value))].into());
-                    Ok((cells, Reply::Field { json, is_new }))
+                    Ok((
+                        with_lifetime(cells, lifetime),
+                        Reply::Field { json, is_new },
+                    ))
                 }
+                Self::Settle(conflict, settlement) => written(
+                    write
+                        .settle(&conflict, settlement)
+                        .ok_or_else(no_conflict)?,
+                ),
                 Self::DeleteField(name) => {
-                    not_found = write.get(&name).is_none().then(no_field);
-                    let cells = write.change(&[(name, None)].into());
-                    if cells.is_empty() {
-                        return Err(no_field());
-                    }
-                    Ok((cells, Reply::Deleted))
+                    Ok((write.change(&[(name, None)].into()), Reply::Deleted))
                 }
-                Self::Add(name, by) => {
+                Self::Add(name, by, lifetime) => {
                     map::check_field(&name)?;
                     let (cells, value) = write.add(&name, by)?;
                     let number = FieldNumber {
@@ -132,22 +140,16 @@ impl MapCommand {
                         field: name,
                         value,
                     };
-                    Ok((cells, Reply::FieldNumber(number)))
+                    Ok((with_lifetime(cells, lifetime), Reply::FieldNumber(number)))
                 }
-                Self::Delete => {
-                    // An earlier holder of the lease may have written a map that has not arrived
-                    // here yet.
-                    let holder = preconditions.lease.as_ref();
-                    let is_new_holder =
-                        holder.is_some_and(|holder| !edit.entity.is_bound_to(holder));
-                    not_found = (is_new && !is_new_holder).then(no_map);
-                    Ok((write.delete(), Reply::Deleted))
-                }
+                Self::Delete => Ok((write.delete(), Reply::Deleted)),
             }
-        });
-        writer.not_found = not_found;
-        reply
+        })
     }
+}
+
+fn no_conflict() -> ServiceError {
+    ServiceError::NotFound("the map has no such conflict, or it is already settled".to_owned())
 }
 
 fn values(fields: Object<String, Value>) -> Result<FieldChanges, ServiceError> {
@@ -171,8 +173,8 @@ fn reply(
     let map = Map::read(&after, now_ms);
     let reply = Reply::Map {
         fields: map.as_ref().map(Map::to_json).unwrap_or_default(),
+        is_new: is_new && map.is_some(),
         expires_ms: map.and_then(|map| map.expires_ms),
-        is_new,
     };
     (cells, reply)
 }

@@ -21,6 +21,7 @@ mod hint;
 mod hot_keys;
 mod keyed_request;
 mod kv;
+mod lifetime;
 mod maps;
 pub(crate) mod metadata;
 mod offline;
@@ -41,7 +42,8 @@ pub use self::{
     counters::CounterCommand,
     feature_command::{CommandPart, FeatureCommand},
     hint::HintedChange,
-    kv::{KvCommand, MAX_TTL_S, delete as delete_value, value_tag},
+    kv::{KvCommand, delete as delete_value, value_tag},
+    lifetime::{Lifetime, MAX_TTL_S},
     maps::MapCommand,
     offline::{EditSource, OfflineCommand},
     recovery::RecoverCommand,

@@ -80,7 +80,14 @@ pub enum Reply {
     /// The number in a field after the write.
     FieldNumber(FieldNumber),
     /// The change of a set.
-    Set(SetChange),
+    Set {
+        /// The set after the write.
+        change: SetChange,
+        /// Its tag; `None` if it has no members.
+        tag: Option<Tag>,
+        /// True if the write created the set.
+        is_new: bool,
+    },
     /// The counter after the write.
     Counter(Counter),
     /// The external count after the write.
@@ -88,7 +95,14 @@ pub enum Reply {
     /// The new message.
     Message(Message),
     /// The retention of a topic after the write.
-    Topic(TopicSettings),
+    Topic {
+        /// The retention.
+        settings: TopicSettings,
+        /// True if the write created the topic.
+        is_new: bool,
+    },
+    /// A part of a topic is deleted. The deletion must go on before this key.
+    PartlyDeleted(String),
     /// The outcome of a recovery for the entity.
     Recovered(RecoveryOutcome),
     /// The replies to the writes of a transaction.
@@ -171,10 +185,11 @@ impl Reply {
             | Self::Stored { .. }
             | Self::Number { .. }
             | Self::FieldNumber(_)
-            | Self::Set(_)
+            | Self::Set { .. }
             | Self::Counter(_)
             | Self::Tally(_)
-            | Self::Topic(_)
+            | Self::Topic { .. }
+            | Self::PartlyDeleted(_)
             | Self::Recovered(_)
             | Self::Hinted(_) => 0,
         }

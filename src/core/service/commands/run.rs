@@ -118,13 +118,12 @@ impl Write {
                 undo.into_iter().for_each(EditDots::restore);
                 return Err(StoreError::Overloaded.into());
             }
-            let reply = match reply {
-                Ok(first) if writer.is_replay => Ok(Reply::Replayed(Box::new(first))),
-                reply => reply,
-            };
-            // With `not_found`, the write stays although the client gets an error.
-            reply.map(|reply| writer.not_found.map_or(Ok((reply, writer.written)), Err))
-        })?
+            let mut reply = reply?;
+            if writer.is_replay {
+                reply = Reply::Replayed(Box::new(reply));
+            }
+            Ok((reply, writer.written))
+        })
     }
 }
 
@@ -140,7 +139,7 @@ fn run(
         Command::Counter(command) => command.run(id, preconditions, writer),
         Command::Topic(command) => command.run(id, preconditions, writer),
         Command::Map(command) => command.run(id, preconditions, writer),
-        Command::Set(command) => command.run(writer),
+        Command::Set(command) => command.run(preconditions, writer),
         Command::Feature(command) => command.run(id, preconditions, writer),
         Command::Offline(command) => {
             match (command.too_old(), features.collection(id.collection())) {

@@ -4,6 +4,8 @@
 //! sets beyond that in its [`Writer`]. It can then [shrink](make_room) them in commits of their
 //! own, and run again.
 
+use std::collections::BTreeSet;
+
 use grapevine_api::SetChange;
 use grapevine_crdt::raw::GenerationId;
 use grapevine_model::{
@@ -12,10 +14,11 @@ use grapevine_model::{
 };
 use serde::{Deserialize, Serialize};
 
-use super::{Reply, Writer};
+use super::{Lifetime, Reply, Writer};
 use crate::{
-    ServiceError, WriteReceipt,
-    sets::{first_members, read_set},
+    Preconditions, ServiceError, WriteReceipt,
+    sets::{first_members, no_set, read_set, set_tag},
+    to_api,
 };
 
 /// The maximum number of members that a command removes in one commit without naming them, all
@@ -33,44 +36,145 @@ type Result<T> = core::result::Result<T, ServiceError>;
 /// A change of a set.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub enum SetCommand {
-    /// Adds members.
-    Add(SetKey, Vec<Vec<u8>>),
-    /// Adds members, and lets the set expire at this time (milliseconds since 1970).
-    AddUntil(SetKey, Vec<Vec<u8>>, u64),
-    /// Removes members.
+    /// Replaces all members.
+    Put {
+        /// The set.
+        key: SetKey,
+        /// The new members.
+        members: Vec<Vec<u8>>,
+        /// The change of the deadline.
+        lifetime: Lifetime,
+    },
+    /// Adds and removes members. Without any, it changes the lifetime of a set that exists.
+    Patch {
+        /// The set.
+        key: SetKey,
+        /// The members to add.
+        add: Vec<Vec<u8>>,
+        /// The members to remove.
+        remove: Vec<Vec<u8>>,
+        /// The change of the deadline.
+        lifetime: Lifetime,
+    },
+    /// Removes members, as one step of the deletion of a set of any size.
     Remove(SetKey, Vec<Vec<u8>>),
+    /// Deletes a set in one commit.
+    Delete(SetKey),
 }
 
 impl SetCommand {
     pub(super) const fn name(&self) -> &'static str {
         match self {
-            Self::Add(..) | Self::AddUntil(..) => "sets add",
-            Self::Remove(..) => "sets remove",
+            Self::Put { .. } => "sets put",
+            Self::Patch { .. } => "sets patch",
+            Self::Remove(..) | Self::Delete(_) => "sets delete",
         }
     }
 
-    pub(super) fn run(self, writer: &mut Writer<'_, '_>) -> Result<Reply> {
-        let (Self::Add(key, members)
-        | Self::AddUntil(key, members, _)
-        | Self::Remove(key, members)) = &self;
-        let changed = match self {
-            Self::Add(..) | Self::AddUntil(..) => add(key, members, writer)?,
-            Self::Remove(..) => remove(
-                key,
-                members.iter().map(|member| key.member_id(member)),
-                writer,
-            )?,
+    pub(super) fn run(
+        self,
+        preconditions: &Preconditions,
+        writer: &mut Writer<'_, '_>,
+    ) -> Result<Reply> {
+        let (Self::Put { key, .. }
+        | Self::Patch { key, .. }
+        | Self::Remove(key, _)
+        | Self::Delete(key)) = &self;
+        let before = state(key, writer)?;
+        let existed = before.size() > 0;
+        preconditions.check_write(|| Ok(set_tag(&before)))?;
+        let changed = match &self {
+            Self::Put {
+                members, lifetime, ..
+            } => {
+                let changed = replace(key, &before, members, writer)?;
+                let deadline =
+                    lifetime.deadline_after(|| existed.then(|| before.expires_ms().into()));
+                if deadline.is_some() {
+                    expire(key, deadline, writer)?;
+                }
+                changed
+            }
+            Self::Patch {
+                add: additions,
+                remove: removals,
+                lifetime,
+                ..
+            } => {
+                if !existed && additions.is_empty() && removals.is_empty() {
+                    return Err(no_set());
+                }
+                // In the other order, the set could be empty for a moment, and lose its lifetime.
+                let mut changed = 0;
+                if !additions.is_empty() {
+                    changed += add(key, additions, writer)?;
+                }
+                changed += remove(key, member_ids(key, removals), writer)?;
+                if let Lifetime::Set(deadline) = lifetime.resolve(existed)
+                    && state(key, writer)?.size() > 0
+                {
+                    expire(key, deadline, writer)?;
+                }
+                changed
+            }
+            Self::Remove(_, members) => remove(key, member_ids(key, members), writer)?,
+            Self::Delete(_) => {
+                clear_at_once(key, &before, writer)?;
+                return Ok(Reply::Deleted);
+            }
         };
-        if let Self::AddUntil(.., expires_ms) = self {
-            expire(key, Some(expires_ms), writer)?;
-        }
         // Without a renewal of the set, another node would hide the members.
         let lifetimes = writer.entity(&key.id())?;
         let receipt = WriteReceipt::nothing(&key.id(), &lifetimes);
         writer.written.push(receipt);
-        let key = key.text().to_owned();
-        Ok(Reply::Set(SetChange { key, changed }))
+
+        let after = state(key, writer)?;
+        Ok(Reply::Set {
+            change: SetChange {
+                key: key.text().to_owned(),
+                size: after.size(),
+                changed,
+                expires_at: after.expires_ms().map(to_api::time),
+            },
+            tag: set_tag(&after),
+            is_new: !existed && after.size() > 0,
+        })
     }
+}
+
+fn member_ids(set: &SetKey, members: &[Vec<u8>]) -> BTreeSet<EntityId> {
+    members.iter().map(|member| set.member_id(member)).collect()
+}
+
+/// Deletes a set, and adds `members`. Returns the number of members that have come or gone.
+fn replace(
+    set: &SetKey,
+    before: &SetState,
+    members: &[Vec<u8>],
+    writer: &mut Writer<'_, '_>,
+) -> Result<u64> {
+    let mut unchanged = 0;
+    for id in member_ids(set, members) {
+        unchanged += u64::from(before.contains(&writer.entity(&id)?));
+    }
+    // `add` clears an expired set.
+    if before.size() > 0 {
+        clear_at_once(set, before, writer)?;
+    }
+    Ok(before.size() + add(set, members, writer)? - 2 * unchanged)
+}
+
+/// Like [`clear`], and fails if the set is too large for one commit.
+fn clear_at_once(set: &SetKey, state: &SetState, writer: &mut Writer<'_, '_>) -> Result<()> {
+    clear(set, state, writer)?;
+    if writer.large_sets.contains_key(set) {
+        let detail = format!(
+            "one write can remove at most {MAX_CLEARED_MEMBERS} members or {MAX_CLEARED_BYTES} \
+             bytes; delete this set with a request of its own"
+        );
+        return Err(ServiceError::too_large(None, detail));
+    }
+    Ok(())
 }
 
 /// Returns the state of a set, with the changes of the writes so far.

@@ -11,10 +11,17 @@ use grapevine_model::{
     Channel, EntityId, MessageDraft, MessageId, PostRecord, Retention, Topic, TopicEntity,
     read_topic_key,
 };
+use grapevine_store::break_if;
 use serde::{Deserialize, Serialize};
 
 use super::{Reply, Writer};
-use crate::{IDEMPOTENCY_KEY, Preconditions, ServiceError, Tag, to_api};
+use crate::{
+    IDEMPOTENCY_KEY, Preconditions, ServiceError, Tag, to_api,
+    topics::rows::{MAX_SKIPPED_MESSAGES, list_newest_first, topic_exists},
+};
+
+/// Maximum number of messages that the deletion of a topic visits in one commit.
+const MAX_DELETIONS_PER_COMMIT: usize = 1_000;
 
 /// A change of a topic.
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -31,9 +38,20 @@ pub enum TopicCommand {
     },
     /// Deletes a message.
     Delete,
-    /// Sets how many messages the topic keeps: see
-    /// [`set_retention`](crate::Service::set_retention).
-    SetRetention(Retention),
+    /// Sets how many messages the topic keeps, and for how long.
+    SetRetention {
+        /// The new limits: see [`check_retention`](crate::Service::check_retention).
+        retention: Retention,
+        /// True if the stored number of messages stays.
+        keeps_count: bool,
+        /// True if the stored age stays.
+        keeps_seconds: bool,
+    },
+    /// One step of [`delete_topic`](crate::Service::delete_topic).
+    DeleteTopic {
+        /// The key in the reply to the previous step.
+        before: Option<String>,
+    },
 }
 
 impl TopicCommand {
@@ -41,7 +59,8 @@ impl TopicCommand {
         match self {
             Self::Post { .. } => "topics post",
             Self::Delete => "topics delete",
-            Self::SetRetention(_) => "topics put",
+            Self::SetRetention { .. } => "topics put",
+            Self::DeleteTopic { .. } => "topics delete topic",
         }
     }
 
@@ -58,18 +77,72 @@ impl TopicCommand {
                 is_transient,
             } => post(id, draft, request, is_transient, writer).map(Reply::Message),
             Self::Delete => delete(id, preconditions, writer),
-            Self::SetRetention(retention) => {
-                let (topic, _settings) = read_topic_key(id.key()).ok_or_else(no_message)?;
-                let settings = |retention| to_api::topic_settings(retention, &topic);
+            Self::SetRetention {
+                mut retention,
+                keeps_count,
+                keeps_seconds,
+            } => {
+                let (topic, _) = read_topic_key(id.key()).ok_or_else(no_message)?;
+                let tag = topic_tag(&topic, writer)?;
+                let is_new = tag.is_none();
+                preconditions.check_write(|| Ok(tag))?;
                 writer.write(id, |edit| {
-                    let current = || Tag::from_json(&settings(Retention::read(edit.entity)));
-                    preconditions.check_write(|| current().map(Some))?;
+                    let stored = Retention::read(edit.entity);
+                    if keeps_count {
+                        retention.count = stored.count;
+                    }
+                    if keeps_seconds {
+                        retention.seconds = stored.seconds;
+                    }
+                    let settings = to_api::topic_settings(retention, &topic);
                     let cell = retention.put(edit.dot, edit.time);
-                    Ok((vec![cell], Reply::Topic(settings(retention))))
+                    Ok((vec![cell], Reply::Topic { settings, is_new }))
                 })
+            }
+            Self::DeleteTopic { before } => {
+                let (topic, _) = read_topic_key(id.key()).ok_or_else(no_message)?;
+                preconditions.check_write(|| topic_tag(&topic, writer))?;
+                delete_topic(&topic, before.as_deref(), writer)
             }
         }
     }
+}
+
+/// Returns the tag of the settings of a topic, or `None` if the topic does not exist.
+fn topic_tag(topic: &Topic, writer: &mut Writer<'_, '_>) -> Result<Option<Tag>, ServiceError> {
+    let mut budget = MAX_SKIPPED_MESSAGES;
+    if !topic_exists(writer.batch.rows(), topic, &mut budget)? {
+        return Ok(None);
+    }
+    let retention = Retention::read(&writer.entity(&topic.settings_id())?);
+    Tag::from_json(&to_api::topic_settings(retention, topic)).map(Some)
+}
+
+/// Deletes the messages below the key `before`, as many as fit in one commit, and at last the
+/// settings. It begins with the newest, so it comes to an end while clients go on posting.
+fn delete_topic(
+    topic: &Topic,
+    before: Option<&str>,
+    writer: &mut Writer<'_, '_>,
+) -> Result<Reply, ServiceError> {
+    let settings_id = topic.settings_id();
+    let mut messages = Vec::new();
+    list_newest_first(writer.batch.rows(), topic, before, &mut |id, _| {
+        if id != settings_id {
+            messages.push(id);
+        }
+        break_if(messages.len() == MAX_DELETIONS_PER_COMMIT)
+    })?;
+    for (count, id) in (1..).zip(messages) {
+        delete(&id, &Preconditions::default(), writer)?;
+        if count == MAX_DELETIONS_PER_COMMIT || writer.batch.check_space().is_err() {
+            return Ok(Reply::PartlyDeleted(id.key().to_owned()));
+        }
+    }
+    writer.write(&settings_id, |edit| {
+        let cells = Retention::remove(edit.entity, edit.dot, edit.time);
+        Ok((cells, Reply::Deleted))
+    })
 }
 
 /// Posts a message. If it has an idempotency key, writes the key's record first.
@@ -128,7 +201,9 @@ fn delete(
             .clone()
             .map(|draft| to_api::message(draft, &topic, message));
         preconditions.check_write(|| Ok(current.as_ref().map(message_tag)))?;
-        let draft = draft.ok_or_else(no_message)?;
+        let Some(draft) = draft else {
+            return Ok((Vec::new(), None));
+        };
         Ok((LwwMap::new(edit.entity).remove(edit.dot), draft.request))
     })?;
     if let Some(request) = request {

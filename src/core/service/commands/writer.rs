@@ -78,8 +78,6 @@ pub struct Writer<'a, 'w> {
     /// The sets that had too many members to be deleted, each with the number of those that have
     /// not expired.
     pub(super) large_sets: BTreeMap<SetKey, u64>,
-    /// The error for a deletion of expired data. Its write stays, because a renewal may arrive.
-    pub(super) not_found: Option<ServiceError>,
 }
 
 impl<'a, 'w> Writer<'a, 'w> {
@@ -98,7 +96,6 @@ impl<'a, 'w> Writer<'a, 'w> {
             is_in_transaction: false,
             cleared_members: 0,
             large_sets: BTreeMap::new(),
-            not_found: None,
         }
     }
 

@@ -262,10 +262,9 @@ pub(crate) fn change(
             (topic, TopicEntity::Message(id)) => {
                 MessageDraft::read(entity).map(|draft| json!(to_api::message(draft, &topic, id)))
             }
-            (topic, TopicEntity::Settings) => Some(json!(to_api::topic_settings(
-                Retention::read(entity),
-                &topic
-            ))),
+            (topic, TopicEntity::Settings) => entity
+                .is_visible()
+                .then(|| json!(to_api::topic_settings(Retention::read(entity), &topic))),
             (_, TopicEntity::Request) => return None,
         },
         Collection::Members

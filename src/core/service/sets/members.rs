@@ -11,6 +11,18 @@ use grapevine_store::{
     EntityRow, Range, Rows, StoreError, break_if, group_size, list_range, read_entity,
 };
 
+use crate::{ServiceError, Tag};
+
+/// Returns the tag of a set: a hash of its members and its deadline. An empty set has none.
+pub(crate) fn set_tag(state: &SetState) -> Option<Tag> {
+    let parts = [state.members_hash(), state.expires_ms().unwrap_or(0).into()];
+    (state.size() > 0).then(|| Tag::from_content(parts.map(u128::to_be_bytes).as_flattened()))
+}
+
+pub(crate) fn no_set() -> ServiceError {
+    ServiceError::NotFound("there is no set with this key".to_owned())
+}
+
 /// Returns the size and the deadlines of a set at `now_ms`.
 pub fn read_set(rows: &dyn Rows, set: &SetKey, now_ms: u64) -> Result<SetState, StoreError> {
     let id = set.id();

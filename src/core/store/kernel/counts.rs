@@ -30,8 +30,8 @@ impl WriteBatch<'_> {
             let row = self.get(Table::Sizes, &key)?;
             existed = row.is_some();
             let mut size = layout::parse_size_value(&row.unwrap_or_default());
-            size.remove(&old.generations);
-            size.add(generations);
+            size.remove(id.key(), &old.generations);
+            size.add(id.key(), generations);
             exists = !size.is_empty();
             self.put(Table::Sizes, key, layout::size_value(&size)?);
         }

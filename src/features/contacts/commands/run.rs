@@ -19,9 +19,9 @@ use super::{
     COMMAND_TAG, ContactCommand, ContactReply, ContactWriter, assign_stale_groups,
     command::ContactGroupChange,
     common::{EditResult, changed, check_contact, reply},
-    deleted, hide_deleted_groups,
+    hide_deleted_groups,
     merges::{OtherContact, run_merge, run_unmerge, undo_merge},
-    no_contact, no_photo, region, stamp,
+    no_contact, region, stamp,
 };
 use crate::search::has_rows;
 
@@ -131,7 +131,10 @@ impl ContactCommand {
             }),
             Self::Delete => writer.write(id, |edit| {
                 check_contact(id, edit, preconditions)?;
-                deleted(edit)
+                Ok((
+                    edits::delete(edit.entity, stamp(edit, None)),
+                    Reply::Deleted,
+                ))
             }),
             Self::Undo | Self::Restore => {
                 let is_undo = matches!(self, Self::Undo);
@@ -157,12 +160,17 @@ impl ContactCommand {
                 })
             }),
             Self::SetPhoto(photo) => writer.write(id, |edit| {
+                if !edit.entity.is_visible() {
+                    return Err(no_contact());
+                }
                 check_photo(preconditions, edit.entity)?;
                 set_photo(id, edit, &photo)
             }),
             Self::DeletePhoto => writer.write(id, |edit| {
                 check_photo(preconditions, edit.entity)?;
-                let cells = photo::remove(edit.entity, stamp(edit, region)).ok_or_else(no_photo)?;
+                let cells = photo::remove(edit.entity, stamp(edit, region))
+                    .filter(|_| edit.entity.is_visible())
+                    .unwrap_or_default();
                 Ok((cells, Reply::Deleted))
             }),
             Self::PutCardData(data) => writer.edit(id, preconditions, |edit, _| {
@@ -193,10 +201,10 @@ pub fn photo_tag(photo: &PhotoContent) -> Tag {
 }
 
 fn check_photo(preconditions: &Preconditions, entity: &Entity) -> Result<(), ServiceError> {
-    if !entity.is_visible() {
-        return Err(no_contact());
-    }
-    preconditions.check_write(|| Ok(photo::content(entity).as_ref().map(photo_tag)))
+    preconditions.check_write(|| {
+        let photo = photo::content(entity).filter(|_| entity.is_visible());
+        Ok(photo.as_ref().map(photo_tag))
+    })
 }
 
 fn create(

@@ -16,7 +16,7 @@ use crate::{ContactCommand, Contacts};
 ///
 /// It has the photos and the other vCard properties that no field holds. `grapevine dump` reads it.
 #[utoipa::path(
-    get, path = "/v1/contacts/{id}/card", tag = "contacts", operation_id = "getCardData",
+    get, path = "/v1/contacts/{id}/card", tag = "address book", operation_id = "getCardData",
     params(ContactPath, SessionTokenHeader),
     responses(
         (status = 200, description = "The card data", body = CardData),
@@ -38,7 +38,7 @@ pub(crate) async fn get(
 /// The fields of the contact stay, and so do a `name` and a `uid` that the card already has. The
 /// conditions refer to the contact. `grapevine load` writes it.
 #[utoipa::path(
-    put, path = "/v1/contacts/{id}/card", tag = "contacts", operation_id = "putCardData",
+    put, path = "/v1/contacts/{id}/card", tag = "address book", operation_id = "putCardData",
     params(ContactPath, ConditionalHeaders, SessionTokenHeader),
     request_body(
         content = CardData,

@@ -147,10 +147,7 @@ pub(crate) async fn patch(Path(id): Path<String>, mut request: ApiRequest) -> Ap
 #[utoipa::path(
     delete, path = "/v1/contacts/{id}", tag = "contacts", operation_id = "deleteContact",
     params(ContactPath, ConditionalHeaders, SessionTokenHeader),
-    responses(
-        (status = 204, description = "The contact is removed"),
-        (status = 404, description = "")
-    )
+    responses((status = 204, description = "The contact is removed"))
 )]
 pub(crate) async fn delete(Path(id): Path<String>, request: ApiRequest) -> ApiResult {
     change(request, &id, ContactCommand::Delete).await

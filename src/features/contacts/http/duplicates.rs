@@ -19,7 +19,7 @@ const DUPLICATES: ListKind = ListKind::Feature(0xf5);
 /// Contacts of a group share a name, a phone number or an e-mail address. A number or an address
 /// counts only if it is personal, or if the names fit each other.
 #[utoipa::path(
-    get, path = "/v1/contacts/duplicates", tag = "contacts", operation_id = "listDuplicates",
+    get, path = "/v1/contacts/duplicates", tag = "address book", operation_id = "listDuplicates",
     params(PageQuery, SessionTokenHeader),
     responses((status = 200, description = "A page of groups", body = Page<Duplicates>))
 )]

@@ -96,7 +96,7 @@ pub(crate) struct ExportQuery {
 /// The file has vCards or CSV, in the order of the contact ids. Imported data is exported
 /// completely.
 #[utoipa::path(
-    get, path = "/v1/contacts/export", tag = "contacts", operation_id = "exportContacts",
+    get, path = "/v1/contacts/export", tag = "address book", operation_id = "exportContacts",
     params(ExportQuery, SkipDamagedHeader, SessionTokenHeader),
     responses((
         status = 200, description = "The file, as a stream",

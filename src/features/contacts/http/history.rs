@@ -38,7 +38,7 @@ pub(crate) struct HistoryQuery {
 /// values of the fields. The settings `contact_history_versions` and `contact_history_age_s` limit
 /// it. The creation of the contact is not listed.
 #[utoipa::path(
-    get, path = "/v1/contacts/{id}/history", tag = "contacts", operation_id = "getContactHistory",
+    get, path = "/v1/contacts/{id}/history", tag = "address book", operation_id = "getContactHistory",
     params(ContactPath, HistoryQuery, SessionTokenHeader),
     responses(
         (
@@ -67,7 +67,7 @@ pub(crate) async fn history(
 /// of other nodes that this node has not seen. A second undo restores the change. The undo of a
 /// merge also restores the other contact.
 #[utoipa::path(
-    post, path = "/v1/contacts/{id}/undo", tag = "contacts", operation_id = "undoContact",
+    post, path = "/v1/contacts/{id}/undo", tag = "address book", operation_id = "undoContact",
     params(ContactPath, ConditionalHeaders, SessionTokenHeader),
     request_body(content = Option<Nothing>),
     responses(
@@ -85,7 +85,7 @@ pub(crate) async fn undo(Path(id): Path<String>, request: ApiRequest) -> ApiResu
 /// The contact comes back as it was when it was removed. This works on any node that still holds it
 /// or has its history.
 #[utoipa::path(
-    post, path = "/v1/contacts/{id}/restore", tag = "contacts", operation_id = "restoreContact",
+    post, path = "/v1/contacts/{id}/restore", tag = "address book", operation_id = "restoreContact",
     params(ContactPath, ConditionalHeaders, SessionTokenHeader),
     request_body(content = Option<Nothing>),
     responses(

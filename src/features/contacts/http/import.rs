@@ -56,7 +56,7 @@ pub(crate) struct ImportQuery {
 /// A second import of the same file changes nothing, on any node. With
 /// `Accept: application/x-ndjson`, the answer has one line for each card as soon as it is imported.
 #[utoipa::path(
-    post, path = "/v1/contacts/import", tag = "contacts", operation_id = "importContacts",
+    post, path = "/v1/contacts/import", tag = "address book", operation_id = "importContacts",
     params(ImportQuery, SessionTokenHeader),
     request_body(
         content(

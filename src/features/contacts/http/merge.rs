@@ -18,7 +18,7 @@ use crate::{ContactCommand, Contacts};
 ///
 /// The other contact is removed, on all nodes.
 #[utoipa::path(
-    post, path = "/v1/contacts/{id}/merge/{other}", tag = "contacts", operation_id = "mergeContact",
+    post, path = "/v1/contacts/{id}/merge/{other}", tag = "address book", operation_id = "mergeContact",
     params(
         ContactPath,
         (
@@ -54,7 +54,7 @@ pub(crate) async fn post(
 /// The other contact is restored. This contact loses the values that it got from the merge, unless
 /// somebody has changed them since. It works on every node, as long as deletions are remembered.
 #[utoipa::path(
-    delete, path = "/v1/contacts/{id}/merge/{other}", tag = "contacts",
+    post, path = "/v1/contacts/{id}/unmerge/{other}", tag = "address book",
     operation_id = "unmergeContact",
     params(
         ContactPath,
@@ -70,7 +70,7 @@ pub(crate) async fn post(
         (status = 404, description = "")
     )
 )]
-pub(crate) async fn delete(
+pub(crate) async fn unmerge(
     State(contacts): State<Arc<Contacts>>,
     Path((id, other)): Path<(String, String)>,
     request: ApiRequest,
@@ -98,7 +98,7 @@ pub(crate) struct PreviewQuery {
 ///
 /// The response is the contact as it would be after the merge. Nothing is changed.
 #[utoipa::path(
-    get, path = "/v1/contacts/{id}/merge", tag = "contacts", operation_id = "previewMerge",
+    get, path = "/v1/contacts/{id}/merge", tag = "address book", operation_id = "previewMerge",
     params(ContactPath, PreviewQuery, SessionTokenHeader),
     responses(
         (status = 200, description = "The contact after the merge", body = Contact),

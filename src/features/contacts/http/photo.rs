@@ -31,7 +31,7 @@ use crate::{ContactCommand, Contacts, photo_tag};
 /// An imported vCard may name a photo at another address. Then the answer is a problem with its
 /// `uri`; the node does not fetch it.
 #[utoipa::path(
-    get, path = "/v1/contacts/{id}/photo", tag = "contacts", operation_id = "getPhoto",
+    get, path = "/v1/contacts/{id}/photo", tag = "address book", operation_id = "getPhoto",
     params(ContactPath, ConditionalHeaders, SessionTokenHeader),
     responses(
         (
@@ -82,7 +82,7 @@ pub(crate) async fn get(
 /// drops the parameters of the media type. If two clients set a photo at the same time on different
 /// nodes, one photo is shown and the other is a conflict.
 #[utoipa::path(
-    put, path = "/v1/contacts/{id}/photo", tag = "contacts", operation_id = "putPhoto",
+    put, path = "/v1/contacts/{id}/photo", tag = "address book", operation_id = "putPhoto",
     params(ContactPath, ConditionalHeaders, SessionTokenHeader),
     request_body(
         content(("application/octet-stream", example = json!("GIF89a"))),
@@ -124,12 +124,9 @@ pub(crate) async fn put(Path(id): Path<String>, mut request: ApiRequest) -> ApiR
 ///
 /// If an imported vCard had several photos, all are removed.
 #[utoipa::path(
-    delete, path = "/v1/contacts/{id}/photo", tag = "contacts", operation_id = "deletePhoto",
+    delete, path = "/v1/contacts/{id}/photo", tag = "address book", operation_id = "deletePhoto",
     params(ContactPath, ConditionalHeaders, SessionTokenHeader),
-    responses(
-        (status = 204, description = "The photo is removed"),
-        (status = 404, description = "")
-    )
+    responses((status = 204, description = "The photo is removed"))
 )]
 pub(crate) async fn delete(Path(id): Path<String>, request: ApiRequest) -> ApiResult {
     change(request, &id, ContactCommand::DeletePhoto).await

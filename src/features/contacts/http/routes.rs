@@ -20,17 +20,17 @@ use grapevine_model::FeatureName;
 const TAGS: &[OperationTag] = &[
     OperationTag {
         name: "contacts",
-        description: "The address book",
-        before: "counters",
+        description: "People, whose fields merge one by one",
+        before: "conflicts",
     },
     OperationTag {
-        name: "conflicts",
-        description: "Conflicting values of contacts, and how to resolve them",
-        before: "counters",
+        name: "address book",
+        description: "Photos, import and export, duplicates, history and the trash",
+        before: "admin: cluster",
     },
 ];
 
-/// Returns the routes of `/v1/contacts`, `/v1/conflicts` and `/v1/trash`.
+/// Returns the routes of `/v1/contacts` and `/v1/trash`.
 pub fn routes(contacts: Arc<Contacts>) -> FeatureRoutes {
     let owner_feature = Some(FeatureName::Contacts);
     let read = Policy {
@@ -64,9 +64,8 @@ pub fn routes(contacts: Arc<Contacts>) -> FeatureRoutes {
         .route(read, routes!(trash::list))
         .route(write, routes!(trash::restore))
         .route(write, routes!(merge::post))
-        .route(write, routes!(merge::delete))
+        .route(write, routes!(merge::unmerge))
         .route(read, routes!(merge::preview))
-        .route(read, routes!(conflicts::list_all))
         .route(read, routes!(conflicts::list))
         .route(write, routes!(conflicts::choose))
         .route(write, routes!(conflicts::dismiss))

@@ -13,7 +13,7 @@ use crate::Contacts;
 
 /// Count the contacts, and list the groups
 #[utoipa::path(
-    get, path = "/v1/contacts/summary", tag = "contacts", operation_id = "getContactsSummary",
+    get, path = "/v1/contacts/summary", tag = "address book", operation_id = "getContactsSummary",
     params(SessionTokenHeader),
     responses((status = 200, description = "The counts", body = ContactsSummary))
 )]

@@ -48,7 +48,7 @@ pub(crate) struct TrashQuery {
 /// The latest deletion comes first. Every node has the same trash. An entry stays for as long as
 /// deletions are remembered.
 #[utoipa::path(
-    get, path = "/v1/trash", tag = "contacts", operation_id = "listTrash",
+    get, path = "/v1/trash", tag = "address book", operation_id = "listTrash",
     params(TrashQuery, SessionTokenHeader),
     responses((status = 200, description = "A page of the trash", body = TrashPage))
 )]
@@ -72,7 +72,7 @@ pub(crate) async fn list(
 /// They come back as they were, with photos and members. With `since`, one request restores at most
 /// 500: repeat it with `cursor` until `next` is null. Visible contacts stay unchanged.
 #[utoipa::path(
-    post, path = "/v1/trash/restore", tag = "contacts", operation_id = "restoreFromTrash",
+    post, path = "/v1/trash/restore", tag = "address book", operation_id = "restoreFromTrash",
     params(SessionTokenHeader),
     request_body(content = RestoreBody, example = json!({"since": "2025-06-01T12:00:00Z"})),
     responses(

@@ -10,11 +10,8 @@
 //! Resolving a conflict is an edit of the field that has seen all of its cells. So it resolves all
 //! conflicts of the field, on every node.
 
-use grapevine_crdt::raw::{
-    Cell, Dot, Entity, FieldCell, LwwMap, Rank, ReplicaId, Timestamp, Value,
-};
-use grapevine_model::short_hash;
-use serde::{Deserialize, Serialize};
+use grapevine_crdt::raw::{Cell, Dot, Entity, FieldCell, LwwMap, Timestamp, Value};
+pub use grapevine_model::conflict::{Conflict, ConflictPosition, Settlement, Version};
 use serde_json::{Value as Json, json};
 
 use super::{
@@ -26,48 +23,6 @@ use super::{
     photo::{view as photo, view::PHOTO},
     raw_property::{RAW_PREFIX, RawProperty},
 };
-
-/// One write to a field of a contact, as users see it.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Version {
-    /// The value, in the shape in which the contact shows it; null for a deletion.
-    pub value: Json,
-    /// Whether the write deleted the field.
-    pub deleted: bool,
-    /// The replica id of the writer.
-    pub replica: ReplicaId,
-    /// The name of the access token that made the write.
-    pub author: Option<String>,
-    /// The time of the write.
-    pub at: Timestamp,
-}
-
-/// A value that lost a merge although the winner's writer had not seen it, and the value that is
-/// shown instead.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Conflict {
-    /// The id of the conflict in its contact, the same on every node. It is lower-case hexadecimal.
-    pub id: String,
-    /// The position of the conflict in the list.
-    pub position: ConflictPosition,
-    /// The field of the contact, such as `note` or `phones`.
-    pub field: String,
-    /// The element of the field, if it has elements: the id of a phone, e-mail, web or postal
-    /// address, or the name of a group.
-    pub element: Option<String>,
-    /// The value that lost.
-    pub lost: Version,
-    /// The value that is shown.
-    pub winner: Version,
-}
-
-/// The position of a conflict among those of its contact: sorted by attribute, then the latest
-/// write first.
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-pub struct ConflictPosition {
-    attribute: String,
-    order: core::cmp::Reverse<(Rank, Dot)>,
-}
 
 /// Lists the conflicts of the contact that `entity` shows, sorted by position; none if it is
 /// hidden.
@@ -85,9 +40,9 @@ pub fn conflicts(entity: &Entity) -> Vec<Conflict> {
             continue;
         };
         let (api_field, element) = split_named(name, field.cells().filter_map(Cell::bytes));
-        let winner = Version::read(entity, name, field.winner());
+        let winner = read_version(entity, name, field.winner());
         for cell in field.conflicts() {
-            let lost = Version::read(entity, name, cell);
+            let lost = read_version(entity, name, cell);
             // A membership loses only to a removal, and only if somebody had added it.
             let membership = cell
                 .bytes()
@@ -97,10 +52,7 @@ pub fn conflicts(entity: &Entity) -> Vec<Conflict> {
             if lost.deleted || lost.value == winner.value || is_copy {
                 continue;
             }
-            let position = ConflictPosition {
-                attribute: name.to_owned(),
-                order: core::cmp::Reverse((cell.rank, cell.dot)),
-            };
+            let position = ConflictPosition::new(name, cell);
             found.push(Conflict {
                 id: position.id(),
                 position,
@@ -112,15 +64,6 @@ pub fn conflicts(entity: &Entity) -> Vec<Conflict> {
         }
     }
     found
-}
-
-/// How to resolve a conflict.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub enum Settlement {
-    /// Show the value that lost.
-    Choose,
-    /// Keep the value that is shown.
-    Dismiss,
 }
 
 /// Returns the cells of the write `dot` at `time` that resolves the conflict `id` and all others of
@@ -148,28 +91,15 @@ pub fn settle(
     })
 }
 
-impl ConflictPosition {
-    fn id(&self) -> String {
-        let (rank, dot) = self.order.0;
-        let mut bytes = dot.replica.as_bytes().to_vec();
-        bytes.extend_from_slice(&dot.seq.get().to_be_bytes());
-        bytes.extend_from_slice(&rank.get().to_be_bytes());
-        bytes.extend_from_slice(self.attribute.as_bytes());
-        format!("{:032x}", short_hash(&bytes))
-    }
-}
-
-impl Version {
-    fn read(entity: &Entity, attribute: &str, cell: &Cell) -> Self {
-        Self {
-            value: cell
-                .bytes()
-                .map_or(Json::Null, |bytes| json_value(attribute, bytes)),
-            deleted: cell.value == Value::Tombstone,
-            replica: cell.dot.replica,
-            author: author_of(entity, cell.dot),
-            at: cell.rank.time(),
-        }
+fn read_version(entity: &Entity, attribute: &str, cell: &Cell) -> Version {
+    Version {
+        value: cell
+            .bytes()
+            .map_or(Json::Null, |bytes| json_value(attribute, bytes)),
+        deleted: cell.value == Value::Tombstone,
+        replica: cell.dot.replica,
+        author: author_of(entity, cell.dot),
+        at: cell.rank.time(),
     }
 }
 

@@ -9,8 +9,8 @@ use grapevine_model::{
     set::{Member, SetKey},
 };
 use grapevine_service::{
-    Caller, KvCommand, MAX_PAGE_LIMIT, MapCommand, Page, PageRequest, Service, ServiceError,
-    Session, SetCommand, Write, Writes,
+    Caller, KvCommand, MAX_PAGE_LIMIT, MapCommand, Page, PageRequest, Preconditions, Service,
+    ServiceError, Session, SetCommand, Write, Writes,
 };
 
 /// Deletes the key-values, maps and sets that `caller` may change. That takes many commits.
@@ -37,7 +37,8 @@ async fn flush_collection(
         Some(limit) if limit.collection != collection => return Ok(()),
         Some(limit) if limit.is_exact && collection == Collection::Sets => {
             let set = SetKey::new(limit.prefix.trim_end_matches('\0'))?;
-            let deleted = service.delete_set(caller, Session::default(), set);
+            let deleted =
+                service.delete_set(caller, Session::default(), set, Preconditions::default());
             return deleted.await.map(drop);
         }
         Some(limit) if limit.is_exact => {
@@ -100,7 +101,7 @@ async fn delete_items(
         .into_iter()
         .try_for_each(|reply| match reply {
             // The map has expired, or the key is bound to a lease.
-            Ok(_) | Err(ServiceError::NotFound(_) | ServiceError::LeaseNotHeld { .. }) => Ok(()),
+            Ok(_) | Err(ServiceError::LeaseNotHeld { .. }) => Ok(()),
             Err(error) => Err(error),
         })
 }

@@ -1,7 +1,7 @@
 // The parts that every view is made of.
 
 import { GrapevineError } from "../../../../clients/javascript/src/error.js";
-import { throttle } from "../../../../clients/javascript/src/util.js";
+import { sleep, throttle } from "../../../../clients/javascript/src/util.js";
 import { changes, copy, mayWrite, viewOf } from "./data.js";
 import { formatAgo, formatTime, t } from "./texts.js";
 import { useCallback, useEffect, useRef, useState } from "./vendor/hooks.js";
@@ -12,6 +12,8 @@ export const html = htm.bind(h);
 
 /** Changes that arrive within this time lead to one new reading. */
 const SETTLE_MS = 50;
+/** A view can stay open this long after the route has changed. */
+const VIEW_CLOSE_MS = 500;
 /** The display time of a notification, without and with a button. */
 const [TOAST_MS, ACTION_TOAST_MS] = [7_000, 15_000];
 
@@ -103,6 +105,20 @@ export function Failure({ error }) {
   return error ? html`<p class="failure" role="alert">${describe(error)}</p>` : null;
 }
 
+/** Resolves when the view of the last deleted item has closed. @type {Promise<unknown> | undefined} */
+let deletion;
+
+/**
+ * Deletes the open item, and goes to its list. `useData` delays its reloads meanwhile, because the view would read the item again.
+ * @param {() => Promise<unknown>} remove
+ * @param {string} [view] The view of the list. Omit it if the route has already changed.
+ */
+export function deleteOpenItem(remove, view) {
+  const result = remove().then(() => view && go(view));
+  deletion = result.then(() => sleep(VIEW_CLOSE_MS)).catch(() => {});
+  return result;
+}
+
 /**
  * Loads data, and loads it again when `inputs` or the stored data change. Keeps the old data until the new is there.
  * @template T
@@ -124,9 +140,15 @@ export function useData(load, inputs, { everyMs, isLive = true } = {}) {
   }, inputs);
   useEffect(() => {
     reload();
-    const stop = isLive ? onChange(reload) : () => {};
+    let isOpen = true;
+    const reloadIfOpen = async () => {
+      await deletion;
+      if (isOpen) reload();
+    };
+    const stop = isLive ? onChange(reloadIfOpen) : () => {};
     const timer = everyMs ? setInterval(() => document.hidden || reload(), everyMs) : 0;
     return () => {
+      isOpen = false;
       lastRequestId.current++;
       clearInterval(timer);
       stop();

@@ -55,8 +55,7 @@ export const choose = (node, id) => request(node, `${CONTACT}/conflicts/${id}/ch
 export const readCounter = (node) => request(node, `counters/${KEYS.counter}`);
 
 /** @param {Node} node @param {number} by */
-export const count = (node, by) =>
-  request(node, `counters/${KEYS.counter}/${by > 0 ? "increment" : "decrement"}`, "POST", { by: Math.abs(by) });
+export const count = (node, by) => request(node, `counters/${KEYS.counter}/increment`, "POST", { by });
 
 /** @param {Node} node */
 export const readMessages = (node) => request(node, `topics/${KEYS.topic}/messages?order=newest&limit=3`);

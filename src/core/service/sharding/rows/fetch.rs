@@ -219,10 +219,10 @@ impl RowPageBuilder {
                 codec::encode(&entity).map(|bytes| self.add_and_stop_after(partition, key, &bytes));
             break_on_error(flow, &mut encoded)
         };
+        let listing = Listing::new(collection, prefix, after);
         if only_conflicting {
-            snapshot.list_conflicting(collection, after, &mut visit)?;
+            snapshot.list_conflicting(&listing, &mut visit)?;
         } else {
-            let listing = Listing::new(collection, prefix, after);
             snapshot.list(&listing, &mut visit)?;
         }
         Ok(encoded?)

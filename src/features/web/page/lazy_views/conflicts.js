@@ -13,7 +13,7 @@ export default function Conflicts() {
   return html`<h2>${t.conflicts.title}</h2>
     <${Failure} error=${error} />
     ${isEmpty ? html`<${Empty} title=${t.conflicts.empty} help=${t.conflicts.emptyHelp} />` : html`<p class="muted">${t.conflicts.help}</p>`}
-    ${data?.items.map((conflict) => html`<${OfContact} key=${conflict.contact + conflict.id} conflict=${conflict} isNamed changed=${reload} />`)}`;
+    ${data?.items.map((conflict) => html`<${OfContact} key=${conflict.key + conflict.id} conflict=${conflict} isNamed changed=${reload} />`)}`;
 }
 
 /** The conflicts of one contact. @param {{ id: string, changed: () => void }} properties */
@@ -32,7 +32,7 @@ export function ContactConflicts({ id, changed }) {
 
 /** @param {{ conflict: Conflict, isNamed?: boolean, changed: () => void }} properties */
 function OfContact({ conflict, isNamed, changed }) {
-  const { contact, field, id, shown: winner } = conflict;
+  const { key: contact, field, id, shown: winner } = conflict;
   const title = html`${isNamed && html`<a href=${link("contacts", "id", contact)}><${ContactName} id=${contact} /></a> · `}
     ${t.fields[/** @type {keyof typeof t.fields} */ (field)] ?? field}`;
   const settle = (/** @type {boolean} */ isOther) => grapevine.contacts[isOther ? "choose" : "dismiss"](contact, id);

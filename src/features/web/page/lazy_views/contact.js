@@ -2,7 +2,7 @@
 import { copy, edit, grapevine, mayWrite, readContact } from "../data.js";
 import { lazy } from "../lazy.js";
 import { t } from "../texts.js";
-import { Ago, ask, Empty, Failure, go, html, link, notify, useAction, useData } from "../ui.js";
+import { Ago, ask, deleteOpenItem, Empty, Failure, go, html, link, notify, useAction, useData } from "../ui.js";
 import { ContactConflicts } from "./conflicts.js";
 import { Details, occupation } from "./contact_details.js";
 import { Photo } from "./contact_photo.js";
@@ -31,7 +31,7 @@ export default function ContactView({ id, part, back }) {
     if (!(await ask(t.contacts.confirmDelete(contact.name), { help: t.contacts.confirmDeleteHelp, yes: t.common.delete })))
       return;
     location.hash = back;
-    await edit({ collection: "contacts", key: id, op: "remove" }, contact);
+    await deleteOpenItem(() => edit({ collection: "contacts", key: id, op: "remove" }, contact));
     const undo = () => grapevine.contacts.restore(id).then(() => go("contacts", "id", id));
     notify(t.contacts.deleted(contact.name), copy?.state.isOnline ? { label: t.common.undo, act: undo } : undefined);
   };

@@ -1,7 +1,7 @@
 // Counters: all of them with their values, and one to change.
 import { grapevine, list, mayWrite, now } from "../data.js";
 import { formatNumber, t } from "../texts.js";
-import { ask, Failure, go, html, useAction, useData } from "../ui.js";
+import { ask, deleteOpenItem, Failure, html, useAction, useData } from "../ui.js";
 import { Browser } from "./browser.js";
 import { CountButtons } from "./count_buttons.js";
 
@@ -19,7 +19,7 @@ export default function Counters({ route }) {
     );
   return html`<${Browser}
     ...${{ name: "counters", route, read, Item: CounterView }}
-    idOf=${(/** @type {Counter} */ counter) => counter.name}
+    idOf=${(/** @type {Counter} */ counter) => counter.key}
     detail=${(/** @type {Counter} */ counter) => formatNumber(counter.value)}
   />`;
 }
@@ -33,7 +33,7 @@ function CounterView({ name }) {
       name,
       (_, value) => value,
     );
-    return /** @type {Counter | undefined} */ (items.find((counter) => counter.name === name));
+    return /** @type {Counter | undefined} */ (items.find((counter) => counter.key === name));
   };
   const { data, error, reload } = useData(read, [name]);
   const { data: tallies } = useData(() => grapevine.counters.tallies(name), [name]);
@@ -49,8 +49,7 @@ function CounterView({ name }) {
   };
   const remove = async () => {
     if (!(await ask(t.counters.confirmDelete(name), { yes: t.common.delete }))) return;
-    await grapevine.counters.delete(name);
-    go("counters");
+    await deleteOpenItem(() => grapevine.counters.delete(name), "counters");
   };
   return html`<h2 class="mono">${name}</h2>
     <p class="big-value" aria-live="polite">${data || !error ? formatNumber(data?.value ?? 0) : "–"}</p>

@@ -2,7 +2,7 @@
 import { indentJson } from "../../../../../clients/javascript/src/util.js";
 import { grapevine, list, mayWrite, now, read, saveFile } from "../data.js";
 import { formatNumber, formatSize, t } from "../texts.js";
-import { Ago, ask, Failure, go, html, link, notify, useAction, useData } from "../ui.js";
+import { Ago, ask, deleteOpenItem, Failure, go, html, link, notify, useAction, useData } from "../ui.js";
 import { useUnsaved } from "../unsaved.js";
 import { useEffect, useRef, useState } from "../vendor/hooks.js";
 import { Browser } from "./browser.js";
@@ -76,8 +76,7 @@ function KeyView({ name }) {
   if (!isLoaded) return null;
   const remove = async () => {
     if (!(await ask(t.keys.confirmDelete(name), { yes: t.common.delete }))) return;
-    await now(() => grapevine.kv.delete(name), { collection: "kv", key: name, op: "delete" });
-    go("keys");
+    await deleteOpenItem(() => now(() => grapevine.kv.delete(name), { collection: "kv", key: name, op: "delete" }), "keys");
   };
   return html`<h2 class="mono">${name}</h2>
     <${Failure} error=${error ?? failure} />

@@ -2,7 +2,7 @@
 import { formatJson, readJson } from "../../../../../clients/javascript/src/util.js";
 import { edit, grapevine, list, mayWrite } from "../data.js";
 import { t } from "../texts.js";
-import { ask, Failure, go, html, IconButton, useAction, useData } from "../ui.js";
+import { ask, deleteOpenItem, Failure, html, IconButton, useAction, useData } from "../ui.js";
 import { useUnsaved } from "../unsaved.js";
 import { useEffect, useLayoutEffect, useRef, useState } from "../vendor/hooks.js";
 import { Browser } from "./browser.js";
@@ -45,8 +45,7 @@ function MapView({ name }) {
   );
   const remove = async () => {
     if (!(await ask(t.maps.confirmDelete(name), { yes: t.common.delete }))) return;
-    await edit({ collection: "maps", key: name, op: "remove" }, map);
-    go("maps");
+    await deleteOpenItem(() => edit({ collection: "maps", key: name, op: "remove" }, map), "maps");
   };
   return html`<h2 class="mono">${name}</h2>
     <${Failure} error=${error ?? failure} />
@@ -141,23 +140,20 @@ function NewField({ name, map }) {
 }
 
 /** @param {{ map: MapEntry }} properties */
-function MapConflicts({ map: { key, fields } }) {
+function MapConflicts({ map: { key } }) {
   const { data, reload } = useData(() => grapevine.maps.conflicts(key), [key]);
   if (!data?.items.length) return null;
-  const side = (/** @type {any} */ value, /** @type {string} */ at = "") => {
-    const deleted = value === null || value === undefined;
-    return { value: write(value), deleted, at };
-  };
+  const side = (/** @type {{ value: any }} */ version) => ({ ...version, value: write(version.value) });
   return html`<section class="conflicts" aria-label=${t.conflicts.title}>
     <p>${t.conflicts.help}</p>
     ${data.items.map(
-      ({ field, value, at }) =>
+      (conflict) =>
         html`<${Choice}
-          key=${field + at}
-          title=${html`<span class="mono">${field}</span>`}
-          winner=${side(fields[field])}
-          other=${side(value, at)}
-          settle=${(/** @type {boolean} */ isOther) => grapevine.maps.set(key, field, isOther ? value : fields[field])}
+          key=${conflict.id}
+          title=${html`<span class="mono">${conflict.field}</span>`}
+          winner=${side(conflict.shown)}
+          other=${side(conflict)}
+          settle=${(/** @type {boolean} */ isOther) => grapevine.maps[isOther ? "choose" : "dismiss"](key, conflict.id)}
           changed=${reload}
         />`,
     )}

@@ -1,7 +1,7 @@
 // Sets: members that every node can add and remove.
 import { grapevine, list, mayWrite, now, read } from "../data.js";
 import { formatNumber, t } from "../texts.js";
-import { ask, Failure, go, html, IconButton, useAction, useData } from "../ui.js";
+import { ask, deleteOpenItem, Failure, html, IconButton, useAction, useData } from "../ui.js";
 import { useUnsaved } from "../unsaved.js";
 import { useRef, useState } from "../vendor/hooks.js";
 import { Browser } from "./browser.js";
@@ -31,7 +31,9 @@ export default function Sets({ route }) {
 /** @param {string} name @param {number} count @returns {Promise<{ members: Member[], size: number }>} */
 function readSet(name, count) {
   const fromNode = async () => {
-    const { size } = await grapevine.sets.get(name);
+    // A new set does not exist yet, so a `get` would fail. The shortest key with this prefix is the first of the list.
+    const { items } = await grapevine.sets.list({ prefix: name, limit: 1 });
+    const size = items.find(({ key }) => key === name)?.size ?? 0;
     const members = [];
     for (let cursor = null, isFirst = true; members.length < count && (cursor || isFirst); isFirst = false) {
       const page = await grapevine.sets.members(name, { cursor, limit: STEP });
@@ -70,8 +72,7 @@ function SetView({ name }) {
     run(() => now(() => grapevine.sets.remove(name, member), { collection: "sets", key: name, op: "remove", member }));
   const clear = async () => {
     if (!(await ask(t.sets.confirmDelete(name), { yes: t.common.delete }))) return;
-    await grapevine.sets.delete(name);
-    go("sets");
+    await deleteOpenItem(() => grapevine.sets.delete(name), "sets");
   };
   return html`<h2 class="mono">${name}</h2>
     <p class="muted">${t.sets.members(data.size)}</p>

@@ -1,7 +1,7 @@
 // Topics: read live, and write.
-import { grapevine, mayWrite } from "../data.js";
+import { changes, grapevine, mayWrite } from "../data.js";
 import { t } from "../texts.js";
-import { Ago, ask, Empty, Failure, html, IconButton, useAction } from "../ui.js";
+import { Ago, ask, deleteOpenItem, Empty, Failure, html, IconButton, useAction } from "../ui.js";
 import { useUnsaved } from "../unsaved.js";
 import { useEffect, useLayoutEffect, useRef, useState } from "../vendor/hooks.js";
 import { Browser } from "./browser.js";
@@ -15,13 +15,11 @@ const MAX_MESSAGES = 5_000;
 
 /** @param {{ route: string[] }} properties */
 export default function Topics({ route }) {
-  const read = async (/** @type {string} */ prefix, /** @type {string | null} */ cursor) => {
-    const { items, next } = await grapevine.topics.list({ cursor, limit: 500 });
-    return { items: items.filter((item) => item.topic.startsWith(prefix)), next };
-  };
+  const read = (/** @type {string} */ prefix, /** @type {string | null} */ cursor) =>
+    grapevine.topics.list({ prefix, cursor, limit: 500 });
   return html`<${Browser}
     ...${{ name: "topics", route, read, Item: TopicView }}
-    idOf=${(/** @type {any} */ item) => item.topic}
+    idOf=${(/** @type {any} */ item) => item.key}
     detail=${() => ""}
   />`;
 }
@@ -70,12 +68,19 @@ function TopicView({ name: topic }) {
     await grapevine.topics.delete(topic, id);
     setMessages((old) => old.filter((message) => message.id !== id));
   };
+  const removeTopic = async () => {
+    if (!(await ask(t.topics.confirmDeleteTopic(topic), { yes: t.common.delete }))) return;
+    await deleteOpenItem(() => grapevine.topics.deleteTopic(topic), "topics");
+    // The local copy has no topics, so it does not tell the list about this change.
+    changes.dispatchEvent(new Event("change"));
+  };
   return html`<div class="topic">
     <header>
       <h2>${topic}</h2>
       <span class=${`connection ${isLive ? "online" : "waiting"}`} role="status"
         ><span class="dot"></span>${isLive ? t.topics.live : t.topics.connecting}</span
       >
+      ${mayWrite && html`<button type="button" class="danger" onClick=${() => run(removeTopic)}>${t.topics.deleteTopic}</button>`}
     </header>
     <div class="messages" ref=${end} onScroll=${scroll} tabindex="0" role="log" aria-label=${topic}>
       ${earlier && html`<button type="button" class="link" onClick=${() => run(() => read(earlier))}>${t.topics.earlier}</button>`}

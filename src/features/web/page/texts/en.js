@@ -347,6 +347,8 @@ export default {
     noMessagesHelp: "Write the first one below.",
     earlier: "Show earlier messages",
     confirmDelete: "Delete this message?",
+    deleteTopic: "Delete topic",
+    confirmDeleteTopic: (/** @type {string} */ key) => `Delete the topic ${key} with all its messages?`,
   },
   cluster: {
     agree: (/** @type {number} */ n) => (n === 1 ? "This node is alone." : `All ${n} nodes have the same data.`),

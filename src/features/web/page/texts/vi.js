@@ -345,6 +345,8 @@ export default {
     noMessagesHelp: "Hãy viết tin nhắn đầu tiên ở bên dưới.",
     earlier: "Xem các tin nhắn trước",
     confirmDelete: "Xóa tin nhắn này?",
+    deleteTopic: "Xóa chủ đề",
+    confirmDeleteTopic: (key) => `Xóa chủ đề ${key} cùng mọi tin nhắn?`,
   },
   cluster: {
     agree: (n) => (n === 1 ? "Nút này đang chạy một mình." : `Cả ${n} nút đều có cùng dữ liệu.`),

@@ -505,6 +505,35 @@ test("the members of a set are added and removed, also offline", async () => {
   await context.close();
 });
 
+test("an open item is deleted and leaves its list, and the page reads no missing item", async () => {
+  const key = "obsolete";
+  await grapevine.kv.put(key, "text");
+  await grapevine.counters.increment(key);
+  await grapevine.maps.put(key, { name: "text" });
+  await grapevine.sets.add(key, "ada");
+  await grapevine.topics.post(key, { author: "ada", body: "hello" });
+  const { page, context, errors } = await visit(browser, `${urls[0]}/#/sets/id/missing`);
+  await page.getByText("0 members").waitFor();
+  // The page learns of the change before it gets the response.
+  await page.route(`**/v1/kv/${key}`, async (route) => {
+    if (route.request().method() !== "DELETE") return route.continue();
+    const response = await route.fetch();
+    await page.getByRole("option").filter({ hasText: key }).waitFor({ state: "detached" });
+    await route.fulfill({ response });
+  });
+  for (const view of ["keys", "counters", "maps", "sets", "topics"]) {
+    await page.goto(`${urls[0]}/#/${view}/id/${key}`);
+    const row = page.getByRole("option").filter({ hasText: key });
+    await row.waitFor();
+    await page.getByRole("button", { name: view === "topics" ? "Delete topic" : "Delete", exact: true }).click();
+    await page.getByRole("dialog").getByRole("button", { name: "Delete" }).click();
+    await page.waitForURL(`${urls[0]}/#/${view}`);
+    await row.waitFor({ state: "detached" });
+  }
+  assert.deepEqual(errors, []);
+  await context.close();
+});
+
 test("a number under a key is counted", async () => {
   const { page, context, errors, show } = await visit(browser, urls[0]);
   await show("keys/id/stock");

@@ -1,22 +1,25 @@
-//! Finds the name of the node that made a write, for conflicts, histories and the trash.
+//! Finds the name of the node that made a write, for example for a conflict.
 
 use std::collections::BTreeMap;
 
 use grapevine_cluster::Member;
 use grapevine_crdt::raw::ReplicaId;
-use grapevine_service::{Service, ServiceError};
 use grapevine_store::has_store_mark;
 use uuid::Uuid;
 
+use crate::{Service, ServiceError};
+
 /// The members, by their current incarnations and by their stores.
-pub(super) struct NodeNames {
+#[derive(Debug)]
+pub struct NodeNames {
     current: BTreeMap<ReplicaId, String>,
     stores: BTreeMap<Uuid, Member>,
 }
 
 impl NodeNames {
     /// Returns `None` if the node is no longer a member.
-    pub(super) fn get(&self, replica: ReplicaId) -> Option<String> {
+    #[must_use]
+    pub fn get(&self, replica: ReplicaId) -> Option<String> {
         let name = self.current.get(&replica).or_else(|| {
             let mut members = self.stores.values();
             let member = members.find(|member| has_store_mark(replica, member.store_id))?;
@@ -25,7 +28,8 @@ impl NodeNames {
         name.cloned()
     }
 
-    pub(super) async fn read(service: &Service) -> Result<Self, ServiceError> {
+    /// Reads the members that this node knows now.
+    pub async fn read(service: &Service) -> Result<Self, ServiceError> {
         let members = service.cluster().members().await.into_iter();
         let mut current: BTreeMap<_, _> = members
             .map(|member| (member.replica, member.name))

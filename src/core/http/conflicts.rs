@@ -1,0 +1,164 @@
+//! `/v1/conflicts` and `/v1/maps/{key}/conflicts`: lists and settles conflicts.
+
+use grapevine_api::{Conflict, Nothing, Page};
+use grapevine_model::{EntityId, conflict::Settlement};
+use grapevine_service::{MapCommand, PageRequest};
+use serde::Deserialize;
+use utoipa::IntoParams;
+
+use crate::{
+    live::watch::read_filter,
+    maps::map_id,
+    openapi::describe::{ConditionalHeaders, FencingHeaders, MapPath, SessionTokenHeader},
+    request::{ApiRequest, ApiResult, Cursor, Limit, ListKind, PageQuery, Path, page},
+};
+
+#[derive(Deserialize, IntoParams)]
+#[serde(deny_unknown_fields)]
+#[into_params(parameter_in = Query)]
+pub(super) struct ConflictsQuery {
+    /// Only this collection. The list is empty if the collection keeps no conflicts.
+    #[param(
+        example = "maps",
+        pattern = "^(contacts|counters|kv|maps|sets|topics)$"
+    )]
+    collection: Option<String>,
+    /// Only the keys that begin with this text.
+    #[serde(default)]
+    #[param(example = "settings-")]
+    prefix: String,
+    /// The maximum number of items in a page; the default is 100.
+    #[serde(default)]
+    #[param(value_type = u16, example = 10, minimum = 1, maximum = 1000)]
+    limit: Limit,
+    /// The `next` of the previous page. Send it back unchanged.
+    #[serde(default)]
+    #[param(value_type = String, max_length = 4096)]
+    cursor: Cursor,
+}
+
+/// The conflict that a path names.
+#[derive(IntoParams)]
+#[into_params(parameter_in = Path)]
+#[allow(dead_code, reason = "it only describes a part of a path")]
+pub struct ConflictPath {
+    /// The `id` of the conflict, from the list of conflicts.
+    #[param(
+        example = "0a1b2c3d4e5f",
+        min_length = 1,
+        max_length = 64,
+        pattern = "^[0-9a-f]+$"
+    )]
+    conflict: String,
+}
+
+/// List all conflicts
+///
+/// A conflict is a value that lost a merge and that the writer of the winning value had not seen.
+/// The list is sorted by collection and key. It has only the keys that the access token allows.
+#[utoipa::path(
+    get, path = "/v1/conflicts", tag = "conflicts", operation_id = "listAllConflicts",
+    params(ConflictsQuery, SessionTokenHeader),
+    responses((status = 200, description = "A page", body = Page<Conflict>))
+)]
+pub(super) async fn list_all(request: ApiRequest<ConflictsQuery>) -> ApiResult {
+    let query = &request.query;
+    let filter = read_filter(query.collection.as_deref(), &query.prefix)?;
+    let page_request = PageRequest {
+        prefix: filter.prefix,
+        ..query.cursor.page(ListKind::Conflicts, query.limit.0)?
+    };
+    let conflicts = request.state.conflicts(
+        &request.caller,
+        &request.session,
+        filter.collection,
+        page_request,
+    );
+    page(ListKind::Conflicts, conflicts.await?)
+}
+
+/// Responds with a page of the conflicts of one item.
+pub async fn list_of_item(id: EntityId, request: ApiRequest<PageQuery>) -> ApiResult {
+    let page_request = request.query.page(ListKind::ItemConflicts)?;
+    let state = &request.state;
+    let conflicts = state.item_conflicts(&request.caller, &request.session, id, page_request);
+    page(ListKind::ItemConflicts, conflicts.await?)
+}
+
+/// List the conflicts of a map
+#[utoipa::path(
+    get, path = "/v1/maps/{key}/conflicts", tag = "conflicts", operation_id = "listMapConflicts",
+    params(MapPath, PageQuery, SessionTokenHeader),
+    responses(
+        (status = 200, description = "A page", body = Page<Conflict>),
+        (status = 404, description = "")
+    )
+)]
+pub(super) async fn list(Path(key): Path<String>, request: ApiRequest<PageQuery>) -> ApiResult {
+    list_of_item(map_id(key)?, request).await
+}
+
+/// Set a field of a map to the conflicting value
+///
+/// This settles all conflicts of the field.
+#[utoipa::path(
+    post, path = "/v1/maps/{key}/conflicts/{conflict}/choose", tag = "conflicts",
+    operation_id = "chooseMapConflict",
+    params(MapPath, ConflictPath, ConditionalHeaders, FencingHeaders, SessionTokenHeader),
+    request_body(content = Option<Nothing>),
+    responses(
+        (
+            status = 200, description = "The fields", body = Object,
+            headers(("Grapevine-Expires" = String))
+        ),
+        (
+            status = 404,
+            description = "The map has no such conflict, or the conflict is already settled"
+        )
+    )
+)]
+pub(super) async fn choose(
+    Path((key, conflict)): Path<(String, String)>,
+    request: ApiRequest,
+) -> ApiResult {
+    settle(request, key, conflict, Settlement::Choose).await
+}
+
+/// Dismiss a conflict of a map
+///
+/// The current value stays. This settles all conflicts of the field.
+#[utoipa::path(
+    post, path = "/v1/maps/{key}/conflicts/{conflict}/dismiss", tag = "conflicts",
+    operation_id = "dismissMapConflict",
+    params(MapPath, ConflictPath, ConditionalHeaders, FencingHeaders, SessionTokenHeader),
+    request_body(content = Option<Nothing>),
+    responses(
+        (
+            status = 200, description = "The fields", body = Object,
+            headers(("Grapevine-Expires" = String))
+        ),
+        (
+            status = 404,
+            description = "The map has no such conflict, or the conflict is already settled"
+        )
+    )
+)]
+pub(super) async fn dismiss(
+    Path((key, conflict)): Path<(String, String)>,
+    request: ApiRequest,
+) -> ApiResult {
+    settle(request, key, conflict, Settlement::Dismiss).await
+}
+
+async fn settle(
+    mut request: ApiRequest,
+    key: String,
+    conflict: String,
+    settlement: Settlement,
+) -> ApiResult {
+    let id = map_id(key)?;
+    let preconditions = request.preconditions()?;
+    let Nothing {} = request.json_or_default().await?;
+    let command = MapCommand::Settle(conflict, settlement);
+    request.write(id, command, preconditions).await
+}

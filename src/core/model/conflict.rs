@@ -1,0 +1,83 @@
+//! Conflicts in the form that all collections share. Each collection finds its own in its cells.
+
+use core::cmp::Reverse;
+
+use grapevine_crdt::raw::{Cell, Dot, Rank, ReplicaId, Timestamp};
+use serde::{Deserialize, Serialize};
+use serde_json::Value as Json;
+
+use crate::short_hash;
+
+/// One write to a field, as users see it.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Version {
+    /// The value, in the shape in which the item shows it; null for a deletion.
+    pub value: Json,
+    /// Whether the write deleted the field.
+    pub deleted: bool,
+    /// The replica id of the writer.
+    pub replica: ReplicaId,
+    /// The name of the access token that made the write.
+    pub author: Option<String>,
+    /// The time of the write.
+    pub at: Timestamp,
+}
+
+/// A value that lost a merge although the winner's writer had not seen it, and the value that is
+/// shown instead.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Conflict {
+    /// The id of the conflict in its item, the same on every node. It is lower-case hexadecimal.
+    pub id: String,
+    /// The position of the conflict in the list.
+    pub position: ConflictPosition,
+    /// The name of the field, as users see it.
+    pub field: String,
+    /// The element of the field, if it has elements, such as the id of an entry in a list.
+    pub element: Option<String>,
+    /// The value that lost.
+    pub lost: Version,
+    /// The value that is shown.
+    pub winner: Version,
+}
+
+/// The position of a conflict among those of its item: sorted by attribute, then the latest
+/// write first.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct ConflictPosition {
+    /// The name under which the collection stores the value.
+    pub attribute: String,
+    /// The write that lost.
+    pub order: Reverse<(Rank, Dot)>,
+}
+
+impl ConflictPosition {
+    /// The position of `cell`, which lost in `attribute`.
+    #[must_use]
+    pub fn new(attribute: &str, cell: &Cell) -> Self {
+        Self {
+            attribute: attribute.to_owned(),
+            order: Reverse((cell.rank, cell.dot)),
+        }
+    }
+
+    /// Returns the [id](Conflict::id) of the conflict at this position.
+    #[must_use]
+    pub fn id(&self) -> String {
+        let (rank, dot) = self.order.0;
+        let mut bytes = dot.replica.as_bytes().to_vec();
+        bytes.extend_from_slice(&dot.seq.get().to_be_bytes());
+        bytes.extend_from_slice(&rank.get().to_be_bytes());
+        bytes.extend_from_slice(self.attribute.as_bytes());
+        format!("{:032x}", short_hash(&bytes))
+    }
+}
+
+/// How to resolve a conflict.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Settlement {
+    /// Show the value that lost.
+    Choose,
+    /// Keep the value that is shown.
+    Dismiss,
+}

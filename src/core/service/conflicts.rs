@@ -1,0 +1,253 @@
+//! Lists conflicts: by collection, then by key, then by field, the latest write first.
+//!
+//! A cursor is a position in this order, so it stays valid when its conflict is settled.
+
+use std::{cmp::Reverse, ops::ControlFlow};
+
+use base64::{Engine as _, prelude::BASE64_URL_SAFE_NO_PAD};
+use grapevine_api::FieldVersion;
+use grapevine_crdt::raw::{Dot, Entity, Rank};
+use grapevine_model::{
+    Collection, EntityId,
+    conflict::{Conflict, ConflictPosition, Version},
+    map::Map,
+    rfc3339, short_hash,
+};
+use grapevine_store::Listing;
+use grapevine_util::codec;
+use serde::{Deserialize, Serialize};
+
+use crate::{
+    Caller, Features, NodeNames, Page, PageBuilder, PageRequest, Reader, Service, ServiceError,
+    Session, long_read, to_api,
+};
+
+/// Maximum number of bytes of a field's name in a cursor. The longest key and the longest name
+/// together would not fit a URL.
+const MAX_CURSOR_NAME_BYTES: usize = 256;
+
+impl Service {
+    /// Lists the conflicts that the client may see. Without `collection`, it lists those of all
+    /// collections that this node can read.
+    pub async fn conflicts(
+        &self,
+        caller: &Caller,
+        session: &Session,
+        collection: Option<Collection>,
+        request: PageRequest,
+    ) -> Result<Page, ServiceError> {
+        let collection = collection.or_else(|| caller.limit().map(|limit| limit.collection));
+        let after = request.after.as_deref().map(Cursor::decode).transpose()?;
+        let resumed = after.as_ref().map(|after| after.id.collection());
+        if let Some(collection) = collection {
+            caller.check_collection(collection)?;
+            self.features.require(collection)?;
+            if resumed.is_some_and(|resumed| resumed != collection) {
+                return Err(ServiceError::foreign_cursor());
+            }
+        }
+        let collections: Vec<_> = Collection::ALL
+            .into_iter()
+            .filter(|&listed| {
+                (listed == Collection::Maps || self.features.collection(listed).is_some())
+                    && collection.is_none_or(|collection| collection == listed)
+                    && resumed.is_none_or(|resumed| resumed <= listed)
+            })
+            .collect();
+        let reader = self.read(caller, session).await?;
+        let list = ConflictList::new(self, after).await?;
+        reader
+            .page(request.limit, move |reader| {
+                let mut page = PageBuilder::new(request.limit);
+                for &collection in &collections {
+                    let flow = list.scan(&mut page, reader, collection, &request.prefix)?;
+                    if flow.is_break() {
+                        break;
+                    }
+                }
+                page.finish()
+            })
+            .await
+    }
+
+    /// Lists the conflicts of one item, which must exist.
+    pub async fn item_conflicts(
+        &self,
+        caller: &Caller,
+        session: &Session,
+        id: EntityId,
+        request: PageRequest,
+    ) -> Result<Page, ServiceError> {
+        let after = request.after.as_deref().map(Cursor::decode).transpose()?;
+        if after.as_ref().is_some_and(|after| after.id != id) {
+            return Err(ServiceError::foreign_cursor());
+        }
+        let reader = self.read_entity(caller, session, &id).await?;
+        let list = ConflictList::new(self, after).await?;
+        long_read(move || {
+            let Some(conflicts) = list.read(&id, &reader.entity(&id)?, reader.now_ms) else {
+                let detail = format!("there is no such item in {}", id.collection());
+                return Err(ServiceError::NotFound(detail));
+            };
+            let mut page = PageBuilder::new(request.limit);
+            let _complete = list.add(&mut page, &id, conflicts);
+            page.finish()
+        })
+        .await
+    }
+}
+
+/// The conflicts after a cursor.
+struct ConflictList {
+    features: Features,
+    names: NodeNames,
+    after: Option<Cursor>,
+}
+
+impl ConflictList {
+    async fn new(service: &Service, after: Option<Cursor>) -> Result<Self, ServiceError> {
+        Ok(Self {
+            names: NodeNames::read(service).await?,
+            features: service.features.clone(),
+            after,
+        })
+    }
+
+    /// Returns the conflicts of a map, or of an item of a feature; `None` if it does not exist.
+    fn read(&self, id: &EntityId, entity: &Entity, now_ms: u64) -> Option<Vec<Conflict>> {
+        if id.collection() == Collection::Maps {
+            return Some(Map::read(entity, now_ms)?.describe_conflicts());
+        }
+        self.features.collection(id.collection())?.conflicts(entity)
+    }
+
+    /// Adds the conflicts of the keys with `prefix`. Breaks when the page is complete.
+    fn scan(
+        &self,
+        page: &mut PageBuilder,
+        reader: &Reader,
+        collection: Collection,
+        prefix: &str,
+    ) -> Result<ControlFlow<()>, ServiceError> {
+        let caller = &reader.caller;
+        let mut visit = |id: &EntityId, entity: &Entity| {
+            // A cursor can name any key.
+            if id.key().starts_with(prefix) && caller.may_see(id) {
+                let conflicts = self.read(id, entity, reader.now_ms);
+                self.add(page, id, conflicts.unwrap_or_default())?;
+                page.count(entity);
+            }
+            ControlFlow::Continue(())
+        };
+        if let Some(limit) = caller.limit().filter(|limit| limit.is_exact) {
+            let id = EntityId::new(collection, limit.prefix.as_str());
+            let id = id.map_err(|error| ServiceError::key("key", error))?;
+            return Ok(visit(&id, &reader.entity(&id)?));
+        }
+        let mut flow = ControlFlow::Continue(());
+        let Some(allowed) = caller.narrow(collection, prefix)? else {
+            return Ok(flow);
+        };
+        let after = self.after.as_ref();
+        let after = after.filter(|after| after.id.collection() == collection);
+        if let Some(after) = after.filter(|after| after.position != Position::End) {
+            flow = visit(&after.id, &reader.entity(&after.id)?);
+        }
+        if flow.is_continue() {
+            let listing = Listing::new(collection, &allowed, after.map(|after| after.id.key()));
+            reader.view.list_conflicting(&listing, &mut |id, entity| {
+                flow = visit(&id, &entity);
+                flow
+            })?;
+        }
+        Ok(flow)
+    }
+
+    /// Adds the conflicts of one item. Breaks when the page is complete.
+    fn add(
+        &self,
+        page: &mut PageBuilder,
+        id: &EntityId,
+        mut conflicts: Vec<Conflict>,
+    ) -> ControlFlow<()> {
+        let after = self.after.as_ref().filter(|after| after.id == *id);
+        conflicts.sort_by_cached_key(|conflict| Position::new(&conflict.position));
+        for conflict in conflicts {
+            let position = Position::new(&conflict.position);
+            if after.is_none_or(|after| after.position < position) {
+                let cursor = Cursor::encode(id, &position);
+                page.take(&cursor, || self.render(id, conflict).map(Some))?;
+            }
+        }
+        // The item counts as read, also if it has no conflict.
+        page.take(&Cursor::encode(id, &Position::End), || Ok(None))
+    }
+
+    fn render(&self, id: &EntityId, conflict: Conflict) -> Result<Vec<u8>, ServiceError> {
+        let field_version = |version: Version| FieldVersion {
+            value: version.value,
+            deleted: version.deleted,
+            replica: version.replica.to_string(),
+            node: self.names.get(version.replica),
+            author: version.author,
+            at: rfc3339(version.at),
+        };
+        to_api::json(&grapevine_api::Conflict {
+            id: conflict.id,
+            collection: id.collection().name().to_owned(),
+            key: id.key().to_owned(),
+            field: conflict.field,
+            element: conflict.element,
+            lost: field_version(conflict.lost),
+            shown: field_version(conflict.winner),
+        })
+    }
+}
+
+/// A position among the conflicts of one item, short enough for a cursor.
+#[derive(PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+enum Position {
+    At {
+        name_prefix: Vec<u8>,
+        /// Orders the long names that have the same prefix.
+        name_hash: [u8; 16],
+        order: Reverse<(Rank, Dot)>,
+    },
+    /// After all conflicts.
+    End,
+}
+
+impl Position {
+    fn new(position: &ConflictPosition) -> Self {
+        let name = position.attribute.as_bytes();
+        Self::At {
+            name_prefix: name[..name.len().min(MAX_CURSOR_NAME_BYTES)].to_vec(),
+            name_hash: short_hash(name).to_be_bytes(),
+            order: position.order,
+        }
+    }
+}
+
+/// The end of a page.
+struct Cursor {
+    id: EntityId,
+    position: Position,
+}
+
+impl Cursor {
+    fn encode(id: &EntityId, position: &Position) -> String {
+        let bytes = codec::encode(&(id.collection(), position))
+            .expect("a position is far smaller than the limit of the codec");
+        format!("{}:{}", BASE64_URL_SAFE_NO_PAD.encode(bytes), id.key())
+    }
+
+    fn decode(text: &str) -> Result<Self, ServiceError> {
+        let cursor = text.split_once(':').and_then(|(encoded, key)| {
+            let bytes = BASE64_URL_SAFE_NO_PAD.decode(encoded).ok()?;
+            let (collection, position): (Collection, Position) = codec::decode(&bytes).ok()?;
+            let id = EntityId::new(collection, key).ok()?;
+            Some(Self { id, position })
+        });
+        cursor.ok_or_else(ServiceError::foreign_cursor)
+    }
+}
