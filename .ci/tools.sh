@@ -1,4 +1,7 @@
+# shellcheck shell=bash
 # Shared by the scripts of this folder: how they get their tools.
+
+PATH=$PATH:/usr/sbin
 
 # Reports a check that cannot run. With CI=true, that is a failure.
 skipped() {
@@ -27,8 +30,28 @@ has() {
     }
 }
 
-# Creates a virtual environment for Python in a directory.
-create_venv() {
-    python3 -c 'import ensurepip' 2>/dev/null || install_packages python3-venv || return 1
-    python3 -m venv "$1"
+# use_python REQUIREMENTS: installs this file of tests/system in target/venv, and puts its programs on the PATH.
+use_python() {
+    if python3 -c 'import sys; sys.exit(sys.version_info < (3, 11))' &&
+        { python3 -c 'import ensurepip' 2>/dev/null || install_packages python3-venv; } &&
+        python3 -m venv target/venv &&
+        timeout 600 target/venv/bin/pip install --quiet --disable-pip-version-check -r "tests/system/$1"; then
+        PATH=$PWD/target/venv/bin:$PATH
+    else
+        skipped "Python 3.11 or the libraries in tests/system/$1 cannot be installed"
+        return 1
+    fi
+}
+
+# Succeeds if cargo-deny is there, or comes from conda-forge.
+has_cargo_deny() {
+    local prefix=$PWD/target/cargo-deny
+    PATH=$PATH:$prefix/bin
+    if ! command -v cargo-deny >/dev/null && command -v micromamba >/dev/null; then
+        timeout 180 micromamba create --quiet --yes --prefix "$prefix" -c conda-forge cargo-deny || true
+    fi
+    command -v cargo-deny >/dev/null || {
+        skipped "cargo-deny is missing (cargo install cargo-deny --locked, or conda-forge)"
+        return 1
+    }
 }

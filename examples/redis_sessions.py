@@ -1,6 +1,7 @@
-"""A web application that keeps its sessions in Grapevine, with a library that was written for Redis and knows nothing of Grapevine.
+"""A web application that keeps its sessions in Grapevine, with a library for Redis.
 
-It runs twice, each with its own node. A visitor who comes to the other one keeps the session. Start nodes with `grapevine dev`, and then:
+It runs twice, each with its own node. A visitor who comes to the other one keeps the session.
+Start nodes with `grapevine dev`, and then:
 
     pip install flask flask-session redis
     python examples/redis_sessions.py redis://localhost:7701 redis://localhost:7702

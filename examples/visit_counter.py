@@ -1,6 +1,7 @@
 """A visit counter for Flask: see docs/tutorials/visit-counter.md."""
 
 from flask import Flask
+
 from grapevine import Client
 
 app = Flask(__name__)

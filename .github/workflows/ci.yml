@@ -1,4 +1,4 @@
-# Every push and pull request runs .ci/run. The longer scripts run each night, and on request.
+# Every push and pull request runs .ci/run. The checks of .ci/nightly run each night, and on request.
 name: CI
 
 on:
@@ -49,40 +49,30 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        script:
+        check:
+          - advisories
           - balancer
           - carddav
-          - deb
-          - deny
-          - features
+          - cluster
+          - deploy
           - fuzz
-          - image
           - instructions
-          - laptop
+          - leases
           - libraries
           - nemesis
           - openapi
           - otlp
-          - packaging
           - seeds
           - sharding
           - soak
-          - upgrade
           - wipe
-        # Some scripts do not install these, and would skip their checks.
-        include:
-          - script: balancer
-            packages: nginx-light chromium fonts-liberation
-          - script: carddav
-            packages: syncevolution
     env:
       DEBIAN_FRONTEND: noninteractive
       DEB_INSTALL: 1
-      REQUIRE_ADVISORIES: 1
     steps:
       - uses: actions/checkout@v5
         with:
-          # .ci/upgrade builds an earlier revision.
+          # The upgrade tests build earlier revisions.
           fetch-depth: 0
       - uses: actions/setup-node@v5
         with:
@@ -92,33 +82,9 @@ jobs:
           git config --global --add safe.directory "$GITHUB_WORKSPACE"
           rustup component add clippy
           apt-get update -qq
-          apt-get install -qq --no-install-recommends iproute2 python3-venv ${{ matrix.packages }}
-      - if: matrix.script == 'deny'
+          apt-get install -qq --no-install-recommends iproute2 python3-venv
+      - if: matrix.check == 'advisories'
         run: cargo install cargo-deny --locked
-      - name: Install the fuzzer
-        if: matrix.script == 'fuzz'
-        run: |
-          rustup toolchain install nightly --profile minimal
-          cargo install cargo-fuzz --locked
-      - if: matrix.script != 'soak' && matrix.script != 'upgrade'
-        run: .ci/${{ matrix.script }}
-      - name: Soak a release build
-        if: matrix.script == 'soak'
-        run: |
-          cargo build --release --locked
-          .ci/soak target/release/grapevine
-      - name: Upgrade from the oldest release with a common protocol
-        if: matrix.script == 'upgrade'
-        run: |
-          # Before the tag exists, the first commit with its protocol stands for the release.
-          revision=$(git rev-parse --quiet --verify v0.4.0 ||
-            git log --no-renames --diff-filter=A --format=%H -- tests/data/protocol/14.txt | tail -1)
-          .ci/upgrade "$revision"
-      - name: Upgrade from 0.2.0 and 0.3.0 with a full stop
-        if: matrix.script == 'upgrade'
-        run: |
-          # They have no tags, so the commit that added the fixtures stands for each.
-          for release in 0.2.0 0.3.0; do
-            revision=$(git log --no-renames --diff-filter=A --format=%H -- "tests/data/releases/$release" | tail -1)
-            .ci/upgrade --full-stop "$revision"
-          done
+      - if: matrix.check == 'fuzz'
+        run: cargo install cargo-fuzz --locked
+      - run: .ci/nightly ${{ matrix.check }}

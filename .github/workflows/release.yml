@@ -33,7 +33,11 @@ jobs:
           apt-get install -qq --no-install-recommends build-essential debhelper python3
       - name: Build, with the author of the commit as the maintainer of the package
         run: DEBFULLNAME=$(git log -1 --format=%an) DEBEMAIL=$(git log -1 --format=%ae) deploy/release
-      - run: DEB_INSTALL=1 .ci/deb target/dist/*.deb
+      - shell: bash
+        run: |
+          source .ci/tools.sh
+          use_python requirements.txt
+          DEB_INSTALL=1 DEB_PACKAGE=$(realpath target/dist/*.deb) pytest tests/system/deploy/test_debian.py
       - uses: actions/upload-artifact@v4
         with:
           name: archives

@@ -18,7 +18,10 @@ jobs:
       - uses: taiki-e/install-action@v2
         with:
           tool: mdbook
-      - run: .ci/book
+      - run: |
+          source .ci/tools.sh
+          use_python requirements.txt
+          pytest tests/system/book
       - uses: actions/upload-pages-artifact@v4
         with:
           path: target/book

@@ -1,6 +1,6 @@
 //! This build opens the files of every release in `tests/data/releases`, and serves their clients.
 //!
-//! `.ci/fixtures` makes a release's folder. Its `checks.json` has requests with their expected
+//! `tests/system/record_fixtures.py` makes a release's folder. Its `checks.json` has requests with their expected
 //! responses. The clock of each node starts at the time of the recording, so nothing expires.
 
 use std::{
@@ -108,7 +108,7 @@ impl Fixture {
         let releases = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/data/releases");
         assert!(
             releases.join(env!("CARGO_PKG_VERSION")).exists(),
-            "record the files of this version with .ci/fixtures"
+            "record the files of this version with tests/system/record_fixtures.py"
         );
         let read = |release: PathBuf| {
             let folder = release.join(kind);

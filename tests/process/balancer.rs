@@ -2,7 +2,7 @@
 //! in flight on it may fail, a retry by the balancer takes effect once, and live events arrive
 //! without a delay.
 //!
-//! These tests need nginx, and one needs Chromium. `.ci/balancer` runs them.
+//! These tests need nginx, and one needs Chromium. `.ci/nightly balancer` runs them.
 
 mod browser;
 mod nginx;
@@ -47,7 +47,7 @@ struct Load {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "needs nginx; see .ci/balancer"]
+#[ignore = "needs nginx; see .ci/nightly balancer"]
 async fn a_node_that_dies_fails_only_the_requests_in_flight_on_it() {
     let directory = tempfile::tempdir().expect("a temporary directory can be made");
     let mut nodes = joined(directory.path(), &["one", "two", "three"]).await;
@@ -172,7 +172,7 @@ async fn wait_for_responses(load: &Load, target: u64) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "needs nginx; see .ci/balancer"]
+#[ignore = "needs nginx; see .ci/nightly balancer"]
 async fn live_events_go_on_through_nginx_when_a_node_dies() {
     let directory = tempfile::tempdir().expect("a temporary directory can be made");
     let mut nodes = joined(directory.path(), &["one", "two", "three"]).await;
@@ -253,7 +253,7 @@ async fn live_events_go_on_through_nginx_when_a_node_dies() {
 const ROLLING_RESTARTS: usize = 10;
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "needs nginx and Chromium; see .ci/balancer"]
+#[ignore = "needs nginx and Chromium; see .ci/nightly balancer"]
 async fn a_page_behind_an_nginx_with_default_settings_misses_nothing() {
     let directory = tempfile::tempdir().expect("a temporary directory can be made");
     let mut nodes = joined(directory.path(), &["one", "two", "three"]).await;

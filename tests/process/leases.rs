@@ -470,7 +470,7 @@ async fn a_fenced_write_through_a_node_that_has_just_restarted_keeps_all_earlier
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "measures times: see .ci/nemesis"]
+#[ignore = "measures times: see .ci/nightly leases"]
 async fn a_leader_that_hangs_stops_no_holder_with_a_ttl_of_10_s() {
     const TTL: Duration = Duration::from_secs(10);
     let directory = tempfile::tempdir().expect("a temporary directory can be made");

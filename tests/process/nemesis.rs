@@ -2,7 +2,7 @@
 //! acknowledged write is lost, no increment counts twice, no session reads older data than it
 //! wrote, and all nodes agree in the end.
 //!
-//! This test needs network namespaces and takes minutes: `.ci/nemesis` runs it. It checks the
+//! This test needs network namespaces and takes minutes: `.ci/nightly nemesis` runs it. It checks the
 //! histories of the clients, and the data on every node after the last fault. The tests of the
 //! checker run with the others.
 
@@ -64,7 +64,7 @@ async fn the_port_of_a_node() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "takes minutes and network namespaces: see .ci/nemesis"]
+#[ignore = "takes minutes and network namespaces: see .ci/nightly nemesis"]
 async fn a_bad_network_loses_no_acknowledged_write_and_the_nodes_agree_in_the_end() {
     let Some(isolation) = Isolation::find() else {
         eprintln!("SKIPPED: this machine allows no network namespaces (unshare, nsenter, ip)");

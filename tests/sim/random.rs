@@ -13,7 +13,7 @@ use std::{
 
 use crate::{fault::Fault, invariants::Observation, world::World};
 
-/// `.ci/seeds` runs many more each night.
+/// `.ci/nightly seeds` runs many more each night.
 const DEFAULT_SEEDS: u64 = 3;
 /// A long run prints its progress each time it has begun this many seeds.
 const SEEDS_PER_NOTE: u64 = 1_000;

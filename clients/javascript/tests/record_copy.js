@@ -1,4 +1,4 @@
-// Prints the database of a local copy with edits that wait, for `.ci/fixtures`.
+// Prints the database of a local copy with edits that wait, for `record_fixtures.py`.
 // Usage: node record_copy.js URL TOKEN
 import "fake-indexeddb/auto";
 import { Grapevine, LocalCopy } from "../src/client.js";

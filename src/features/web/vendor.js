@@ -21,7 +21,7 @@ for (const [name, path, types] of files) {
   if (!copyright) throw new Error(`the licence of ${home} has no copyright line`);
   const source = await readFile(`node_modules/${path}`, "utf8");
   const linked = source.replace(/\n\/\/# sourceMappingURL.*/, "").replaceAll('from"preact"', 'from"./preact.js"');
-  // deploy/notices reads the name and the version from this line.
+  // deploy/notices.py reads the name and the version from this line.
   const banner = `// ${home} ${version}, ${license}, ${copyright}`;
   await writeFile(`page/vendor/${name}.js`, `// @ts-nocheck\n${banner}\n// Made by web/vendor.js.\n${linked.trim()}\n`);
   await writeFile(`page/vendor/${name}.d.ts`, `${types}\n`);

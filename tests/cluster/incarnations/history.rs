@@ -1,4 +1,5 @@
-//! Gives a data directory the history of many starts, without making them. `benches/age` uses it too.
+//! Gives a data directory the history of many starts, without making them.
+//! `benches/system/age.py` uses it too.
 
 use std::{path::Path, sync::Arc};
 
@@ -106,7 +107,7 @@ async fn write_history(directory: &Path, starts: u64, crashes: u64) -> TestResul
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "benches/age runs it"]
+#[ignore = "benches/system/age.py runs it"]
 async fn write_a_history() -> TestResult {
     let Ok(directory) = std::env::var("HISTORY_DIRECTORY") else {
         return Ok(());

@@ -114,7 +114,7 @@ async fn of_two_groups_that_meet_one_stops_and_contested_leases_wait_for_their_h
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "waits until a silent connection ends: see .ci/nemesis"]
+#[ignore = "waits until a silent connection ends: see .ci/nightly leases"]
 async fn voters_that_were_wrongly_given_up_stop_when_they_return() {
     let sites = Sites::start(2, 1).await;
     let old = &sites.nodes[0];

@@ -1,5 +1,5 @@
 //! Leases work between cities, and when some links fail. The tests that measure times are ignored,
-//! because they need a machine that does little else: `.ci/nemesis` runs them.
+//! because they need a machine that does little else: `.ci/nightly leases` runs them.
 
 use std::time::{Duration, Instant};
 
@@ -91,7 +91,7 @@ async fn a_voter_without_a_link_to_the_leader_serves_through_another_one() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "measures times: see .ci/nemesis"]
+#[ignore = "measures times: see .ci/nightly leases"]
 async fn a_connected_majority_serves_within_5_s() {
     for round_trip_ms in [0, 110, 300] {
         let partial = leader_reaches_one_of_a_majority(round_trip_ms).await;
@@ -110,7 +110,7 @@ async fn a_connected_majority_serves_within_5_s() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "measures times: see .ci/nemesis"]
+#[ignore = "measures times: see .ci/nightly leases"]
 async fn a_follower_with_a_bad_link_does_not_prolong_the_lease_of_a_dead_holder() {
     let sites = Sites::start(3, 3).await;
     let order = sites.leader_first().await;

@@ -54,7 +54,7 @@ async fn hide_change_of(voters: usize) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "waits until a silent connection ends: see .ci/nemesis"]
+#[ignore = "waits until a silent connection ends: see .ci/nightly leases"]
 async fn anew_is_refused_while_a_silent_member_may_have_become_the_only_voter() {
     // With one voter, n2 has never been a voter.
     tokio::join!(hide_change_of(3), hide_change_of(1));

@@ -1,7 +1,7 @@
 //! Six nodes with two copies store more than the disk of any one of them. Under load, one joins,
 //! one leaves, and one is destroyed and replaced, while others are killed and cut off.
 //!
-//! This test needs mounts and network namespaces, and takes minutes: `.ci/sharding` runs it.
+//! This test needs mounts and network namespaces, and takes minutes: `.ci/nightly sharding` runs it.
 
 mod clients;
 mod fleet;
@@ -34,7 +34,7 @@ async fn unsharded_mib(parent: &Path, values_mib: usize) -> usize {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "takes minutes, mounts and network namespaces: see .ci/sharding"]
+#[ignore = "takes minutes, mounts and network namespaces: see .ci/nightly sharding"]
 async fn six_small_disks_keep_every_confirmed_write_while_nodes_come_and_go() {
     let directory = tempfile::tempdir().expect("a temporary directory can be made");
     let disk_mib = setting("SHARDING_DISK_MIB").unwrap_or(DEFAULT_DISK_MIB);

@@ -145,7 +145,7 @@ async fn a_new_node_relieves_one_whose_disk_is_full() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "takes minutes: see .ci/sharding"]
+#[ignore = "takes minutes: see .ci/nightly sharding"]
 async fn all_nodes_get_empty_disks_in_turn_under_load_and_no_request_fails() {
     let mut cluster = Cluster::start(&[""; 5], 3).await;
     let mut rounds = Vec::new();

@@ -60,7 +60,7 @@ async fn an_idle_cluster_notices_a_sick_disk_and_uses_the_other_replicas_until_i
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "takes minutes: see .ci/sharding"]
+#[ignore = "takes minutes: see .ci/nightly sharding"]
 async fn requests_succeed_five_seconds_after_each_fault_of_a_disk_and_count_once() {
     let cluster = Cluster::start(&[""; 5], 3).await;
     for fault in [Fault::Fails, Fault::Hangs, Fault::Full] {

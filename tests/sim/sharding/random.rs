@@ -12,7 +12,7 @@ use crate::{
     world::World,
 };
 
-/// `.ci/sharding` runs many more each night.
+/// `.ci/nightly sharding` runs many more each night.
 const DEFAULT_SEEDS: u64 = 1;
 
 /// The longest time in which all partitions must be on their owners once the faults are over.

@@ -78,7 +78,8 @@ class Transport:
         """Makes one attempt. `options` are those of httpx."""
         index %= len(self.nodes)
         node, session = self.nodes[index], self.sessions.current
-        params = {key: it for key, it in options.pop("params", {}).items() if it is not None}
+        query = options.pop("params", {})
+        params = {key: value for key, value in query.items() if value is not None}
         request = self.http.build_request(method, node + url, params=params or None, **options)
         if method != "GET" and not url.startswith(_SYSTEM_PATHS):
             request.headers.update(self.write_headers())

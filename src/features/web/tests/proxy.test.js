@@ -1,4 +1,4 @@
-// A node under the path /gv/ of nginx, with the settings in deploy/nginx. `.ci/balancer` runs this file.
+// A node under the path /gv/ of nginx, with the settings in deploy/nginx. `.ci/nightly balancer` runs this file.
 import assert from "node:assert/strict";
 import { execFileSync, spawn } from "node:child_process";
 import { chmod, readFile, writeFile } from "node:fs/promises";

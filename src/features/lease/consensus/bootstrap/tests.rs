@@ -429,7 +429,7 @@ fn the_model_finds_two_groups_if_a_lost_disk_counts_as_a_witness() {
 }
 
 #[test]
-#[ignore = "takes minutes: .ci/nemesis runs it"]
+#[ignore = "takes minutes: .ci/nightly leases runs it"]
 fn no_loss_of_a_node_hides_voters_unless_it_counts_as_a_witness() {
     for loss in [Loss::Disk, Loss::LeaseFile, Loss::Node] {
         for voters in EARLIER_VOTERS {
@@ -462,7 +462,7 @@ fn two_commands_never_leave_two_working_groups() {
 }
 
 #[test]
-#[ignore = "takes minutes: .ci/nemesis runs it"]
+#[ignore = "takes minutes: .ci/nightly leases runs it"]
 fn three_commands_never_leave_two_working_groups() {
     check(&[(&[0], false), (&[2], true), (&[2], true)]);
     check(&[(&[0, 1, 2], false), (&[1], false), (&[2], true)]);
@@ -481,7 +481,7 @@ fn the_model_finds_two_groups_if_nodes_forget_what_they_accepted() {
 }
 
 #[test]
-#[ignore = "takes minutes: .ci/nemesis runs it"]
+#[ignore = "takes minutes: .ci/nightly leases runs it"]
 fn the_model_finds_two_groups_if_a_bootstrap_can_overlook_a_change_of_the_voters() {
     for fault in [Fault::SkipsPreparation, Fault::IgnoresRevisions] {
         let model = Bootstrap {

@@ -1,2 +1,0 @@
-# The rules of Redocly for .ci/openapi.
-extends: [recommended]

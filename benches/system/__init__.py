@@ -1,0 +1,1 @@
+"""Benchmarks that run real nodes. benches/README.md lists them."""

@@ -1,0 +1,1 @@
+"""Compares Grapevine with other databases."""

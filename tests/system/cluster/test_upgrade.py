@@ -1,0 +1,250 @@
+"""Runs three nodes of an earlier version under load, and replaces them with the present build.
+
+No acknowledged write may be lost. No client may fail if it tries another node after a 503 or a
+broken connection.
+
+Each of these variables is the path of an old program, or a Git revision that the tests build:
+
+$UPGRADE_FROM    A version that has a protocol version in common with this build. The default is
+                 the oldest such release.
+$FULL_STOP_FROM  A version that has none. The defaults are 0.2.0 and 0.3.0.
+
+The defaults need the whole Git history.
+"""
+
+import contextlib
+import http.client
+import itertools
+import os
+import re
+import shutil
+import threading
+import time
+from concurrent.futures import ThreadPoolExecutor
+from pathlib import Path
+
+import pytest
+
+from support.nodes import BOOK, ENVIRONMENT, Cluster, new_secret, sync_report
+from support.sandbox import shell, until
+from support.tools import BUILD_TIMEOUT_S, ROOT, TARGET, run
+
+pytestmark = [pytest.mark.slow, pytest.mark.timeout(BUILD_TIMEOUT_S)]
+
+UPGRADE_FROM = os.environ.get("UPGRADE_FROM", "v0.4.0").split()
+FULL_STOP_FROM = os.environ.get("FULL_STOP_FROM", "v0.2.0 v0.3.0").split()
+# If a release has no tag, the commit that added this path stands for the release.
+RELEASE_PATHS = {
+    "v0.2.0": "tests/data/releases/0.2.0",
+    "v0.3.0": "tests/data/releases/0.3.0",
+    "v0.4.0": "tests/data/protocol/14.txt",
+}
+NAMES = ["ann", "bob", "eve"]
+# Each client makes this many rounds with each mix of versions, and while each node is down.
+ROUNDS_PER_STEP = 10
+# Leases need a new leader when theirs stops.
+RETRY_FOR_S = 20
+REFUSAL = re.compile(r"it speaks protocol versions .+, this node .+; upgrade the older node")
+
+
+def find_commit(revision):
+    result = run("git", "rev-parse", "--verify", f"{revision}^{{commit}}", check=False)
+    if result.returncode == 0:
+        return result.stdout.strip()
+    assert revision in RELEASE_PATHS, f"{revision} is neither a program nor a revision"
+    additions = ["--no-renames", "--diff-filter=A", "--format=%H"]
+    return run("git", "log", *additions, "--", RELEASE_PATHS[revision]).stdout.split()[-1]
+
+
+def build(commit):
+    """Returns the program of a commit. It stays in target/upgrade for the next run."""
+    # With an example, dependencies have the features of the tests, so they are not built again.
+    command = "cargo build --locked --workspace --bin grapevine --example seed_join"
+    folder = TARGET / "upgrade"
+    program = folder / f"grapevine-{commit}"
+    source = folder / "source"
+    if not program.exists():
+        shutil.rmtree(source, ignore_errors=True)
+        source.mkdir(parents=True)
+        shell(f"git archive {commit} | tar -xm -C '{source}'", cwd=ROOT)
+        # Cargo 1.91 and later share the dependencies through the build directory. A wrapper gives
+        # our own crates other file names, so those of the two trees never mix.
+        shared = {"CARGO_BUILD_BUILD_DIR": str(TARGET), "RUSTC_WORKSPACE_WRAPPER": "/usr/bin/env"}
+        shell(command, cwd=source, env=os.environ | shared | {"CARGO_TARGET_DIR": str(folder)})
+        shutil.copy(folder / "debug/grapevine", program)
+    return program
+
+
+@pytest.fixture(params=[None, 2], ids=["replicated", "sharded"])
+def old_cluster(request, origin, tmp_path):
+    """A running cluster of the program or revision `origin`, for each replication factor."""
+    program = Path(origin).resolve() if Path(origin).is_file() else build(find_commit(origin))
+    secret = new_secret(program, tmp_path / "secret")
+    with Cluster(tmp_path / "upgrade", NAMES, secret) as cluster:
+        cluster.start(program, NAMES, request.param)
+        yield cluster
+        cluster.print_logs()
+
+
+class Client:
+    """One session. Each request goes to the next node."""
+
+    def __init__(self, cluster, name):
+        self.name = name
+        self.nodes = itertools.cycle(cluster.nodes)
+        self.session = {}
+        self.rounds = self.retries = self.longest_s = self.fencing_token = 0
+
+    def call(self, method, path, body=None, headers=None):
+        began = time.monotonic()
+        while True:
+            try:
+                response = next(self.nodes).send(method, path, body, self.session | (headers or {}))
+                if response.status != 503:
+                    break
+                problem = response.body
+            except (OSError, http.client.HTTPException) as error:
+                problem = error
+            assert time.monotonic() - began < RETRY_FOR_S, f"{method} {path}: {problem}"
+            self.retries += 1
+            time.sleep(0.02)
+        assert response.status < 300, f"{method} {path}: {response.body}"
+        self.longest_s = max(self.longest_s, time.monotonic() - began)
+        if token := response.headers["Grapevine-Token"]:
+            self.session = {"Grapevine-Token": token}
+        return response
+
+    def counter(self, number):
+        """A counter remembers a limited number of idempotency keys."""
+        return f"{self.name}-{number // 500}"
+
+    def run(self, stopping):
+        while not stopping.is_set():
+            key = f"{self.name}-{self.rounds}"
+            once = {"Idempotency-Key": key}
+            self.call("PUT", f"/v1/kv/{key}", key, {"Content-Type": "text/plain"})
+            assert self.call("GET", f"/v1/kv/{key}").body.decode() == key
+            self.call("PUT", f"/v1/contacts/{key}", {"name": key})
+            self.call("PATCH", f"/v1/maps/{key}", {"key": key})
+            self.call("POST", f"/v1/sets/{key}/add", {"members": [key]})
+            self.call("POST", f"/v1/counters/{self.counter(self.rounds)}/increment", None, once)
+            message = {"author": self.name, "body": key}
+            self.call("POST", f"/v1/topics/{self.counter(self.rounds)}/messages", message, once)
+            lease = self.call("POST", f"/v1/leases/{key}/acquire", {"holder": self.name}, once)
+            assert lease.json()["token"] > self.fencing_token, "fencing tokens must grow"
+            self.fencing_token = lease.json()["token"]
+            self.rounds += 1
+
+    def verify(self, node, changes, cards):
+        """Checks that `node` has each write exactly once, and has reported it as a change."""
+        keys = [f"{self.name}-{number}" for number in range(self.rounds)]
+        for key in keys:
+            assert changes["kv", key]["text"] == changes["contacts", key]["name"] == key
+            assert changes["sets", key]["member"] == key
+            assert node.call("GET", f"/v1/maps/{key}").json() == {"key": key}
+            assert f"{BOOK}~{key}.vcf" in cards
+        for name, numbers in itertools.groupby(range(self.rounds), self.counter):
+            posted = [keys[number] for number in numbers]
+            assert changes["counters", name]["value"] == len(posted)
+            messages = node.call("GET", f"/v1/topics/{name}/messages?limit=1000").json()["items"]
+            assert [message["body"] for message in messages] == posted
+
+
+@contextlib.contextmanager
+def load(clients):
+    """Runs the clients. Yields a function that waits until each has made some more rounds."""
+    stopping = threading.Event()
+    with ThreadPoolExecutor(len(clients)) as pool:
+        running = [pool.submit(client.run, stopping) for client in clients]
+
+        def let_clients_work():
+            goals = [(client, client.rounds + ROUNDS_PER_STEP) for client in clients]
+
+            def is_done():
+                has_failed = any(future.done() for future in running)
+                return has_failed or all(client.rounds >= goal for client, goal in goals)
+
+            until("the clients", is_done)
+
+        try:
+            yield let_clients_work
+        finally:
+            stopping.set()
+        for future in running:
+            future.result()
+
+
+def replace_under_load(cluster, clients, program):
+    with load(clients) as let_clients_work:
+        let_clients_work()
+        for node in cluster.nodes:
+            node.stop()
+            let_clients_work()
+            cluster.start_node(node, program)
+            let_clients_work()
+
+
+def wait_for_refusal(node):
+    until(
+        f"a refusal in the status of {node.name}",
+        lambda: REFUSAL.search(str(node.status()["refused"])),
+    )
+    until(f"a refusal in the log of {node.name}", lambda: REFUSAL.search(node.log.read_text()))
+
+
+def replace_with_full_stop(cluster, clients, program):
+    with load(clients) as let_clients_work:
+        let_clients_work()
+    # An operator who has not read the changelog begins with one node.
+    first = cluster.nodes[0]
+    first.stop()
+    first.program = program
+    first.start(env=ENVIRONMENT)
+    for node in cluster.nodes:
+        wait_for_refusal(node)
+
+    for node in cluster.nodes:
+        node.stop()
+    for node in cluster.nodes:
+        node.program = program
+        node.start(env=ENVIRONMENT)
+    for node in cluster.nodes:
+        node.wait_until_ready()
+    with load(clients) as let_clients_work:
+        let_clients_work()
+
+
+def check_upgrade(cluster, program, replace):
+    """Calls `replace`, and checks that all writes, sessions and positions are still valid."""
+    first = cluster.nodes[0]
+    written = first.call("PUT", "/v1/kv/before", "old")
+    session = {"Grapevine-Token": written.headers["Grapevine-Token"]}
+    _, position = first.changes()
+    sync_token = first.call("REPORT", BOOK, sync_report("")).sync_token()
+    clients = [Client(cluster, f"client{number}") for number in range(4)]
+    replace(cluster, clients, program)
+    cluster.converge()
+    for node in cluster.nodes:
+        assert node.call("GET", "/v1/kv/before", None, session).body == b"old"
+        changes = {
+            (change["collection"], change["key"]): change["value"]
+            for change in node.changes(position)[0]
+        }
+        cards = node.call("REPORT", BOOK, sync_report(sync_token)).body.decode()
+        for client in clients:
+            client.verify(node, changes, cards)
+    print(
+        f"{sum(client.rounds for client in clients)} rounds of 7 writes, "
+        f"{sum(client.retries for client in clients)} retries, "
+        f"longest request {max(client.longest_s for client in clients):.1f} s"
+    )
+
+
+@pytest.mark.parametrize("origin", UPGRADE_FROM)
+def test_a_rolling_upgrade_loses_no_write_and_fails_no_client(program, old_cluster):
+    check_upgrade(old_cluster, program, replace_under_load)
+
+
+@pytest.mark.parametrize("origin", FULL_STOP_FROM)
+def test_incompatible_nodes_refuse_each_other_and_a_full_stop_loses_no_write(program, old_cluster):
+    check_upgrade(old_cluster, program, replace_with_full_stop)

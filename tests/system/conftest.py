@@ -1,0 +1,76 @@
+"""The fixtures that all system tests share.
+
+$GRAPEVINE names the program under test. Without it, the tests make a debug build.
+"""
+
+import os
+import shutil
+from pathlib import Path
+
+import pytest
+
+from support.nodes import ENVIRONMENT, Cluster, Node, new_secret
+from support.sandbox import until
+from support.tools import TARGET, run, skip
+
+
+def pytest_runtest_setup(item):
+    if item.get_closest_marker("needs_root") and not can_create_namespaces():
+        skip("this test needs root and Linux namespaces")
+
+
+def can_create_namespaces():
+    if os.geteuid() != 0 or not shutil.which("unshare"):
+        return False
+    namespaces = ["--net", "--mount", "--pid", "--fork", "--mount-proc"]
+    return run("unshare", *namespaces, "true", check=False).returncode == 0
+
+
+@pytest.fixture(scope="session")
+def program():
+    """The absolute path of `grapevine`."""
+    if path := os.environ.get("GRAPEVINE"):
+        return Path(path).resolve()
+    run("cargo", "build", "--locked", "--bin", "grapevine")
+    return TARGET / "debug/grapevine"
+
+
+@pytest.fixture
+def secret(program, tmp_path):
+    """The path of a new cluster secret."""
+    return new_secret(program, tmp_path / "secret")
+
+
+@pytest.fixture
+def start_node(program, tmp_path):
+    """A function that starts a `Node` with a name and settings, and waits until it is ready."""
+    nodes = []
+
+    def start(name, **settings):
+        node = Node(program, tmp_path, name, **settings)
+        nodes.append(node)
+        node.start(env=ENVIRONMENT)
+        until(f"{name} to be ready", lambda: node.send("GET", "/readyz").status == 200)
+        return node
+
+    yield start
+    for node in nodes:
+        node.kill()
+        # pytest shows this only if the test failed.
+        print(f"--- {node.name}\n{node.log.read_text()[-3000:]}")
+
+
+@pytest.fixture
+def node(start_node):
+    """A single node that needs no access token."""
+    return start_node("one")
+
+
+@pytest.fixture
+def cluster(program, secret, tmp_path):
+    """A running `Cluster` of three voters, with an admin token."""
+    names = ["one", "two", "three"]
+    with Cluster(tmp_path / "cluster", names, secret) as cluster:
+        cluster.start(program, names)
+        yield cluster
+        cluster.print_logs()

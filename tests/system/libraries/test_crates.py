@@ -1,0 +1,88 @@
+"""Makes the packages for crates.io, and checks that they work without the repository.
+
+The tests publish nothing. `-k "not builds"` leaves out the two that compile.
+"""
+
+import os
+import re
+import shutil
+import tarfile
+import tempfile
+import tomllib
+
+import pytest
+
+from support.tools import BUILD_TIMEOUT_S, ROOT, run
+
+pytestmark = [pytest.mark.slow, pytest.mark.timeout(BUILD_TIMEOUT_S)]
+
+PACKAGE = ["package", "--workspace", "--locked", "--allow-dirty"]
+
+
+@pytest.fixture(scope="module")
+def target():
+    """A new target directory.
+
+    Cargo assumes that a version of a packaged crate never changes. In the directory of an earlier
+    run, it would build each package against the inner crates of that run.
+    """
+    with tempfile.TemporaryDirectory() as directory:
+        yield directory
+
+
+@pytest.fixture(scope="module")
+def crates(tmp_path_factory):
+    """The path of each package, by the name of its crate."""
+    directory = tmp_path_factory.mktemp("crates")
+    cargo(*PACKAGE, "--no-verify", "--target-dir", directory)
+    paths = list(directory.glob("package/*.crate"))
+    assert paths
+    return {re.sub(r"-\d.*", "", path.name): path for path in paths}
+
+
+def cargo(*arguments):
+    # The inner packages do not have the profiles of the workspace.
+    profile = {"CARGO_PROFILE_DEV_DEBUG": "false", "CARGO_INCREMENTAL": "0"}
+    run("cargo", *arguments, env=os.environ | profile)
+
+
+def read(crate, path):
+    """Returns the text of a file in a package."""
+    with tarfile.open(crate) as archive:
+        return archive.extractfile(f"{crate.stem}/{path}").read().decode()
+
+
+@pytest.mark.parametrize(
+    ("name", "path"),
+    [
+        ("grapevine-web", "page/index.html"),
+        ("grapevine-javascript", "src/client.js"),
+        ("grapevine", "LICENSE-APACHE"),
+        ("grapevine", "LICENSE-MIT"),
+    ],
+)
+def test_the_package_contains(crates, name, path):
+    assert read(crates[name], path)
+
+
+def test_each_package_declares_our_licence(crates):
+    for name, crate in crates.items():
+        manifest = tomllib.loads(read(crate, "Cargo.toml"))
+        assert manifest["package"].get("license") == "MIT OR Apache-2.0", name
+
+
+def test_each_vendored_script_has_its_copyright_line(crates):
+    scripts = list(ROOT.glob("src/features/web/page/vendor/*.js"))
+    assert scripts
+    for script in scripts:
+        source = read(crates["grapevine-web"], f"page/vendor/{script.name}")
+        assert re.search(r"(?m)^// .*, Copyright ", source), f"make {script.name} with vendor.js"
+
+
+def test_a_consumer_outside_the_workspace_builds_and_runs(target):
+    shutil.copy(ROOT / "Cargo.lock", ROOT / "tests/consumer")
+    cargo("run", "--manifest-path", "tests/consumer/Cargo.toml", "--target-dir", target)
+
+
+def test_each_package_builds_without_the_repository(target):
+    cargo(*PACKAGE, "--target-dir", target)

@@ -1,0 +1,2 @@
+# The rules of Redocly for test_description.py.
+extends: [recommended]

@@ -1,0 +1,198 @@
+"""The Python client against real nodes."""
+
+import re
+import socket
+import time
+from concurrent.futures import ThreadPoolExecutor
+from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
+from threading import Event, Thread
+
+import httpx
+import pytest
+
+from grapevine import Client, GrapevineError, LeaseLost
+from support.nodes import DevCluster
+from support.tools import ROOT
+
+pytestmark = pytest.mark.timeout(120, func_only=True)
+
+
+@pytest.fixture(scope="module")
+def dev(program, tmp_path_factory):
+    with DevCluster(program, tmp_path_factory.mktemp("dev"), 3, "--token-wait-ms=200") as dev:
+        yield dev
+
+
+@pytest.fixture
+def nodes(dev):
+    return dev.http_urls
+
+
+@pytest.fixture
+def control(dev):
+    """A function that cuts off or stops a node until the test ends."""
+    undo = []
+
+    def control(action, name):
+        dev.control(action, name)
+        undo.append(({"cut": "heal", "stop": "start"}[action], name))
+
+    yield control
+    for action, name in undo:
+        dev.control(action, name)
+    dev.converge()
+
+
+@pytest.fixture
+def client(nodes):
+    with Client(*nodes) as client:
+        yield client
+
+
+@pytest.fixture
+def proxy(nodes):
+    """The first node under the path /gv. Its `mode` can `drop` responses, or `hang`."""
+
+    class Handler(BaseHTTPRequestHandler):
+        def forward(self):
+            if server.mode == "hang":
+                return server.resume.wait()
+            if not self.path.startswith("/gv/"):
+                return self.send_error(404)
+            body = self.rfile.read(int(self.headers.get("Content-Length", 0)))
+            url, headers = nodes[0] + self.path[3:], self.headers.items()
+            response = http.request(self.command, url, headers=headers, content=body)
+            if server.mode != "drop":
+                self.send_response_only(response.status_code)
+                for header in response.headers.items():
+                    self.send_header(*header)
+                self.end_headers()
+                self.wfile.write(response.content)
+
+        do_GET = do_POST = do_PUT = do_DELETE = forward
+
+    with ThreadingHTTPServer(("127.0.0.1", 0), Handler) as server, httpx.Client() as http:
+        server.mode, server.resume = "forward", Event()
+        server.url = f"127.0.0.1:{server.server_port}/gv/"
+        Thread(target=server.serve_forever, args=[0.02]).start()
+        yield server
+        server.resume.set()
+        server.shutdown()
+
+
+def fails(kind, may_have_happened=False):
+    expected = (kind, may_have_happened)
+    return pytest.raises(
+        GrapevineError, check=lambda error: (error.kind, error.may_have_happened) == expected
+    )
+
+
+def test_the_example_of_the_readme_runs(nodes, capsys):
+    readme = (ROOT / "clients/python/README.md").read_text()
+    code = re.search(r"```python\n(.*?)```", readme, re.S)[1]
+    exec(re.sub(r"localhost:780(\d)", lambda port: nodes[int(port[1]) - 1], code))
+    assert capsys.readouterr().out == "greeting b'hello'\n"
+
+
+@pytest.mark.parametrize("key", ["a//b %2F?é#", "a/../b", "a.b"])
+def test_keys_and_values_arrive_unchanged(client, key):
+    for value in [b"", b"\0\xff"]:
+        client.kv.put(key, value)
+        assert client.kv.get(key) == value
+    assert list(client.kv.keys(key)) == [key]
+    client.kv.delete(key)
+    assert client.kv.get(key) is None
+
+
+def test_contacts_maps_and_counters_can_be_changed_and_deleted(client):
+    for collection in [client.contacts, client.maps]:
+        collection.put("eva", {"name": "Eva"})
+        collection.patch("eva", {"title": "Pilot"})
+        assert collection.get("eva").items() >= {("name", "Eva"), ("title", "Pilot")}
+        collection.delete("eva")
+        assert collection.get("eva") is None
+    for _ in range(2):
+        assert client.counters.increment("stock", -3, idempotency_key="order") == -3
+    client.counters.delete("stock")
+    assert client.counters.get("stock") == 0
+
+
+def test_a_list_has_all_pages(client):
+    members = {str(number) for number in range(120)}
+    client.sets.add("many", *members)
+    assert set(client.sets.members("many")) == members
+
+
+def test_a_write_whose_response_is_lost_takes_effect_once(client, nodes, proxy):
+    proxy.mode = "drop"
+    assert Client(proxy.url, nodes[0]).counters.increment("once") == 1
+    Client(proxy.url, nodes[0]).contacts.create({"name": "Once"})
+    Client(proxy.url, nodes[0]).topics.post("once", author="ada", body="hello")
+    assert len(list(client.contacts.list("Once"))) == len(list(client.topics.messages("once"))) == 1
+
+
+def test_an_unsafe_write_is_repeated_only_if_it_was_not_sent(client, nodes, proxy):
+    client.sets.add("crew", "ada", "eva")
+    proxy.mode = "drop"
+    with fails("unreachable", may_have_happened=True):
+        Client(proxy.url, nodes[0]).sets.remove("crew", "ada")
+    assert client.sets.contains("crew", "eva")
+    with socket.socket() as closed:
+        closed.bind(("127.0.0.1", 0))
+        Client(f"127.0.0.1:{closed.getsockname()[1]}", nodes[0]).sets.remove("crew", "eva")
+    assert not client.sets.contains("crew", "eva")
+
+
+def test_a_404_of_a_proxy_is_not_a_missing_key(client, proxy):
+    client.kv.put("present", "yes")
+    assert Client(proxy.url.replace("gv", "wrong"), proxy.url).kv.get("present") == b"yes"
+
+
+def test_a_lease_is_renewed_past_a_hanging_node_and_fences_its_keys(client, nodes, proxy):
+    with Client(proxy.url, *nodes).lease("a/é", ttl=3) as first:
+        first.kv.put("fenced", "first")
+        proxy.mode = "hang"
+        first.sleep(3.5)
+        proxy.mode = "forward"
+        with fails("lease-not-held"), client.lease("a/é", wait=False):
+            pass
+    with fails("lease-not-held"):
+        client.kv.put("fenced", "other")
+    with client.lease("a/é", wait=False) as second:
+        assert second.token > first.token and second.kv.get("fenced") == b"first"
+        with pytest.raises(LeaseLost):
+            first.kv.put("fenced", "late")
+
+
+def test_a_holder_without_responses_stops_before_its_lease_ends(proxy):
+    with pytest.raises(LeaseLost), Client(proxy.url).lease("silent", ttl=3) as lease:
+        proxy.mode, start = "hang", time.monotonic()
+        with pytest.raises(LeaseLost):
+            lease.sleep(10)
+        proxy.mode = "forward"
+        assert time.monotonic() - start < 3
+
+
+def test_each_thread_reads_its_own_writes_or_gets_an_error(nodes, proxy, control):
+    control("cut", "node-3")
+    client = Client(proxy.url, nodes[2])
+    client.kv.put("mine", "yes")
+    proxy.mode = "drop"
+    with ThreadPoolExecutor() as pool:
+        pool.submit(client.kv.put, "theirs", "yes").result()
+        assert pool.submit(client.kv.get, "mine").result() is None
+    with fails("behind"):
+        client.kv.get("mine")
+    client.session = None
+    assert client.kv.get("mine") is None
+
+
+def test_feeds_continue_on_another_node_without_a_gap(client, nodes, control):
+    reader = Client(nodes[2], nodes[0])
+    with reader.watch("kv", prefix="feed") as changes, reader.topics.follow("feed") as messages:
+        control("stop", "node-3")
+        client.kv.put("feed", "missed")
+        client.topics.post("feed", author="ada", body="two\u2028lines")
+        assert next(changes)["key"] == "feed"
+        assert next(messages)["body"] == "two\u2028lines"
+    assert list(changes) == []

@@ -1,0 +1,1 @@
+"""Code that the system tests and the benchmarks share."""

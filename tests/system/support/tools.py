@@ -1,0 +1,107 @@
+"""Runs the programs that the tests need, and installs them in CI."""
+
+import importlib.util
+import os
+import shlex
+import shutil
+import subprocess
+import sys
+from pathlib import Path
+
+import pytest
+
+ROOT = Path(__file__).resolve().parents[3]
+# Tests install their libraries here.
+INSTALL_DIR = ROOT / "target/system-tests"
+TARGET = ROOT / os.environ.get("CARGO_TARGET_DIR", "target")
+IS_CI = os.environ.get("CI") == "true"
+# The timeout of a test that compiles the workspace.
+BUILD_TIMEOUT_S = 3 * 3600
+
+
+def run(*command, check=True, **options):
+    """Runs a command, and returns its `CompletedProcess` with `stdout` and `stderr` as text.
+
+    If the command fails, the test fails and shows the output. `options` are those of
+    `subprocess.run`. The default directory is the root of the repository.
+    """
+    __tracebackhide__ = True
+    command = [str(word) for word in command]
+    defaults = {"cwd": ROOT, "text": True}
+    if "capture_output" not in options:
+        defaults |= {"stdout": subprocess.PIPE, "stderr": subprocess.PIPE}
+    if "input" not in options:
+        defaults["stdin"] = subprocess.DEVNULL
+    result = subprocess.run(command, **defaults | options)
+    if check and result.returncode != 0:
+        output = f"{result.stdout or ''}{result.stderr or ''}"
+        pytest.fail(f"{shlex.join(command)} ended with status {result.returncode}:\n{output}")
+    return result
+
+
+def skip(reason):
+    """Skips a test that cannot run on this machine. With CI=true, the test fails instead."""
+    __tracebackhide__ = True
+    if IS_CI:
+        pytest.fail(reason)
+    pytest.skip(reason)
+
+
+def install_packages(*packages):
+    """Installs Debian packages, but only as root and with CI=true: other machines must not change.
+
+    Returns whether it installed them.
+    """
+    if not (packages and IS_CI and os.geteuid() == 0):
+        return False
+    # The scripts in .ci/ may install packages at the same time, and apt does not wait for its lock.
+    lock = ["flock", "/var/lib/apt"]
+    run(*lock, "timeout", 60, "apt-get", "update", "-qq", check=False)
+    install = ["apt-get", "install", "-qq", "--no-install-recommends", *packages]
+    run(*lock, "timeout", 300, *install, env=os.environ | {"DEBIAN_FRONTEND": "noninteractive"})
+    return True
+
+
+def require(program, *debian_packages):
+    """Returns the path of a program. If it is missing, this installs it or calls `skip`."""
+    __tracebackhide__ = True
+    if not shutil.which(program):
+        install_packages(*debian_packages)
+    path = shutil.which(program)
+    if not path:
+        hint = f" (Debian: {' '.join(debian_packages)})" if debian_packages else ""
+        skip(f"{program} is missing{hint}")
+    return path
+
+
+def require_module(name):
+    """Calls `skip` if a library of requirements-slow.txt is missing."""
+    __tracebackhide__ = True
+    if not importlib.util.find_spec(name):
+        skip(f"{name} is missing: pip install -r tests/system/requirements-slow.txt")
+
+
+def npm_install(folder):
+    """Installs the libraries of the package.json in `folder`. Returns their `node_modules`."""
+    require("npm", "npm")
+    prefix = INSTALL_DIR / f"{folder.name}-npm"
+    prefix.mkdir(parents=True, exist_ok=True)
+    for name in ("package.json", "package-lock.json"):
+        shutil.copy(folder / name, prefix)
+    flags = ["--prefer-offline", "--no-audit", "--no-fund", "--ignore-scripts"]
+    # Unlike `npm ci`, this keeps the libraries of the last run. It also follows the lock file.
+    result = run("npm", "install", *flags, cwd=prefix, check=False)
+    if result.returncode != 0:
+        skip(f"{folder.name}/package.json cannot be installed: {result.stderr}")
+    return prefix / "node_modules"
+
+
+def create_venv(folder):
+    """Installs the requirements.txt in `folder` in its own environment. Returns its `bin`."""
+    venv = INSTALL_DIR / f"{folder.name}-venv"
+    run(sys.executable, "-m", "venv", venv)
+    install = ["install", "--no-compile", "--requirement", folder / "requirements.txt"]
+    result = run(venv / "bin/python", "-m", "pip", *install, check=False)
+    if result.returncode != 0:
+        skip(f"{folder.name}/requirements.txt cannot be installed: {result.stderr}")
+    return venv / "bin"
