@@ -39,7 +39,7 @@ KINDS = {
         request("GET /v1/watch?prefix=none", UPGRADE) + b"\x82\xfd" + bytes(50),
     ),
     "unread value of 900 kB": ("http", request("GET /v1/kv/large")),
-    "unread bundle": ("http", request("GET /v1/bundle")),
+    "unread bundle": ("http", request("POST /v1/bundle/export")),
     "unread API description": ("http", request("GET /openapi.json")),
     "waits for a counter": ("http", request("GET /v1/counters/none?at-least=1&wait=60s")),
     "half a Redis command": ("redis", b"*3\r\n$3\r\nSET\r\n$1\r\na\r\n$40000\r\n" + bytes(20_000)),

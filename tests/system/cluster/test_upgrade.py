@@ -20,6 +20,7 @@ import re
 import shutil
 import threading
 import time
+import uuid
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
@@ -114,6 +115,13 @@ class Client:
             self.session = {"Grapevine-Token": token}
         return response
 
+    def add_member(self, key):
+        """Sends an offline edit, because its form is the same in all versions."""
+        now = round(time.time() * 1000)
+        edit = {"id": str(uuid.uuid4()), "at": now, "collection": "sets", "key": key}
+        edit |= {"op": "add", "member": key}
+        self.call("POST", "/v1/merge", {"now": now, "edits": [edit]})
+
     def counter(self, number):
         """A counter remembers a limited number of idempotency keys."""
         return f"{self.name}-{number // 500}"
@@ -126,7 +134,7 @@ class Client:
             assert self.call("GET", f"/v1/kv/{key}").body.decode() == key
             self.call("PUT", f"/v1/contacts/{key}", {"name": key})
             self.call("PATCH", f"/v1/maps/{key}", {"key": key})
-            self.call("POST", f"/v1/sets/{key}/add", {"members": [key]})
+            self.add_member(key)
             self.call("POST", f"/v1/counters/{self.counter(self.rounds)}/increment", None, once)
             message = {"author": self.name, "body": key}
             self.call("POST", f"/v1/topics/{self.counter(self.rounds)}/messages", message, once)

@@ -17,13 +17,13 @@ expect((await client.GET("/v1/kv/{key}", { ...key, parseAs: "text" })).data, "he
 await client.DELETE("/v1/kv/{key}", key);
 expect((await client.GET("/v1/kv/{key}", key)).error?.status, 404);
 
-const map = { params: { path: { map: "typescript" } } };
-await client.PUT("/v1/maps/{map}", { ...map, body: { theme: "light", size: 12 } });
-await client.PATCH("/v1/maps/{map}", { ...map, body: { theme: "dark" } });
-expect((await client.GET("/v1/maps/{map}", map)).data?.theme === "dark", true);
+const map = { params: { path: { key: "typescript" } } };
+await client.PUT("/v1/maps/{key}", { ...map, body: { theme: "light", size: 12 } });
+await client.PATCH("/v1/maps/{key}", { ...map, body: { theme: "dark" } });
+expect((await client.GET("/v1/maps/{key}", map)).data?.theme === "dark", true);
 
-const counter = { params: { path: { name: "typescript" } } };
-expect((await client.POST("/v1/counters/{name}/increment", { ...counter, body: { by: 2 } })).data?.value, 2);
+const counter = { params: { path: { key: "typescript" } } };
+expect((await client.POST("/v1/counters/{key}/increment", { ...counter, body: { by: 2 } })).data?.value, 2);
 
 const contact = { params: { path: { id: "typescript" } } };
 await client.PUT("/v1/contacts/{id}", { ...contact, body: { name: "Eva", phones: [{ number: "555 0100" }] } });

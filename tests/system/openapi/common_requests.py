@@ -4,15 +4,9 @@ import sys
 from io import BytesIO
 
 from generated_client import Client, models
-from generated_client.api.bundles import export_bundle, import_bundle
-from generated_client.api.contacts import (
-    get_photo,
-    import_contacts,
-    list_contacts,
-    patch_contact,
-    put_contact,
-    put_photo,
-)
+from generated_client.api.address_book import get_photo, import_contacts, put_photo
+from generated_client.api.admin_backups import export_bundle, import_bundle
+from generated_client.api.contacts import list_contacts, patch_contact, put_contact
 from generated_client.api.counters import increment_counter
 from generated_client.api.key_values import delete_key_value, get_key_value, put_key_value
 from generated_client.api.maps import get_map, put_map
@@ -38,7 +32,7 @@ assert get_key_value.sync("python/key", client=client).status == 404
 
 call(put_map, "python", body=models.PutMapBody.from_dict({"theme": "dark"}))
 assert call(get_map, "python")["theme"] == "dark"
-assert call(increment_counter, "python", body=models.CountBody(by=2)).value == 2
+assert call(increment_counter, "python", body=models.AddBody(by=2)).value == 2
 
 call(put_contact, "python", body=models.ContactBody(name="Ada Python"))
 assert call(patch_contact, "python", body=models.ContactPatch(title="Buyer")).title == "Buyer"

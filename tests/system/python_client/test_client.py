@@ -69,7 +69,7 @@ def proxy(nodes):
                 self.end_headers()
                 self.wfile.write(response.content)
 
-        do_GET = do_POST = do_PUT = do_DELETE = forward
+        do_GET = do_POST = do_PUT = do_PATCH = do_DELETE = forward
 
     with ThreadingHTTPServer(("127.0.0.1", 0), Handler) as server, httpx.Client() as http:
         server.mode, server.resume = "forward", Event()
@@ -115,6 +115,29 @@ def test_contacts_maps_and_counters_can_be_changed_and_deleted(client):
         assert client.counters.increment("stock", -3, idempotency_key="order") == -3
     client.counters.delete("stock")
     assert client.counters.get("stock") == 0
+
+
+def test_an_initial_lifetime_is_set_only_by_the_first_count(nodes):
+    client = Client(nodes[0])
+
+    def deadline():
+        return httpx.get(f"{nodes[0]}/v1/counters/window").json().get("expires_at")
+
+    client.counters.increment("window", initial_ttl="1h")
+    first = deadline()
+    client.counters.increment("window", initial_ttl="2h")
+    assert first and deadline() == first
+    client.counters.expire("window", "none")
+    assert deadline() is None
+
+
+def test_a_set_is_replaced_and_a_topic_is_deleted(client):
+    client.sets.add("shift", "ada")
+    client.sets.put("shift", "eva")
+    assert list(client.sets.members("shift")) == ["eva"]
+    client.topics.post("draft", author="ada", body="hello")
+    client.topics.delete("draft")
+    assert not list(client.topics.messages("draft"))
 
 
 def test_a_list_has_all_pages(client):

@@ -121,10 +121,10 @@ class Set(Slot):
     def write(self, node):
         old = self.value or set()
         new = {fresh("member") for _ in range(3)}
-        self.send(node, "POST", f"{self.path}/add", {"members": list(new)})
+        self.send(node, "PATCH", f"{self.path}", {"add": list(new)})
         self.value = old | new
         if old:
-            self.send(node, "POST", f"{self.path}/remove", {"members": list(old)})
+            self.send(node, "PATCH", f"{self.path}", {"remove": list(old)})
         return new
 
 
@@ -381,7 +381,7 @@ class Load:
             keys = [item["key"] for item in node.items("/v1/kv")]
             stored = dict(zip(keys, node.command("MGET", *keys), strict=True))
             expect(f"differences of kv on {node.name}", stored.items() ^ values.items(), set())
-            counters = {item["name"]: item["value"] for item in node.items("/v1/counters")}
+            counters = {item["key"]: item["value"] for item in node.items("/v1/counters")}
             expect(f"the counters on {node.name}", counters, dict(self.counters))
 
 
