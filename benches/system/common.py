@@ -6,12 +6,15 @@ import os
 import subprocess
 import sys
 import tempfile
+from contextlib import closing
 from pathlib import Path
 
 from tests.system.support.nodes import ENVIRONMENT, Node, retry
 
 RELEASE_PROGRAM = "target/release/grapevine"
 WRK_SCRIPTS = Path(__file__).with_name("wrk")
+TOKEN_HEADER = "Grapevine-Token"
+SESSION_WRITES = 200
 VCARD = {"Content-Type": "text/vcard"}
 REPORT_HEADERS = {"Content-Type": "application/xml", "Depth": "1"}
 
@@ -94,6 +97,29 @@ def put_values(node, keys, text):
     """Writes `text` to all `keys` in one batch, and returns the response."""
     writes = [{"collection": "kv", "op": "put", "key": key, "text": text} for key in keys]
     return node.call("POST", "/v1/batch", {"writes": writes})
+
+
+def session_tokens(node):
+    """Writes in one session, and returns the tokens of its second half.
+
+    A token grows with each write until the node shortens it, so the result has all usual lengths.
+    """
+    tokens = []
+    with closing(node.connect()) as connection:
+        for number in range(2 * SESSION_WRITES):
+            headers = {TOKEN_HEADER: tokens[-1]} if tokens else {}
+            response = connection.call("PUT", f"/v1/kv/session:{number}", "v", headers)
+            tokens.append(response.headers[TOKEN_HEADER])
+    return tokens[SESSION_WRITES:]
+
+
+def wrk_environment(keys, tokens):
+    """Returns the environment variables for the scripts in `WRK_SCRIPTS`."""
+    return os.environ | {
+        "KEYS": str(keys),
+        "TOKENS": " ".join(tokens),
+        "LUA_PATH": f"{WRK_SCRIPTS}/?.lua;;",
+    }
 
 
 def write_rate(program, addresses, connections, seconds, *flags):

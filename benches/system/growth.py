@@ -28,6 +28,8 @@ from .common import (
     integer_list,
     print_header,
     print_row,
+    session_tokens,
+    wrk_environment,
 )
 
 BLKIO = "/sys/fs/cgroup/blkio"
@@ -38,6 +40,7 @@ class MeasuredNode(Node):
     """A node with one open connection for each protocol."""
 
     timeout_s = 3600
+    tokens = ()
 
     def start(self):
         super().start()
@@ -78,7 +81,7 @@ class MeasuredNode(Node):
         command += ["--latency", "--timeout", "60s"]
         command += ["-s", f"{WRK_SCRIPTS}/{script}.lua", f"http://{self.http}"]
         return subprocess.Popen(
-            command, stdout=subprocess.PIPE, text=True, env={**os.environ, "KEYS": str(keys)}
+            command, stdout=subprocess.PIPE, text=True, env=wrk_environment(keys, self.tokens)
         )
 
     def memtable_rows(self):
@@ -166,6 +169,7 @@ def store(node, keys):
         return f"key:{number % keys:012}"
 
     yield "keys loaded in a second", f"{keys / timed(lambda: node.fill(keys)):.0f}"
+    node.tokens = session_tokens(node)
     node.restart_cold()
     yield "GET/s, cold page cache", f"{finish(node.load('get', keys, seconds // 2))[1]:.0f}"
     yield "p99 of `/ping` and a cached GET beside a slow disk, ms", beside_slow_reads(node, keys)

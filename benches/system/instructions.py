@@ -14,11 +14,12 @@ import shlex
 import subprocess
 import sys
 import tempfile
+import uuid
 from pathlib import Path
 
 from tests.system.support.nodes import ENVIRONMENT, JSON, Node, Redis
 
-from .common import argument_parser, put_values
+from .common import TOKEN_HEADER, argument_parser, put_values, session_tokens
 
 FIGURES = Path(__file__).with_suffix(".json")
 KEYS = 50_000
@@ -47,27 +48,34 @@ def request(method, path, body=None, headers=None):
     return method, path, body, headers or {}
 
 
-def over_http(node, next_request, has_sessions=False):
+def over_http(node, next_request, tokens=()):
     """Sends one round of requests for each step of the generator."""
     connections = [node.connect() for _ in range(CONNECTIONS)]
     sessions = [{} for _ in connections]
+    if tokens:
+        sessions = [
+            {TOKEN_HEADER: tokens[index * len(tokens) // CONNECTIONS]}
+            for index in range(CONNECTIONS)
+        ]
     while True:
         for _ in range(REQUESTS // CONNECTIONS):
             for connection, session in zip(connections, sessions, strict=True):
                 method, path, body, headers = next_request()
+                if session and method == "POST":
+                    headers = headers | {"Idempotency-Key": str(uuid.uuid4())}
                 connection.request(method, path, body, headers | session)
             for connection, session in zip(connections, sessions, strict=True):
                 response = connection.getresponse()
                 body = response.read()
                 assert response.status < 300, body
-                if has_sessions:
-                    session["Grapevine-Token"] = response.headers["Grapevine-Token"]
+                if session and TOKEN_HEADER in response.headers:
+                    session[TOKEN_HEADER] = response.headers[TOKEN_HEADER]
         yield
 
 
 def in_sessions(node, next_request):
-    """Sends back each session token, as the clients do. A token grows with each write."""
-    return over_http(node, next_request, has_sessions=True)
+    """Sends the last session token, and an idempotency key with a POST, as the clients do."""
+    return over_http(node, next_request, session_tokens(node))
 
 
 def over_redis(node, command):
@@ -88,9 +96,12 @@ ROWS = {
     ),
     "increment one counter": (over_http, lambda: request("POST", "/v1/counters/visits/increment")),
     "PUT value": (over_http, lambda: request("PUT", f"/v1/kv/{key()}", VALUE)),
-    "PUT value in a session": (in_sessions, lambda: request("PUT", f"/v1/kv/{key()}", VALUE)),
     "pipelined SET": (over_redis, lambda: ("SET", key(), VALUE)),
     "POST contact": (over_http, lambda: request("POST", "/v1/contacts", contact(), JSON)),
+}
+ROWS |= {
+    f"{name} in a session": (in_sessions, ROWS[name][1])
+    for name in ("GET value", "increment one counter", "PUT value", "POST contact")
 }
 
 
@@ -153,10 +164,10 @@ def main():
     with tempfile.TemporaryDirectory() as directory:
         for name, figure in measure(options.program, Path(directory)):
             figures[name] = figure
-            print(f"{name:24}{figure:9,}{figure / saved.get(name, figure) - 1:+8.1%}", flush=True)
+            print(f"{name:36}{figure:9,}{figure / saved.get(name, figure) - 1:+8.1%}", flush=True)
     if options.save:
         FIGURES.write_text(json.dumps(figures, indent=2) + "\n")
-    elif risen := [name for name in figures if figures[name] > MAX_RISE * saved[name]]:
+    elif risen := [name for name in saved if figures[name] > MAX_RISE * saved[name]]:
         sys.exit(f"FAILED: more instructions for {', '.join(risen)}")
 
 

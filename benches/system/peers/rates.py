@@ -8,7 +8,7 @@ from base64 import b64encode
 
 from tests.system.support.nodes import Connection, free_ports, host_and_port, retry, timed
 
-from ..common import WRK_SCRIPTS, converge, spawn, start_node
+from ..common import WRK_SCRIPTS, converge, session_tokens, spawn, start_node, wrk_environment
 
 SECONDS = 4
 WRITES = 100_000
@@ -42,7 +42,7 @@ def benchmark(port, keys, test, count=WRITES, pipeline=1):
     return float(list(csv.reader(output.splitlines()))[-1][1])
 
 
-def wrk(address, keys, script, *arguments):
+def wrk(address, keys, script, *arguments, tokens=()):
     command = [
         "wrk",
         "-t1",
@@ -53,7 +53,7 @@ def wrk(address, keys, script, *arguments):
         f"http://{address}",
         *arguments,
     ]
-    output = subprocess.check_output(command, text=True, env=os.environ | {"KEYS": str(keys)})
+    output = subprocess.check_output(command, text=True, env=wrk_environment(keys, tokens))
     assert "Non-2xx" not in output, output
     return float(re.search(r"Requests/sec: *(\S+)", output)[1])
 
@@ -79,11 +79,17 @@ def grapevine(program, directory, cleanup, options):
     port = host_and_port(node.redis)[1]
     keys = options.keys
     yield from redis_protocol(port, keys)
+    tokens = session_tokens(node)
     for method in ("GET", "PUT"):
-        yield f"HTTP {method}/s", wrk(node.http, keys, "requests.lua", method, "/v1/kv/key:%012d")
+        yield (
+            f"HTTP {method}/s",
+            wrk(node.http, keys, "requests.lua", method, "/v1/kv/key:%012d", tokens=tokens),
+        )
     yield (
         "HTTP counts/s of one counter",
-        wrk(node.http, keys, "requests.lua", "POST", "/v1/counters/visits/increment"),
+        wrk(
+            node.http, keys, "requests.lua", "POST", "/v1/counters/visits/increment", tokens=tokens
+        ),
     )
     for name in "bc":
         start_node(cleanup, program, directory, name, seed=node.peer)

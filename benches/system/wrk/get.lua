@@ -1,4 +1,5 @@
 -- Reads random keys.
+local client = require("client")
 local keys = tonumber(os.getenv("KEYS"))
 
 function init()
@@ -6,5 +7,5 @@ function init()
 end
 
 function request()
-    return wrk.format("GET", string.format("/v1/kv/key:%012d", math.random(0, keys - 1)))
+    return client.format("GET", string.format("/v1/kv/key:%012d", math.random(0, keys - 1)))
 end

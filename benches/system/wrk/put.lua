@@ -1,4 +1,5 @@
 -- Writes values of 100 bytes to random keys.
+local client = require("client")
 local keys = tonumber(os.getenv("KEYS"))
 local value = string.rep("0123456789", 10)
 
@@ -9,5 +10,5 @@ function init()
 end
 
 function request()
-    return wrk.format("PUT", string.format("/v1/kv/key:%012d", math.random(0, keys - 1)), nil, value)
+    return client.format("PUT", string.format("/v1/kv/key:%012d", math.random(0, keys - 1)), value)
 end

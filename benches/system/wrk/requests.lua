@@ -1,4 +1,5 @@
 -- Sends requests for random keys. The arguments are the method, and the format of the path.
+local client = require("client")
 local keys = tonumber(os.getenv("KEYS"))
 local method, path, body
 
@@ -9,5 +10,5 @@ function init(arguments)
 end
 
 function request()
-    return wrk.format(method, path:format(math.random(0, keys - 1)), nil, body)
+    return client.format(method, path:format(math.random(0, keys - 1)), body)
 end

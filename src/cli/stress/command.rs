@@ -66,7 +66,7 @@ pub(crate) struct Stress {
 impl Stress {
     /// Writes, waits for convergence, checks the data, and removes it.
     pub(crate) async fn run(self) -> anyhow::Result<()> {
-        let client = self.nodes.options()?.session(false).rounds(1).connect()?;
+        let client = self.nodes.options()?.rounds(1).connect()?;
         let nodes = client.each_node()?;
         for node in &nodes {
             node.ping().await?;
@@ -104,7 +104,7 @@ impl Stress {
         let (ending, ended) = watch::channel(false);
         let mut writing = JoinSet::new();
         for number in 0..self.connections {
-            let node = nodes[number as usize % nodes.len()].clone();
+            let node = nodes[number as usize % nodes.len()].new_session(None);
             let connection = Connection {
                 number,
                 node,
