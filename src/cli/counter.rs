@@ -102,12 +102,7 @@ impl Action {
                 client.counters().decrement_once(&name, by, &key).await?
             }
             Self::Reset { name } => client.counters().reset(&name, &Condition::None).await?,
-            Self::Expire(expire) => {
-                client
-                    .counters()
-                    .expire(&expire.key, expire.ttl_s())
-                    .await?
-            }
+            Self::Expire(expire) => client.counters().expire(&expire.key, expire.ttl).await?,
             Self::Delete { names } => {
                 for name in names {
                     client.counters().delete(&name).await?;

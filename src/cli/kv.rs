@@ -147,7 +147,7 @@ impl Action {
                 output.emit(&number, |number| number.value.to_string())?;
             }
             Self::Expire(expire) => {
-                client.kv().expire(&expire.key, expire.ttl_s()).await?;
+                client.kv().expire(&expire.key, expire.ttl).await?;
                 expire.report(output)?;
             }
             Self::Delete {

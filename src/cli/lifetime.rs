@@ -1,6 +1,5 @@
 //! The arguments for the lifetime of key-values, counters, maps and sets.
 
-use anyhow::ensure;
 use clap::Args;
 use grapevine_client::{ApiDuration, Client, Ttl};
 use grapevine_service::Lifetime;
@@ -33,23 +32,16 @@ impl LifetimeFlags {
 pub(crate) struct Expire {
     /// Key
     pub(super) key: String,
-    /// Time to live in whole seconds, such as 60, 5m or 7d; `none` removes it
-    #[arg(value_name = "DURATION", default_value = "none", value_parser = parse_whole_seconds)]
-    ttl: Ttl,
+    /// Time to live, such as 60, 500ms or 7d; `none` removes it
+    #[arg(value_name = "DURATION", default_value = "none", value_parser = parse_ttl)]
+    pub(super) ttl: Ttl,
 }
 
 impl Expire {
-    pub(super) const fn ttl_s(&self) -> Option<u64> {
-        match self.ttl {
-            Ttl::None => None,
-            Ttl::After(ttl) => Some(ttl.0.as_secs()),
-        }
-    }
-
     /// Prints the new lifetime, if the output is JSON.
     pub(super) fn report(&self, output: &mut Output) -> anyhow::Result<()> {
         if output.is_json() {
-            output.json_line(&json!({ "key": self.key, "ttl": self.ttl_s() }))?;
+            output.json_line(&json!({ "key": self.key, "ttl": self.ttl }))?;
         }
         Ok(())
     }
@@ -65,13 +57,5 @@ fn parse_ttl(text: &str) -> anyhow::Result<Ttl> {
 fn parse_initial_ttl(text: &str) -> anyhow::Result<ApiDuration> {
     let ttl = text.parse()?;
     Lifetime::new(None, Some(ttl), 0)?;
-    Ok(ttl)
-}
-
-fn parse_whole_seconds(text: &str) -> anyhow::Result<Ttl> {
-    let ttl = parse_ttl(text)?;
-    if let Ttl::After(duration) = ttl {
-        ensure!(duration.0.subsec_nanos() == 0, "must be whole seconds");
-    }
     Ok(ttl)
 }

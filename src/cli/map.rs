@@ -180,7 +180,7 @@ impl Action {
             Self::Incr(count) => count.run(1, client, output).await?,
             Self::Decr(count) => count.run(-1, client, output).await?,
             Self::Expire(expire) => {
-                maps.expire(&expire.key, expire.ttl_s()).await?;
+                maps.expire(&expire.key, expire.ttl).await?;
                 expire.report(output)?;
             }
             Self::Delete { keys } => {

@@ -114,7 +114,7 @@ impl Action {
                 output.emit(&stored.value, |set| set.size.to_string())?;
             }
             Self::Expire(expire) => {
-                sets.expire(&expire.key, expire.ttl_s()).await?;
+                sets.expire(&expire.key, expire.ttl).await?;
                 expire.report(output)?;
             }
             Self::Delete { key, members } if members.is_empty() => {

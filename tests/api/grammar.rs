@@ -204,6 +204,9 @@ async fn check_life_cycle(server: &TestServer, collection: &Collection) {
         .expect("the watcher gets the change");
 
     let before = expect(item.get().await, 200).await;
+    if ["kv", "maps", "topics"].contains(&name) {
+        succeeds(server.request("PUT", &item.path).json(&before)).await;
+    }
     item.write(("PATCH", "", collection.patch), "").await;
     assert_eq!(
         body(item.get().await).await,

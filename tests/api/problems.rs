@@ -355,7 +355,7 @@ async fn a_wrong_path_or_method_names_the_likely_one() {
         ("/api/counter/a/incr", 404, "/v1/counters/{key}/increment"),
         ("/nowhere", 404, "API; see /docs"),
         ("/v1/counters/a", 405, "POST /v1/counters/{key}/increment"),
-        ("/v1/kv/a", 405, "use PUT"),
+        ("/v1/kv/a", 405, "PUT /v1/kv/{key} (Store"),
     ] {
         let response = send(server.request("POST", path).body("hello")).await;
         let problem = expect(response, status).await;

@@ -106,9 +106,8 @@ impl Call {
         Self::new(Method::DELETE, path.into())
     }
 
-    /// Creates a request that changes only the lifetime of an item. `None` removes it.
-    pub(super) fn expire(path: String, ttl_s: Option<u64>) -> Self {
-        let ttl = ttl_s.map(Duration::from_secs).map_or(Ttl::None, Ttl::from);
+    /// Creates a request that changes only the lifetime of an item.
+    pub(super) fn expire(path: String, ttl: Ttl) -> Self {
         Self::patch(path).parameter("ttl", ttl)
     }
 

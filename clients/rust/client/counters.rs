@@ -1,6 +1,6 @@
 //! Counters, and external counts (in the API: tallies).
 
-use grapevine_api::AddBody;
+use grapevine_api::{AddBody, Ttl};
 use serde_json::json;
 
 use super::{
@@ -81,15 +81,15 @@ impl Counters<'_> {
         self.count(name, -i128::from(by), key).await
     }
 
-    /// Lets a counter expire in `ttl_s` seconds, or never.
+    /// Lets a counter expire after `ttl`, or never.
     ///
     /// If cancelled, the change may still happen.
     ///
     /// # Errors
     /// [`NotFound`](crate::ProblemKind::NotFound) if it does not exist.
     /// Also the [common errors](crate::ClientError#common-errors).
-    pub async fn expire(&self, name: &str, ttl_s: Option<u64>) -> Result<Counter> {
-        let call = Call::expire(path(name, ""), ttl_s);
+    pub async fn expire(&self, name: &str, ttl: Ttl) -> Result<Counter> {
+        let call = Call::expire(path(name, ""), ttl);
         self.0.send(call).await?.json()
     }
 

@@ -1,7 +1,7 @@
 //! The operations on key-values.
 
 use bytes::Bytes;
-use grapevine_api::AddBody;
+use grapevine_api::{AddBody, Ttl};
 use hyper::header;
 
 use super::{
@@ -136,7 +136,7 @@ impl KeyValues<'_> {
         self.0.send(call).await?.json()
     }
 
-    /// Lets a key expire in `ttl_s` seconds, or never.
+    /// Lets a key expire after `ttl`, or never.
     ///
     /// If cancelled, the change may still happen.
     ///
@@ -145,8 +145,8 @@ impl KeyValues<'_> {
     /// [`LeaseNotHeld`](crate::ProblemKind::LeaseNotHeld) if the key is bound to a lease that this
     /// client does not hold.
     /// Also the [common errors](crate::ClientError#common-errors).
-    pub async fn expire(&self, key: &str, ttl_s: Option<u64>) -> Result<()> {
-        let call = Call::expire(path(key), ttl_s);
+    pub async fn expire(&self, key: &str, ttl: Ttl) -> Result<()> {
+        let call = Call::expire(path(key), ttl);
         self.0.send(call).await.map(drop)
     }
 

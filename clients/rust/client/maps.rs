@@ -1,6 +1,6 @@
 //! The operations on maps.
 
-use grapevine_api::{AddBody, Conflict};
+use grapevine_api::{AddBody, Conflict, Ttl};
 use serde_json::{Map, Value};
 
 use super::{
@@ -136,7 +136,7 @@ impl Maps<'_> {
         self.0.send(call).await?.json()
     }
 
-    /// Lets a map expire in `ttl_s` seconds, or never.
+    /// Lets a map expire after `ttl`, or never.
     ///
     /// If cancelled, the change may still happen.
     ///
@@ -145,8 +145,8 @@ impl Maps<'_> {
     /// [`LeaseNotHeld`](crate::ProblemKind::LeaseNotHeld) if the key is bound to a lease that this
     /// client does not hold.
     /// Also the [common errors](crate::ClientError#common-errors).
-    pub async fn expire(&self, key: &str, ttl_s: Option<u64>) -> Result<()> {
-        let call = Call::expire(path(key, ""), ttl_s);
+    pub async fn expire(&self, key: &str, ttl: Ttl) -> Result<()> {
+        let call = Call::expire(path(key, ""), ttl);
         self.0.send(call).await.map(drop)
     }
 

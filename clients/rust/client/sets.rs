@@ -1,5 +1,6 @@
 //! The operations on sets.
 
+use grapevine_api::Ttl;
 use serde_json::{Value, json};
 
 use super::{
@@ -115,15 +116,15 @@ impl Sets<'_> {
         Ok(found(self.0.send(call).await)?.is_some())
     }
 
-    /// Lets a set expire in `ttl_s` seconds, or never.
+    /// Lets a set expire after `ttl`, or never.
     ///
     /// If cancelled, the change may still happen.
     ///
     /// # Errors
     /// [`NotFound`](crate::ProblemKind::NotFound) if it does not exist.
     /// Also the [common errors](crate::ClientError#common-errors).
-    pub async fn expire(&self, key: &str, ttl_s: Option<u64>) -> Result<()> {
-        let call = Call::expire(path(key, ""), ttl_s);
+    pub async fn expire(&self, key: &str, ttl: Ttl) -> Result<()> {
+        let call = Call::expire(path(key, ""), ttl);
         self.0.send(call).await.map(drop)
     }
 

@@ -4,6 +4,7 @@ use std::{
     collections::{BTreeMap, BTreeSet},
     path::{Path, PathBuf},
     sync::Arc,
+    time::Duration,
 };
 
 use anyhow::{Context as _, bail};
@@ -11,7 +12,7 @@ use base64::{Engine as _, engine::general_purpose::STANDARD};
 use bytes::Bytes;
 use clap::Args;
 use grapevine_api::MessageBody;
-use grapevine_client::{Client, ClientError, Condition, ProblemKind};
+use grapevine_client::{Client, ClientError, Condition, ProblemKind, Ttl};
 use grapevine_model::{GROUP_SEPARATOR, MessageId, read_instant, short_hash};
 use grapevine_util::clock::{SystemClock, WallClock as _};
 use serde_json::{Map, Number, Value, json};
@@ -303,7 +304,8 @@ async fn add_to_counter(
         amount => count_once(client, name, amount, &key).await?,
     }
     if ttl_s.is_some() {
-        match client.counters().expire(name, ttl_s).await {
+        let ttl = ttl_s.map(Duration::from_secs).map_or(Ttl::None, Ttl::from);
+        match client.counters().expire(name, ttl).await {
             // It was deleted after an earlier load.
             Err(ClientError::Problem(problem)) if problem.kind == Some(ProblemKind::NotFound) => {}
             result => drop(result?),

@@ -243,13 +243,12 @@ impl Grants {
         epoch(&self.store.snapshot())
     }
 
-    /// Revokes a grant. Returns false if it did not exist.
+    /// Revokes a grant. Returns false if this node knows neither the grant nor its revocation.
     pub async fn revoke(&self, id: GrantId) -> Result<bool, GrantError> {
         self.write(move |writer, _| {
             Ok(writer.write(&id.entity_id(), |edit| {
                 let cells = Grant::revoke(edit.entity, edit.dot, edit.time);
-                let was_there = !cells.is_empty();
-                Ok::<_, GrantError>((cells, was_there))
+                Ok::<_, GrantError>((cells, !edit.entity.is_empty()))
             })?)
         })
         .await

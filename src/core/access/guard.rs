@@ -388,7 +388,7 @@ mod tests {
                 .await
                 .expect("the revocation is written")
         );
-        assert!(!grants.revoke(other.id()).await.expect("nothing is written"));
+        assert!(grants.revoke(other.id()).await.expect("it can be repeated"));
         assert!(guard.admit(Some(&text), HERE, 9).is_ok());
         assert!(
             grants

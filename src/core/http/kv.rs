@@ -145,6 +145,7 @@ pub(super) async fn put(
     mut request: ApiRequest<LifetimeQuery>,
 ) -> ApiResult {
     let id = kv_id(key)?;
+    // A `PUT` without a lifetime removes the old one.
     let lifetime = request.lifetime()?.or_remove();
     let preconditions = request.preconditions()?;
     let max_bytes = request.state.limits.max_body_bytes.min(MAX_VALUE_BYTES);
@@ -212,7 +213,7 @@ pub(super) async fn increment(
     // A key may have slashes, so the router passes the whole rest of the path.
     let Some(key) = path
         .strip_suffix("/increment")
-        .filter(|_| !is_only_key(&request.parts.uri))
+        .filter(|_| !is_plain_key_path(&request.parts.uri))
     else {
         return Err(wrong_method());
     };
@@ -225,7 +226,7 @@ pub(super) async fn increment(
 
 /// Returns true for the path of a key that does not end with `/increment`. An escaped slash belongs
 /// to the key.
-pub(super) fn is_only_key(uri: &Uri) -> bool {
+pub(super) fn is_plain_key_path(uri: &Uri) -> bool {
     uri.path()
         .strip_prefix("/v1/kv/")
         .is_some_and(|rest| !rest.ends_with("/increment"))

@@ -189,7 +189,7 @@ async fn unknown_path(Extension(state): Extension<Arc<HttpState>>, uri: Uri) -> 
 }
 
 async fn unknown_method(method: Method, uri: Uri) -> Problem {
-    if kv::is_only_key(&uri) {
+    if kv::is_plain_key_path(&uri) {
         return kv::wrong_method();
     }
     let path = uri.path();

@@ -63,9 +63,11 @@ pub(super) async fn get(Path(topic): Path<String>, request: ApiRequest) -> ApiRe
 pub(super) async fn put(Path(topic): Path<String>, mut request: ApiRequest) -> ApiResult {
     let topic = Topic::new(topic)?;
     let preconditions = request.preconditions()?;
-    let body = request.json().await?;
+    let mut body = object(request.any_json().await?)?;
+    // A client may send the topic back as it has read it.
+    body.retain(|name, value| name != "key" || *value != topic.name());
     let command = TopicCommand::SetRetention {
-        retention: request.state.check_retention(body)?,
+        retention: request.state.check_retention(read(body.into())?)?,
         keeps_count: false,
         keeps_seconds: false,
     };

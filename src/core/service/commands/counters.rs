@@ -249,5 +249,5 @@ fn raise_tally(
 }
 
 fn no_counter() -> ServiceError {
-    ServiceError::NotFound("there is no counter with this name".to_owned())
+    ServiceError::NotFound("there is no counter with this key".to_owned())
 }

@@ -19,7 +19,7 @@ use crate::{Preconditions, ServiceError, Tag};
 /// A change of a key-value.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub enum KvCommand {
-    /// Replaces the value. The deadline comes from the lifetime alone.
+    /// Replaces the value. Its own `expires_ms` is ignored: the [`Lifetime`] sets it.
     Put(EncodedValue, Lifetime),
     /// Changes only the lifetime.
     Expire(Lifetime),
