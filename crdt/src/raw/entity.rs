@@ -60,6 +60,7 @@ impl Entity {
             (FieldKey::Clearing(_), Value::Dots(dots)) => Some(dots.clone()),
             _ => None,
         };
+        // The `Field` decides which of its cells wins, and which stay as conflicts.
         let changed = self.fields.merge(key, cell);
         if changed && let Some(cleared) = cleared {
             self.retain(|_, cell| !cleared.covers(cell.dot));
@@ -163,7 +164,7 @@ impl Entity {
         self.fields.iter()
     }
 
-    /// Returns the number of fields.
+    /// Returns the number of stored fields, including tombstones and bookkeeping.
     #[must_use]
     #[inline]
     pub fn field_count(&self) -> usize {

@@ -43,7 +43,7 @@ const TICK_PERIOD: Duration = Duration::from_millis(50);
 /// The time between two ticks of an idle node: one without peers, and without events for this long.
 const IDLE_TICK_PERIOD: Duration = Duration::from_secs(2);
 
-/// The pause after a tick is at least this many times as long as the tick. Otherwise an overloaded
+/// The pause after a tick is this many times as long as a slow tick. Otherwise an overloaded
 /// node would spend all its time on ticks, and none on messages.
 const TICK_PAUSE_FACTOR: u32 = 9;
 

@@ -117,7 +117,8 @@ impl<'a> PendingWrites<'a> {
         destination: Destination,
         writes: WriteList,
     ) -> Self {
-        // Gathering requests takes time, so only one that can share its write waits for others.
+        // Waiting for other requests adds latency. So only a single write waits, and only if it can
+        // be combined with others, as counts of one counter can.
         let can_share = matches!(&writes[..], [Ok(write)] if write.can_share());
         Self {
             service,

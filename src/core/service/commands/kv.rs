@@ -1,6 +1,6 @@
 //! Changes of key-values.
 //!
-//! A command runs on the writer thread. It reads the stored entity, checks the preconditions, and
+//! Commands run one at a time. Each reads the stored entity, checks the preconditions, and
 //! returns the cells of its change. No other write can come between these steps.
 
 use grapevine_api::Number;
@@ -123,7 +123,7 @@ fn update(
 /// Deletes a key-value if it passes `check`.
 ///
 /// A key that this node does not have gets a tombstone too, because another node may have it. That
-/// tombstone needs new space, so it is left out while the disk is full.
+/// tombstone needs new space, so a write without a lease leaves it out while the disk is full.
 pub fn delete(
     id: &EntityId,
     writer: &mut Writer<'_, '_>,

@@ -9,8 +9,8 @@
 //! the number shows whether a record is left over from an earlier use of its segment.
 //!
 //! A group is written only when the previous one is durable. So a crash can tear only the last
-//! record, which was never acknowledged, and the log ends before it. If a readable record follows an
-//! unreadable one, the file is damaged, and the store refuses it.
+//! record, which was never acknowledged, and the log ends before it. If a later group is readable
+//! all the same, the file is damaged, and the store refuses it.
 
 use std::{ops::Range, path::Path};
 
@@ -58,7 +58,7 @@ pub(crate) struct Wal {
 }
 
 impl Wal {
-    /// Reads the header of `file`, and finds its records. An empty file gets a header with
+    /// Reads the header of `file`, and finds its records. A new file gets a header with
     /// `new_store_id`; without that id, it is an error. `directory` is only for error messages.
     pub(crate) fn new(
         file: Box<dyn StorageBackend>,
@@ -184,6 +184,7 @@ impl Wal {
             if record.chain != mark.chain {
                 return Err(StoreError::Diverged { group: mark.number });
             }
+            // This group is flushed already. With the number 0, its segments may be reused.
             self.mark_written(position..position + record.bytes.len(), 0);
         }
         let mut chain = mark.chain;

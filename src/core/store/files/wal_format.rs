@@ -5,7 +5,7 @@
 //!
 //! Each record also has a *chain*: a hash over its own bytes and the chain of the previous record.
 //! `data.redb` stores the chain of its last group. So the chain proves that a record is undamaged,
-//! and that it was written on top of that very file.
+//! and that it was written on top of that state.
 
 use std::{ops::Range, path::Path};
 

@@ -30,7 +30,7 @@ impl WriteBatch<'_> {
         self.write_under(None, id, replica, now_unix_ms, decide)
     }
 
-    /// Like [`Self::write`], for the holder of a lease. `fence` must not be below that of the
+    /// Like [`Self::write`], with the fence of a lease, if any. It must not be below that of the
     /// entity. A greater fence removes the stored cells, so `decide` must then return the whole
     /// entity.
     pub fn write_under<E>(

@@ -101,7 +101,7 @@ impl WriteBatch<'_> {
             return Ok(false);
         }
 
-        // The limits of space apply only to growth, so that a user can always delete.
+        // The limits of space apply only to growth, so that a user can still free space.
         let has_grown = entity.value_bytes() > old_value_bytes;
         if !self.has_space && PartitionSet::USER.contains(partition) && (has_grown || is_new) {
             return Err(StoreError::NoSpace(ONLY_DELETIONS.to_owned()));
@@ -232,8 +232,9 @@ fn cells_of<'a>(entity: &'a Entity, field: &FieldKey) -> impl Iterator<Item = &'
 
 /// Returns the dots that a merge of `cells` can add to a large entity, or remove from it.
 ///
-/// Each dot has a row in the log. With this list, the merge checks only these rows. `None` means
-/// that it must compare all dots: the entity is small, or the merge can change any field.
+/// Each dot has a row in [`Table::Log`], the index from dots to entities. With this list, the merge
+/// checks only these rows. `None` means that it must compare all dots: the entity is small, or the
+/// merge can change any field.
 fn affected_dots<'c>(
     entity: &Entity,
     fence: Option<&Fence>,

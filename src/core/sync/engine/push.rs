@@ -4,7 +4,7 @@
 //! are only the fast path: a node that misses or ignores one gets the same writes by a pull.
 //!
 //! - **Usually**, the record goes straight to the store. If earlier writes are missing, the store
-//!   reports a *gap*, and the partition is pulled. Only the store can see a gap, because the earlier
+//!   reports a *gap*, and the partition is pulled. Only the store can be sure, because the earlier
 //!   records may still wait in its queue.
 //! - **During a pull** of its partition from the same peer, the record is *parked* until the pull
 //!   has brought the earlier writes. That can take long. So if the record depends on nothing that is
@@ -102,11 +102,11 @@ impl Engine {
         let record = &push.record;
         let partition = record.partition;
         let ours = step.view.partition(record.partition);
-        let has_dependencies = record.needs.iter().all(|dot| ours.vector.covers(dot));
+        let dependencies_are_met = record.needs.iter().all(|dot| ours.vector.covers(dot));
         // The writes of the system depend on their order. For example, a node enters its new
         // incarnation into the member list before it removes the old one.
-        let is_independent = has_dependencies && PartitionSet::USER.contains(partition);
-        if (is_independent || !self.config.rules.checks_early_pushes)
+        let may_apply_early = dependencies_are_met && PartitionSet::USER.contains(partition);
+        if (may_apply_early || !self.config.rules.checks_early_pushes)
             && !self.is_rejoining(partition)
             && self.begin_push(step, sender, record)
         {
@@ -191,8 +191,7 @@ impl Engine {
         }
     }
 
-    /// Ends what [`Self::begin_push`] began. If it could not be stored, the peer's
-    /// report shows what is missing.
+    /// Takes a record out of the count of [`Self::begin_push`], whether or not it was stored.
     pub(super) fn end_push(&mut self, sender: ReplicaId) {
         if let Some(peer) = self.peers.known(sender) {
             peer.pushes_applying = peer.pushes_applying.saturating_sub(1);
