@@ -15,8 +15,8 @@ COPY benches benches
 COPY examples examples
 RUN --mount=type=cache,target=/usr/local/cargo/registry \
     --mount=type=cache,target=/source/target \
-    cargo build --profile production --locked --features otlp --bin grapevine \
-    && strip -o /grapevine target/production/grapevine
+    cargo build --release --locked --features otlp --bin grapevine \
+    && strip -o /grapevine target/release/grapevine
 
 FROM debian:bookworm-slim
 # The client commands need certificate authorities to connect to https nodes.

@@ -2,7 +2,7 @@
 
     apt-get install wrk redis-server redis-tools etcd-server
     micromamba create -p /opt/peers -c conda-forge couchdb kvrocks
-    cargo build --profile production
+    cargo build --release
     PATH=$PATH:/opt/peers/bin python3 -m benches.system.peers --save
 
 Nothing else should run meanwhile. All programs use the same disk, one after the other, so only the
@@ -32,7 +32,7 @@ JOBS = [
 
 
 def main():
-    parser = argument_parser(__doc__, program="target/production/grapevine")
+    parser = argument_parser(__doc__)
     parser.add_argument("--keys", type=int, default=1_000_000, help="a multiple of 1,000")
     parser.add_argument("--contacts", type=int, default=20_000, help="a multiple of 1,000")
     parser.add_argument("--runs", type=int, default=3)

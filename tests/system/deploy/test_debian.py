@@ -1,7 +1,7 @@
 """Checks the Debian package.
 
 $DEB_PACKAGE  The package to check. By default, the tests build one.
-$GRAPEVINE    The program for that package. By default, the tests make a production build.
+$GRAPEVINE    The program for that package. By default, the tests make a release build.
 $DEB_INSTALL  With 1, the tests also install, run and remove the package. This needs root, and
               changes this machine.
 """
