@@ -1,194 +1,12 @@
-// The operations on contacts, counters, key-values, maps, sets and topics.
-import { GrapevineError, problemError } from "./error.js";
-import { lines, Subscription } from "./subscription.js";
+// The operations on counters, key-values, maps, sets and topics.
+import { Subscription } from "./subscription.js";
 import { idempotent, LONE_SURROGATE, path, setBounded } from "./util.js";
 
 /** @import { Grapevine } from "./grapevine.js" */
-/** @import { CardReport, Conflict, Contact, ContactChange, ContactsSummary, Counter } from "./types.js" */
-/** @import { Duplicates, Fields, ImportCounts, KeyEntry, Lifetime } from "./types.js" */
-/** @import { MapEntry, Message, Page, Paging, Retention, SetChange, SetMember } from "./types.js" */
-/** @import { SubscriptionOptions, Tally, TopicSettings, Ttl } from "./types.js" */
-
-/** The address book. */
-export class Contacts {
-  #client;
-  /** @param {Grapevine} client */
-  constructor(client) {
-    this.#client = client;
-  }
-  /**
-   * @param {Paging & { q?: string, group?: string, sort?: "name" | "family" | "given",
-   *   locale?: string, fields?: string }} [query]
-   * @returns {Promise<Page<Contact>>}
-   */
-  list(query) {
-    return this.#client.request("GET", "/v1/contacts", { query });
-  }
-  /** Counts the contacts, and lists the groups. @returns {Promise<ContactsSummary>} */
-  summary() {
-    return this.#client.request("GET", "/v1/contacts/summary");
-  }
-  /** @param {string} id @returns {Promise<Contact>} */
-  get(id) {
-    return this.#client.request("GET", path("contacts", id));
-  }
-  /** @param {Partial<Contact>} contact @returns {Promise<Contact>} */
-  create(contact) {
-    return this.#client.request("POST", "/v1/contacts", { json: contact, ...idempotent() });
-  }
-  /** @param {string} id @param {Partial<Contact>} contact @returns {Promise<Contact>} */
-  put(id, contact) {
-    return this.#client.request("PUT", path("contacts", id), { json: contact });
-  }
-  /**
-   * Changes some fields. An array replaces the whole array.
-   * @param {string} id
-   * @param {Partial<Contact>} patch
-   * @returns {Promise<Contact>}
-   */
-  patch(id, patch) {
-    return this.#client.request("PATCH", path("contacts", id), { json: patch });
-  }
-  /** @param {string} id @returns {Promise<void>} */
-  delete(id) {
-    return this.#client.request("DELETE", path("contacts", id));
-  }
-  /** @param {string} id @returns {Promise<Blob>} */
-  async photo(id) {
-    return (await this.#client.request("GET", path("contacts", id, "photo"))).blob();
-  }
-  /** @param {string} id @param {Blob} image @returns {Promise<void>} */
-  setPhoto(id, image) {
-    return this.#client.request("PUT", path("contacts", id, "photo"), {
-      body: image,
-      headers: { "Content-Type": image.type },
-    });
-  }
-  /** @param {string} id @returns {Promise<void>} */
-  deletePhoto(id) {
-    return this.#client.request("DELETE", path("contacts", id, "photo"));
-  }
-  /**
-   * The changes that the responding node remembers, the newest first.
-   * @param {string} id
-   * @param {Paging} [query]
-   * @returns {Promise<Page<ContactChange>>}
-   */
-  history(id, query) {
-    return this.#client.request("GET", path("contacts", id, "history"), { query });
-  }
-  /** Takes back the newest change. @param {string} id @returns {Promise<Contact>} */
-  undo(id) {
-    return this.#client.request("POST", path("contacts", id, "undo"));
-  }
-  /** Brings a deleted contact back. @param {string} id @returns {Promise<Contact>} */
-  restore(id) {
-    return this.#client.request("POST", path("contacts", id, "restore"), { repeatable: true });
-  }
-  /**
-   * The conflicts of a contact, or of all.
-   * @param {string} [id]
-   * @param {Paging} [query]
-   * @returns {Promise<Page<Conflict>>}
-   */
-  conflicts(id, query) {
-    return listConflicts(this.#client, "contacts", id, query);
-  }
-  /**
-   * Shows the value of a conflict, and settles the field.
-   * @param {string} id
-   * @param {string} conflict
-   * @returns {Promise<Contact>}
-   */
-  choose(id, conflict) {
-    return this.#client.request("POST", path("contacts", id, "conflicts", conflict, "choose"));
-  }
-  /**
-   * Keeps the visible value, and settles the field.
-   * @param {string} id
-   * @param {string} conflict
-   * @returns {Promise<Contact>}
-   */
-  dismiss(id, conflict) {
-    return this.#client.request("POST", path("contacts", id, "conflicts", conflict, "dismiss"));
-  }
-  /**
-   * Groups of contacts that may be the same person.
-   * @param {Paging} [query]
-   * @returns {Promise<Page<Duplicates>>}
-   */
-  duplicates(query) {
-    return this.#client.request("GET", "/v1/contacts/duplicates", { query });
-  }
-  /**
-   * Merges the contact `other` into the contact `id`.
-   * @param {string} id
-   * @param {string} other
-   * @returns {Promise<Contact>}
-   */
-  merge(id, other) {
-    return this.#client.request("POST", path("contacts", id, "merge", other), { repeatable: true });
-  }
-  /**
-   * Returns the contact `id` as it would be after merging `others` into it. Changes nothing.
-   * @param {string} id
-   * @param {string[]} others
-   * @returns {Promise<Contact>}
-   */
-  previewMerge(id, others) {
-    const query = { with: others.join() };
-    return this.#client.request("GET", path("contacts", id, "merge"), { query });
-  }
-  /**
-   * Undoes a merge: restores `other`, and removes from the contact `id` what it got.
-   * @param {string} id
-   * @param {string} other
-   * @returns {Promise<Contact>}
-   */
-  unmerge(id, other) {
-    return this.#client.request("POST", path("contacts", id, "unmerge", other), {
-      repeatable: true,
-    });
-  }
-  /**
-   * Imports a file of contacts. The same file again changes nothing, so a failed import can be
-   * repeated.
-   * @param {Blob | string} file
-   * @param {{ type: "text/vcard" | "text/csv" | (string & {}), map?: string,
-   *   onCard?: (card: CardReport) => void, signal?: AbortSignal }} options
-   * @returns {Promise<ImportCounts>}
-   */
-  async import(file, { type, map, onCard = () => {}, signal }) {
-    const headers = { "Content-Type": type, Accept: "application/x-ndjson" };
-    const call = {
-      body: file,
-      headers,
-      query: { map },
-      signal,
-      timeoutMs: 3_600_000,
-      repeatable: true,
-    };
-    const response = await this.#client.open("POST", "/v1/contacts/import", call);
-    for await (const line of lines(response, signal)) {
-      const report = line && JSON.parse(line);
-      if (report?.problem && report.summary) throw problemError(response.url, report.problem);
-      if (report?.summary) return report.summary;
-      if (report) onCard(report);
-    }
-    throw new GrapevineError("the import stopped; send the file again", {
-      kind: "unreachable",
-      mayHaveHappened: true,
-    });
-  }
-  /**
-   * @param {{ format?: "vcard3" | "vcard4" | "csv", group?: string, q?: string,
-   *   ids?: string }} [query] `ids` are separated by commas.
-   * @returns {Promise<Response>}
-   */
-  export(query) {
-    return this.#client.open("GET", "/v1/contacts/export", { query });
-  }
-}
+/** @import { Conflict, Counter, Fields, KeyEntry, Lifetime } from "./types.js" */
+/** @import { MapEntry, Message, Page, Paging, Retention } from "./types.js" */
+/** @import { SetChange, SetMember, SubscriptionOptions, Tally, TopicSettings } from "./types.js" */
+/** @import { Ttl } from "./types.js" */
 
 /** Counters that every node can change at any time. */
 export class Counters {
@@ -651,7 +469,7 @@ function lifetimeQuery({ ttl, initialTtl } = {}) {
  * @param {Paging} [query]
  * @returns {Promise<Page<Conflict>>}
  */
-function listConflicts(client, collection, key, query) {
+export function listConflicts(client, collection, key, query) {
   return key === undefined
     ? client.request("GET", "/v1/conflicts", { query: { ...query, collection } })
     : client.request("GET", path(collection, key, "conflicts"), { query });

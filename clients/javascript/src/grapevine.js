@@ -1,7 +1,8 @@
 // Sends requests: failover between nodes, retries, and the session token.
 
 import { Cluster, Leases, Tokens } from "./cluster.js";
-import { Contacts, Counters, KeyValues, Maps, Sets, Topics } from "./collections.js";
+import { Counters, KeyValues, Maps, Sets, Topics } from "./collections.js";
+import { Contacts } from "./contacts.js";
 import { GrapevineError, readProblem } from "./error.js";
 import { Subscription } from "./subscription.js";
 import { Trash } from "./trash.js";
