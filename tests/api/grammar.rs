@@ -163,6 +163,17 @@ async fn every_collection_follows_the_grammar() {
             if !write.1.starts_with("/fields/") {
                 check_conditions(&server, collection, *write).await;
             }
+        }
+    }
+    server.stop().await;
+}
+
+#[tokio::test]
+async fn every_write_takes_a_lifetime() {
+    let server = TestServer::start().await;
+    for collection in &COLLECTIONS {
+        for write in collection.writes {
+            println!("{} {write:?}", collection.name);
             check_lifetimes(&server, collection, *write).await;
         }
     }

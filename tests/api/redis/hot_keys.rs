@@ -54,8 +54,8 @@ async fn clients_that_count_one_key_get_each_number_once() {
             client.send("INCR visits\r\n".repeat(500).as_bytes()).await;
             let mut numbers = Vec::new();
             for _ in 0..500 {
-                let number = client.read_reply().await[1..].trim().parse::<u32>();
-                numbers.push(number.expect("the reply is a number"));
+                let reply = client.read_reply().await;
+                numbers.push(reply[1..].trim().parse::<u32>().expect(&reply));
             }
             numbers
         });
