@@ -33,6 +33,9 @@ use crate::support::{
 mod replay;
 mod rotation;
 
+/// How long a node waits for the first bytes of a peer.
+const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(30);
+
 fn secrets(bytes: &[u8]) -> Secrets {
     let secrets = bytes.iter().map(|byte| Secret::from_bytes([*byte; 32]));
     Secrets::new(secrets.collect()).expect("two at most")
@@ -346,6 +349,7 @@ async fn garbage_and_frames_that_are_too_large_do_no_harm_to_a_node_with_a_secre
 async fn silent_connections_do_not_keep_members_out() {
     let site = Site::new();
     let ann = start(sealed(&site, "ann", &[])).await;
+    let began = Instant::now();
     let mut silent = Vec::new();
     for _ in 0..MAX_HANDSHAKES_OF_ONE + 4 {
         silent.push(
@@ -382,11 +386,14 @@ async fn silent_connections_do_not_keep_members_out() {
     .await;
     assert!(let_in.is_ok(), "{let_in:?}");
     // The silent connections are closed after their timeout, and then new ones are accepted.
-    let began = Instant::now();
     for stream in &mut silent {
         assert_eq!(read_until_closed(stream).await, b"");
     }
-    assert!(began.elapsed() < Duration::from_secs(30));
+    let waited = began.elapsed();
+    assert!(
+        (HANDSHAKE_TIMEOUT..DEADLINE).contains(&waited),
+        "{waited:?}"
+    );
     refuses(&ann, "it did not answer in time").await;
     admitted(&ann, &keyring(&[7], &ann)).await;
     ann.shutdown().await;
