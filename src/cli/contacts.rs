@@ -295,5 +295,7 @@ const CONFLICT_COLUMNS: &[Column<Conflict>] = &[
             conflict.lost.author.as_deref(),
         )
     }),
-    ("AT", |conflict| conflict.lost.at.clone()),
+    ("AT", |conflict| {
+        conflict.lost.at.clone().unwrap_or_default()
+    }),
 ];

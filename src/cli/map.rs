@@ -128,7 +128,9 @@ const CONFLICT_COLUMNS: &[Column<Conflict>] = &[
     ("FIELD", |conflict| conflict.field.clone()),
     ("LOST", |conflict| conflict.lost.value.to_string()),
     ("SHOWN", |conflict| conflict.shown.value.to_string()),
-    ("AT", |conflict| conflict.lost.at.clone()),
+    ("AT", |conflict| {
+        conflict.lost.at.clone().unwrap_or_default()
+    }),
 ];
 
 impl Action {

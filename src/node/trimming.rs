@@ -10,8 +10,11 @@
 use std::{collections::BTreeMap, ops::ControlFlow, sync::Arc, time::Duration};
 
 use grapevine_cluster::ClusterView;
-use grapevine_crdt::raw::{Dot, Entity, FieldCell, OrMap, Seq, Timestamp};
-use grapevine_model::{Collection, EntityId, MAX_CONFLICT_AGE_MS, generations};
+use grapevine_crdt::raw::{Dot, Entity, FieldCell, Seq, Timestamp};
+use grapevine_model::{
+    Collection, EntityId, MAX_CONFLICT_AGE_MS, generations,
+    map::{MapConflicts, MapEdit},
+};
 use grapevine_store::{Listing, Store, StoreError};
 use grapevine_util::clock::WallClock;
 use tokio::sync::Mutex;
@@ -99,21 +102,28 @@ impl Worker for TrimWorker {
 /// Returns the cells of the write `dot` that trims conflicts. Concurrent counts and deadlines of a
 /// map or a set are not conflicts, so they stay. So do additions that expire at different times.
 fn trim(collection: Collection, entity: &Entity, dot: Dot, now: Timestamp) -> Vec<FieldCell> {
-    let mut markers = grapevine_model::trim(entity, dot, now);
     if collection == Collection::Maps {
-        let map = OrMap::new(entity);
-        markers.retain(|marker| map.can_trim(&marker.field));
+        MapEdit::new(entity, dot, now, now.unix_ms()).trim()
     } else if collection == Collection::Sets && generations(entity).len() != 1 {
-        markers.clear();
+        Vec::new()
+    } else {
+        grapevine_model::trim(entity, dot, now)
     }
-    markers
 }
 
-/// Returns the times from `now` on at which the conflicts of `entity` become too old.
-fn due_times_ms(entity: &Entity, now: Timestamp) -> impl Iterator<Item = u64> {
-    let conflicts = entity.fields().flat_map(|(_, field)| field.conflicts());
-    let times = conflicts.map(|cell| cell.rank.time().unix_ms() + MAX_CONFLICT_AGE_MS);
-    times.filter(move |due_ms| *due_ms >= now.unix_ms())
+/// Returns the next time from `now` on at which a conflict of `entity` becomes too old.
+fn next_due_ms(collection: Collection, entity: &Entity, now: Timestamp) -> Option<u64> {
+    let times: Vec<_> = if collection == Collection::Maps {
+        MapConflicts::new(entity, now.unix_ms()).times().collect()
+    } else {
+        let conflicts = entity.fields().flat_map(|(_, field)| field.conflicts());
+        conflicts.map(|cell| cell.rank.time()).collect()
+    };
+    times
+        .into_iter()
+        .map(|time| time.unix_ms() + MAX_CONFLICT_AGE_MS)
+        .filter(|due_ms| *due_ms >= now.unix_ms())
+        .min()
 }
 
 impl TrimWorker {
@@ -159,7 +169,10 @@ impl TrimWorker {
                 {
                     found.to_trim.push(id);
                 }
-                found.due_ms = due_times_ms(&entity, now).chain(found.due_ms).min();
+                found.due_ms = next_due_ms(collection, &entity, now)
+                    .into_iter()
+                    .chain(found.due_ms)
+                    .min();
                 left -= 1;
                 if left == 0 {
                     found.next = Some(key);

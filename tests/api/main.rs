@@ -29,6 +29,7 @@ mod maps;
 mod mounted;
 mod old_edits;
 mod problems;
+mod records;
 mod recovery;
 mod redis;
 mod retries;

@@ -120,7 +120,7 @@ async fn the_examples_in_the_documentation_are_true() {
     let rows: Vec<_> = rows
         .filter(|row| row.starts_with('|') && row.contains('`'))
         .collect();
-    assert!(rows.len() >= 22);
+    assert!(rows.len() >= 30);
     for row in rows {
         let pair = Pair::start().await;
         let started = std::time::Instant::now();
@@ -134,7 +134,17 @@ async fn the_examples_in_the_documentation_are_true() {
             }
         }
         let (result, ttl) = columns[3].split_once(", TTL ").unwrap_or((columns[3], ""));
+        let (result, conflict) = result.split_once(", conflict at ").unwrap_or((result, ""));
         for node in 0..2 {
+            let conflicts: Value = pair
+                .run(node, "GET /v1/conflicts")
+                .await
+                .parse()
+                .expect("JSON");
+            let path = (!conflict.is_empty()).then(|| conflict.split('/').collect::<Vec<_>>());
+            assert_eq!(conflicts["items"][0]["path"], json!(path), "{row}");
+            let keys = if result == "absent" { ":0" } else { ":1" };
+            assert_eq!(pair.run(node, "DBSIZE").await, keys, "{row}");
             assert_eq!(pair.result(node).await, result, "{row}");
             let left = pair.run(node, "TTL k").await;
             match (ttl.parse::<u64>(), left[1..].parse::<u64>()) {

@@ -3,11 +3,12 @@
 use grapevine_crdt::raw::{Fence, FieldCell, OrMap};
 use grapevine_model::{
     Collection, EntityId, kv,
-    map::{FieldValue, MapEdit},
+    map::{FieldValue, MapEdit, Patch},
     set::{self, SetKey},
 };
 use grapevine_store::Edit;
 use rand::{Rng, RngExt};
+use serde_json::json;
 
 const KEYS: u32 = 4;
 
@@ -22,6 +23,8 @@ pub(crate) enum ValueChange {
     /// Removes the value if it has expired.
     Sweep,
     SetField(u8, i32),
+    /// Patches a nested member of a field, or removes it.
+    PatchField(u8, i32),
     DeleteField(u8),
     AddToField(u8, i32),
     ExpireMap(u64),
@@ -74,7 +77,8 @@ fn draw_member(rng: &mut dyn Rng) -> ValueChange {
 fn draw_field(rng: &mut dyn Rng) -> ValueChange {
     let field = rng.random_range(0..FIELDS);
     match rng.random_range(0..12) {
-        0..=3 => ValueChange::SetField(field, rng.random()),
+        0 | 1 => ValueChange::SetField(field, rng.random()),
+        2 | 3 => ValueChange::PatchField(field, rng.random()),
         4 => ValueChange::DeleteField(field),
         5..=8 => ValueChange::AddToField(field, rng.random()),
         9 => ValueChange::ExpireMap(rng.random_range(0..5_000)),
@@ -163,6 +167,16 @@ impl ValueChange {
             Self::SetField(field, value) => {
                 let value = Some(FieldValue::Json(value.into()));
                 write.change(&[(format!("field {field}"), value)].into())
+            }
+            Self::PatchField(field, value) => {
+                let change = match value.rem_euclid(4) {
+                    0 => json!({"a": null}),
+                    1 => json!({"a": {"b": value}}),
+                    2 => json!({"c": value}),
+                    _ => json!({"$replace": {"a": {"b": value}, "c": value}}),
+                };
+                let fields = [(format!("field {field}"), change)].into_iter().collect();
+                write.patch(&Patch::from_json(fields).expect("a valid patch"))
             }
             Self::DeleteField(field) => write.change(&[(format!("field {field}"), None)].into()),
             Self::AddToField(field, by) => {

@@ -17,6 +17,10 @@ pub struct Change {
     /// start. Otherwise it is missing. With a layout, a write is made by a replica of its key.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub local: bool,
+    /// In `maps`: the number of conflicts, which a deleted map can have too. Missing if it is 0.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    pub conflicts: Option<u64>,
     /// The current value. It is missing if the entity is deleted, or if the value is too large for
     /// an event.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -33,6 +37,7 @@ impl Change {
             key: key.to_owned(),
             deleted: value.is_none(),
             local: false,
+            conflicts: None,
             value,
         }
     }

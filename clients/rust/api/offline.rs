@@ -22,12 +22,14 @@ pub struct MergeBody {
 pub struct WinningEdit {
     /// The field, as in a patch.
     pub field: String,
+    /// The name of the field, and in a map the names that lead from it to a nested value.
+    pub path: Vec<String>,
     /// The current value; null if the field was deleted.
     pub value: Value,
-    /// The time of the later edit (RFC 3339).
-    pub at: String,
-    /// The replica that made it.
-    pub by: String,
+    /// The time of the later edit (RFC 3339). Null for a removal in a map.
+    pub at: Option<String>,
+    /// The replica that made it. Null for a removal in a map.
+    pub by: Option<String>,
 }
 
 /// The result of an edit.
@@ -45,8 +47,8 @@ pub struct MergeResult {
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub version: Option<String>,
-    /// The later edits that won against this one. For a contact, this edit is then kept as a
-    /// conflict.
+    /// The later edits that won against this one. For a contact or a map, this edit is then kept
+    /// as a conflict.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub later: Option<Vec<WinningEdit>>,
@@ -55,6 +57,10 @@ pub struct MergeResult {
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub leaves_out_later: Option<bool>,
+    /// True if somebody else has deleted the map. It stays absent, and the values of this edit are
+    /// its conflicts.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub deleted: bool,
     /// The reason why the edit was rejected.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]

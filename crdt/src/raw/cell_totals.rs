@@ -3,7 +3,7 @@
 
 use crate::raw::{
     Field, FieldKey, Value,
-    or_map::{Content, content, is_single_value},
+    or_map::{content, is_map_creation, is_nested, is_single_value},
 };
 
 /// The totals that every write needs, also for a small entity.
@@ -21,6 +21,12 @@ pub(crate) struct CellTotals {
     pub(crate) contents: usize,
     /// The number of cells that a clean-up of a map may remove.
     pub(crate) temporary: usize,
+    /// The number of creations of a map.
+    pub(crate) creations: usize,
+    /// The number of values and slots that do not create their map.
+    pub(crate) edits: usize,
+    /// The number of nested values, creations of objects, and masks.
+    pub(crate) nested: usize,
 }
 
 /// The direction of a change of the totals.
@@ -56,7 +62,6 @@ impl CellTotals {
             let is_tombstone = matches!(cell.value, Value::Tombstone);
             let is_conflict = (index > 0 && !is_tombstone && key.attribute().is_some())
                 || is_single_value(key, cell);
-            let is_temporary = content(cell).is_some_and(Content::is_temporary);
             sign.apply(&mut self.value_bytes, cell.value.size());
             sign.apply(&mut self.deletions, (is_removal || is_tombstone).into());
             sign.apply(&mut self.conflicts, is_conflict.into());
@@ -64,7 +69,12 @@ impl CellTotals {
                 &mut self.contents,
                 (key.is_content() && !is_tombstone).into(),
             );
-            sign.apply(&mut self.temporary, is_temporary.into());
+            if let Some(content) = content(cell) {
+                sign.apply(&mut self.temporary, content.is_temporary().into());
+                sign.apply(&mut self.creations, is_map_creation(key).into());
+                sign.apply(&mut self.edits, content.is_edit().into());
+                sign.apply(&mut self.nested, is_nested(key).into());
+            }
         }
     }
 }

@@ -287,7 +287,15 @@ impl Entity {
     /// not include the cells of a counter of version 0.2.0: see [`Self::is_legacy_counter`].
     #[must_use]
     pub fn may_need_clean_up(&self) -> bool {
-        self.fields.totals().temporary > 0
+        let totals = self.fields.totals();
+        totals.temporary > 0 || (totals.creations > 0 && totals.creations == totals.contents)
+    }
+
+    /// Returns false if no removal hides an edit of this map. It visits no cell.
+    #[must_use]
+    pub fn may_hide_edits(&self) -> bool {
+        let totals = self.fields.totals();
+        totals.nested > 0 || (totals.edits > 0 && (totals.creations == 0 || totals.temporary > 0))
     }
 
     /// Keeps only the cells for which `keep` returns true.

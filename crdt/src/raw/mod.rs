@@ -62,7 +62,8 @@ pub use malformed::Malformed;
 pub use observation::Observation;
 pub use offline_write::{FieldOutcome, OfflineWrite};
 pub use or_map::{
-    Deadline, Entry, GenerationId, LazyOrMap, LiveField, OrMap, OrMapWrite, Part, SharedLifetimes,
+    Deadline, Entry, GenerationId, LazyOrMap, LiveField, OrMap, OrMapWrite, Part, Path,
+    SharedLifetimes,
 };
 pub use pn_counter::{
     Acceptance, CounterError, MAX_COUNT, MAX_DELETED_TALLIES, MAX_TALLIES, PnCounter, TallyCount,

@@ -13,6 +13,7 @@ use bytes::Bytes;
 use clap::Args;
 use grapevine_api::MessageBody;
 use grapevine_client::{Client, ClientError, Condition, ProblemKind, Ttl};
+use grapevine_model::map::FieldValue;
 use grapevine_model::{GROUP_SEPARATOR, MessageId, read_instant, short_hash};
 use grapevine_util::clock::{SystemClock, WallClock as _};
 use serde_json::{Map, Number, Value, json};
@@ -367,12 +368,16 @@ async fn put_map(
 ) -> Result<(), ClientError> {
     let maps = client.maps();
     let always = &Condition::None;
-    match maps.put(key, fields, ttl_s, always).await {
+    let fields: Map<_, _> = fields
+        .iter()
+        .map(|(name, value)| (name.clone(), FieldValue::escape(value.clone())))
+        .collect();
+    match maps.put(key, &fields, ttl_s, always).await {
         Err(error) if error.problem().is_some_and(|problem| problem.status == 413) => {}
         whole => return whole.map(drop),
     }
     // A path cannot name the field with the empty name, but that one comes first.
-    let mut fields = fields.clone().into_iter();
+    let mut fields = fields.into_iter();
     let first = fields.by_ref().take(1).collect();
     maps.put(key, &first, ttl_s, always).await?;
     // A merge patch would drop the nulls in an object.

@@ -100,7 +100,7 @@ pub(super) async fn list(Path(key): Path<String>, request: ApiRequest<PageQuery>
 
 /// Set a field of a map to the conflicting value
 ///
-/// This settles all conflicts of the field.
+/// This settles all conflicts of its path.
 #[utoipa::path(
     post, path = "/v1/maps/{key}/conflicts/{conflict}/choose", tag = "conflicts",
     operation_id = "chooseMapConflict",
@@ -126,7 +126,7 @@ pub(super) async fn choose(
 
 /// Dismiss a conflict of a map
 ///
-/// The current value stays. This settles all conflicts of the field.
+/// The current value stays. This settles all conflicts of its path.
 #[utoipa::path(
     post, path = "/v1/maps/{key}/conflicts/{conflict}/dismiss", tag = "conflicts",
     operation_id = "dismissMapConflict",

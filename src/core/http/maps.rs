@@ -84,7 +84,10 @@ pub(super) async fn put(
 
 /// Change fields of a map
 ///
-/// The body is a merge patch (RFC 7396). If two nodes change different fields, both changes stay.
+/// The body is a merge patch (RFC 7396). If two nodes change different fields or nested members,
+/// both changes stay. `{"$replace": value}` stores a value as a whole, also a null. A concurrent
+/// delete of the map turns the changes into conflicts.
+///
 /// Without a body, only the lifetime changes.
 #[utoipa::path(
     patch, path = "/v1/maps/{key}", tag = "maps", operation_id = "patchMap",
@@ -215,7 +218,7 @@ pub(super) async fn delete_field(
 /// Add to the number in a field
 ///
 /// By 1 if the request has no body. A missing field stands at 0. If two nodes add at the same time,
-/// both count.
+/// both count. With `If-Match`, the increment does not outlive a concurrent delete of the map.
 #[utoipa::path(
     post, path = "/v1/maps/{key}/fields/{field}/increment", tag = "maps",
     operation_id = "incrementField",

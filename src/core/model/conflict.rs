@@ -33,12 +33,14 @@ pub struct Conflict {
     pub position: ConflictPosition,
     /// The name of the field, as users see it.
     pub field: String,
+    /// In a map: the names that lead from the field to a nested value.
+    pub members: Vec<String>,
     /// The element of the field, if it has elements, such as the id of an entry in a list.
     pub element: Option<String>,
     /// The value that lost.
     pub lost: Version,
-    /// The value that is shown.
-    pub winner: Version,
+    /// The value that is shown. `None` if a removal in a map hides the other one.
+    pub winner: Option<Version>,
 }
 
 /// The position of a conflict among those of its item: sorted by attribute, then the latest

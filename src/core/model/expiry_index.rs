@@ -16,18 +16,25 @@ const DELAYED_TAG: u8 = 15;
 /// The first byte of the rows of transient messages. They have the time of the post.
 const TRANSIENT_TAG: u8 = 16;
 
+/// The time in the row of an absent map that has conflicts. A count of the keys finds it there.
+const NEVER_DUE_MS: u64 = u64::MAX - 1;
+
 /// Returns the rules of the index for the collection with this number.
 pub(super) const fn rules<const COLLECTION: u8>() -> IndexRules {
     IndexRules {
-        version: || vec![3],
+        version: || vec![4],
         rows: |key, entity| {
-            if !entity.may_need_clean_up() {
-                return BTreeSet::new();
+            let mut rows = BTreeSet::new();
+            if entity.may_need_clean_up() {
+                let times = LazyOrMap::clean_up_times(entity).into_iter();
+                rows.extend(
+                    times.map(|(due_ms, bytes)| encode(TAG, due_ms, bytes, COLLECTION, key)),
+                );
             }
-            let times = LazyOrMap::clean_up_times(entity).into_iter();
-            times
-                .map(|(due_ms, bytes)| encode(TAG, due_ms, bytes, COLLECTION, key))
-                .collect()
+            if entity.may_hide_edits() && LazyOrMap::new(entity, 0).deadline().is_none() {
+                rows.insert(encode(DELAYED_TAG, NEVER_DUE_MS, 0, COLLECTION, key));
+            }
+            rows
         },
         key: |row| {
             decode(row)

@@ -91,12 +91,14 @@ pub struct OfflineEdit {
 pub struct WinningEdit {
     /// The field, as in a patch.
     pub field: String,
+    /// In a map: the names that lead from the field to a nested value.
+    pub members: Vec<String>,
     /// The current value; null if the field was deleted.
     pub value: Value,
-    /// The time of the later edit (RFC 3339).
-    pub at: String,
+    /// The time of the later edit (RFC 3339). A removal in a map has none.
+    pub at: Option<String>,
     /// The replica that made it.
-    pub by: String,
+    pub by: Option<String>,
 }
 
 /// The result of an edit.
@@ -105,6 +107,8 @@ pub enum EditOutcome {
     /// The edit is written. These later edits stay visible, and the values of this edit are listed
     /// as conflicts.
     Applied(Vec<WinningEdit>),
+    /// Like [`Self::Applied`], but somebody else has deleted the map, which stays absent.
+    Hidden(Vec<WinningEdit>),
     /// Nothing is written: the edit was applied before, or the entity already has these values.
     AlreadyThere,
     /// The value is not written: a register, which keeps no conflicts, has a later one.
@@ -129,7 +133,7 @@ impl EditOutcome {
     #[must_use]
     pub fn later(&self) -> &[WinningEdit] {
         match self {
-            Self::Applied(later) => later,
+            Self::Applied(later) | Self::Hidden(later) => later,
             Self::Lost(later) => core::slice::from_ref(later),
             Self::AlreadyThere | Self::Gone | Self::TooOld | Self::Rejected(_) => &[],
         }

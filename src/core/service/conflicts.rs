@@ -10,7 +10,7 @@ use grapevine_crdt::raw::{Dot, Entity, Rank};
 use grapevine_model::{
     Collection, EntityId,
     conflict::{Conflict, ConflictPosition, Version},
-    map::Map,
+    map::{Map, MapConflicts},
     rfc3339, short_hash,
 };
 use grapevine_store::Listing;
@@ -70,7 +70,7 @@ impl Service {
             .await
     }
 
-    /// Lists the conflicts of one item, which must exist.
+    /// Lists the conflicts of one item, which must exist or have some.
     pub async fn item_conflicts(
         &self,
         caller: &Caller,
@@ -113,10 +113,13 @@ impl ConflictList {
         })
     }
 
-    /// Returns the conflicts of a map, or of an item of a feature; `None` if it does not exist.
+    /// Returns the conflicts of a map, or of an item of a feature; `None` if it does not exist and
+    /// has none.
     fn read(&self, id: &EntityId, entity: &Entity, now_ms: u64) -> Option<Vec<Conflict>> {
         if id.collection() == Collection::Maps {
-            return Some(Map::read(entity, now_ms)?.describe_conflicts());
+            let conflicts = MapConflicts::new(entity, now_ms).describe();
+            return (!conflicts.is_empty() || Map::read(entity, now_ms).is_some())
+                .then_some(conflicts);
         }
         self.features.collection(id.collection())?.conflicts(entity)
     }
@@ -187,19 +190,24 @@ impl ConflictList {
         let field_version = |version: Version| FieldVersion {
             value: version.value,
             deleted: version.deleted,
-            replica: version.replica.to_string(),
+            replica: Some(version.replica.to_string()),
             node: self.names.get(version.replica),
             author: version.author,
-            at: rfc3339(version.at),
+            at: Some(rfc3339(version.at)),
+        };
+        let removal = FieldVersion {
+            deleted: true,
+            ..FieldVersion::default()
         };
         to_api::json(&grapevine_api::Conflict {
             id: conflict.id,
             collection: id.collection().name().to_owned(),
             key: id.key().to_owned(),
+            path: to_api::path(&conflict.field, &conflict.members),
             field: conflict.field,
             element: conflict.element,
             lost: field_version(conflict.lost),
-            shown: field_version(conflict.winner),
+            shown: conflict.winner.map_or(removal, field_version),
         })
     }
 }

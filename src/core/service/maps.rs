@@ -1,8 +1,13 @@
 //! Reads of maps.
 
-use grapevine_api::MapEntry;
+use grapevine_api::{Change, MapEntry};
 use grapevine_crdt::raw::Entity;
-use grapevine_model::{Collection, EntityId, EntityVersion, map::Map, rfc3339};
+use grapevine_model::{
+    Collection, EntityId, EntityVersion,
+    map::{Map, MapConflicts},
+    rfc3339,
+};
+use serde_json::json;
 
 use super::{Page, PageRequest, Reader, ServiceError};
 use crate::to_api;
@@ -29,16 +34,33 @@ impl Reader {
 }
 
 /// Returns the map that `entity` shows, with everything that is known of it.
-pub(super) fn map_entry(key: &str, entity: &Entity, now_ms: u64) -> Option<MapEntry> {
+fn map_entry(key: &str, entity: &Entity, now_ms: u64) -> Option<MapEntry> {
     let map = Map::read(entity, now_ms)?;
     Some(MapEntry {
         key: key.to_owned(),
         fields: map.to_json(),
-        conflicts: map.conflicts().len() as u64,
+        conflicts: map.conflict_count() as u64,
         updated_at: rfc3339(map.updated()),
         expires_at: map.expires_ms.map(to_api::time),
         version: EntityVersion::from_entity(entity).to_text(),
     })
+}
+
+/// Returns the change of a map, with its current value.
+pub(super) fn map_change(key: &str, entity: &Entity, now_ms: u64) -> Change {
+    let entry = map_entry(key, entity, now_ms);
+    let conflicts = match &entry {
+        Some(entry) => entry.conflicts,
+        None => MapConflicts::new(entity, now_ms).count() as u64,
+    };
+    Change {
+        conflicts: (conflicts > 0).then_some(conflicts),
+        ..Change::new(
+            Collection::Maps.name(),
+            key,
+            entry.map(|entry| json!(entry)),
+        )
+    }
 }
 
 pub(super) fn no_map() -> ServiceError {

@@ -201,6 +201,10 @@ fn set_reply(result: &mut MergeResult, reply: Reply, later_bytes: &mut usize) {
 fn set_status(result: &mut MergeResult, outcome: EditOutcome) {
     let status = match outcome {
         EditOutcome::Applied(_) => "applied",
+        EditOutcome::Hidden(_) => {
+            result.deleted = true;
+            "applied"
+        }
         EditOutcome::Lost(_) => "lost",
         EditOutcome::AlreadyThere => "already_there",
         EditOutcome::Gone => "gone",

@@ -43,9 +43,14 @@ pub(crate) fn topic_settings(retention: Retention, topic: &Topic) -> TopicSettin
     }
 }
 
+pub(crate) fn path(field: &str, members: &[String]) -> Vec<String> {
+    [&[field.to_owned()], members].concat()
+}
+
 pub(crate) fn winning_edit(edit: &model::WinningEdit) -> WinningEdit {
     WinningEdit {
         field: edit.field.clone(),
+        path: path(&edit.field, &edit.members),
         value: edit.value.clone(),
         at: edit.at.clone(),
         by: edit.by.clone(),

@@ -5,13 +5,13 @@ use std::{collections::BTreeSet, sync::Arc};
 use grapevine_contacts::SCHEMA;
 use grapevine_crdt::raw::{Rank, Timestamp, VersionVector};
 use grapevine_model::{EntityVersion, OfflineEdit, RejoinCause};
-use grapevine_service::{Command, EditSource, OfflineCommand};
+use grapevine_service::{Command, EditSource, OfflineCommand, Write};
 use serde_json::{Value, json};
 use uuid::Uuid;
 
 use super::{
-    node::{KEY, NAMES, Node, Protocol},
-    reference::{DataType, Event, EventSet, History, NEVER, Name, Operation},
+    node::{KEY, Node, Protocol},
+    reference::{DataType, Event, EventSet, History, NAMES, NEVER, Name, Operation},
 };
 
 /// A lifetime that ends in a [`Step::Wait`].
@@ -33,6 +33,11 @@ pub(super) enum Request {
     Remove(Name),
     Delete,
     Expire(u64),
+    /// The text is JSON, with a `?` for each leaf.
+    PutRecord(&'static str),
+    Patch(&'static str),
+    PatchCreatingAll(&'static str),
+    AddToExisting(Name),
 }
 
 /// The numbers are indexes of nodes.
@@ -65,6 +70,8 @@ struct OfflineClient {
     observed: EventSet,
     edits: Vec<(u64, Operation)>,
     missed_clean_up: bool,
+    /// True if the key was absent at such a clean-up.
+    missed_absence: bool,
 }
 
 pub(super) struct Cluster {
@@ -75,6 +82,7 @@ pub(super) struct Cluster {
     steps: Vec<Step>,
     /// True if a node has collected garbage without an evicted one since the last [`Step::Sync`].
     has_forgotten: bool,
+
     /// The vectors after the rejoins that have written fields of a contact again.
     rewrites: VersionVector,
     /// True in the case that "Limits" in `docs/merging.md` names for such a rejoin. Then the nodes
@@ -150,6 +158,8 @@ impl Cluster {
                     && let Some(client) = &mut self.client
                 {
                     client.missed_clean_up = true;
+                    client.missed_absence |=
+                        !self.history.exists(&self.nodes[node].known, self.now_ms);
                 }
             }
             // Deletions are remembered for as long as offline edits are accepted. The first node
@@ -258,7 +268,15 @@ impl Cluster {
         let deadline = |ttl_ms| now_ms.saturating_add(ttl_ms);
         let number = self.now_ms.to_string();
         let serial = i64::try_from(self.steps.len()).expect("few steps");
+        let json = |shape: &str| {
+            serde_json::from_str(&shape.replace('?', &format!("\"{number}\"")))
+                .expect("the shape is JSON")
+        };
         match (request, self.history.data_type) {
+            (Request::PutRecord(shape), _) => Operation::PutRecord(json(shape)),
+            (Request::Patch(shape), _) => Operation::Patch(json(shape)),
+            (Request::PatchCreatingAll(shape), _) => Operation::PatchCreatingAll(json(shape)),
+            (Request::AddToExisting(name), _) => Operation::AddToExisting(name, serial.pow(2)),
             (Request::Put(..), DataType::Contact) => {
                 Operation::Put(NAMES.map(|name| (name, number.clone())).into(), NEVER)
             }
@@ -285,10 +303,12 @@ impl Cluster {
         let value = |name: Name| before.as_ref().and_then(|visible| visible.values.get(name));
         let has_no_target = match request {
             Request::Put(..) => false,
-            Request::Remove(name) => value(name).is_none(),
+            Request::Remove(name) | Request::AddToExisting(name) => value(name).is_none(),
             _ => before.is_none(),
         };
-        if self.is_behind(index) || (self.history.data_type == DataType::Contact && has_no_target) {
+        let needs_target = self.history.data_type == DataType::Contact
+            || matches!(request, Request::AddToExisting(_));
+        if self.is_behind(index) || (needs_target && has_no_target) {
             return;
         }
         let is_same = |event: &usize| self.history.events[*event].operation == operation;
@@ -302,7 +322,12 @@ impl Cluster {
         {
             return;
         }
-        let adds_to_text = matches!(request, Request::Add(name) if value(name).is_some_and(|text| text.parse::<i64>().is_err()));
+        let adds_to_text = match request {
+            Request::Add(name) | Request::AddToExisting(name) => {
+                value(name).is_some_and(|text| text.parse::<i64>().is_err())
+            }
+            _ => false,
+        };
         let node = &mut self.nodes[index];
         self.is_beyond_limits |= !node.vector().includes(&self.rewrites);
         assert_eq!(
@@ -323,6 +348,7 @@ impl Cluster {
                 arrival_ms: now_ms,
                 now_ms,
                 observed,
+                is_old: matches!(protocol, Protocol::OldVersion),
                 offline: None,
             });
         }
@@ -333,7 +359,7 @@ impl Cluster {
             return;
         }
         let node = &self.nodes[node];
-        let has_version = has_version && node.visible(self.now_ms).is_some();
+        let has_version = has_version && self.history.exists(&node.known, self.now_ms);
         let version = |name| has_version.then(|| EntityVersion::from_entity(&node.entity(name)));
         let mut client = OfflineClient {
             versions: NAMES.map(|name| version(name).unwrap_or_default()),
@@ -343,6 +369,7 @@ impl Cluster {
                 EventSet::new()
             },
             edits: Vec::new(),
+            missed_absence: false,
             // The node may have yet to receive a clean-up.
             missed_clean_up: self
                 .steps
@@ -384,6 +411,9 @@ impl Cluster {
             if json["op"] == "remove" && !has_version {
                 continue;
             }
+            if let Operation::Patch(patch) = &operation {
+                json["creates"] = json!(self.history.created_objects(patch, &client.observed, 0));
+            }
             json["id"] = json!(Uuid::from_u128(at_ms.into()));
             json["collection"] = json!(node.id("").collection().name());
             (json["at"], json["key"]) = (json!(at_ms), json!(KEY));
@@ -400,8 +430,7 @@ impl Cluster {
                 own: Arc::clone(&own[member]),
             };
             let reply = node.run(
-                id,
-                Command::Offline(Box::new(command)),
+                Write::new(id, Command::Offline(Box::new(command))),
                 self.now_ms + CLOCK_OFFSETS_MS[index],
             );
             reply.expect("the edit is accepted");
@@ -413,6 +442,7 @@ impl Cluster {
                 arrival_ms: self.now_ms + CLOCK_OFFSETS_MS[index],
                 now_ms: at_ms,
                 observed: client.observed.clone(),
+                is_old: false,
                 offline: Some((node.known.clone(), has_version)),
             };
             // An offline count is a count at the time of its arrival.
@@ -437,13 +467,19 @@ impl Cluster {
         let missed_renewal = events.any(|(id, event)| {
             matches!(event.operation, Operation::Expire(_)) && !client.observed.contains(&id)
         });
+        let has_arrived = client.observed.is_subset(&self.nodes[node].known);
+        let creates_all = client
+            .edits
+            .iter()
+            .any(|(_, operation)| matches!(operation, Operation::PatchCreatingAll(_)));
         !self.is_behind(node)
             && match self.history.data_type {
                 DataType::KeyValue | DataType::Counter => true,
-                DataType::Map => !(missed_renewal && client.missed_clean_up),
-                DataType::Set | DataType::Contact => {
-                    client.observed.is_subset(&self.nodes[node].known)
+                DataType::Map => {
+                    (has_arrived || !creates_all)
+                        && !(client.missed_clean_up && (missed_renewal || client.missed_absence))
                 }
+                DataType::Set | DataType::Contact => has_arrived,
             }
     }
 }
@@ -459,6 +495,12 @@ fn offline_json(data_type: DataType, operation: &Operation) -> Value {
         (_, Operation::Add(_, by @ 0..)) => json!({"op": "increment", "by": by}),
         (_, Operation::Add(_, by)) => json!({"op": "decrement", "by": -by}),
         (_, Operation::Delete) => json!({"op": "remove"}),
-        (_, Operation::Expire(_) | Operation::AddOnce(_)) => panic!("this is no offline edit"),
+        (_, Operation::PutRecord(fields)) => json!({"op": "put", "fields": fields}),
+        (_, Operation::Patch(patch) | Operation::PatchCreatingAll(patch)) => {
+            json!({"op": "patch", "patch": patch})
+        }
+        (_, Operation::Expire(_) | Operation::AddOnce(_) | Operation::AddToExisting(..)) => {
+            panic!("this is no offline edit")
+        }
     }
 }

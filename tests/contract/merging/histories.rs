@@ -2,7 +2,7 @@
 
 use std::convert::Infallible;
 
-use grapevine_crdt::raw::{LwwMap, ReplicaId};
+use grapevine_crdt::raw::{LwwMap, OrMap, ReplicaId};
 use grapevine_model::{Claim, MessageDraft, Op, RejoinCause, Topic};
 use proptest::{collection::vec, prelude::*, sample::select};
 
@@ -12,8 +12,8 @@ use super::{
         Request::{self, Add, AddOnce, Delete, Expire, Put, PutText, Remove, Set},
         SHORT_MS, Step,
     },
-    node::{KEY, NAMES, Protocol},
-    reference::{DataType, NEVER, Name},
+    node::{KEY, Protocol},
+    reference::{DataType, NAMES, NEVER, Name},
 };
 
 const P: Name = NAMES[0];
@@ -56,14 +56,13 @@ fn requests(data_type: DataType) -> Vec<Request> {
     }
 }
 
-fn run(node: usize, request: Request) -> Step {
+pub(super) fn run(node: usize, request: Request) -> Step {
     Step::Run(node, request, [Protocol::Redis, Protocol::Http][node % 2])
 }
 
 /// Runs all histories of `HISTORY_STEPS` steps, on a new key and on one that both have.
-fn check_short_histories(data_type: DataType) {
+pub(super) fn check_short_histories(data_type: DataType, requests: &[Request]) {
     let length = std::env::var("HISTORY_STEPS").map_or(3, |text| text.parse().expect("a number"));
-    let requests = requests(data_type);
     let mut alphabet = vec![Step::Pull(0, 1), Step::Pull(1, 0), Step::Wait];
     alphabet.extend(
         requests
@@ -87,8 +86,7 @@ fn check_short_histories(data_type: DataType) {
 
 /// An evicted node and a member each make one request, in both orders. A third node may have
 /// collected the garbage of the member's request.
-fn check_evictions(data_type: DataType) {
-    let requests = requests(data_type);
+pub(super) fn check_evictions(data_type: DataType, requests: &[Request]) {
     let pairs = requests
         .iter()
         .flat_map(|one| requests.iter().map(move |other| (*one, *other)));
@@ -160,10 +158,18 @@ fn random_step(data_type: DataType) -> impl Strategy<Value = Step> {
         .chain(pairs)
         .chain([vec![]])
         .collect();
+    step_with([requests(data_type), more].concat(), select(edits))
+}
+
+/// Returns a step that may be one of `requests`, or offline `edits`.
+pub(super) fn step_with(
+    requests: Vec<Request>,
+    edits: impl Strategy<Value = Vec<Request>> + 'static,
+) -> impl Strategy<Value = Step> {
     let node = || 0..3_usize;
     let protocol = select(vec![Protocol::Redis, Protocol::Http]);
     prop_oneof![
-        16 => (node(), select([requests(data_type), more].concat()), protocol)
+        16 => (node(), select(requests), protocol)
             .prop_map(|(node, request, protocol)| Step::Run(node, request, protocol)),
         6 => (node(), node()).prop_map(|(node, peer)| Step::Pull(node, peer)),
         4 => Just(Step::Sync),
@@ -173,7 +179,7 @@ fn random_step(data_type: DataType) -> impl Strategy<Value = Step> {
         2 => (1..3_usize, select(&CAUSES[..])).prop_map(|(node, cause)| Step::Rejoin(node, cause)),
         4 => node().prop_map(Step::CleanUp),
         3 => node().prop_map(Step::CollectGarbage),
-        2 => (node(), prop::bool::weighted(0.8), select(edits))
+        2 => (node(), prop::bool::weighted(0.8), edits)
             .prop_map(|(node, has_version, edits)| Step::EditOffline(node, has_version, edits)),
         4 => node().prop_map(Step::Merge),
     ]
@@ -194,7 +200,7 @@ fn check_collected(cluster: &mut Cluster) {
     }
 }
 
-fn check_random_history(data_type: DataType, steps: &[Step]) {
+pub(super) fn check_random_history(data_type: DataType, steps: &[Step]) {
     let mut cluster = Cluster::new(data_type, 3);
     cluster.run(steps);
     cluster.run(&[
@@ -208,11 +214,16 @@ fn check_random_history(data_type: DataType, steps: &[Step]) {
     if cluster.is_beyond_limits {
         return;
     }
+    let entity = cluster.nodes[0].entity("");
+    if data_type == DataType::Map && !OrMap::new(&entity).names(cluster.now_ms).is_empty() {
+        // A delete would leave the conflicts of an absent map.
+        cluster.run(&[run(0, Set(P))]);
+    }
     if cluster.nodes[0].visible(cluster.now_ms).is_some() {
         cluster.run(&[run(0, Delete)]);
     }
-    if data_type == DataType::Set {
-        // The deadlines of a set are removed one step after its members.
+    if matches!(data_type, DataType::Set | DataType::Map) {
+        // The deadlines of a set, and the creation of a map, are removed one step after the data.
         cluster.run(&[Step::Sync, Step::CleanUp(1)]);
     }
     check_collected(&mut cluster);
@@ -225,12 +236,12 @@ macro_rules! histories {
 
             #[test]
             fn all_short_histories_of_two_nodes_match_the_model() {
-                check_short_histories($data_type);
+                check_short_histories($data_type, &requests($data_type));
             }
 
             #[test]
             fn an_eviction_changes_no_result() {
-                check_evictions($data_type);
+                check_evictions($data_type, &requests($data_type));
             }
 
             proptest! {

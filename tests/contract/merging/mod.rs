@@ -3,4 +3,5 @@
 mod cluster;
 mod histories;
 mod node;
+mod records;
 mod reference;

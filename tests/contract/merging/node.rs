@@ -1,5 +1,7 @@
 //! A node in memory: the real commands on the real storage kernel, without threads or a disk.
 
+mod maps;
+
 use std::{
     collections::BTreeMap,
     convert::Infallible,
@@ -12,13 +14,13 @@ use grapevine_contacts::{
 use grapevine_crdt::raw::{Entity, OrMap, PnCounter, Rank, ReplicaId, VersionVector};
 use grapevine_model::{
     Claim, Collection, EntityId, IdempotencyKey, Op, RejoinBuilder, RejoinCause, kv::KeyValue,
-    map::Map, set::SetKey,
+    set::SetKey,
 };
 use grapevine_redis::keyspace::{ExpiryCondition, KeyOperation, KeyReply, KeysCommand, KeysReply};
 use grapevine_service::{
     Command, CommitContext, CounterCommand, Features, IdempotencyKeys, KvCommand, Lifetime,
-    MapCommand, RecordPlan, Reply, RequestContext, ServiceError, SetCleanUp, SetCommand, Write,
-    cbor, read_set,
+    MapCommand, RecordPlan, Reply, RequestContext, ServiceError, SetCleanUp, SetCommand, Tags,
+    Write, cbor, read_set,
 };
 use grapevine_store::{
     BatchWriter, DeltaBudget, Snapshot, Store, StoreOptions, WriteBatch, read_delta, read_state,
@@ -26,11 +28,9 @@ use grapevine_store::{
 use grapevine_util::clock::SystemClock;
 use serde_json::{Value, json};
 
-use super::reference::{DataType, EventSet, NEVER, Name, Operation, Visible};
+use super::reference::{DataType, EventSet, NAMES, NEVER, Name, Operation, Visible};
 
 pub(super) const KEY: &str = "k";
-/// The fields of maps and contacts, and the members of sets.
-pub(super) const NAMES: [Name; 2] = ["title", "note"];
 
 const ONE_PAGE: DeltaBudget = DeltaBudget {
     entities: usize::MAX,
@@ -52,6 +52,8 @@ static EMPTY: LazyLock<Arc<Snapshot>> = LazyLock::new(|| {
 pub(super) enum Protocol {
     Http,
     Redis,
+    /// The cells that version 0.3.0 writes to a map.
+    OldVersion,
 }
 
 pub(super) struct Node {
@@ -111,12 +113,7 @@ impl Node {
         &self.batch.state().partition(self.id("").partition()).vector
     }
 
-    pub(super) fn run(
-        &mut self,
-        id: EntityId,
-        command: Command,
-        now_ms: u64,
-    ) -> Result<Reply, ServiceError> {
+    pub(super) fn run(&mut self, write: Write, now_ms: u64) -> Result<Reply, ServiceError> {
         let context = CommitContext {
             request: RequestContext {
                 now_ms,
@@ -129,7 +126,7 @@ impl Node {
                 &[grapevine_contacts::FEATURE, grapevine_redis::FEATURE],
             ),
         };
-        let write = Write::new(id, command);
+
         // Each second node gets its writes from a coordinator. Offline edits share their list of
         // earlier writes with the test, so they stay as they are.
         let write =
@@ -159,12 +156,16 @@ impl Node {
         let command = match protocol {
             Protocol::Http => http().or_else(redis),
             Protocol::Redis => redis().or_else(http),
+            Protocol::OldVersion => {
+                self.write_as_old_version(operation, now_ms);
+                return true;
+            }
         };
-        match self.run(
-            self.id(""),
-            command.expect("the type has this operation"),
-            now_ms,
-        ) {
+        let mut write = Write::new(self.id(""), command.expect("the type has this operation"));
+        if let Operation::AddToExisting(..) = operation {
+            write.preconditions.if_match = Some(Tags::Any);
+        }
+        match self.run(write, now_ms) {
             Ok(reply) => {
                 !matches!(reply.as_feature(), Some(KeysReply::Keys(replies)) if matches!(replies[0], KeyReply::NotAdded(_)))
             }
@@ -303,18 +304,7 @@ impl Node {
                     .insert(String::new(), text(value.bytes.to_vec()));
                 visible.deadline = value.expires_ms;
             }
-            DataType::Map => {
-                let map = Map::read(&entity, now_ms)?;
-                visible.values.extend(
-                    map.fields()
-                        .map(|(name, value)| (name.to_owned(), text(value.into_bytes()))),
-                );
-                let conflicts = map.conflicts().into_iter();
-                visible.conflicts.extend(conflicts.map(|conflict| {
-                    (conflict.field.to_owned(), text(conflict.value.into_bytes()))
-                }));
-                visible.deadline = map.expires_ms;
-            }
+            DataType::Map => return maps::visible(&entity, now_ms),
             DataType::Set => {
                 let state = read_set(&self.batch, &set_key(), now_ms).expect("the rows are valid");
                 let members = NAMES
@@ -383,10 +373,17 @@ fn http_command(data_type: DataType, operation: &Operation) -> Option<Command> {
             lifetime: lifetime(deadline),
         }
         .into(),
-        (DataType::Map, Operation::Set(name, value)) => {
-            MapCommand::PutField(name.into(), value.into(), Lifetime::Keep).into()
+        (DataType::Map, Operation::PutRecord(Value::Object(fields))) => MapCommand::Put {
+            fields,
+            lifetime: lifetime(NEVER),
         }
-        (DataType::Map, Operation::Add(name, by)) => {
+        .into(),
+        (DataType::Map, Operation::Patch(Value::Object(patch))) => MapCommand::Patch {
+            patch,
+            lifetime: Lifetime::Keep,
+        }
+        .into(),
+        (DataType::Map, Operation::Add(name, by) | Operation::AddToExisting(name, by)) => {
             MapCommand::Add(name.into(), by, Lifetime::Keep).into()
         }
         (DataType::Map, Operation::Remove(name)) => MapCommand::DeleteField(name.into()).into(),

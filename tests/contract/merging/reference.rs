@@ -6,13 +6,21 @@
 //! Source of the method: Burckhardt et al., "Replicated Data Types: Specification, Verification,
 //! Optimality" (POPL 2014).
 
+mod records;
+
 use std::collections::{BTreeMap, BTreeSet};
+
+use serde_json::Value;
+
+use self::records::Kind;
 
 /// The deadline of data that does not expire.
 pub(super) const NEVER: u64 = u64::MAX;
 
 /// A field or a member. It is empty for a key-value and a counter.
 pub(super) type Name = &'static str;
+/// The fields of maps and contacts, and the members of sets.
+pub(super) const NAMES: [Name; 2] = ["title", "note"];
 /// Indexes into a history.
 pub(super) type EventSet = BTreeSet<usize>;
 
@@ -38,6 +46,31 @@ pub(super) enum Operation {
     Remove(Name),
     Delete,
     Expire(u64),
+    /// Replaces a map by a record with nested values.
+    PutRecord(Value),
+    /// A merge patch, which creates the objects that its writer does not see.
+    Patch(Value),
+    /// An offline patch that does not say which objects it creates.
+    PatchCreatingAll(Value),
+    /// An increment with `If-Match: *`.
+    AddToExisting(Name, i64),
+}
+
+impl Operation {
+    /// Returns true if it writes data without replacing the whole key.
+    fn adds_data(&self) -> bool {
+        match self {
+            Self::Set(..) | Self::Add(..) | Self::AddOnce(_) | Self::AddToExisting(..) => true,
+            Self::Patch(patch) | Self::PatchCreatingAll(patch) => {
+                records::members(patch).any(|(_, change)| !change.is_null())
+            }
+            Self::Put(..)
+            | Self::PutRecord(_)
+            | Self::Remove(_)
+            | Self::Delete
+            | Self::Expire(_) => false,
+        }
+    }
 }
 
 /// An operation that a node has accepted.
@@ -53,11 +86,13 @@ pub(super) struct Event {
     /// The writer's clock.
     pub(super) now_ms: u64,
     pub(super) observed: EventSet,
+    /// True if version 0.3.0 has accepted it.
+    pub(super) is_old: bool,
     /// For an offline edit: the events of the node that merged it, and whether it had a version.
     pub(super) offline: Option<(EventSet, bool)>,
 }
 
-/// The visible state of a key that exists.
+/// The visible state of a key that exists, or of an absent map with conflicts.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct Visible {
     pub(super) values: BTreeMap<String, String>,
@@ -65,11 +100,14 @@ pub(super) struct Visible {
     pub(super) deadline: Option<u64>,
 }
 
-/// A value or an increment.
+/// A value, an increment, or the creation of a map or an object.
 #[derive(Clone, Debug)]
 struct Write {
     event: usize,
     name: Name,
+    /// The path inside the field.
+    members: Vec<String>,
+    kind: Kind,
     value: Option<String>,
     increment: i64,
     /// The event that began its generation.
@@ -100,49 +138,21 @@ impl History {
     /// Appends an event. Its effect depends only on what it had observed.
     pub(super) fn push(&mut self, event: &Event) {
         let id = self.events.len();
-        // An offline addition joins the set that its node has when the edit arrives.
-        let arrived = event
-            .offline
-            .as_ref()
-            .filter(|_| self.data_type == DataType::Set);
-        let (view, now_ms) = match arrived {
-            Some((known, _)) => (known, event.arrival_ms),
-            None => (&event.observed, event.now_ms),
-        };
-        let live = self.live(view, now_ms);
-        let generations: EventSet = live.iter().map(|write| write.generation).collect();
-        // Rule 6.
-        let stored = self.live(view, 0).into_iter().map(|write| write.generation);
-        let latest = stored.max_by_key(|generation| {
-            let first = &self.events[*generation];
-            (
-                self.deadline(*generation, view),
-                first.arrival,
-                first.replica,
-            )
-        });
-        let joined = latest.filter(|generation| {
-            let is_renewed = |(known, _): &(EventSet, bool)| {
-                self.deadline(*generation, &(known | &event.observed)) > event.now_ms
-            };
-            generations.contains(generation)
-                || (arrived.is_none() && event.offline.as_ref().is_some_and(is_renewed))
-        });
+        let (joined, generations) = self.generations(event);
         self.events.push(event.clone());
         let write = |name, value: Option<&String>, increment, generation| Write {
             event: id,
             name,
+            members: Vec::new(),
+            kind: Kind::Leaf,
             value: value.cloned(),
             increment,
             generation,
             cancelled_by: EventSet::new(),
         };
         if joined.is_none()
-            && arrived.is_none()
-            && matches!(
-                event.operation,
-                Operation::Set(..) | Operation::Add(..) | Operation::AddOnce(_)
-            )
+            && !(event.offline.is_some() && self.data_type == DataType::Set)
+            && event.operation.adds_data()
         {
             let observed = self
                 .writes
@@ -164,7 +174,9 @@ impl History {
                 self.cancel(id, Some(name));
                 self.writes.push(write(name, Some(value), 0, generation));
             }
-            Operation::Add(name, by) => self.writes.push(write(name, None, *by, generation)),
+            Operation::Add(name, by) | Operation::AddToExisting(name, by) => {
+                self.writes.push(write(name, None, *by, generation));
+            }
             Operation::AddOnce(by) => self.writes.push(write("", None, *by, generation)),
             Operation::Remove(name) => {
                 self.cancel(id, Some(name));
@@ -173,7 +185,18 @@ impl History {
                         .push(write(name, Some(&"0".to_owned()), 0, generation));
                 }
             }
+            Operation::Delete
+                if self.data_type == DataType::Map
+                    && joined.is_none()
+                    && event.offline.is_none() =>
+            {
+                self.delete_absent_map(id);
+            }
             Operation::Delete => self.cancel(id, None),
+            Operation::PutRecord(record) => self.put_record(id, record),
+            Operation::Patch(patch) | Operation::PatchCreatingAll(patch) => {
+                self.patch(id, patch, joined);
+            }
             Operation::Expire(deadline) => {
                 self.renewals.extend(
                     generations
@@ -182,6 +205,47 @@ impl History {
                 );
             }
         }
+        if self.data_type == DataType::Map {
+            self.create_map(id, joined);
+        }
+    }
+
+    /// Returns the generation that an event joins, and all that are live for it.
+    fn generations(&self, event: &Event) -> (Option<usize>, EventSet) {
+        // An offline addition joins the set that its node has when the edit arrives.
+        let arrived = event
+            .offline
+            .as_ref()
+            .filter(|_| self.data_type == DataType::Set);
+        let (view, now_ms) = match arrived {
+            Some((known, _)) => (known, event.arrival_ms),
+            None => (&event.observed, event.now_ms),
+        };
+        let exists = self.exists(view, now_ms);
+        let live = self.live(view, now_ms).into_iter().filter(|_| exists);
+        let generations: EventSet = live.map(|write| write.generation).collect();
+        // Rule 6.
+        let stored = self
+            .live(view, 0)
+            .into_iter()
+            .filter(|write| write.kind != Kind::Map)
+            .map(|write| write.generation);
+        let latest = stored.max_by_key(|generation| {
+            let first = &self.events[*generation];
+            (
+                self.deadline(*generation, view),
+                first.arrival,
+                first.replica,
+            )
+        });
+        let joined = latest.filter(|generation| {
+            let is_renewed = |(known, _): &(EventSet, bool)| {
+                self.deadline(*generation, &(known | &event.observed)) > event.now_ms
+            };
+            generations.contains(generation)
+                || (arrived.is_none() && event.offline.as_ref().is_some_and(is_renewed))
+        });
+        (joined, generations)
     }
 
     /// Rule 2, and the rule for offline edits without a version.
@@ -190,16 +254,17 @@ impl History {
         for write in &mut self.writes {
             let is_earlier_count = event.offline.as_ref().is_some_and(|(known, has_version)| {
                 let is_later = |other: &Event| {
-                    matches!(other.operation, Operation::Add(name, _) if name == write.name)
+                    matches!(other.operation, Operation::Add(name, _) | Operation::AddToExisting(name, _) if name == write.name)
                         && other.replica == self.events[write.event].replica
                         && other.timestamp > event.timestamp
                 };
                 !has_version
-                    && write.value.is_none()
+                    && write.is_increment()
                     && known.contains(&write.event)
                     && !known.iter().any(|other| is_later(&self.events[*other]))
             });
-            if name.is_none_or(|name| name == write.name)
+            if name
+                .is_none_or(|name| name == write.name && (write.kind != Kind::Map || event.is_old))
                 && (event.observed.contains(&write.event) || is_earlier_count)
             {
                 write.cancelled_by.insert(id);
@@ -261,9 +326,9 @@ impl History {
     /// Returns what a node with the `known` events returns at `now_ms`; `None` if the key is
     /// absent.
     pub(super) fn visible(&self, known: &EventSet, now_ms: u64) -> Option<Visible> {
-        let visible = self.live_data(known, now_ms);
         match self.data_type {
-            DataType::KeyValue | DataType::Map | DataType::Set | DataType::Counter => visible,
+            DataType::KeyValue | DataType::Set | DataType::Counter => self.live_data(known, now_ms),
+            DataType::Map => self.record(known, now_ms),
             DataType::Contact => self
                 .outlives_deletes(known, |operation| *operation != Operation::Delete)
                 .then(|| self.contact(known)),

@@ -2,7 +2,11 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::{Generation, OrMap, OrMapWrite, Slot, keys::content, part::Content};
+use super::{
+    Entry, Generation, OrMap, OrMapWrite, Slot,
+    keys::{content, mask_key},
+    part::Content,
+};
 use crate::raw::{Cell, Dot, Field, FieldCell, FieldKey, Origin, Timestamp, Value, VersionVector};
 
 impl OrMap<'_> {
@@ -12,10 +16,13 @@ impl OrMap<'_> {
     pub fn clean_up_times(&self) -> BTreeMap<u64, usize> {
         let mut times = BTreeMap::new();
         let values = self
-            .entries
-            .iter()
+            .all_entries()
             .map(|entry| (entry.generation, entry.bytes.len()))
-            .chain(self.omitted.iter().copied());
+            .chain(
+                self.omitted
+                    .iter()
+                    .map(|omitted| (omitted.generation, omitted.bytes)),
+            );
         for (generation, bytes) in values.chain(self.runs().map(|run| (run.generation, 0))) {
             if let Some(deadline_ms) = generation.deadline.unix_ms() {
                 *times.entry(deadline_ms).or_default() += bytes;
@@ -26,7 +33,13 @@ impl OrMap<'_> {
             .iter()
             .filter(|stored| stored.slot.is_unused())
             .map(|stored| stored.cell);
-        let cells = baselines.chain(self.metadata(true, true).map(|(_, cell)| cell));
+        let masks = self
+            .outdated_masks()
+            .filter_map(|path| self.entity.field(&mask_key(path)));
+        let cells = baselines
+            .chain(self.metadata(true, true).map(|(_, cell)| cell))
+            .chain(masks.filter_map(|field| field.cells().find(|cell| !cell.is_marker())))
+            .chain(self.unused_creations().into_iter().map(|entry| entry.cell));
         if let Some(oldest) = cells.map(|cell| cell.rank.time().unix_ms()).min() {
             times.entry(oldest).or_default();
         }
@@ -78,8 +91,16 @@ impl OrMap<'_> {
         let has_ended = |generation: Generation| {
             !generation.is_live(before_ms) && self.lifetimes.is_stable(generation.id, stable)
         };
+        // A member that lacks any write may still have data that needs a deadline or a creation.
+        let is_all_stable = self.entity.cells().all(|(_, cell)| stable.covers(cell.dot));
+        let unused = if is_all_stable {
+            self.unused_creations()
+        } else {
+            Vec::new()
+        };
         self.remove_data(
             &mut write,
+            &unused,
             |key, generation| has_ended(generation) && is_stable(key),
             is_stable,
         );
@@ -88,12 +109,14 @@ impl OrMap<'_> {
         let mut after = self.entity.clone();
         after.merge_under(self.entity.fence(), cells.iter().cloned());
         let after = OrMap::new(&after);
-        // A member that lacks any write may still have data that needs a deadline.
-        let lifetimes = self.entity.cells().all(|(_, cell)| stable.covers(cell.dot));
+        let mut write = after.write(dot, time, before_ms);
+        for path in after.outdated_masks() {
+            write.write_mask(path, &[]);
+        }
         let cancellations =
             after.cancelled.is_empty() && after.slots.iter().all(|slot| !slot.is_dirty);
         for (key, _) in after
-            .metadata(lifetimes, cancellations)
+            .metadata(is_all_stable, cancellations)
             .filter(|(key, _)| is_stable(key))
         {
             write.replace(key.clone(), Value::Tombstone);
@@ -109,25 +132,29 @@ impl OrMap<'_> {
         let mut write = self.write(dot, time, before_ms);
         self.remove_data(
             &mut write,
+            &[],
             |_, generation| !generation.is_live(before_ms),
             |_| false,
         );
         write.finish()
     }
 
-    /// Cancels the data that has ended, and deletes the stable slots that have no increments left.
+    /// Cancels the data that has ended or is `unused`, and deletes the stable slots that have no
+    /// increments left.
     fn remove_data(
         &self,
         write: &mut OrMapWrite<'_>,
+        unused: &[Entry<'_>],
         has_ended: impl Fn(&FieldKey, Generation) -> bool,
         is_stable: impl Fn(&FieldKey) -> bool,
     ) {
         let cancelled: BTreeSet<_> = self
             .cancelled
             .iter()
+            .chain(unused)
             .map(|entry| (entry.key, entry.cell.dot))
             .collect();
-        let entries = [&self.entries[..], &self.cancelled].concat();
+        let entries = [&self.entries[..], &self.creations, &self.cancelled].concat();
         write.cancel_values(&entries, |entry| {
             cancelled.contains(&(entry.key, entry.cell.dot))
                 || has_ended(entry.key, entry.generation)
@@ -156,13 +183,20 @@ impl OrMap<'_> {
                 Some(Content::Lifetimes(_)) => {
                     lifetimes
                         && self
-                            .generations()
+                            .stored_generations()
                             .all(|generation| self.lifetimes.get(generation).is_none())
                 }
                 Some(Content::Cancellation(_)) => cancellations,
-                Some(Content::Value(..) | Content::Slot(_) | Content::Corrections(_)) | None => {
-                    false
-                }
+                Some(
+                    Content::Value(..)
+                    | Content::Slot(_)
+                    | Content::Corrections(_)
+                    | Content::TaggedValue(_)
+                    | Content::EditSlot(_)
+                    | Content::Creation(_)
+                    | Content::Mask(_),
+                )
+                | None => false,
             })
     }
 }

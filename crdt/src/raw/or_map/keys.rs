@@ -1,10 +1,19 @@
 //! How an observed-remove map is laid out in an entity: the keys of its fields, and their cells.
 
-use super::part::{Content, Part};
+use super::{
+    part::{Content, Part},
+    path::{self, Path},
+};
 use crate::raw::{Cell, Dot, FieldKey, Origin, Value};
 
 /// The length of an [`Origin`] as text.
 const ORIGIN_CHARS: usize = 12;
+
+/// The start of each key that has a [`Path`].
+pub(super) const PATH_PREFIX: &str = "/";
+
+/// The start of the keys of the creations of the map, whose path is empty.
+pub(super) const MAP_CREATION_PREFIX: &str = "/{";
 
 /// The length of [`dot_text`].
 const DOT_CHARS: usize = ORIGIN_CHARS + 16;
@@ -37,14 +46,61 @@ pub(super) fn is_value_key(key: &FieldKey) -> bool {
 }
 
 /// Returns the key for a value that must be cancellable without the earlier values of its replica.
-pub(super) fn single_value_key(name: &str, dot: Dot) -> FieldKey {
+fn single_value_key(name: &str, dot: Dot) -> FieldKey {
     FieldKey::Attribute(format!("~{name}{}", dot_text(dot)))
 }
 
 /// Returns true for a value under a [`single_value_key`].
 pub(crate) fn is_single_value(key: &FieldKey, cell: &Cell) -> bool {
-    matches!(content(cell), Some(Content::Value(..)))
-        && key.attribute().is_some_and(|key| key.starts_with('~'))
+    matches!(
+        content(cell),
+        Some(Content::Value(..) | Content::TaggedValue(_))
+    ) && key.attribute().is_some_and(|key| key.starts_with('~'))
+}
+
+/// Returns the keys for a value at `path`, of which a write takes the first that is free.
+pub(super) fn value_keys(path: &Path<'_>, dot: Dot) -> impl Iterator<Item = FieldKey> {
+    (0_usize..).map(move |index| match (path.is_field(), index) {
+        (true, 0) => value_key(path.field),
+        (true, _) => single_value_key(path.field, dot),
+        (false, _) => FieldKey::Attribute(format!("{PATH_PREFIX}{path}={index}")),
+    })
+}
+
+/// Like [`value_keys`], for the creation of the object at `path`, or of the map. Each replica has
+/// its own keys, so that the causal context of a cell does not grow with the number of writers.
+pub(super) fn creation_keys(path: Option<&Path<'_>>, dot: Dot) -> impl Iterator<Item = FieldKey> {
+    let path = path.map(Path::to_string).unwrap_or_default();
+    let origin = Origin::from(dot.replica);
+    (0_usize..)
+        .map(move |index| FieldKey::Attribute(format!("{PATH_PREFIX}{path}{{{origin}{index}")))
+}
+
+pub(super) fn mask_key(path: &Path<'_>) -> FieldKey {
+    FieldKey::Attribute(format!("{PATH_PREFIX}{path}-"))
+}
+
+pub(crate) fn is_map_creation(key: &FieldKey) -> bool {
+    key.attribute()
+        .is_some_and(|key| key.starts_with(MAP_CREATION_PREFIX))
+}
+
+/// Returns true for the key of a nested value, of the creation of an object, or of a mask.
+pub(crate) fn is_nested(key: &FieldKey) -> bool {
+    key.attribute()
+        .is_some_and(|key| key.starts_with(PATH_PREFIX))
+        && !is_map_creation(key)
+}
+
+/// Returns the field and the encoded members of the path in a key.
+pub(super) fn split_key(key: &FieldKey) -> (&str, &str) {
+    match key
+        .attribute()
+        .and_then(|key| key.strip_prefix(PATH_PREFIX))
+    {
+        Some(text) => path::parse(text).unwrap_or_default(),
+        None => (field_name(key), ""),
+    }
 }
 
 pub(crate) fn slot_key(name: &str, owner: Origin) -> FieldKey {
@@ -75,6 +131,16 @@ pub(super) fn cleared_key() -> FieldKey {
 
 pub(super) fn cancellation_key(dot: Dot) -> FieldKey {
     FieldKey::Attribute(format!("-{}", dot_text(dot)))
+}
+
+/// Returns the key for a cancellation that has paths in the place of fields.
+pub(super) fn nested_cancellation_key(dot: Dot) -> FieldKey {
+    FieldKey::Attribute(format!("-{}{PATH_PREFIX}", dot_text(dot)))
+}
+
+pub(super) fn is_nested_cancellation(key: &FieldKey) -> bool {
+    key.attribute()
+        .is_some_and(|key| key.ends_with(PATH_PREFIX))
 }
 
 fn dot_text(dot: Dot) -> String {

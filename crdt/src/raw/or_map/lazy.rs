@@ -3,15 +3,42 @@
 use std::{
     borrow::Cow,
     cell::{Cell, OnceCell},
-    collections::BTreeMap,
+    collections::{BTreeMap, BTreeSet},
 };
 
 use super::{
-    Deadline, Generation, OrMap,
-    keys::{field_name, value_key},
+    Deadline, Generation, OrMap, Path,
+    keys::{
+        MAP_CREATION_PREFIX, PATH_PREFIX, content, field_name, is_nested, split_key, value_key,
+    },
     summary::MapSummary,
+    view::OmittedValues,
 };
-use crate::raw::Entity;
+use crate::raw::{Entity, Field, FieldKey};
+
+impl Entity {
+    /// Returns the fields of a map that have nested values, creations or masks.
+    #[must_use]
+    pub fn nested_field_names(&self) -> BTreeSet<&str> {
+        if self.fields.totals().nested == 0 {
+            return BTreeSet::new();
+        }
+        self.fields_with_prefix(PATH_PREFIX.to_owned())
+            .filter(|(key, field)| {
+                is_nested(key) && field.cells().any(|cell| content(cell).is_some())
+            })
+            .map(|(key, _)| split_key(key).0)
+            .collect()
+    }
+
+    /// Returns the nested values, creations and masks of the field `name`.
+    pub(super) fn nested_fields(
+        &self,
+        name: &str,
+    ) -> impl Iterator<Item = (&FieldKey, &Field)> + use<'_> {
+        self.fields_with_prefix(format!("{PATH_PREFIX}{}", Path::from(name)))
+    }
+}
 
 impl MapSummary {
     /// Returns the summary of a large entity.
@@ -20,18 +47,32 @@ impl MapSummary {
         fields.map_summary(|| Self::new(entity))
     }
 
-    /// Skips the chunks of ordinary values, unless an offline edit may cancel one.
+    /// Skips the chunks of ordinary values, unless a mask or an offline edit may cancel one.
     fn new(entity: &Entity) -> Self {
-        let chunks = entity.chunks().iter();
-        let others = chunks
-            .clone()
-            .filter(|chunk| chunk.index().summary.values.is_none());
-        let mut map = OrMap::from_chunks(entity, others.collect());
+        let nested: BTreeSet<_> = entity
+            .nested_field_names()
+            .into_iter()
+            .map(value_key)
+            .collect();
+        let (skipped, others): (Vec<_>, _) = entity.chunks().iter().partition(|chunk| {
+            let fields = chunk.fields();
+            let keys = &fields[0].0..=&fields[fields.len() - 1].0;
+            chunk.index().summary.values.is_some()
+                && nested.range::<FieldKey, _>(keys).next().is_none()
+        });
+        let mut map = OrMap::from_chunks(entity, others);
         if map.cancellations.is_empty() {
-            let sizes = chunks.flat_map(|chunk| chunk.index().summary.values.iter().flatten());
-            map.omitted = sizes
-                .map(|(generation, bytes)| (map.lifetimes.resolve(*generation), *bytes))
-                .collect();
+            for chunk in skipped {
+                for (generation, sum) in chunk.index().summary.values.iter().flatten() {
+                    map.omitted.push(OmittedValues {
+                        generation: map.lifetimes.resolve(*generation),
+                        bytes: sum.bytes,
+                        last_creator: sum
+                            .last_creator
+                            .map(|index| field_name(&chunk.fields()[index].0)),
+                    });
+                }
+            }
         } else {
             map = OrMap::new(entity);
         }
@@ -39,6 +80,7 @@ impl MapSummary {
         Self {
             cost: entity.field_count() - sums.map(|chunk| chunk.fields().len() - 1).sum::<usize>(),
             latest: map.generations().max(),
+            exists_until: map.creation_deadline().min(map.fields_deadline()),
             clean_up_times: map.clean_up_times(),
         }
     }
@@ -51,7 +93,7 @@ impl MapSummary {
 pub struct LazyOrMap<'a> {
     entity: &'a Entity,
     now_ms: u64,
-    /// The latest generation, if the map is large and live.
+    /// The latest generation, if the map is large and exists.
     latest: Option<Generation>,
     whole: OnceCell<OrMap<'a>>,
     /// The number of fields that partial views may still visit. A name can be the beginning of many
@@ -64,11 +106,13 @@ impl<'a> LazyOrMap<'a> {
     #[must_use]
     pub fn new(entity: &'a Entity, now_ms: u64) -> Self {
         let summary = MapSummary::of_large(entity);
-        let latest = summary.and_then(|summary| summary.latest);
+        let latest = summary
+            .filter(|summary| summary.exists_until > Some(Deadline::At(now_ms)))
+            .and_then(|summary| summary.latest);
         Self {
             entity,
             now_ms,
-            latest: latest.filter(|generation| generation.is_live(now_ms)),
+            latest,
             whole: OnceCell::new(),
             budget: Cell::new(summary.map_or(0, |summary| summary.cost)),
         }
@@ -103,9 +147,12 @@ impl<'a> LazyOrMap<'a> {
             return Cow::Borrowed(self.whole());
         };
         let entity = self.entity;
-        let mut fields = BTreeMap::new();
+        let mut fields: BTreeMap<_, _> = entity
+            .fields_with_prefix(MAP_CREATION_PREFIX.to_owned())
+            .collect();
         for name in names {
             fields.extend(entity.fields.get(&value_key(name)));
+            fields.extend(entity.nested_fields(name));
             let others = ['~', '+'].map(|kind| entity.fields_with_prefix(format!("{kind}{name}")));
             for (key, field) in others.into_iter().flatten().take(self.budget.get()) {
                 if field_name(key) == name {
@@ -118,7 +165,12 @@ impl<'a> LazyOrMap<'a> {
             }
         }
         let mut map = OrMap::with_metadata(entity, fields);
-        map.omitted.push((latest, 0));
+        // The summary has shown that the map exists.
+        map.omitted.push(OmittedValues {
+            generation: latest,
+            bytes: 0,
+            last_creator: Some(""),
+        });
         Cow::Owned(map)
     }
 }
@@ -139,8 +191,10 @@ mod tests {
     fn write(map: &OrMap<'_>, kind: u8, name: &str, dot: Dot, now_ms: u64) -> Vec<FieldCell> {
         let mut write = map.write(dot, Timestamp::from_unix_ms(now_ms), now_ms);
         match kind {
-            0 | 1 => write.set(name, vec![kind]),
-            2 => write.remove(name),
+            0 => write.edit().set(Path::from(name).join("a"), vec![kind]),
+            1 => write.edit().set(name, vec![kind]),
+            2 if now_ms.is_multiple_of(4) => write.create_map().remove(name),
+            2 => write.edit().remove(name),
             3 => write.add(name, 5),
             4 => write.expire(Deadline::At(now_ms + 6)),
             _ => write.expire(Deadline::Never),
@@ -161,7 +215,7 @@ mod tests {
             let map = OrMap::new(&empty);
             let mut filling = map.write(dot(0, 1), Timestamp::from_unix_ms(1), 1);
             for number in 0..LARGE_ENTITY_FIELDS {
-                filling.set(&number.to_string(), Vec::new());
+                filling.set(&*number.to_string(), Vec::new());
             }
             first.merge_under(None, filling.finish());
             let mut entities = [first.clone(), first];

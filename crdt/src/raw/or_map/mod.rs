@@ -8,9 +8,15 @@
 //! | attribute `=name` | the concurrent values of the field `name` |
 //! | attribute `~name`, then a dot | an offline value beside an unobserved one of the same replica |
 //! | attribute `+name`, then a replica | the increments of that replica, and how many are cancelled |
+//! | attribute `/path=` | the values of a member of a nested object |
+//! | attribute `/path{`, then a replica | that replica's creation of the object, or of the map |
+//! | attribute `/path-` | a mask: the stored objects in which this member is cancelled |
 //! | attribute `lifetimes` | the deadlines that were changed |
 //! | attribute `corrections` | what the slots of a counter have too much |
 //! | attribute `-`, then a dot | what an offline edit cancels that had not arrived |
+//!
+//! An object that replaces another is one value, which this module does not look into. Later edits
+//! inside it have cells of their own: see `masks`. `creation` explains when a map exists.
 //!
 //! Invariants:
 //!
@@ -23,28 +29,35 @@
 mod clean_up;
 mod corrections;
 mod count;
+mod creation;
+mod entry;
 mod keys;
 mod lazy;
 mod lifetimes;
+mod masks;
 mod observe;
 mod part;
+mod path;
 mod shared_lifetimes;
 mod slot;
 mod summary;
 mod view;
 mod write;
+mod write_values;
 
 pub(crate) use corrections::{Correction, Corrections};
 pub(crate) use count::Count;
-pub(crate) use keys::{content, is_single_value, slot_key};
+pub use entry::Entry;
+pub(crate) use keys::{content, is_map_creation, is_nested, is_single_value, slot_key};
 pub use lazy::LazyOrMap;
 pub(crate) use lifetimes::Generation;
 pub use lifetimes::{Deadline, GenerationId};
 pub(crate) use part::Content;
 pub use part::Part;
+pub use path::Path;
 pub use shared_lifetimes::SharedLifetimes;
 pub(crate) use slot::Slot;
 pub(crate) use summary::{ChunkSummary, MapSummary};
 pub(crate) use view::StoredSlot;
-pub use view::{Entry, LiveField, OrMap};
+pub use view::{LiveField, OrMap};
 pub use write::OrMapWrite;

@@ -25,7 +25,10 @@ impl Observation {
             dots: BTreeSet::new(),
             counts: map.counts().take(MAX_COUNTS).collect(),
             generation: map.generations().max(),
-            time: map.updated(0),
+            time: map
+                .all_entries()
+                .map(|entry| entry.cell.rank.time())
+                .fold(map.updated(0), Ord::max),
         }
     }
 

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use serde::{Deserialize, Serialize};
 
-use super::{Corrections, Generation, lifetimes::Lifetimes, slot::Slot};
+use super::{Corrections, Generation, lifetimes::Lifetimes, masks::ValueId, slot::Slot};
 use crate::raw::{Observation, raw_bytes};
 
 /// The approximate size of an entry of a slot or a cancellation.
@@ -22,6 +22,24 @@ pub(crate) enum Content {
     Lifetimes(Box<Lifetimes>),
     Cancellation(Box<Cancellation>),
     Corrections(Box<Corrections>),
+    TaggedValue(Box<TaggedValue>),
+    /// A slot whose increments do not create the map.
+    EditSlot(Box<Slot>),
+    /// The creation of the map or of an object.
+    Creation(Generation),
+    /// The values in which one path is cancelled.
+    Mask(BTreeSet<ValueId>),
+}
+
+/// A value with more to say than [`Content::Value`], which creates its map and is named by its dot.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+pub(crate) struct TaggedValue {
+    pub(super) generation: Generation,
+    pub(super) creates_map: bool,
+    /// The name by which masks know it, if that is not the dot of its cell.
+    pub(super) id: Option<ValueId>,
+    #[serde(with = "raw_bytes")]
+    pub(super) bytes: Vec<u8>,
 }
 
 impl Content {
@@ -29,12 +47,21 @@ impl Content {
     pub(crate) fn is_temporary(&self) -> bool {
         let expires = |generation: Generation| generation.deadline.unix_ms().is_some();
         match self {
-            Self::Value(generation, _) => expires(*generation),
-            Self::Slot(slot) => {
+            Self::Value(generation, _) | Self::Creation(generation) => expires(*generation),
+            Self::TaggedValue(value) => expires(value.generation),
+            Self::Slot(slot) | Self::EditSlot(slot) => {
                 slot.runs.is_empty() || slot.runs.iter().any(|run| expires(run.generation))
             }
-            Self::Lifetimes(_) | Self::Cancellation(_) | Self::Corrections(_) => true,
+            Self::Lifetimes(_) | Self::Cancellation(_) | Self::Corrections(_) | Self::Mask(_) => {
+                true
+            }
         }
+    }
+
+    /// Returns true for values and increments that need another write to create their map.
+    pub(crate) fn is_edit(&self) -> bool {
+        matches!(self, Self::TaggedValue(value) if !value.creates_map)
+            || matches!(self, Self::EditSlot(_))
     }
 }
 
@@ -46,19 +73,15 @@ pub(crate) struct Cancellation {
     pub(crate) fields: BTreeSet<Option<String>>,
 }
 
-impl Cancellation {
-    /// Returns the observation that is cancelled in the field `name`.
-    pub(crate) fn for_field(&self, name: &str) -> Option<&Observation> {
-        let applies = self.fields.contains(&None) || self.fields.contains(&Some(name.to_owned()));
-        applies.then_some(&self.observation)
-    }
-}
-
 impl Part {
     pub(crate) fn bytes(&self) -> Option<&[u8]> {
         match &self.0 {
             Content::Value(_, bytes) => Some(bytes),
+            Content::TaggedValue(value) => Some(&value.bytes),
             Content::Slot(_)
+            | Content::EditSlot(_)
+            | Content::Creation(_)
+            | Content::Mask(_)
             | Content::Lifetimes(_)
             | Content::Cancellation(_)
             | Content::Corrections(_) => None,
@@ -69,9 +92,13 @@ impl Part {
     pub(crate) fn size(&self) -> usize {
         match &self.0 {
             Content::Value(_, bytes) => bytes.len(),
-            Content::Slot(slot) => ENTRY_BYTES * slot.runs.len(),
-            // A node with a full disk must accept a shorter lifetime, and a correction.
-            Content::Lifetimes(_) | Content::Corrections(_) => 0,
+            Content::TaggedValue(value) => value.bytes.len(),
+            Content::Slot(slot) | Content::EditSlot(slot) => ENTRY_BYTES * slot.runs.len(),
+            // A node with a full disk must accept a shorter lifetime, a correction and a removal.
+            Content::Lifetimes(_)
+            | Content::Corrections(_)
+            | Content::Creation(_)
+            | Content::Mask(_) => 0,
             Content::Cancellation(cancellation) => {
                 ENTRY_BYTES * (cancellation.fields.len() + cancellation.observation.len())
             }

@@ -44,7 +44,11 @@ impl GenerationId {
                 Content::Slot(_)
                 | Content::Lifetimes(_)
                 | Content::Cancellation(_)
-                | Content::Corrections(_),
+                | Content::Corrections(_)
+                | Content::TaggedValue(_)
+                | Content::EditSlot(_)
+                | Content::Creation(_)
+                | Content::Mask(_),
             )
             | None => None,
         }

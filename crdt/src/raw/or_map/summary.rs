@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use super::{
-    Content, Count, Generation, Slot,
+    Content, Count, Deadline, Entry, Generation, Slot,
     keys::{content, field_name, is_value_key},
     lifetimes::Lifetimes,
 };
@@ -13,6 +13,8 @@ use crate::raw::{Field, FieldKey, Origin, Timestamp, Value};
 #[derive(Clone, Debug)]
 pub(crate) struct MapSummary {
     pub(super) latest: Option<Generation>,
+    /// The map exists at least until then.
+    pub(super) exists_until: Option<Deadline>,
     pub(super) clean_up_times: BTreeMap<u64, usize>,
     /// The number of fields that the whole view visits.
     pub(super) cost: usize,
@@ -21,10 +23,18 @@ pub(crate) struct MapSummary {
 /// The cells of one chunk, added up.
 #[derive(Debug)]
 pub(crate) struct ChunkSummary {
-    /// If the chunk has only ordinary values: their bytes in each generation.
-    pub(super) values: Option<BTreeMap<Generation, usize>>,
+    /// If the chunk has only ordinary values: those of each generation.
+    pub(super) values: Option<BTreeMap<Generation, ValueSum>>,
     /// If the chunk has only slots that replicas have in one number: their sum.
     pub(super) slots: Option<SlotSum>,
+}
+
+/// Some values of a chunk, added up.
+#[derive(Debug, Default)]
+pub(super) struct ValueSum {
+    pub(super) bytes: usize,
+    /// The index of the last field in which one of them creates the map.
+    pub(super) last_creator: Option<usize>,
 }
 
 /// The sum of some slots. Each start of a node that counts adds a slot, so there can be thousands.
@@ -40,24 +50,25 @@ pub(super) struct SlotSum {
 impl ChunkSummary {
     pub(crate) fn new(fields: &[(FieldKey, Field)]) -> Self {
         Self {
-            values: value_bytes(fields),
+            values: sum_values(fields),
             slots: SlotSum::new(fields),
         }
     }
 }
 
-fn value_bytes(fields: &[(FieldKey, Field)]) -> Option<BTreeMap<Generation, usize>> {
-    let mut sizes = BTreeMap::new();
-    for (key, field) in fields {
+fn sum_values(fields: &[(FieldKey, Field)]) -> Option<BTreeMap<Generation, ValueSum>> {
+    let mut sums = BTreeMap::<_, ValueSum>::new();
+    for (index, (key, field)) in fields.iter().enumerate() {
         for cell in field.cells().filter(|cell| cell.value != Value::Tombstone) {
-            let Content::Value(generation, bytes) = content(cell).filter(|_| is_value_key(key))?
-            else {
-                return None;
-            };
-            *sizes.entry(*generation).or_default() += bytes.len();
+            let entry = Entry::new(key, cell).filter(|_| is_value_key(key))?;
+            let sum = sums.entry(entry.generation).or_default();
+            sum.bytes += entry.bytes.len();
+            if entry.creates_map {
+                sum.last_creator = Some(index);
+            }
         }
     }
-    Some(sizes)
+    Some(sums)
 }
 
 impl SlotSum {

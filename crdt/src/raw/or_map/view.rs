@@ -1,15 +1,22 @@
 //! Reads an observed-remove map.
 
-use std::{borrow::Cow, cmp::Reverse, collections::BTreeSet, sync::LazyLock};
+use std::{
+    borrow::Cow,
+    collections::{BTreeMap, BTreeSet},
+    sync::LazyLock,
+};
 
 use super::{
-    Count, Deadline, Generation,
-    keys::{content, field_name, is_value_key, lifetimes_key, slot_key},
+    Count, Deadline, Entry, Generation, Path,
+    keys::{
+        content, field_name, is_map_creation, is_value_key, lifetimes_key, slot_key, split_key,
+    },
     lifetimes::Lifetimes,
+    masks::Mask,
     part::{Cancellation, Content},
     slot::{Run, Slot},
 };
-use crate::raw::{Cell, Chunk, Entity, Field, FieldKey, Observation, Origin, Timestamp};
+use crate::raw::{Cell, Chunk, Entity, Field, FieldKey, Origin, Timestamp};
 
 static NO_LIFETIMES: LazyLock<Lifetimes> = LazyLock::new(Lifetimes::default);
 
@@ -31,8 +38,11 @@ static NO_LIFETIMES: LazyLock<Lifetimes> = LazyLock::new(Lifetimes::default);
 #[derive(Clone, Debug)]
 pub struct OrMap<'a> {
     pub(crate) entity: &'a Entity,
-    /// The values that are not cancelled: by name, then the latest first.
+    /// Sorted by path, then the latest first.
     pub(crate) entries: Vec<Entry<'a>>,
+    /// The creations of the map itself, the latest first.
+    pub(super) creations: Vec<Entry<'a>>,
+    pub(super) masks: BTreeMap<Path<'a>, Mask>,
     /// The values that are stored although a [`Cancellation`] covers them.
     pub(crate) cancelled: Vec<Entry<'a>>,
     /// Sorted by name, then by owner. One of them may be the sum of a chunk of slots:
@@ -41,22 +51,18 @@ pub struct OrMap<'a> {
     pub(crate) lifetimes: Cow<'a, Lifetimes>,
     /// The cells of the lifetimes and of the cancellations.
     pub(crate) metadata: Vec<(&'a FieldKey, &'a Cell)>,
-    pub(crate) cancellations: Vec<&'a Cancellation>,
-    /// In a view of some fields: generations of the other fields, each with the bytes of its values.
-    pub(crate) omitted: Vec<(Generation, usize)>,
+    pub(crate) cancellations: Vec<(&'a FieldKey, &'a Cancellation)>,
+    /// In a view of some fields: the values of the other fields.
+    pub(crate) omitted: Vec<OmittedValues<'a>>,
 }
 
-/// A value that is not cancelled.
+/// The values of one generation that a view leaves out.
 #[derive(Clone, Copy, Debug)]
-pub struct Entry<'a> {
-    /// The name of its field.
-    pub name: &'a str,
-    /// The value, as its collection has encoded it.
-    pub bytes: &'a [u8],
-    /// The cell, with the dot and the time of the write.
-    pub cell: &'a Cell,
-    pub(crate) key: &'a FieldKey,
-    pub(crate) generation: Generation,
+pub(crate) struct OmittedValues<'a> {
+    pub(super) generation: Generation,
+    pub(super) bytes: usize,
+    /// The name of the last of them that creates the map.
+    pub(super) last_creator: Option<&'a str>,
 }
 
 /// The merged cells of one slot.
@@ -69,6 +75,7 @@ pub(crate) struct StoredSlot<'a> {
     pub(crate) slot: Cow<'a, Slot>,
     /// True if a [`Cancellation`] has raised the baseline above that of the cells.
     pub(crate) is_dirty: bool,
+    pub(crate) creates_map: bool,
     /// The chunk, if this is the sum of its slots. The key and the cell are those of the first.
     pub(crate) summed: Option<&'a Chunk>,
 }
@@ -81,6 +88,7 @@ impl<'a> StoredSlot<'a> {
             cell,
             slot: Cow::Borrowed(slot),
             is_dirty: false,
+            creates_map: !content(cell).is_some_and(Content::is_edit),
             summed: None,
         }
     }
@@ -167,6 +175,8 @@ impl<'a> OrMap<'a> {
         let mut map = Self {
             entity,
             entries: Vec::new(),
+            creations: Vec::new(),
+            masks: BTreeMap::new(),
             cancelled: Vec::new(),
             slots: Vec::new(),
             lifetimes: Cow::Borrowed(&NO_LIFETIMES),
@@ -177,45 +187,26 @@ impl<'a> OrMap<'a> {
         for (key, cell) in
             fields.flat_map(|(key, field)| field.cells().map(move |cell| (key, cell)))
         {
-            match content(cell) {
-                Some(Content::Value(generation, bytes)) => {
-                    map.entries.push(Entry {
-                        name: field_name(key),
-                        bytes,
-                        cell,
-                        key,
-                        generation: *generation,
-                    });
-                }
-                Some(Content::Slot(slot)) => match map.slots.last_mut() {
-                    Some(stored) if *stored.key == *key => stored.slot.to_mut().merge(slot),
-                    Some(_) | None => map.slots.push(StoredSlot::new(key, cell, slot)),
-                },
-                Some(Content::Lifetimes(lifetimes)) => {
-                    map.lifetimes.to_mut().merge(lifetimes);
-                    map.metadata.push((key, cell));
-                }
-                Some(Content::Cancellation(cancellation)) => {
-                    map.cancellations.push(cancellation);
-                    map.metadata.push((key, cell));
-                }
-                Some(Content::Corrections(_)) | None => {}
-            }
+            map.add_cell(key, cell);
         }
         // The keys of ordinary values have the order of their names.
         let mut ends = map.entries.first().into_iter().chain(map.entries.last());
         if !ends.all(|entry| is_value_key(entry.key)) {
             map.entries
-                .sort_by_key(|entry| (entry.name, Reverse((entry.cell.rank, entry.cell.dot))));
+                .sort_by_key(|entry| (entry.name, entry.members, entry.latest_first()));
         }
+        map.creations.sort_by_key(Entry::latest_first);
         map.slots.sort_by_key(|stored| stored.name);
+        if !map.lifetimes.is_empty() {
+            for entry in map.entries.iter_mut().chain(&mut map.creations) {
+                entry.generation = map.lifetimes.resolve(entry.generation);
+            }
+        }
         if !map.cancellations.is_empty() {
             map.apply_cancellations();
         }
-        if !map.lifetimes.is_empty() {
-            for entry in &mut map.entries {
-                entry.generation = map.lifetimes.resolve(entry.generation);
-            }
+        if !map.masks.is_empty() {
+            map.apply_masks();
         }
         for stored in &mut map.slots {
             // A repair of the clock corrects only the time of the cell.
@@ -224,60 +215,82 @@ impl<'a> OrMap<'a> {
         map
     }
 
-    fn apply_cancellations(&mut self) {
-        let observations = |name| {
-            self.cancellations
-                .iter()
-                .filter_map(move |cancellation| cancellation.for_field(name))
-        };
-        (self.cancelled, self.entries) = self.entries.iter().partition(|entry| {
-            // The time protects later writes from a version that names dots of the future.
-            let covers = |observation: &Observation| {
-                observation.covers(entry.cell.dot) && entry.cell.rank.time() <= observation.time
-            };
-            observations(entry.name).any(covers)
-        });
-        for stored in &mut self.slots {
-            for observation in observations(stored.name) {
-                let observed = stored.slot.observed_by(observation);
-                stored.is_dirty |= stored.slot.to_mut().cancel(observed);
+    fn add_cell(&mut self, key: &'a FieldKey, cell: &'a Cell) {
+        match content(cell) {
+            Some(Content::Creation(_)) if is_map_creation(key) => {
+                self.creations.extend(Entry::new(key, cell));
             }
+            Some(Content::Value(..) | Content::TaggedValue(_) | Content::Creation(_)) => {
+                self.entries.extend(Entry::new(key, cell));
+            }
+            Some(content @ (Content::Slot(slot) | Content::EditSlot(slot))) => {
+                match self.slots.last_mut() {
+                    Some(stored) if *stored.key == *key => {
+                        stored.slot.to_mut().merge(slot);
+                        stored.creates_map &= !content.is_edit();
+                    }
+                    Some(_) | None => self.slots.push(StoredSlot::new(key, cell, slot)),
+                }
+            }
+            Some(Content::Mask(values)) => {
+                let (field, members) = split_key(key);
+                let mask = self.masks.entry(Path::new(field, members)).or_default();
+                mask.values.extend(values);
+            }
+            Some(Content::Lifetimes(lifetimes)) => {
+                self.lifetimes.to_mut().merge(lifetimes);
+                self.metadata.push((key, cell));
+            }
+            Some(Content::Cancellation(cancellation)) => {
+                self.cancellations.push((key, cancellation));
+                self.metadata.push((key, cell));
+            }
+            Some(Content::Corrections(_)) | None => {}
         }
     }
 
-    /// Returns the field `name`, if it is live at `now_ms`.
+    /// Returns the field `name`, if it is live at `now_ms`. It is hidden unless the map
+    /// [exists](Self::exists).
     #[must_use]
     pub fn get(&self, name: &str, now_ms: u64) -> Option<LiveField<'a>> {
         let value = self.values(name, now_ms).next();
-        let mut cell = value.map(|entry| entry.cell);
-        let mut sum = 0_i128;
-        for stored in self.slots_of(Some(name)) {
-            if let Some(more) = stored.slot.sum(now_ms) {
-                sum = sum.saturating_add(more);
-                cell.get_or_insert(stored.cell);
-            }
-        }
+        let increments = self.increments(name, now_ms);
         Some(LiveField {
             bytes: value.map(|entry| entry.bytes),
-            sum,
-            cell: cell?,
+            sum: increments.map_or(0, |(sum, _)| sum),
+            cell: value
+                .map(|entry| entry.cell)
+                .or(increments.map(|(_, cell)| cell))?,
         })
     }
 
     /// Returns the live values of a field. The first is visible, and the others are conflicts.
     pub fn values(&self, name: &str, now_ms: u64) -> impl Iterator<Item = &Entry<'a>> {
-        self.entries_of(Some(name))
+        self.entries_at(&name.into())
             .iter()
-            .filter(move |entry| entry.generation.is_live(now_ms))
+            .filter(move |entry| entry.is_live(now_ms))
     }
 
-    /// Returns the names of the live fields, sorted.
+    /// Returns the live writes at a field and below it: by path, then the latest first.
+    pub fn writes(&self, name: &str, now_ms: u64) -> impl Iterator<Item = &Entry<'a>> {
+        self.entries_below(&name.into())
+            .iter()
+            .filter(move |entry| entry.is_live(now_ms))
+    }
+
+    /// Returns the sum of the live increments of a field, and the cell of one of them.
+    #[must_use]
+    pub fn increments(&self, name: &str, now_ms: u64) -> Option<(i128, &'a Cell)> {
+        self.slots_of(Some(name))
+            .iter()
+            .filter_map(|stored| Some((stored.slot.sum(now_ms)?, stored.cell)))
+            .reduce(|(sum, cell), (more, _)| (sum.saturating_add(more), cell))
+    }
+
+    /// Returns the names of the fields with live writes, sorted. Hidden writes count too.
     #[must_use]
     pub fn names(&self, now_ms: u64) -> Vec<&'a str> {
-        let values = self
-            .entries
-            .iter()
-            .filter(|entry| entry.generation.is_live(now_ms));
+        let values = self.entries.iter().filter(|entry| entry.is_live(now_ms));
         let slots = self
             .slots
             .iter()
@@ -295,7 +308,7 @@ impl<'a> OrMap<'a> {
     #[must_use]
     pub fn deadline(&self, now_ms: u64) -> Option<Deadline> {
         let latest = self.generations().max()?;
-        latest.is_live(now_ms).then_some(latest.deadline)
+        self.exists(now_ms).then_some(latest.deadline)
     }
 
     /// Returns the time of the latest live value or increment.
@@ -304,40 +317,36 @@ impl<'a> OrMap<'a> {
         let values = self
             .entries
             .iter()
+            .filter(|entry| !entry.is_masked)
             .map(|entry| (entry.generation, entry.cell.rank.time()));
         let writes = values.chain(self.runs().map(|run| (run.generation, run.time)));
         let live = writes.filter(|(generation, _)| generation.is_live(now_ms));
         live.map(|(_, time)| time).max().unwrap_or_default()
     }
 
-    /// Returns true if there is a value or an increment to cancel, even one that has expired.
+    /// Returns true if there is anything to cancel, even if it has expired.
     #[must_use]
     pub fn has_data(&self) -> bool {
-        self.generations().next().is_some()
-    }
-
-    /// Returns true if the field `key` has values, and its first cell expires last. The other cells
-    /// are then only conflicts.
-    #[must_use]
-    pub fn can_trim(&self, key: &FieldKey) -> bool {
-        let entries = self.entries_of(Some(field_name(key)));
-        entries.first().is_some_and(|first| {
-            self.entity
-                .field(key)
-                .is_some_and(|field| core::ptr::eq(field.winner(), first.cell))
-                && entries
-                    .iter()
-                    .all(|entry| entry.generation.deadline <= first.generation.deadline)
-        })
+        self.stored_generations().next().is_some()
     }
 
     /// Returns the generation of each value and each run of increments. Of the generations in a
     /// sum, which have the same deadline, it returns only the greatest.
     pub(crate) fn generations(&self) -> impl Iterator<Item = Generation> {
-        let of_values = self.entries.iter().map(|entry| entry.generation);
+        let of_values = self
+            .entries
+            .iter()
+            .filter(|entry| !entry.is_masked)
+            .map(|entry| entry.generation);
         let of_runs = self.runs().map(|run| run.generation);
-        let omitted = self.omitted.iter().map(|(generation, _)| *generation);
+        let omitted = self.omitted.iter().map(|omitted| omitted.generation);
         of_values.chain(of_runs).chain(omitted)
+    }
+
+    /// Like [`Self::generations`], with those of creations and masked values.
+    pub(super) fn stored_generations(&self) -> impl Iterator<Item = Generation> {
+        self.generations()
+            .chain(self.all_entries().map(|entry| entry.generation))
     }
 
     /// Returns the end of each slot that has increments.
@@ -350,9 +359,21 @@ impl<'a> OrMap<'a> {
         self.slots.iter().flat_map(|stored| &stored.slot.runs)
     }
 
-    /// Returns the values of one field, or of all.
-    pub(crate) fn entries_of(&self, name: Option<&str>) -> &[Entry<'a>] {
-        with_name(&self.entries, name, |entry| entry.name)
+    /// Returns the entries, and the creations of the map.
+    pub(super) fn all_entries(&self) -> impl Iterator<Item = &Entry<'a>> {
+        self.entries.iter().chain(&self.creations)
+    }
+
+    /// Returns the entries at `path` and below it.
+    pub(super) fn entries_below(&self, path: &Path<'_>) -> &[Entry<'a>] {
+        let rest = &self.entries[self.entries.partition_point(|entry| entry.path() < *path)..];
+        &rest[..rest.partition_point(|entry| entry.path().starts_with(path))]
+    }
+
+    /// Returns the entries at `path`, the latest first.
+    pub(super) fn entries_at(&self, path: &Path<'_>) -> &[Entry<'a>] {
+        let below = self.entries_below(path);
+        &below[..below.partition_point(|entry| entry.members == path.members)]
     }
 
     /// Returns the slot of `owner` in the field `name`.
@@ -384,9 +405,9 @@ impl<'a> OrMap<'a> {
         Some(stored)
     }
 
-    /// Like [`Self::generations`], with all those that a sum stands for.
+    /// Like [`Self::stored_generations`], with all those that a sum stands for.
     pub(crate) fn all_generations(&self) -> BTreeSet<Generation> {
-        let mut generations: BTreeSet<_> = self.generations().collect();
+        let mut generations: BTreeSet<_> = self.stored_generations().collect();
         // With changed lifetimes, a sum has only one generation.
         if self.lifetimes.is_empty() {
             for stored in self.single_slots(None) {
@@ -398,14 +419,10 @@ impl<'a> OrMap<'a> {
 
     /// Returns the slots and sums of one field, or of all.
     fn slots_of(&self, name: Option<&str>) -> &[StoredSlot<'a>] {
-        with_name(&self.slots, name, |stored| stored.name)
+        let Some(name) = name else {
+            return &self.slots;
+        };
+        let rest = &self.slots[self.slots.partition_point(|stored| stored.name < name)..];
+        &rest[..rest.partition_point(|stored| stored.name == name)]
     }
-}
-
-fn with_name<'s, T>(sorted: &'s [T], name: Option<&str>, name_of: impl Fn(&T) -> &str) -> &'s [T] {
-    let Some(name) = name else {
-        return sorted;
-    };
-    let rest = &sorted[sorted.partition_point(|item| name_of(item) < name)..];
-    &rest[..rest.partition_point(|item| name_of(item) == name)]
 }

@@ -3,10 +3,10 @@
 use std::collections::BTreeSet;
 
 use super::{
-    Count, Deadline, Entry, Generation, OrMap,
+    Count, Deadline, Generation, OrMap,
     keys::{
-        cancellation_key, cleared_key, lifetimes_key, register_key, single_value_key, slot_key,
-        value_key,
+        cancellation_key, cleared_key, content, lifetimes_key, nested_cancellation_key,
+        register_key, slot_key,
     },
     lifetimes::GenerationId,
     part::{Cancellation, Content},
@@ -20,23 +20,28 @@ use crate::raw::{
 /// Maximum number of offline edits of one key that wait for writes which their clients had read.
 /// A further edit cancels only what the replica has.
 const MAX_PENDING_EDITS: usize = 64;
-/// Maximum number of unobserved values that stay beside the value of an offline edit.
-const MAX_CONFLICTS: usize = 16;
 
 /// One write to an [`OrMap`]. It has observed all that the replica has, unless it is
 /// [offline](Self::offline).
 #[derive(Debug)]
 pub struct OrMapWrite<'a> {
-    map: &'a OrMap<'a>,
-    dot: Dot,
-    time: Timestamp,
-    now_ms: u64,
-    client: Option<(&'a Observation, OfflineWrite<'a>)>,
+    pub(super) map: &'a OrMap<'a>,
+    pub(super) dot: Dot,
+    pub(super) time: Timestamp,
+    pub(super) now_ms: u64,
+    pub(super) client: Option<(&'a Observation, OfflineWrite<'a>)>,
     /// The generation that new data joins; `None` if the key is absent for the writer.
-    generation: Option<Generation>,
+    pub(super) generation: Option<Generation>,
+    /// True if the new data does not create the map.
+    pub(super) is_edit: bool,
+    /// The id of the offline edit, for the values that masks can name.
+    pub(super) edit_id: Option<[u8; 16]>,
     /// A later cell replaces an earlier one of the same field.
     cells: Vec<FieldCell>,
-    cancellation: Option<Cancellation>,
+    /// For an offline edit whose client has read more than this replica has.
+    pub(super) cancellation: Option<Cancellation>,
+    /// The paths below the fields for that cancellation.
+    pub(super) cancelled_paths: BTreeSet<Option<String>>,
 }
 
 impl OrMap<'_> {
@@ -49,10 +54,10 @@ impl OrMap<'_> {
             time,
             now_ms,
             client: None,
-            generation: self
-                .generations()
-                .max()
-                .filter(|generation| generation.is_live(now_ms)),
+            generation: self.generations().max().filter(|_| self.exists(now_ms)),
+            is_edit: false,
+            edit_id: None,
+            cancelled_paths: BTreeSet::new(),
             cells: Vec::new(),
             cancellation: None,
         }
@@ -70,16 +75,10 @@ impl<'a> OrMapWrite<'a> {
         is_behind: bool,
     ) -> Self {
         // The client's earlier edits may have ended the generation that it read, or begun another.
-        let markers = self.map.entity.field(&cleared_key());
-        let has_cleared = markers
-            .into_iter()
-            .flat_map(Field::cells)
-            .any(|marker| observation.is_own(marker.dot));
-        let read = observation.generation.filter(|_| !has_cleared);
+        let read = self.generation_read(observation);
         let own = self
             .map
-            .entries
-            .iter()
+            .all_entries()
             .filter(|entry| observation.is_own(entry.cell.dot));
         // A renewal counts although the client missed it. A new generation would cancel the data.
         let generations = read
@@ -104,6 +103,50 @@ impl<'a> OrMapWrite<'a> {
                 fields: BTreeSet::new(),
             });
         }
+        self
+    }
+
+    /// Returns the generation that a client had read, unless the client has deleted the map since.
+    fn generation_read(&self, observation: &Observation) -> Option<Generation> {
+        let markers = self.map.entity.field(&cleared_key());
+        let has_cleared = markers
+            .into_iter()
+            .flat_map(Field::cells)
+            .any(|marker| observation.is_own(marker.dot));
+        observation.generation.filter(|_| !has_cleared)
+    }
+
+    /// Returns true if the map that an offline client had read had expired before its edit.
+    #[must_use]
+    pub fn has_expired(&self) -> bool {
+        self.generation.is_none()
+            && self
+                .client
+                .is_some_and(|(observation, _)| self.generation_read(observation).is_some())
+    }
+
+    /// Returns the map before the write.
+    #[must_use]
+    pub const fn map(&self) -> &'a OrMap<'a> {
+        self.map
+    }
+
+    /// Makes this an edit: its data is visible only while another write has created the map.
+    pub const fn edit(&mut self) -> &mut Self {
+        self.is_edit = true;
+        self
+    }
+
+    /// Lets this write join the hidden edits of an absent map. Otherwise it would cancel them.
+    pub fn keep_hidden_edits(&mut self) -> &mut Self {
+        self.generation = self.map.generations().max();
+        self
+    }
+
+    /// Names the next values after an offline edit, which another node may write too. Then a mask
+    /// applies to both copies. Only objects need that.
+    pub const fn name_values(&mut self, edit_id: Option<[u8; 16]>) -> &mut Self {
+        self.edit_id = edit_id;
         self
     }
 
@@ -137,6 +180,11 @@ impl<'a> OrMapWrite<'a> {
 
     /// Cancels all that the writer has observed.
     pub fn clear(&mut self) -> &mut Self {
+        self.assume_absent().cancel_all()
+    }
+
+    /// Says that the map is absent for the writer, so that new data begins a generation.
+    pub fn assume_absent(&mut self) -> &mut Self {
         self.generation = None;
         if self
             .client
@@ -145,72 +193,25 @@ impl<'a> OrMapWrite<'a> {
         {
             self.replace(cleared_key(), Value::Tombstone);
         }
-        self.cancel(None)
+        self
     }
 
     /// Cancels all that the writer has observed, and begins a generation.
     pub fn reset(&mut self, deadline: Deadline) -> &mut Self {
         self.generation = Some(self.new_generation(deadline));
-        self.cancel(None)
-    }
-
-    /// Cancels what the writer has observed of the field `name`.
-    pub fn remove(&mut self, name: &str) -> &mut Self {
-        self.cancel(Some(name))
-    }
-
-    /// Replaces what the writer has observed of the field `name` by a value.
-    pub fn set(&mut self, name: &str, bytes: Vec<u8>) -> &mut Self {
-        let value = Content::Value(self.join(), bytes).into();
-        self.cancel_increments(Some(name));
-        let mut field = value_key(name);
-        let entries = self.map.entries_of(Some(name));
-        let nothing = CausalContext::default();
-        let Some(edit) = self.client_edit(entries.iter().map(|entry| entry.cell), &nothing) else {
-            if entries.iter().any(|entry| *entry.key != field) {
-                self.cancel_values(entries, |_| true);
-            }
-            self.replace(field, value);
-            return self;
-        };
-        let rank = edit.rank(&field);
-        let is_observed = self.is_observed();
-        let staying: Vec<_> = entries
-            .iter()
-            .filter(|entry| !is_observed(entry))
-            .take(MAX_CONFLICTS)
-            .collect();
-        self.cancel_values(entries, |entry| {
-            staying.iter().all(|other| other.cell.dot != entry.cell.dot)
-        });
-        if staying
-            .iter()
-            .any(|entry| *entry.key == field && entry.cell.dot.replica == self.dot.replica)
-        {
-            field = single_value_key(name, self.dot);
-        }
-        let seen = self.context(&field, staying);
-        self.push(field, rank, seen, value);
-        self
-    }
-
-    /// Writes the visible value of the field `name` again, which cancels its conflicts. Unlike
-    /// [`Self::set`], it keeps the increments. Not for offline edits.
-    pub fn dismiss_conflicts(&mut self, name: &str) -> &mut Self {
-        let map = self.map;
-        if let Some(visible) = map.values(name, self.now_ms).next() {
-            let value = Content::Value(self.join(), visible.bytes.to_vec()).into();
-            self.cancel_values(map.entries_of(Some(name)), |_| true);
-            self.replace(value_key(name), value);
-        }
-        self
+        self.cancel_all()
     }
 
     /// Adds `by` to the number in the field `name`. No other call of this write may change it.
     pub fn add(&mut self, name: &str, by: impl Into<i128>) -> &mut Self {
         let (key, mut slot) = self.slot(name, self.dot.replica.into());
         slot.add(by.into(), self.join(), self.dot.seq, self.time);
-        self.replace(key, Content::Slot(Box::new(slot)).into());
+        if self.is_edit {
+            self.keep_created();
+            self.replace(key, Content::EditSlot(Box::new(slot)).into());
+        } else {
+            self.replace(key, Content::Slot(Box::new(slot)).into());
+        }
         self
     }
 
@@ -235,7 +236,7 @@ impl<'a> OrMapWrite<'a> {
             return (slot_key(name, owner), Slot::new(owner));
         };
         let mut slot = Slot::clone(&stored.slot);
-        if self.generation.is_none() || self.map.deadline(self.now_ms).is_none() {
+        if self.generation.is_none() || !self.map.exists(self.now_ms) {
             slot.cancel(slot.end());
         }
         (FieldKey::clone(&stored.key), slot)
@@ -271,14 +272,25 @@ impl<'a> OrMapWrite<'a> {
     /// Returns the cells; none if the write changes nothing.
     #[must_use]
     pub fn finish(&mut self) -> Vec<FieldCell> {
-        if let Some(cancellation) = self
-            .cancellation
-            .take_if(|cancellation| !cancellation.fields.is_empty())
+        if let Some(Cancellation {
+            observation,
+            fields,
+        }) = self.cancellation.take()
         {
-            self.replace(
-                cancellation_key(self.dot),
-                Content::Cancellation(Box::new(cancellation)).into(),
-            );
+            let paths = core::mem::take(&mut self.cancelled_paths);
+            for (key, fields) in [
+                (cancellation_key(self.dot), fields),
+                (nested_cancellation_key(self.dot), paths),
+            ] {
+                if !fields.is_empty() {
+                    let observation = observation.clone();
+                    let cancellation = Box::new(Cancellation {
+                        observation,
+                        fields,
+                    });
+                    self.replace(key, Content::Cancellation(cancellation).into());
+                }
+            }
         }
         let mut cells = core::mem::take(&mut self.cells);
         cells.reverse();
@@ -287,29 +299,32 @@ impl<'a> OrMapWrite<'a> {
         cells
     }
 
+    /// Returns true if this write has begun a generation.
+    pub(super) fn is_new_generation(&self) -> bool {
+        self.generation
+            .is_some_and(|generation| generation.id == GenerationId::new(self.dot, self.time))
+    }
+
     fn new_generation(&self, deadline: Deadline) -> Generation {
-        let id = GenerationId {
-            time: self.time,
-            origin: self.dot.replica.into(),
-        };
+        let id = GenerationId::new(self.dot, self.time);
         Generation { deadline, id }
     }
 
     /// Returns the generation for new data. The first write to an absent key begins one.
-    fn join(&mut self) -> Generation {
+    pub(super) fn join(&mut self) -> Generation {
         if self.generation.is_none()
             && self
                 .client
                 .is_none_or(|(observation, _)| observation.has_read())
         {
-            self.cancel(None);
+            self.cancel_all();
         }
         let new = self.new_generation(Deadline::Never);
         *self.generation.get_or_insert(new)
     }
 
     /// Returns the client's edit of a field, with a time above all that the client had observed.
-    fn client_edit<'e>(
+    pub(super) fn client_edit<'e>(
         &self,
         cells: impl IntoIterator<Item = &'a Cell>,
         nothing: &'e CausalContext,
@@ -330,19 +345,8 @@ impl<'a> OrMapWrite<'a> {
         })
     }
 
-    fn is_observed(&self) -> impl Fn(&Entry<'_>) -> bool + use<'a> {
-        let client = self.client;
-        move |entry| client.is_none_or(|(observation, _)| observation.covers(entry.cell.dot))
-    }
-
-    /// Cancels what the writer has observed of one field, or of all.
-    fn cancel(&mut self, name: Option<&str>) -> &mut Self {
-        self.cancel_increments(name);
-        self.cancel_values(self.map.entries_of(name), self.is_observed());
-        self
-    }
-
-    pub(crate) fn cancel_increments(&mut self, name: Option<&str>) {
+    /// Cancels the observed increments of one field, or of all.
+    pub fn cancel_increments(&mut self, name: Option<&str>) {
         if let Some(cancellation) = &mut self.cancellation {
             cancellation.fields.insert(name.map(str::to_owned));
         }
@@ -361,49 +365,19 @@ impl<'a> OrMapWrite<'a> {
         }
     }
 
-    pub(crate) fn cancel_values(
-        &mut self,
-        entries: &[Entry<'_>],
-        cancels: impl Fn(&Entry<'_>) -> bool,
-    ) {
-        let mut entries = entries.to_vec();
-        entries.sort_by_key(|entry| entry.key);
-        for entries in entries.chunk_by(|one, other| one.key == other.key) {
-            if let Some(entry) = entries.iter().find(|entry| cancels(entry)) {
-                let seen = self.context(entry.key, entries.iter().filter(|other| !cancels(other)));
-                if entries.iter().any(|entry| seen.covers(entry.cell.dot)) {
-                    // In a register, the tombstone takes the value's place in the order.
-                    let is_register = entry.key.attribute().is_none();
-                    let rank = if is_register {
-                        entry.cell.rank
-                    } else {
-                        Rank::default()
-                    };
-                    self.push(entry.key.clone(), rank, seen, Value::Tombstone);
-                }
-            }
-        }
-    }
-
-    /// Returns the causal context that replaces the cells of a field, except the `staying` ones.
-    fn context<'e>(
-        &self,
-        key: &FieldKey,
-        staying: impl IntoIterator<Item = &'e Entry<'e>>,
-    ) -> CausalContext {
-        let staying = staying
-            .into_iter()
-            .filter(|entry| entry.key == key)
-            .map(|entry| entry.cell.dot);
-        self.map
+    pub(crate) fn replace_slot(&mut self, key: &FieldKey, slot: Slot) {
+        let mut cells = self
+            .map
             .entity
             .field(key)
-            .map(|field| field.seen_except(staying))
-            .unwrap_or_default()
-    }
-
-    pub(crate) fn replace_slot(&mut self, key: &FieldKey, slot: Slot) {
-        self.replace(key.clone(), Content::Slot(Box::new(slot)).into());
+            .into_iter()
+            .flat_map(Field::cells);
+        let content = if cells.any(|cell| content(cell).is_some_and(Content::is_edit)) {
+            Content::EditSlot(Box::new(slot))
+        } else {
+            Content::Slot(Box::new(slot))
+        };
+        self.replace(key.clone(), content.into());
     }
 
     /// Replaces all cells of a field.
@@ -420,7 +394,7 @@ impl<'a> OrMapWrite<'a> {
         self.push(key, rank, seen.flatten().unwrap_or_default(), value);
     }
 
-    fn push(&mut self, field: FieldKey, rank: Rank, seen: CausalContext, value: Value) {
+    pub(super) fn push(&mut self, field: FieldKey, rank: Rank, seen: CausalContext, value: Value) {
         let cell = Cell {
             rank,
             dot: self.dot,

@@ -31,6 +31,7 @@ pub(super) fn add_legacy_slots(map: &mut OrMap<'_>) {
             cell,
             slot: Cow::Owned(Slot::new(owner)),
             is_dirty: false,
+            creates_map: true,
             summed: None,
         });
         stored.slot.to_mut().merge(&slot);

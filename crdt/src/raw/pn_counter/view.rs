@@ -145,7 +145,11 @@ impl<'a> PnCounter<'a> {
             Content::Value(..)
             | Content::Slot(_)
             | Content::Lifetimes(_)
-            | Content::Cancellation(_) => None,
+            | Content::Cancellation(_)
+            | Content::TaggedValue(_)
+            | Content::EditSlot(_)
+            | Content::Creation(_)
+            | Content::Mask(_) => None,
         });
         all.max().map(|(.., corrections)| corrections)
     }

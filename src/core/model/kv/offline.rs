@@ -84,8 +84,9 @@ impl OfflineOperation for Operation {
                     EditOutcome::Lost(WinningEdit {
                         field: "value".to_owned(),
                         value: value.unwrap_or_default(),
-                        at: rfc3339(time),
-                        by: replica.to_string(),
+                        members: Vec::new(),
+                        at: Some(rfc3339(time)),
+                        by: Some(replica.to_string()),
                     })
                 }
             };

@@ -1,10 +1,16 @@
 //! Edits of maps that clients made offline.
 
-use grapevine_crdt::raw::{FieldCell, FieldKey, OfflineWrite};
+use grapevine_crdt::raw::{Cell, Dot, FieldCell, FieldKey, OfflineWrite, OrMap, OrMapWrite, Path};
+use serde::Deserialize;
 use serde_json::{Map as Object, Value};
 use uuid::Uuid;
 
-use super::{Map, MapEdit, apply, check_field};
+use super::{
+    MapConflicts, Patch,
+    patch::{Change, Creates, PatchWriter},
+    tree::Tree,
+    view::field_value,
+};
 use crate::{
     EditOutcome, MergeContext, OfflineEdit, OfflineOperation, ReadOperation, WinningEdit, merged,
     offline_edit::{text, traced},
@@ -14,9 +20,9 @@ use crate::{
 /// An offline edit of a map.
 #[derive(Debug)]
 enum Operation {
-    /// Changes fields, as a JSON merge patch (RFC 7396) says. A map that the client had not seen
-    /// begins with them.
-    Patch(Object<String, Value>),
+    /// Creates the map, and replaces all that the client had read.
+    Put(Patch),
+    Patch(Patch, Creates),
     Remove,
 }
 
@@ -25,14 +31,25 @@ pub(crate) fn read_operation(
     edit: &Object<String, Value>,
     _id: Uuid,
 ) -> Result<Option<ReadOperation>, String> {
+    let object = |name| {
+        let object = edit.get(name).and_then(Value::as_object).cloned();
+        object.ok_or_else(|| format!("{name} must be a JSON object"))
+    };
     let (operation, members): (Operation, &[&str]) = match op {
-        "patch" => {
-            let patch = edit.get("patch").and_then(Value::as_object);
-            let patch = patch.ok_or("patch must be a JSON object")?;
-            for name in patch.keys() {
-                check_field(name).map_err(|error| error.to_string())?;
+        "put" => {
+            let fields =
+                Patch::from_fields(object("fields")?).map_err(|error| error.to_string())?;
+            if !fields.has_values() {
+                return Err("a map has at least one field; to remove it, send remove".to_owned());
             }
-            (Operation::Patch(patch.clone()), &["patch"])
+            (Operation::Put(fields), &["fields"])
+        }
+        "patch" => {
+            let patch = Patch::from_json(object("patch")?).map_err(|error| error.to_string())?;
+            let paths = Option::deserialize(edit.get("creates").unwrap_or(&Value::Null))
+                .map_err(|_| r#"creates must be a list of paths, such as [[], ["checks"]]"#)?;
+            let creates = paths.map_or(Creates::All, Creates::Listed);
+            (Operation::Patch(patch, creates), &["patch", "creates"])
         }
         "remove" => (Operation::Remove, &[]),
         _ => return Ok(None),
@@ -55,31 +72,33 @@ impl OfflineOperation for Operation {
             return (Vec::new(), EditOutcome::AlreadyThere);
         }
         traced(offline, trace(edit), dot, || {
-            let current = MapEdit::new(entity, dot, context.time, now_ms);
-            let (mut cells, ()) = match self {
-                Self::Remove if current.exists() && edit.observation(context.own).is_empty() => {
-                    return (Vec::new(), EditOutcome::without_version());
-                }
-                Self::Remove => edit.write(offline, context, |write| _ = write.clear()),
-                Self::Patch(patch) => match current.changes(patch.clone()) {
-                    Ok(changes) => edit.write(offline, context, |write| apply(&changes, write)),
-                    Err(error) => return (Vec::new(), EditOutcome::Rejected(error.to_string())),
-                },
-            };
+            if matches!(self, Self::Remove)
+                && edit.observation(context.own).is_empty()
+                && OrMap::new(entity).exists(now_ms)
+            {
+                return (Vec::new(), EditOutcome::without_version());
+            }
+            let (mut cells, ()) =
+                edit.write(offline, context, |write| self.write(write, edit.id, now_ms));
             let after = merged(entity, &cells);
-            let map = Map::read(&after, now_ms);
-            let later = map
-                .as_ref()
-                .map(|map| self.unobserved(map, context))
-                .unwrap_or_default();
+            let after = OrMap::new(&after);
+            let mut later = self.winning_edits(&after, dot, now_ms);
+            if edit.version.lacking(context.vector) > 0 {
+                // An object that seems removed may not have arrived yet.
+                later.retain(|winner| winner.at.is_some());
+            }
             if cells.is_empty() {
                 if later.is_empty() {
                     return (cells, EditOutcome::AlreadyThere);
                 }
                 // The edit cancels nothing, but it has a result, so it leaves its trace.
-                cells = current.write().touch().finish();
+                cells = after.write(dot, context.time, now_ms).touch().finish();
             }
-            (cells, EditOutcome::Applied(later))
+            if later.is_empty() || after.exists(now_ms) {
+                (cells, EditOutcome::Applied(later))
+            } else {
+                (cells, EditOutcome::Hidden(later))
+            }
         })
     }
 }
@@ -89,23 +108,101 @@ fn trace(edit: &OfflineEdit) -> FieldKey {
 }
 
 impl Operation {
-    /// Returns the values of others that stay visible in the fields that the edit has changed.
-    fn unobserved(&self, after: &Map<'_>, context: MergeContext<'_>) -> Vec<WinningEdit> {
-        let names = match self {
-            Self::Patch(patch) => patch.keys().map(String::as_str).collect(),
-            Self::Remove => after.state.whole().names(after.now_ms),
+    fn write(&self, write: &mut OrMapWrite<'_>, id: Uuid, now_ms: u64) {
+        let (patch, creates) = match self {
+            Self::Remove => {
+                write.clear();
+                return;
+            }
+            Self::Put(fields) => {
+                write.clear();
+                (fields, &Creates::All)
+            }
+            Self::Patch(patch, _) if write.has_expired() => (patch, &Creates::All),
+            Self::Patch(patch, creates) => (patch, creates),
         };
-        let later = names.into_iter().filter_map(|name| {
-            let field = after.state.whole().get(name, after.now_ms)?;
-            let is_own = field.cell.dot == context.dot && field.bytes.is_some();
-            let value = after.get(name).filter(|_| !is_own)?;
-            Some(WinningEdit {
-                field: name.to_owned(),
-                value: value.to_json(),
-                at: rfc3339(field.cell.rank.time()),
-                by: field.cell.dot.replica.to_string(),
-            })
-        });
-        later.collect()
+        match creates {
+            Creates::Listed(paths) if patch.has_values() && paths.contains(&Vec::new()) => {
+                write.assume_absent().create_map()
+            }
+            Creates::All if patch.has_values() => write.create_map(),
+            Creates::Listed(_) | Creates::All | Creates::Missing => write.edit(),
+        };
+        let edit_id = Some(id.into_bytes());
+        PatchWriter {
+            write,
+            creates,
+            edit_id,
+        }
+        .apply(patch, now_ms);
+    }
+
+    /// Returns what is visible where the write `dot` has stored a hidden value, or removed one.
+    fn winning_edits(&self, after: &OrMap<'_>, dot: Dot, now_ms: u64) -> Vec<WinningEdit> {
+        let mut later: Vec<_> = MapConflicts::from_view(after, now_ms)
+            .iter()
+            .filter(|lost| lost.cell.dot == dot)
+            .map(|lost| winning_edit(lost.path, lost.visible))
+            .collect();
+        if !after.exists(now_ms) {
+            return later;
+        }
+        for name in after.names(now_ms) {
+            let change = match self {
+                Self::Patch(patch, _) => patch.0.get(name),
+                Self::Put(fields) => fields.0.get(name).or(Some(&Change::Remove)),
+                Self::Remove => Some(&Change::Remove),
+            };
+            let removed = change.map(|change| removed_paths(name.into(), change));
+            if let Some(paths) = removed.filter(|paths| !paths.is_empty()) {
+                later.extend(remaining_values(after, name, &paths, now_ms).unwrap_or_default());
+            }
+        }
+        later
+    }
+}
+
+/// Returns the paths that the `change` at `path` removes.
+fn removed_paths<'a>(path: Path<'a>, change: &Change) -> Vec<Path<'a>> {
+    match change {
+        Change::Remove => vec![path],
+        Change::Replace(_) => Vec::new(),
+        Change::Merge(members) => members
+            .0
+            .iter()
+            .flat_map(|(name, change)| removed_paths(path.join(name), change))
+            .collect(),
+    }
+}
+
+/// Returns the values that are visible at some `paths` of the field `name`.
+fn remaining_values(
+    map: &OrMap<'_>,
+    name: &str,
+    paths: &[Path<'_>],
+    now_ms: u64,
+) -> Option<Vec<WinningEdit>> {
+    let field = map.get(name, now_ms)?;
+    let json = field_value(map, name, now_ms)?.into_json();
+    let tree = Tree::new(map, name, now_ms);
+    let values = paths.iter().filter_map(|path| {
+        let value = path.names().skip(1).try_fold(&json, Value::get)?;
+        let latest = tree
+            .writes_at(path)
+            .into_iter()
+            .min_by_key(|write| write.entry.latest_first());
+        let cell = latest.map_or(field.cell, |write| write.entry.cell);
+        Some(winning_edit(path, Some((cell, value))))
+    });
+    Some(values.collect())
+}
+
+fn winning_edit(path: &Path<'_>, visible: Option<(&Cell, &Value)>) -> WinningEdit {
+    WinningEdit {
+        field: path.field().to_owned(),
+        members: path.names().skip(1).map(str::to_owned).collect(),
+        value: visible.map(|(_, value)| value.clone()).unwrap_or_default(),
+        at: visible.map(|(cell, _)| rfc3339(cell.rank.time())),
+        by: visible.map(|(cell, _)| cell.dot.replica.to_string()),
     }
 }

@@ -5,7 +5,7 @@ use grapevine_crdt::raw::{Entity, FieldCell, OrMap};
 use grapevine_model::{
     EntityId,
     conflict::Settlement,
-    map::{self, FieldChanges, FieldValue, Map},
+    map::{self, FieldValue, Map, Patch},
     merged,
 };
 
@@ -43,7 +43,7 @@ pub enum MapCommand {
     Add(String, i64, Lifetime),
     /// Deletes the map.
     Delete,
-    /// Settles the conflict with this id, and all others of its field.
+    /// Settles the conflict with this id, and all others of its path.
     Settle(String, Settlement),
 }
 
@@ -93,8 +93,8 @@ impl MapCommand {
             };
             match self {
                 Self::Put { fields, lifetime } => {
-                    let fields = values(fields)?;
-                    if fields.is_empty() {
+                    let fields = Patch::from_fields(fields)?;
+                    if !fields.has_values() {
                         let detail = "a map has at least one field; to remove it, delete it";
                         return Err(ServiceError::invalid("body", detail));
                     }
@@ -104,37 +104,40 @@ impl MapCommand {
                 }
                 Self::Patch { patch, .. } if patch.is_empty() && is_new => Err(no_map()),
                 Self::Patch { patch, lifetime } => {
-                    let changes = write.changes(patch)?;
-                    written(with_lifetime(write.change(&changes), lifetime))
+                    let cells = write.patch(&Patch::from_json(patch)?);
+                    written(with_lifetime(cells, lifetime))
                 }
                 Self::PutFields(fields, lifetime) => {
-                    let (deleted, set) = fields.into_iter().partition(|(_, value)| value.is_null());
-                    let mut changes = write.changes(deleted)?;
-                    changes.extend(values(set)?);
-                    written(with_lifetime(write.change(&changes), lifetime))
+                    let cells = write.patch(&Patch::from_fields(fields)?);
+                    written(with_lifetime(cells, lifetime))
                 }
                 Self::PutField(name, value, lifetime) => {
                     map::check_field(&name)?;
                     let is_new = write.get(&name).is_none();
                     let value = FieldValue::from_json(value)?;
                     let json = value.to_json();
-                    let cells = write.change(&[(name, Some(value))].into());
+                    let cells = write.patch(&Patch::from_iter([(&*name, value)]));
                     Ok((
                         with_lifetime(cells, lifetime),
                         Reply::Field { json, is_new },
                     ))
                 }
-                Self::Settle(conflict, settlement) => written(
-                    write
+                Self::Settle(conflict, settlement) => {
+                    let cells = write
                         .settle(&conflict, settlement)
-                        .ok_or_else(no_conflict)?,
-                ),
+                        .ok_or_else(no_conflict)?;
+                    Ok(reply(edit.entity, cells, now_ms, false))
+                }
                 Self::DeleteField(name) => {
-                    Ok((write.change(&[(name, None)].into()), Reply::Deleted))
+                    Ok((write.patch(&Patch::removing(name)), Reply::Deleted))
                 }
                 Self::Add(name, by, lifetime) => {
                     map::check_field(&name)?;
-                    let (cells, value) = write.add(&name, by)?;
+                    let (cells, value) = if preconditions.if_match.is_some() {
+                        write.add_to_existing(&name, by)?
+                    } else {
+                        write.add(&name, by)?
+                    };
                     let number = FieldNumber {
                         key: id.key().to_owned(),
                         field: name,
@@ -150,16 +153,6 @@ impl MapCommand {
 
 fn no_conflict() -> ServiceError {
     ServiceError::NotFound("the map has no such conflict, or it is already settled".to_owned())
-}
-
-fn values(fields: Object<String, Value>) -> Result<FieldChanges, ServiceError> {
-    let present = fields.into_iter().filter(|(_, value)| !value.is_null());
-    present
-        .map(|(name, value)| {
-            map::check_field(&name)?;
-            Ok((name, Some(FieldValue::from_json(value)?)))
-        })
-        .collect()
 }
 
 /// Returns `cells` and a reply with the changed map.

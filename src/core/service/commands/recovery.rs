@@ -156,13 +156,13 @@ impl RecoverCommand {
             Collection::Maps => {
                 let map = Map::read(backup, now_ms).ok_or_else(no_value)?;
                 let fields = map.fields();
-                let fields = fields.map(|(name, value)| (name.to_owned(), Some(value)));
+
                 let write = map_edit(edit, now_ms);
                 if self.overwrite || !write.exists() {
                     write.put(&fields.collect(), map.expires_ms)
                 } else {
                     let missing = fields.filter(|(name, _)| write.get(name).is_none());
-                    write.change(&missing.collect())
+                    write.patch(&missing.collect())
                 }
             }
             // Messages, settings and records are one register each.

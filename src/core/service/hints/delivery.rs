@@ -36,9 +36,10 @@ impl From<Result<Reply, ServiceError>> for Delivery {
     fn from(reply: Result<Reply, ServiceError>) -> Self {
         match reply {
             Ok(Reply::Merged { outcome, .. }) => match outcome {
-                EditOutcome::Applied(_) | EditOutcome::AlreadyThere | EditOutcome::Lost(_) => {
-                    Self::Merged
-                }
+                EditOutcome::Applied(_)
+                | EditOutcome::Hidden(_)
+                | EditOutcome::AlreadyThere
+                | EditOutcome::Lost(_) => Self::Merged,
                 EditOutcome::Gone => Self::Refused(GONE.to_owned()),
                 EditOutcome::TooOld => Self::Refused(TOO_OLD.to_owned()),
                 EditOutcome::Rejected(why) => Self::Refused(format!("rejected: {why}")),

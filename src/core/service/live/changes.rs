@@ -23,7 +23,7 @@ use crate::{
     live::filter::Selection,
     long_read,
     long_read::begin_remote_read,
-    maps::map_entry,
+    maps::map_change,
     session::{behind, missing_writes},
     to_api,
 };
@@ -249,7 +249,7 @@ pub(crate) fn change(
             .filter(PnCounter::exists)
             .map(|counter| to_api::counter(id.key(), &counter).to_json()),
         Collection::Kv => kv_json(entity, now_ms, max_value_bytes),
-        Collection::Maps => map_entry(id.key(), entity, now_ms).map(|map| json!(map)),
+        Collection::Maps => return Some(map_change(id.key(), entity, now_ms)),
         Collection::Sets => {
             let member = Member::read(id.key(), entity)?;
             let version = EntityVersion::from_entity(entity).to_text();

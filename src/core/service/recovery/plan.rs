@@ -34,6 +34,7 @@ pub(crate) fn plan(
         Collection::Kv | Collection::Maps | Collection::Sets if !OrMap::new(backup).has_data() => {
             return None;
         }
+        Collection::Maps if Map::read(backup, 0).is_none() => return None,
         Collection::Kv => compare_values(backup, current, now_ms),
         Collection::Maps => compare_maps(backup, current, now_ms),
         Collection::Sets => compare_members(backup, current, now_ms),

@@ -7,6 +7,7 @@ use bytes::Bytes;
 use grapevine_crdt::raw::{Dot, Entity};
 use grapevine_model::{
     EntityId, GarbageKind, Generations, Layout, PartitionId, PartitionState, Schema, StoredLayout,
+    map::has_conflicts,
 };
 
 use super::WriteBatch;
@@ -52,7 +53,7 @@ impl PreviousRows {
             dots: dots_among(&stored.entity, affected.as_deref()),
             affected,
             deleted: GarbageKind::new(id, &stored.entity),
-            has_conflicts: stored.entity.has_conflicts(),
+            has_conflicts: has_conflicts(&stored.entity),
             found_by: schema.index_rows(id, &stored.entity),
             generations: layout::counted_generations(id, stored.hash, &stored.entity),
         }
@@ -106,7 +107,7 @@ impl WriteBatch<'_> {
                 self.index_deleted(state, &key, deleted, is_stored);
             }
         }
-        let conflicts = entity.has_conflicts();
+        let conflicts = has_conflicts(entity);
         if conflicts != old.has_conflicts {
             self.put(Table::Conflicts, key.clone(), index_value(conflicts));
         }

@@ -82,7 +82,7 @@ pub(super) fn rewrite(
             rank: Rank::at(time),
             dot: allocator.next_dot()?,
             seen,
-            value: cell.value,
+            value: entity.rewritten_value(&field, &cell),
         };
         entity.merge_cell(FieldCell { field, cell });
     }
@@ -168,6 +168,7 @@ mod tests {
     use std::collections::BTreeSet;
 
     use grapevine_crdt::raw::Value;
+    use grapevine_model::map::{Map, MapEdit, Patch};
 
     use super::*;
 
@@ -241,6 +242,23 @@ mod tests {
             assert_eq!(merged(&late), merged(&early), "by {first}");
             assert_eq!(all_cells(&merged(&late)).len(), all_cells(&two).len());
         }
+    }
+
+    #[test]
+    fn a_removed_member_of_a_replaced_object_stays_removed_after_a_rewrite() {
+        let mut entity = Entity::default();
+        for (seq, patch) in [
+            (1, r#"{"a":{"$replace":{"b":1}}}"#),
+            (2, r#"{"a":{"b":null}}"#),
+        ] {
+            let patch = Patch::from_json(serde_json::from_str(patch).expect("JSON"));
+            let edit = MapEdit::new(&entity, dot(1, seq), Timestamp::from_unix_ms(seq), seq);
+            let cells = edit.patch(&patch.expect("a valid patch"));
+            entity.merge_under(None, cells);
+        }
+        let fields = |entity| Map::read(entity, 0).map(|map| map.to_json());
+        let rewritten = rewritten(&entity, 2, dot(1, 1));
+        assert_eq!(fields(&rewritten), fields(&entity));
     }
 
     /// Of two conflicts from one writer, only the later is chosen, and it is rewritten twice.

@@ -11,6 +11,7 @@ use std::{collections::BTreeMap, ops::ControlFlow};
 use grapevine_crdt::raw::{Dot, Timestamp};
 use grapevine_model::{
     EntityId, GarbageKind, HashedVector, KeyGroupSize, PartitionId, Presence, Schema,
+    map::has_conflicts,
 };
 
 use crate::{RowRange, Rows, State, StoreError, Table, layout, rows::try_scan};
@@ -126,7 +127,7 @@ fn check_entity(
     sums.remembered_bytes += deleted.map_or(0, GarbageKind::bytes);
     let is_passing = deleted == Some(GarbageKind::Passing);
     let is_remembered = matches!(deleted, Some(GarbageKind::Remembered(_)));
-    let has_conflicts = stored.entity.has_conflicts();
+    let has_conflicts = has_conflicts(&stored.entity);
     let indexes = [
         (Table::Garbage, is_passing, &mut sums.garbage),
         (Table::Remembered, is_remembered, &mut sums.remembered),

@@ -15,7 +15,7 @@ use bytes::Bytes;
 use grapevine_crdt::raw::{
     CausalContext, Cell, Entity, FieldCell, FieldKey, Rank, Timestamp, Value,
 };
-use grapevine_model::{Collection, EntityId, GarbageKind, PartitionId};
+use grapevine_model::{Collection, EntityId, GarbageKind, PartitionId, map::has_conflicts};
 use grapevine_util::{clock::WallClock, codec};
 
 use super::schema::SCHEMA;
@@ -225,7 +225,7 @@ pub(super) fn check_state(stored_rows: &dyn Rows, state: &State) {
                     None => {}
                 }
                 expected_found_by.extend(SCHEMA.index_rows(&id, &stored.entity));
-                if stored.entity.has_conflicts() {
+                if has_conflicts(&stored.entity) {
                     expected_conflicts.insert(key.clone());
                 }
                 for dot in stored.entity.dots() {

@@ -146,7 +146,7 @@ mod tests {
             for (signed, plain) in signed.iter().zip(&plain) {
                 prop_assert_eq!(visible(signed), visible(plain));
                 for conflict in conflicts(signed) {
-                    for version in [conflict.lost, conflict.winner] {
+                    for version in conflict.winner.into_iter().chain([conflict.lost]) {
                         prop_assert_eq!(version.value, json!(version.author));
                     }
                 }

@@ -219,7 +219,7 @@ proptest! {
         let chosen: &Conflict = which.get(&listed);
         for (settlement, expected) in [
             (Settlement::Choose, &chosen.lost.value),
-            (Settlement::Dismiss, &chosen.winner.value),
+            (Settlement::Dismiss, &chosen.winner.as_ref().expect("a contact has a winner").value),
         ] {
             let cells = settled(&all, &chosen.id, settlement, stamp(9, 1_000)).expect("the conflict was just listed");
             for node in [&all, &entities[0], &entities[1], &entities[2]] {

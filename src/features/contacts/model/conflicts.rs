@@ -57,9 +57,10 @@ pub fn conflicts(entity: &Entity) -> Vec<Conflict> {
                 id: position.id(),
                 position,
                 field: api_field.to_owned(),
+                members: Vec::new(),
                 element: element.clone(),
                 lost,
-                winner: winner.clone(),
+                winner: Some(winner.clone()),
             });
         }
     }

@@ -215,8 +215,9 @@ pub(super) fn later_value(attribute: &str, winner: &Cell) -> WinningEdit {
     WinningEdit {
         field,
         value,
-        at: rfc3339(winner.rank.time()),
-        by: winner.dot.replica.to_string(),
+        members: Vec::new(),
+        at: Some(rfc3339(winner.rank.time())),
+        by: Some(winner.dot.replica.to_string()),
     }
 }
 

@@ -39,9 +39,7 @@ impl KeyEdit<'_, '_, '_> {
                 self.put(encode(&visible.bytes(), expires_ms)?)?;
             }
             VisibleValue::Map(map) => {
-                let fields = map
-                    .fields()
-                    .map(|(name, value)| (name.to_owned(), Some(value)));
+                let fields = map.fields();
                 self.clear(Some(KeyType::Hash))?;
                 self.write_map(|map| (map.put(&fields.collect(), expires_ms), ()))?;
             }

@@ -291,7 +291,14 @@ fn two_photos_set_at_the_same_time_are_a_conflict() {
         json!({"media_type": media_type, "bytes": bytes.len(), "uri": uri})
     };
     assert_eq!(found[0].lost.value, value("image/png", b"one"));
-    assert_eq!(found[0].winner.value, value("image/gif", b"two"));
+    assert_eq!(
+        found[0]
+            .winner
+            .as_ref()
+            .expect("a contact has a winner")
+            .value,
+        value("image/gif", b"two")
+    );
     let at = stamp(1, 9);
     let cells = settle(&both, &found[0].id, Settlement::Choose, at.dot, at.time);
     let mut chosen = both.clone();
@@ -320,7 +327,13 @@ fn a_photo_that_an_unseen_deletion_removed_is_listed_as_a_conflict() {
     assert_eq!(visible_photo(&both), Value::Null);
     let found = conflicts(&both);
     assert_eq!(found.len(), 1);
-    assert!(found[0].winner.deleted);
+    assert!(
+        found[0]
+            .winner
+            .as_ref()
+            .expect("a contact has a winner")
+            .deleted
+    );
     assert_eq!(found[0].lost.value["bytes"], 3);
 }
 

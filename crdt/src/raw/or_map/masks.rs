@@ -1,0 +1,200 @@
+//! Cancels data that a tombstone cannot cancel. A view applies both kinds of cells when it reads.
+//!
+//! - A *mask* cancels a part of a value. For example, `{"a":1,"b":2}` is one cell, and a patch
+//!   removes `a`. To write the rest again would be a new write, which a concurrent removal has not
+//!   observed. So the cell stays, and a mask at `a` names it.
+//! - A *cancellation* cancels writes that had not arrived when their node merged an offline edit.
+//!   The clean-up replaces it by tombstones and masks.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use serde::{Deserialize, Serialize};
+
+use super::{
+    Content, Entry, OrMap, OrMapWrite, Path,
+    keys::{content, is_nested_cancellation, mask_key},
+    part::TaggedValue,
+    path,
+};
+use crate::raw::{Cell, Dot, Entity, FieldKey, Observation, Origin, Seq, Value};
+
+/// The name by which a mask knows a value.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+pub(crate) enum ValueId {
+    Write(Origin, Seq),
+    /// The id of an offline edit, which two nodes may have written under different dots.
+    Edit([u8; 16]),
+}
+
+impl From<Dot> for ValueId {
+    fn from(dot: Dot) -> Self {
+        Self::Write(dot.replica.into(), dot.seq)
+    }
+}
+
+/// The merged masks of one path.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Mask {
+    pub(super) values: BTreeSet<ValueId>,
+    /// True if a cancellation has added a value that the cells do not name.
+    pub(super) is_dirty: bool,
+}
+
+impl<'a> OrMap<'a> {
+    /// Returns the members of the value of `entry` that are cancelled. Each is a list of names that
+    /// begins inside that value.
+    pub fn masked_members(&self, entry: &Entry<'a>) -> impl Iterator<Item = Vec<&str>> {
+        self.masks
+            .range(entry.path()..)
+            .take_while(|(path, _)| path.starts_with(&entry.path()))
+            .filter(|(_, mask)| mask.values.contains(&entry.id()))
+            .filter_map(|(path, _)| path.members.strip_prefix(entry.members))
+            .map(|members| path::names(members).collect())
+    }
+
+    /// Returns true if a part of a value of the field `name` may be cancelled.
+    #[must_use]
+    pub fn has_masks(&self, name: &str) -> bool {
+        let masks: &BTreeMap<Path<'_>, Mask> = &self.masks;
+        masks
+            .range(Path::from(name)..)
+            .next()
+            .is_some_and(|(path, _)| path.field == name)
+    }
+
+    /// Returns the values that a mask at `path` can name: those at the path and above it.
+    fn values_above(&self, path: &Path<'_>) -> Vec<Entry<'a>> {
+        let mut above = Path::from(path.field);
+        let mut values = self.entries_at(&above).to_vec();
+        for name in path::names(&path.members) {
+            above = above.join(name);
+            values.extend(self.entries_at(&above));
+        }
+        values.retain(|entry| !entry.is_creation());
+        values
+    }
+
+    /// Returns the values that are masked at `path`, and are still stored.
+    pub(super) fn masked_values(&self, path: &Path<'_>) -> BTreeSet<ValueId> {
+        let masks: &BTreeMap<Path<'_>, Mask> = &self.masks;
+        let Some(mask) = masks.get(path) else {
+            return BTreeSet::new();
+        };
+        let stored = self.values_above(path).into_iter().map(|entry| entry.id());
+        stored.filter(|id| mask.values.contains(id)).collect()
+    }
+
+    /// Returns the paths whose cells differ from [`Self::masked_values`].
+    pub(super) fn outdated_masks(&self) -> impl Iterator<Item = &Path<'a>> {
+        self.masks
+            .iter()
+            .filter(|(path, mask)| mask.is_dirty || self.masked_values(path) != mask.values)
+            .map(|(path, _)| path)
+    }
+
+    pub(super) fn apply_masks(&mut self) {
+        for entry in &mut self.entries {
+            let mask = self.masks.get(&entry.path());
+            entry.is_masked = mask.is_some_and(|mask| mask.values.contains(&entry.id()));
+        }
+    }
+
+    pub(super) fn apply_cancellations(&mut self) {
+        let mut cancelled = BTreeSet::new();
+        for (key, cancellation) in self.cancellations.clone() {
+            let observation = &cancellation.observation;
+            for scope in &cancellation.fields {
+                let path = scope.as_deref().map(|text| {
+                    let nested = path::parse(text).filter(|_| is_nested_cancellation(key));
+                    nested.map_or(text.into(), |(field, members)| Path::new(field, members))
+                });
+                self.cancel_observed_increments(path.as_ref(), observation);
+                let entries = self.observed_entries(path, observation);
+                cancelled.extend(entries.iter().map(|entry| (entry.key, entry.cell.dot)));
+            }
+        }
+        for entries in [&mut self.entries, &mut self.creations] {
+            let is_cancelled =
+                |entry: &mut Entry<'a>| cancelled.contains(&(entry.key, entry.cell.dot));
+            self.cancelled.extend(entries.extract_if(.., is_cancelled));
+        }
+    }
+
+    /// Returns the entries that a client cancels at `path`, or in the whole map. Masks the values
+    /// that must stay stored.
+    fn observed_entries(
+        &mut self,
+        path: Option<Path<'a>>,
+        observation: &Observation,
+    ) -> Vec<Entry<'a>> {
+        // The time protects later writes from a version that names dots of the future.
+        let is_observed = |entry: &Entry<'_>| {
+            observation.covers(entry.cell.dot) && entry.cell.rank.time() <= observation.time
+        };
+        let Some(path) = path else {
+            return self.all_entries().copied().filter(is_observed).collect();
+        };
+        let mut masked = self.values_above(&path);
+        masked
+            .retain(|entry| is_observed(entry) && (entry.path() != path || self.must_stay(entry)));
+        let mut entries = self.entries_below(&path).to_vec();
+        entries.retain(|entry| is_observed(entry) && !masked.contains(entry));
+        for entry in masked {
+            let mask = self.masks.entry(path.clone()).or_default();
+            mask.is_dirty |= mask.values.insert(entry.id());
+        }
+        entries
+    }
+
+    fn cancel_observed_increments(&mut self, path: Option<&Path<'_>>, observation: &Observation) {
+        let start = path.map_or(0, |path| {
+            self.slots
+                .partition_point(|stored| stored.name < path.field)
+        });
+        let slots = self.slots[start..].iter_mut();
+        for stored in slots.take_while(|stored| path.is_none_or(|path| *path == stored.name.into()))
+        {
+            let observed = stored.slot.observed_by(observation);
+            stored.is_dirty |= stored.slot.to_mut().cancel(observed);
+        }
+    }
+}
+
+impl OrMapWrite<'_> {
+    /// Writes the mask at `path` again, with `more` values.
+    pub(super) fn write_mask(&mut self, path: &Path<'_>, more: &[Entry<'_>]) {
+        let mut values = self.map.masked_values(path);
+        values.extend(more.iter().map(Entry::id));
+        let value = if values.is_empty() {
+            Value::Tombstone
+        } else {
+            Content::Mask(values).into()
+        };
+        self.replace(mask_key(path), value);
+    }
+}
+
+impl Entity {
+    /// Returns the value with which `cell` is written again under another dot. Masks know a value
+    /// by its first dot, so it takes that along.
+    #[must_use]
+    pub fn rewritten_value(&self, key: &FieldKey, cell: &Cell) -> Value {
+        let Some(entry) = Entry::new(key, cell).filter(|entry| !entry.is_creation()) else {
+            return cell.value.clone();
+        };
+        let is_masked = self
+            .nested_fields(entry.name)
+            .flat_map(|(_, field)| field.cells())
+            .any(|cell| matches!(content(cell), Some(Content::Mask(values)) if values.contains(&entry.id())));
+        if !is_masked {
+            return cell.value.clone();
+        }
+        Content::TaggedValue(Box::new(TaggedValue {
+            generation: entry.generation,
+            creates_map: entry.creates_map,
+            id: Some(entry.id()),
+            bytes: entry.bytes.to_vec(),
+        }))
+        .into()
+    }
+}

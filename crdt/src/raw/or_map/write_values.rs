@@ -1,0 +1,236 @@
+//! The part of a write that stores and cancels the values at paths.
+
+use super::{
+    Content, Entry, OrMapWrite, Path,
+    keys::{creation_keys, value_keys},
+    masks::ValueId,
+    part::TaggedValue,
+};
+use crate::raw::{CausalContext, FieldKey, Rank, Value};
+
+/// Maximum number of other values, or of other creations, that stay beside a new one.
+const MAX_CONFLICTS: usize = 16;
+
+impl<'a> OrMapWrite<'a> {
+    /// Cancels the entries and increments that the writer has observed at `path` and below it. For
+    /// the members of stored objects, call [`Self::cancel`] too.
+    pub fn remove<'p>(&mut self, path: impl Into<Path<'p>>) -> &mut Self {
+        let path = path.into();
+        self.cancel_below(&path);
+        self.cancel(&path, self.map.entries_at(&path))
+    }
+
+    /// Like [`Self::remove`], and stores a value at `path`.
+    pub fn set<'p>(&mut self, path: impl Into<Path<'p>>, bytes: Vec<u8>) -> &mut Self {
+        let path = path.into();
+        let generation = self.join();
+        self.cancel_below(&path);
+        let entries = self.map.entries_at(&path);
+        let is_observed = self.is_observed();
+        let unobserved = entries.iter().filter(|entry| !is_observed(entry));
+        let mut staying = self.mask(&path, entries);
+        staying.extend(unobserved.take(MAX_CONFLICTS));
+        let creates_map = !self.is_edit && path.is_field();
+        let content = match self.edit_id.map(ValueId::Edit) {
+            None if creates_map => Content::Value(generation, bytes),
+            id => Content::TaggedValue(Box::new(TaggedValue {
+                generation,
+                creates_map,
+                id,
+                bytes,
+            })),
+        };
+        self.store(value_keys(&path, self.dot), content, entries, &staying);
+        self
+    }
+
+    /// Creates the map. If it is absent for the writer, this cancels what the writer has observed.
+    pub fn create_map(&mut self) -> &mut Self {
+        self.is_edit = false;
+        self.create(None, &self.map.creations)
+    }
+
+    /// Creates an object at `path`, whose members merge with those of the other objects there. It
+    /// cancels no value.
+    pub fn create_object(&mut self, path: &Path<'_>) -> &mut Self {
+        let mut creations = self.map.entries_at(path).to_vec();
+        creations.retain(Entry::is_creation);
+        self.create(Some(path), &creations)
+    }
+
+    /// Cancels those of `entries` that the writer has observed. Of a value above `path`, it cancels
+    /// only the member at `path`.
+    pub fn cancel(&mut self, path: &Path<'_>, entries: &[Entry<'a>]) -> &mut Self {
+        let is_observed = self.is_observed();
+        let masked = self.mask(path, entries);
+        let at_path = self.map.entries_at(path);
+        self.cancel_values(at_path, |entry| {
+            entries.contains(entry) && is_observed(entry) && !masked.contains(entry)
+        });
+        self
+    }
+
+    /// Deletes an absent map. Its hidden edits stay, because they are conflicts. Its expired data
+    /// is cancelled, because another replica may have renewed it.
+    pub fn clear_absent(&mut self) -> &mut Self {
+        let now_ms = self.now_ms;
+        self.cancel_values(&self.map.creations, |_| true);
+        self.cancel_values(&self.map.entries, |entry| !entry.is_live(now_ms));
+        for stored in self.map.single_slots(None) {
+            let mut slot = stored.slot.into_owned();
+            if slot.cancel(slot.prefix(|run| !run.generation.is_live(now_ms))) {
+                self.replace_slot(&stored.key, slot);
+            }
+        }
+        self
+    }
+
+    /// Cancels all that the writer has observed.
+    pub(super) fn cancel_all(&mut self) -> &mut Self {
+        self.cancel_increments(None);
+        self.cancel_values(&self.map.entries, self.is_observed());
+        self.cancel_values(&self.map.creations, self.is_observed());
+        self
+    }
+
+    /// Creates a map of version 0.3.0 that has only increments. They cannot be masked, so the map
+    /// would vanish when an edit replaces them.
+    pub(super) fn keep_created(&mut self) {
+        if self.is_edit
+            && self.generation.is_some()
+            && self
+                .map
+                .slots
+                .iter()
+                .any(|stored| stored.creates_map && !stored.slot.runs.is_empty())
+            && self.map.creation_deadline().is_none()
+        {
+            self.create_map();
+        }
+    }
+
+    /// Cancels the observed entries below `path`, and the increments of a field.
+    fn cancel_below(&mut self, path: &Path<'_>) {
+        if path.is_field() {
+            if self.is_edit && self.map.increments(path.field, self.now_ms).is_some() {
+                self.keep_created();
+            }
+            self.cancel_increments(Some(path.field));
+        } else if self.cancellation.is_some() {
+            self.cancelled_paths.insert(Some(path.to_string()));
+        }
+        let entries = self.map.entries_below(path);
+        let at_path = entries.partition_point(|entry| entry.members == path.members);
+        self.cancel_values(&entries[at_path..], self.is_observed());
+    }
+
+    /// Masks `path` in those of the observed `entries` whose cells must stay, and returns them.
+    fn mask(&mut self, path: &Path<'_>, entries: &[Entry<'a>]) -> Vec<Entry<'a>> {
+        let is_observed = self.is_observed();
+        let masked: Vec<_> = entries
+            .iter()
+            .filter(|entry| {
+                entry.members != path.members || (self.is_edit && self.map.must_stay(entry))
+            })
+            .filter(|entry| is_observed(entry))
+            .copied()
+            .collect();
+        if masked.iter().any(|entry| !entry.is_masked) {
+            self.write_mask(path, &masked);
+        }
+        masked
+    }
+
+    /// Stores a creation. It replaces the one that this replica has made in the same generation.
+    fn create(&mut self, path: Option<&Path<'_>>, creations: &[Entry<'a>]) -> &mut Self {
+        let generation = self.join();
+        let is_observed = self.is_observed();
+        let is_replaced = |entry: &Entry<'_>| {
+            let is_ours = entry.cell.dot.replica == self.dot.replica;
+            is_observed(entry)
+                && (self.is_new_generation() || (is_ours && entry.generation.id == generation.id))
+        };
+        let staying: Vec<_> = creations
+            .iter()
+            .filter(|entry| !is_replaced(entry))
+            .take(MAX_CONFLICTS)
+            .copied()
+            .collect();
+        let keys = creation_keys(path, self.dot);
+        self.store(keys, Content::Creation(generation), creations, &staying);
+        self
+    }
+
+    /// Replaces `entries` by `content`, except the `staying` ones.
+    ///
+    /// A causal context that covers a cell also covers the earlier cells of its replica. So the new
+    /// cell takes the first of `keys` in which no cell of this replica stays.
+    fn store(
+        &mut self,
+        mut keys: impl Iterator<Item = FieldKey>,
+        content: Content,
+        entries: &[Entry<'a>],
+        staying: &[Entry<'a>],
+    ) {
+        let is_free = |key: &FieldKey| {
+            !staying
+                .iter()
+                .any(|entry| entry.key == key && entry.cell.dot.replica == self.dot.replica)
+        };
+        let key = keys.find(is_free).expect("the keys do not end");
+        if entries.iter().any(|entry| *entry.key != key) {
+            self.cancel_values(entries, |entry| !staying.contains(entry));
+        }
+        let nothing = CausalContext::default();
+        let edit = self.client_edit(entries.iter().map(|entry| entry.cell), &nothing);
+        let rank = edit.map_or(Rank::at(self.time), |edit| edit.rank(&key));
+        let seen = self.context(&key, staying);
+        self.push(key, rank, seen, content.into());
+    }
+
+    fn is_observed(&self) -> impl Fn(&Entry<'_>) -> bool + use<'a> {
+        let client = self.client;
+        move |entry| client.is_none_or(|(observation, _)| observation.covers(entry.cell.dot))
+    }
+
+    pub(crate) fn cancel_values(
+        &mut self,
+        entries: &[Entry<'_>],
+        cancels: impl Fn(&Entry<'_>) -> bool,
+    ) {
+        let mut entries = entries.to_vec();
+        entries.sort_by_key(|entry| entry.key);
+        for entries in entries.chunk_by(|one, other| one.key == other.key) {
+            if let Some(entry) = entries.iter().find(|entry| cancels(entry)) {
+                let seen = self.context(entry.key, entries.iter().filter(|other| !cancels(other)));
+                if entries.iter().any(|entry| seen.covers(entry.cell.dot)) {
+                    // In a register, the tombstone takes the value's place in the order.
+                    let is_register = entry.key.attribute().is_none();
+                    let rank = if is_register {
+                        entry.cell.rank
+                    } else {
+                        Rank::default()
+                    };
+                    self.push(entry.key.clone(), rank, seen, Value::Tombstone);
+                }
+            }
+        }
+    }
+
+    /// Returns the causal context that replaces the cells of a field, except the `staying` ones.
+    fn context<'e>(
+        &self,
+        key: &FieldKey,
+        staying: impl IntoIterator<Item = &'e Entry<'e>>,
+    ) -> CausalContext {
+        let staying = staying
+            .into_iter()
+            .filter(|entry| entry.key == key)
+            .map(|entry| entry.cell.dot);
+        self.map
+            .entity
+            .field(key)
+            .map(|field| field.seen_except(staying))
+            .unwrap_or_default()
+    }
+}

@@ -1,0 +1,95 @@
+//! Reads a map.
+
+use grapevine_crdt::raw::{Entity, LazyOrMap, OrMap, Timestamp};
+use serde_json::{Map as Object, Value};
+
+use super::{FieldValue, MapConflicts, tree::Tree};
+use crate::number::read_number;
+
+/// A map that exists.
+#[derive(Clone, Debug)]
+pub struct Map<'a> {
+    state: Box<LazyOrMap<'a>>,
+    now_ms: u64,
+    /// The time at which the map expires, in milliseconds since 1970-01-01T00:00:00Z.
+    pub expires_ms: Option<u64>,
+}
+
+impl<'a> Map<'a> {
+    /// Reads what `entity` shows at `now_ms`. Returns `None` if the map is absent.
+    #[must_use]
+    pub fn read(entity: &'a Entity, now_ms: u64) -> Option<Self> {
+        let state = (!entity.is_empty()).then(|| LazyOrMap::new(entity, now_ms))?;
+        let expires_ms = state.deadline()?.unix_ms();
+        Some(Self {
+            state: Box::new(state),
+            now_ms,
+            expires_ms,
+        })
+    }
+
+    /// Returns the value of a field.
+    #[must_use]
+    pub fn get(&self, name: &str) -> Option<FieldValue> {
+        field_value(&self.state.partial([name]), name, self.now_ms)
+    }
+
+    /// Returns the fields, sorted by name.
+    pub fn fields(&self) -> impl Iterator<Item = (&'a str, FieldValue)> {
+        let names = self.state.whole().names(self.now_ms).into_iter();
+        names.filter_map(|name| Some((name, self.get(name)?)))
+    }
+
+    /// Returns the number of fields.
+    #[must_use]
+    #[allow(
+        clippy::len_without_is_empty,
+        reason = "a map without fields does not exist"
+    )]
+    pub fn len(&self) -> usize {
+        let map = self.state.whole();
+        let names = map.names(self.now_ms).into_iter();
+        names
+            .filter(|name| map.get(name, self.now_ms).is_some())
+            .count()
+    }
+
+    /// Returns the fields as a JSON object.
+    #[must_use]
+    pub fn to_json(&self) -> Object<String, Value> {
+        self.fields()
+            .map(|(name, value)| (name.to_owned(), value.into_json()))
+            .collect()
+    }
+
+    /// Returns the time of the newest value or increment.
+    #[must_use]
+    pub fn updated(&self) -> Timestamp {
+        self.state.whole().updated(self.now_ms)
+    }
+
+    /// Returns the number of its conflicts.
+    #[must_use]
+    pub fn conflict_count(&self) -> usize {
+        MapConflicts::from_view(self.state.whole(), self.now_ms).count()
+    }
+}
+
+/// Returns the value of a field. That of a number includes its increments.
+pub(super) fn field_value(map: &OrMap<'_>, name: &str, now_ms: u64) -> Option<FieldValue> {
+    let field = map.get(name, now_ms)?;
+    if !Tree::is_single_value(map, name, now_ms)
+        && let Some(object) = Tree::new(map, name, now_ms).object()
+    {
+        return Some(FieldValue::Json(object));
+    }
+    let value = field
+        .bytes
+        .map_or(Some(FieldValue::from_number(0)), FieldValue::decode)?;
+    let number = (field.sum != 0)
+        .then(|| read_number(&value.clone().into_bytes()))
+        .flatten();
+    Some(number.map_or(value, |number| {
+        FieldValue::from_number(number.saturating_add(field.sum))
+    }))
+}

@@ -1,0 +1,127 @@
+//! The histories of maps with nested values.
+
+use proptest::{collection::vec, prelude::*, sample::select};
+
+use super::{
+    cluster::{
+        LONG_MS,
+        Request::{
+            self, Add, AddToExisting, Delete, Expire, Patch, PatchCreatingAll, PutRecord, Remove,
+            Set,
+        },
+        SHORT_MS, Step,
+    },
+    histories::{check_evictions, check_random_history, check_short_histories, step_with},
+    node::Protocol,
+    reference::{DataType, NEVER},
+};
+
+const RECORDS: [&str; 3] = [
+    r#"{"title": ?, "note": {"a": ?, "b": {"x": ?, "y": ?}}}"#,
+    r#"{"note": {"a": {"x": ?}, "c": ?}}"#,
+    r#"{"title": ?}"#,
+];
+
+const PATCHES: [&str; 13] = [
+    r#"{"note": {"a": ?}}"#,
+    r#"{"note": {"b": {"x": ?}}}"#,
+    r#"{"note": {"b": null}}"#,
+    r#"{"note": {"$replace": {"b": {"y": ?}, "c": ?}}}"#,
+    r#"{"note": null}"#,
+    r#"{"note": ?}"#,
+    r#"{"note": {}}"#,
+    r#"{"note": {"a": {"y": ?}, "b": ?}}"#,
+    r#"{"note": {"a": null, "b": {"y": null}}}"#,
+    r#"{"note": {"b": {"$replace": {"x": ?, "z": ?}}}}"#,
+    r#"{"title": ?}"#,
+    r#"{"title": null}"#,
+    r#"{"title": ?, "note": {"c": ?}}"#,
+];
+
+fn few_requests() -> Vec<Request> {
+    [&[PutRecord(RECORDS[0]), Delete], &PATCHES.map(Patch)[..4]].concat()
+}
+
+fn edits() -> Vec<Request> {
+    [&PATCHES.map(Patch)[..], &[Delete; 2]].concat()
+}
+
+fn random_step(more: &[Request]) -> impl Strategy<Value = Step> + use<> {
+    let requests = [&edits()[..], &RECORDS.map(PutRecord)].concat();
+    let offline = [&requests[..], &PATCHES.map(PatchCreatingAll)].concat();
+    step_with([&requests, more].concat(), vec(select(offline), 1..4))
+}
+
+/// A step before the last node, a ship, is upgraded. The others have the new version.
+fn step_during_upgrade() -> impl Strategy<Value = Step> {
+    let old = [
+        &RECORDS.map(PutRecord)[..],
+        &[Set("title"), Remove("title"), Remove("note"), Delete],
+    ]
+    .concat();
+    prop_oneof![
+        2 => select(old).prop_map(|request| Step::Run(2, request, Protocol::OldVersion)),
+        4 => (0..2_usize, select(edits()))
+            .prop_map(|(node, request)| Step::Run(node, request, Protocol::Http)),
+        1 => (0..2_usize).prop_map(|node| Step::Pull(node, 1 - node)),
+        1 => (0..2_usize).prop_map(Step::CleanUp),
+        1 => (0..3_usize).prop_map(Step::CollectGarbage),
+    ]
+}
+
+#[test]
+fn all_short_histories_of_two_nodes_match_the_model() {
+    check_short_histories(DataType::Map, &few_requests());
+}
+
+#[test]
+fn an_eviction_changes_no_result() {
+    check_evictions(DataType::Map, &few_requests());
+}
+
+#[test]
+fn an_offline_patch_that_creates_the_map_keeps_the_counts_of_other_fields() {
+    check_random_history(
+        DataType::Map,
+        &[
+            Step::Run(0, Add("title"), Protocol::Redis),
+            Step::EditOffline(1, false, vec![Patch(PATCHES[0])]),
+        ],
+    );
+}
+
+proptest! {
+    #![proptest_config(ProptestConfig::with_cases(64))]
+
+    #[test]
+    fn random_histories_match_the_model(steps in vec(random_step(&[]), 0..60)) {
+        check_random_history(DataType::Map, &steps);
+    }
+
+    #[test]
+    fn random_histories_with_counts_and_lifetimes_match_the_model(
+        steps in vec(random_step(&[
+            Set("note"), Remove("note"), Add("note"), Add("title"),
+            AddToExisting("title"), AddToExisting("title"),
+            Expire(SHORT_MS), Expire(LONG_MS), Expire(NEVER),
+        ]), 0..60),
+    ) {
+        check_random_history(DataType::Map, &steps);
+    }
+
+    #[test]
+    fn a_map_of_the_old_version_merges_with_a_ship_that_is_upgraded_late(
+        record in select(&RECORDS[..]),
+        during in vec(step_during_upgrade(), 0..12),
+        after in vec(random_step(&[]), 0..20),
+    ) {
+        let before = vec![
+            Step::Run(0, PutRecord(record), Protocol::OldVersion),
+            Step::Sync,
+            Step::Restart(0),
+            Step::Restart(1),
+        ];
+        let steps = [before, during, vec![Step::Restart(2)], after].concat();
+        check_random_history(DataType::Map, &steps);
+    }
+}
