@@ -21,6 +21,7 @@ use tokio::time::sleep;
 
 use super::{
     context::NodeContext,
+    features::contact_has_conflicts,
     worker::{Worker, blocking},
 };
 
@@ -119,13 +120,17 @@ impl Census {
         loop {
             let page = self.page(move |rows| {
                 let cursor = after.as_ref();
-                indexed(rows, Table::Conflicts, partition, cursor, PAGE_ENTITIES)
+                let ids = indexed(rows, Table::Conflicts, partition, cursor, PAGE_ENTITIES)?;
+                let contacts = ids
+                    .iter()
+                    .filter(|id| id.collection() == Collection::Contacts);
+                // A damaged contact must not stop the census.
+                let entities = contacts.filter_map(|id| rows.entity(id).ok().flatten());
+                let conflicting = entities.filter(contact_has_conflicts).count();
+                Ok((ids, conflicting))
             });
-            let ids = page.await?;
-            let contacts = ids
-                .iter()
-                .filter(|id| id.collection() == Collection::Contacts);
-            totals.conflicting += contacts.count() as u64;
+            let (ids, conflicting) = page.await?;
+            totals.conflicting += conflicting as u64;
             if ids.len() < PAGE_ENTITIES {
                 return Ok(totals);
             }

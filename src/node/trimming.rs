@@ -104,6 +104,8 @@ impl Worker for TrimWorker {
 fn trim(collection: Collection, entity: &Entity, dot: Dot, now: Timestamp) -> Vec<FieldCell> {
     if collection == Collection::Maps {
         MapEdit::new(entity, dot, now, now.unix_ms()).trim()
+    } else if collection == Collection::Contacts {
+        super::features::trim_contact(entity, dot, now)
     } else if collection == Collection::Sets && generations(entity).len() != 1 {
         Vec::new()
     } else {

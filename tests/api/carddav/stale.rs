@@ -195,12 +195,19 @@ async fn edits_of_different_numbers_both_stay_in_their_order() {
         json!([each(&ada["phones"], "number"), ada["conflicts"]]),
         json!([["7", "8"], 0])
     );
-    // The label and the number are one value.
+    // The label and the number merge separately.
     phone
         .save(old.with("work:2", "work:8").with("work:1", "home:1"))
         .await;
-    let lost = json!([["phones", {"label": "work", "number": "7"}]]);
-    assert_eq!(phone.conflicts("Ada").await, lost);
+    let (ada, _) = phone.contact("Ada").await;
+    assert_eq!(
+        json!([
+            each(&ada["phones"], "number"),
+            each(&ada["phones"], "label"),
+            ada["conflicts"]
+        ]),
+        json!([["7", "8"], ["home", "work"], 0])
+    );
 }
 
 #[tokio::test]

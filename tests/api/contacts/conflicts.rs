@@ -259,3 +259,37 @@ async fn the_conflicts_of_all_contacts_are_in_one_list() {
     let left: Vec<Value> = all[2..3].iter().chain(&all[6..]).cloned().collect();
     assert_eq!(rest, left);
 }
+
+#[tokio::test]
+async fn the_parts_of_an_entry_merge_and_a_number_that_both_added_shows_once() {
+    let server = TestServer::start().await;
+    let path = "/v1/contacts/ada";
+    let base = json!({"name": "Ada", "phones": [{"id": "p", "number": "555 0100"}]});
+    expect(server.json("PUT", path, &base).await, 201).await;
+    let id = contact_id("ada");
+    let stored = server.store_of(&id).snapshot().entity(&id);
+    let stored = stored.expect("the store can be read").expect("a contact");
+    let office = json!({"name": "Ada", "phones": [
+        {"id": "p", "number": "555 0199"}, {"id": "x", "label": "fax", "number": "777 0100"}]});
+    let ship = json!({"name": "Ada", "phones": [
+        {"id": "p", "label": "work", "number": "555 0100"},
+        {"id": "y", "label": "home", "number": "777-0100"}]});
+    arrives(&server, "ada", edit(&stored, 1, &office)).await;
+    arrives(&server, "ada", edit(&stored, 2, &ship)).await;
+    let found = listed(&server, "/v1/contacts?q=5550199").await;
+    assert_eq!(found[0]["phones"][0]["label"], "work");
+    assert_eq!(found[0]["phones"].as_array().map(Vec::len), Some(2));
+
+    // Afterwards, no entry has concurrent cells.
+    let relabel = json!({"phones": {"p": {"label": "desk"}}});
+    expect(server.json("PATCH", path, &relabel).await, 200).await;
+    let conflicts = listed(&server, "/v1/conflicts").await;
+    assert_eq!(conflicts.len(), 1);
+    assert_eq!(conflicts[0]["value"]["label"], "fax");
+
+    let removal = json!({"phones": {"y": null}});
+    let contact = expect(server.json("PATCH", path, &removal).await, 200).await;
+    assert_eq!(contact["phones"].as_array().map(Vec::len), Some(1));
+    assert_eq!(contact["phones"][0]["number"], "555 0199");
+    assert_eq!(contact["conflicts"], 0);
+}

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use grapevine_contacts_model::{
     Change, ContactDraft, ContactVersion, Creation, IndexList, NewPhoto, PhotoContent, WriteStamp,
     card_data, conflicts, edits, history, offline_patch, photo, read_contact,
-    trash::is_deleted_group,
+    trash::is_deleted_group, with_visible_ids,
 };
 use grapevine_crdt::raw::{Entity, FieldCell};
 use grapevine_model::{Collection, EntityId, FeatureName, PartitionId, merged};
@@ -126,7 +126,8 @@ impl ContactCommand {
                 changed(id, edit, cells, change == Change::Created)
             }),
             Self::Patch(patch) => writer.edit(id, preconditions, |edit, current| {
-                let draft = ContactDraft::patched(&current, &patch)?;
+                let draft =
+                    ContactDraft::patched(&current, &with_visible_ids(edit.entity, &patch))?;
                 Ok(edits::put(edit.entity, &draft, stamp(edit, region)).0)
             }),
             Self::Delete => writer.write(id, |edit| {

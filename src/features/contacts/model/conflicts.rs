@@ -7,6 +7,8 @@
 //! a later edit is no conflict either: each node garbage-collects its tombstone at another time,
 //! and all nodes must list the same.
 //!
+//! Edits of different parts of an [entry](super::entries) are no conflict.
+//!
 //! Resolving a conflict is an edit of the field that has seen all of its cells. So it resolves all
 //! conflicts of the field, on every node.
 
@@ -18,6 +20,7 @@ use super::{
     attributes::{is_bookkeeping, is_contact, stored_field, with_edit_time},
     authors::author_of,
     element::{Element, Kind},
+    entries::{Entry, complete_write, plain_value},
     membership::Membership,
     name_parts::{NameParts, NamePartsExt as _},
     photo::{view as photo, view::PHOTO},
@@ -31,7 +34,11 @@ pub fn conflicts(entity: &Entity) -> Vec<Conflict> {
     if !is_contact(entity) {
         return Vec::new();
     }
-    let mut found = Vec::new();
+    let entries = Entry::read_combined(entity);
+    let mut found: Vec<Conflict> = entries
+        .iter()
+        .flat_map(|entry| entry_conflicts(entity, entry))
+        .collect();
     for (key, field) in entity
         .fields()
         .filter(|(_, field)| !field.conflicts().is_empty())
@@ -39,6 +46,9 @@ pub fn conflicts(entity: &Entity) -> Vec<Conflict> {
         let Some(name) = key.attribute().filter(|name| !is_bookkeeping(name)) else {
             continue;
         };
+        if find_entry(&entries, name).is_some() {
+            continue;
+        }
         let (api_field, element) = split_named(name, field.cells().filter_map(Cell::bytes));
         let winner = read_version(entity, name, field.winner());
         for cell in field.conflicts() {
@@ -49,7 +59,11 @@ pub fn conflicts(entity: &Entity) -> Vec<Conflict> {
                 .and_then(|bytes| Membership::decode(name, bytes));
             let is_copy =
                 membership.is_some_and(|membership| membership.former.is_some() || !winner.deleted);
-            if lost.deleted || lost.value == winner.value || is_copy {
+            if lost.deleted
+                || lost.value == winner.value
+                || is_copy
+                || is_line_of_element(name, cell)
+            {
                 continue;
             }
             let position = ConflictPosition::new(name, cell);
@@ -64,7 +78,64 @@ pub fn conflicts(entity: &Entity) -> Vec<Conflict> {
             });
         }
     }
+    found.sort_by(|one, other| one.position.cmp(&other.position));
     found
+}
+
+/// Returns true for the vCard line from which an element was read. The element has the conflict, if
+/// there is one.
+fn is_line_of_element(attribute: &str, cell: &Cell) -> bool {
+    let field = cell
+        .bytes()
+        .and_then(|bytes| RawProperty::from_attribute(attribute, bytes)?.field);
+    field.is_some_and(|field| Kind::from_list(&field).is_some())
+}
+
+/// Returns the entry that is shown for `attribute`, which may be that of a twin.
+fn find_entry<'e, 'a>(entries: &'e [Entry<'a>], attribute: &str) -> Option<&'e Entry<'a>> {
+    entries
+        .iter()
+        .find(|entry| entry.with_twins().any(|twin| twin.attribute == attribute))
+}
+
+/// Lists the cells that lost in an entry or in its twins, and the twins whose labels lost.
+fn entry_conflicts(entity: &Entity, entry: &Entry<'_>) -> Vec<Conflict> {
+    let name = entry.attribute;
+    let version = |cell, value: Option<Vec<u8>>| Version {
+        value: json_value(name, &value.unwrap_or_default()),
+        ..read_version(entity, name, cell)
+    };
+    let (field, element) = split_named(name, core::iter::empty());
+    let source = entry.label_source();
+    let winner = version(source.field.winner(), entry.value());
+    let mut found = Vec::new();
+    for twin in entry.with_twins() {
+        let label = twin.has_other_label(source).then(|| twin.field.winner());
+        for cell in twin.lost.iter().copied().chain(label) {
+            let position = ConflictPosition::new(twin.attribute, cell);
+            found.push(Conflict {
+                id: position.id(),
+                position,
+                field: field.to_owned(),
+                members: Vec::new(),
+                element: element.clone(),
+                lost: version(cell, offered_value(entity, twin.attribute, cell)),
+                winner: Some(winner.clone()),
+            });
+        }
+    }
+    found.retain(|conflict| conflict.lost.value != winner.value);
+    found
+}
+
+/// Returns the value that a user gets by choosing `cell`. The winning cell of a twin stands for all
+/// cells that are combined with it.
+fn offered_value(entity: &Entity, attribute: &str, cell: &Cell) -> Option<Vec<u8>> {
+    let is_winner = stored_field(entity, attribute)?.winner().dot == cell.dot;
+    match is_winner.then(|| Entry::read(entity, attribute)).flatten() {
+        Some(entry) => entry.own_value(),
+        None => Some(plain_value(attribute, cell.bytes()?).to_vec()),
+    }
 }
 
 /// Returns the cells of the write `dot` at `time` that resolves the conflict `id` and all others of
@@ -86,10 +157,19 @@ pub fn settle(
     };
     let chosen = field.cells().find(|cell| cell.dot == chosen_dot)?;
     let map = LwwMap::new(entity);
-    Some(match chosen.bytes() {
-        Some(bytes) => map.set(&name, bytes, dot, time),
-        None => with_edit_time(entity, map.unset(&name, dot, time)),
-    })
+    let entries = Entry::read_all(entity);
+    let entry = find_entry(&entries, &name);
+    let value = match entry.filter(|_| settlement == Settlement::Dismiss) {
+        Some(entry) => entry.value(),
+        None => offered_value(entity, &name, chosen),
+    };
+    let name = entry.map_or(name.as_str(), |entry| entry.attribute);
+    let mut cells = match value {
+        Some(bytes) => map.set(name, &bytes, dot, time),
+        None => with_edit_time(entity, map.unset(name, dot, time)),
+    };
+    complete_write(entity, &entries, &mut cells, None);
+    Some(cells)
 }
 
 fn read_version(entity: &Entity, attribute: &str, cell: &Cell) -> Version {

@@ -21,6 +21,7 @@ use super::{
     conflicts::conflicts,
     draft::ContactDraft,
     element::{Element, ElementDraft, Kind},
+    entries::combined,
     membership::Membership,
     name_parts::NamePartsExt as _,
     photo::view as photo,
@@ -70,7 +71,7 @@ pub fn read_contact(id: &str, entity: &Entity) -> Option<Contact> {
 pub fn read_draft(entity: &Entity) -> Option<ContactDraft> {
     let mut draft = is_contact(entity).then(ContactDraft::default)?;
     let mut elements = Vec::new();
-    for (name, bytes) in LwwMap::new(entity).iter() {
+    for (name, bytes) in LwwMap::new(&combined(entity)).iter() {
         if SCALARS.contains(&name) {
             draft.set_scalar(name, Some(String::from_utf8_lossy(bytes).into_owned()));
         } else if let Some((kind, id)) = Kind::from_attribute(name) {

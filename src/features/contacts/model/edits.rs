@@ -14,6 +14,7 @@ use super::{
     contact::{Contact, encode_time},
     draft::ContactDraft,
     element::{Element, Kind, arrange},
+    entries::{Entry, complete_write, editable, rewrite_removed_twins},
     membership::Membership,
     name_parts::{NameParts, NamePartsExt as _},
     photo::view::photos,
@@ -186,7 +187,22 @@ pub(super) fn keep(entity: &Entity, target: &mut Attributes, prefixes: &[&str]) 
 
 /// Returns the cells of the write `stamp` after which `entity` shows only `target` and the
 /// bookkeeping.
-pub(super) fn diff(entity: &Entity, mut target: Attributes, stamp: WriteStamp<'_>) -> ContactEdit {
+pub(super) fn diff(entity: &Entity, target: Attributes, stamp: WriteStamp<'_>) -> ContactEdit {
+    let entries = Entry::read_all(entity);
+    let (mut cells, change) = diff_view(&editable(entity, &entries), target, stamp);
+    if change == Change::Updated {
+        rewrite_removed_twins(entity, &entries, &mut cells, stamp.dot);
+    }
+    complete_write(entity, &entries, &mut cells, None);
+    (cells, change)
+}
+
+/// Like [`diff`], for an [`editable`] view. The caller must pass the cells to [`complete_write`].
+pub(super) fn diff_view(
+    entity: &Entity,
+    mut target: Attributes,
+    stamp: WriteStamp<'_>,
+) -> ContactEdit {
     let map = LwwMap::new(entity);
     let visible = entity.is_visible();
     if visible {

@@ -12,7 +12,13 @@ use grapevine_util::codec;
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value, json};
 
-use super::{Region, address_parts::AddressParts, attributes::encode_value, phone_parser::e164};
+use super::{
+    Region,
+    address_parts::AddressParts,
+    attributes::encode_value,
+    entries::{combined, without_provenance},
+    phone_parser::e164,
+};
 
 const FORMAT: u8 = 1;
 /// The distance between the positions of neighbours, so that other elements fit between them.
@@ -142,7 +148,7 @@ impl From<Element> for ElementDraft {
 impl Element {
     /// The elements that `entity` shows, in order.
     pub(super) fn read_all(entity: &Entity, kind: Kind) -> Vec<Self> {
-        Self::from_attributes(LwwMap::new(entity).iter(), kind)
+        Self::from_attributes(LwwMap::new(&combined(entity)).iter(), kind)
     }
 
     /// The elements among `attributes`, in order.
@@ -163,7 +169,7 @@ impl Element {
     }
 
     pub(super) fn decode(id: &str, bytes: &[u8]) -> Option<Self> {
-        let stored: Self = codec::decode_versioned(FORMAT, bytes).ok()?;
+        let stored: Self = codec::decode_versioned(FORMAT, without_provenance(bytes)).ok()?;
         let id = id.to_owned();
         Some(Self { id, ..stored })
     }

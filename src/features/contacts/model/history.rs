@@ -18,6 +18,7 @@ use super::{
     authors::author_of,
     conflicts::{json_value, split_named},
     edits::{WriteStamp, delete, diff},
+    entries::{combined, plain_value},
     membership::Membership,
     merge::MergeRecord,
     photo::view::{self as photo, PHOTO},
@@ -46,15 +47,17 @@ impl ContactVersion {
         if before.is_empty() {
             return None;
         }
-        let old = LwwMap::new(before);
-        let new = LwwMap::new(after);
+        let views = [before, after].map(combined);
+        let [old, new] = views.each_ref().map(|view| LwwMap::new(view));
         let names: BTreeSet<&str> = old.iter().chain(new.iter()).map(|(name, _)| name).collect();
+        let values = |name| [old, new].map(|map| Some(plain_value(name, map.get(name)?)));
         let changed: BTreeMap<String, Option<Bytes>> = names
             .into_iter()
-            .filter(|name| *name != AUTHORS && old.get(name) != new.get(name))
+            .map(|name| (name, values(name)))
+            .filter(|(name, [old, new])| *name != AUTHORS && old != new)
             // The name belongs to the group. After an undo, it would be written again.
-            .filter(|name| !Membership::is_rename(name, old.get(name), new.get(name)))
-            .map(|name| (name.to_owned(), old.get(name).map(Bytes::copy_from_slice)))
+            .filter(|(name, [old, new])| !Membership::is_rename(name, *old, *new))
+            .map(|(name, [old, _])| (name.to_owned(), old.map(Bytes::copy_from_slice)))
             .collect();
         let is_hidden = |name: &String| is_bookkeeping(name) && !name.starts_with(ADDED_PREFIX);
         if changed.keys().all(is_hidden) {
@@ -192,10 +195,12 @@ pub fn restore(
         return Some(cells);
     }
     // A restore does not edit the values. They keep their times, so that a concurrent edit wins.
+    let view = combined(entity);
     for FieldCell { field, cell } in &mut cells {
-        let stored = entity.field(field).map(Field::winner);
-        if let Some(stored) =
-            stored.filter(|stored| stored.bytes().is_some() && stored.value == cell.value)
+        if let (Some(name), Some(stored)) =
+            (field.attribute(), view.field(field).map(Field::winner))
+            && let Some((old, new)) = stored.bytes().zip(cell.bytes())
+            && plain_value(name, old) == plain_value(name, new)
         {
             cell.rank = stored.rank;
         }

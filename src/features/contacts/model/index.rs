@@ -18,6 +18,7 @@ use super::{
     attributes::{MERGED_PREFIX, NAME, NICKNAME, ORGANIZATION, is_contact},
     cards::{awaited_members, former_names, group_of_card},
     element::{Element, Kind},
+    entries::combined,
     fold::{cut, fold, inner_words, words},
     membership::Membership,
     name_parts::{NameParts, NamePartsExt as _},
@@ -198,7 +199,7 @@ impl ContactTerms {
         let mut merged = Vec::new();
         let mut texts = Vec::new();
         let mut parts = NameParts::default();
-        for (attribute, bytes) in LwwMap::new(entity).iter() {
+        for (attribute, bytes) in LwwMap::new(&combined(entity)).iter() {
             if attribute == NAME {
                 name = fold(&String::from_utf8_lossy(bytes));
             } else if attribute == NameParts::FIELD {

@@ -20,6 +20,7 @@ use super::{
     draft::ContactDraft,
     edits::{WriteStamp, diff, draft_attributes, keep},
     element::{ElementDraft, Kind},
+    entries::{Entry, complete_write, editable},
     fold::fold,
     membership::Membership,
     phone_digits::phone_key,
@@ -126,7 +127,9 @@ pub fn merge_into(
 /// values that the merge added, unless somebody has changed them since.
 #[must_use]
 pub fn unmerge(entity: &Entity, other_id: &str, stamp: WriteStamp<'_>) -> Vec<FieldCell> {
-    let map = LwwMap::new(entity);
+    let entries = Entry::read_all(entity);
+    let view = editable(entity, &entries);
+    let map = LwwMap::new(&view);
     let own = [ADDED_PREFIX, MERGED_PREFIX].map(|prefix| format!("{prefix}{other_id}"));
     let record = map.get(&own[0]).and_then(MergeRecord::decode);
     let MergeRecord { added, groups, .. } = record.unwrap_or_default();
@@ -138,7 +141,9 @@ pub fn unmerge(entity: &Entity, other_id: &str, stamp: WriteStamp<'_>) -> Vec<Fi
         always.iter().any(|other| other == name) || added.get(*name) == Some(&short_hash(bytes))
     });
     let cells = removed.flat_map(|(name, _)| map.unset(name, stamp.dot, stamp.time));
-    with_edit_time(entity, cells.collect())
+    let mut cells = with_edit_time(entity, cells.collect());
+    complete_write(entity, &entries, &mut cells, None);
+    cells
 }
 
 /// Returns the cells after which the cards of the contact `other_id` no longer belong to `entity`.

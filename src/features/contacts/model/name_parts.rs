@@ -1,11 +1,12 @@
-//! The parts of a name, as in vCard's `N`. They are one value, so an edit replaces all of them. The
-//! full name is a field of its own.
+//! The parts of a name, as in vCard's `N`. They are one [entry](super::entries). The full
+//! name is a field of its own.
 
 use grapevine_util::codec;
 use unicode_normalization::UnicodeNormalization as _;
 
 use super::{
     attributes::encode_value,
+    entries::without_provenance,
     rules::{InvalidField, MAX_LINE_CHARS, MAX_NAME_CHARS, TextRule},
 };
 
@@ -95,7 +96,7 @@ impl NamePartsExt for NameParts {
     }
 
     fn decode(bytes: &[u8]) -> Option<Self> {
-        codec::decode_versioned(FORMAT, bytes).ok()
+        codec::decode_versioned(FORMAT, without_provenance(bytes)).ok()
     }
 }
 

@@ -20,6 +20,7 @@ use unicode_normalization::UnicodeNormalization as _;
 
 use super::{
     attributes::{NAME, visible_text},
+    entries::combined,
     fold::composed,
     name_parts::{NameParts, NamePartsExt as _},
 };
@@ -270,7 +271,8 @@ fn keys(text: &str) -> BTreeMap<Vec<u8>, u16> {
 /// Returns the texts by which a contact is sorted, in the order of [`SortBy::ALL`].
 fn texts(entity: &Entity) -> [String; 3] {
     let name = visible_text(entity, NAME).unwrap_or_default();
-    let map = LwwMap::new(entity);
+    let view = combined(entity);
+    let map = LwwMap::new(&view);
     let parts = map.get(NameParts::FIELD).and_then(NameParts::decode);
     let parts = parts.unwrap_or_default();
     let [family, given, additional, ..] = parts.parts();

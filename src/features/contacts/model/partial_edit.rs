@@ -1,10 +1,10 @@
 //! An offline edit of some parts of an entry or of the name, such as the street of an address.
 //!
-//! All parts are one cell. So the edit is applied to the current value, and the other parts stay as
-//! they are now. If nobody else has changed the edited parts, the result contains both edits, and
-//! replaces the current value without a conflict.
+//! The node may no longer have the cell that the client had read. So the edit is applied to the
+//! current value, and replaces it if nobody else has changed the edited parts. Otherwise it is
+//! applied to the value that the client had read, and each side of the conflict is a whole entry.
 
-use grapevine_crdt::raw::{CausalContext, Field, FieldKey, OfflineWrite};
+use grapevine_crdt::raw::{CausalContext, Cell, FieldKey, OfflineWrite};
 use serde_json::{Map, Value, json};
 
 use super::{
@@ -49,15 +49,35 @@ impl PartialEdit {
         let current = current.or_else(|| (attribute == NameParts::FIELD).then(|| json!({})));
         let current = current.as_ref().and_then(Value::as_object);
         let mut seen = offline.seen.clone();
-        if let Some((field, current)) = field.zip(current)
-            && offline.entity.is_visible()
-            && self.is_independent_of(current)
-            && can_replace_winner_alone(field, &seen)
-        {
-            seen.insert(field.winner().dot);
-        }
         // If somebody else has deleted the entry, it comes back as the client had read it.
-        let mut value = current.or(self.base.as_ref()).cloned().unwrap_or_default();
+        let mut value = current.or(self.base.as_ref());
+        if let (Some(field), Some(current), Some(base)) = (field, current, &self.base)
+            && offline.entity.is_visible()
+        {
+            // In the view, all cells that are combined have the same value.
+            let (visible, lost): (Vec<&Cell>, Vec<&Cell>) = field
+                .cells()
+                .partition(|cell| cell.value == field.winner().value);
+            let is_seen = |cell: &&Cell| offline.seen.covers(cell.dot);
+            let edits_lost_value = field.winner().bytes().is_some()
+                && lost
+                    .iter()
+                    .any(|cell| cell.bytes().is_some() && is_seen(cell));
+            if self.is_independent_of(current) && !edits_lost_value {
+                // A context that covers a write also covers the earlier writes of its replica.
+                // Those may be conflicts that the client had not seen.
+                let replaced: CausalContext = visible.iter().map(|cell| cell.dot).collect();
+                if lost
+                    .iter()
+                    .all(|cell| is_seen(cell) || !replaced.covers(cell.dot))
+                {
+                    seen.merge(&replaced);
+                }
+            } else if !visible.iter().all(is_seen) {
+                value = Some(base);
+            }
+        }
+        let mut value = value.cloned().unwrap_or_default();
         value.extend(self.parts.clone());
         (Value::Object(value), seen)
     }
@@ -71,14 +91,6 @@ impl PartialEdit {
             })
         })
     }
-}
-
-/// A context that covers a write also covers the earlier writes of its replica. Those may be
-/// conflicts that the client had not seen.
-fn can_replace_winner_alone(field: &Field, seen: &CausalContext) -> bool {
-    let winner: CausalContext = [field.winner().dot].into_iter().collect();
-    let mut dots = field.conflicts().iter().map(|cell| cell.dot);
-    dots.all(|dot| seen.covers(dot) || !winner.covers(dot))
 }
 
 #[cfg(test)]
@@ -157,10 +169,7 @@ mod tests {
             summary(&merge(&theirs, 1_500)),
             json!(["Other 3", "Bergen", 1])
         );
-        assert_eq!(
-            summary(&merge(&theirs, 2_500)),
-            json!(["New 2", "Bergen", 1])
-        );
+        assert_eq!(summary(&merge(&theirs, 2_500)), json!(["New 2", "Oslo", 1]));
     }
 
     #[test]

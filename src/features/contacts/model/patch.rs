@@ -2,10 +2,10 @@
 //! fields stay.
 
 use grapevine_crdt::raw::{
-    CausalContext, Cell, Dot, Entity, FieldCell, FieldKey, FieldOutcome, OfflineWrite,
+    CausalContext, Cell, Dot, Entity, FieldCell, FieldKey, FieldOutcome, LwwMap, OfflineWrite,
     Value as CellValue,
 };
-use grapevine_model::{EditOutcome, WinningEdit, offline_edit::bring_back, rfc3339};
+use grapevine_model::{EditOutcome, WinningEdit, merged, offline_edit::bring_back, rfc3339};
 use serde_json::{Map, Value};
 
 use super::{
@@ -14,6 +14,7 @@ use super::{
     conflicts,
     draft::{check_element_id, check_group, check_scalar, element, read_json},
     element::{Element, Kind},
+    entries::{Entry, StaleRead, complete_write, editable},
     membership::Membership,
     name_parts::{NameParts, NamePartsExt as _},
     partial_edit::PartialEdit,
@@ -46,7 +47,7 @@ impl Change {
             Self::EditElement(kind, id, edit) => {
                 let (json, seen) = edit.apply(attribute, offline);
                 let draft = element(&json, *kind, &format!("{}.{id}", kind.list()))?;
-                let stored = Element::read_all(offline.entity, *kind);
+                let stored = Element::from_attributes(LwwMap::new(offline.entity).iter(), *kind);
                 // An existing element keeps its position.
                 let existing = stored.iter().find(|element| element.id == *id);
                 let order = existing.map_or(position, |element| element.order);
@@ -139,6 +140,38 @@ impl ContactPatch {
     /// Applies the patch as the write `dot`, and returns the cells and the result. Phone numbers
     /// are read as in `region`. New elements get the position `position`.
     pub(crate) fn decide(
+        &self,
+        offline: &OfflineWrite<'_>,
+        position: i64,
+        (dot, region): (Dot, Option<Region>),
+    ) -> (Vec<FieldCell>, EditOutcome) {
+        let entity = offline.entity;
+        let entries = Entry::read_seen(entity, offline.seen);
+        let view = OfflineWrite {
+            entity: &editable(entity, &entries),
+            ..*offline
+        };
+        let (mut cells, mut outcome) = self.decide_in_view(&view, position, (dot, region));
+        let read = StaleRead {
+            seen: offline.seen,
+            has_value: &|_, _| false,
+        };
+        complete_write(entity, &entries, &mut cells, Some(read));
+        if let EditOutcome::Applied(later) = &mut outcome
+            && !later.is_empty()
+        {
+            // A later edit of other parts of an entry has not won against this one.
+            for entry in Entry::read_combined(&merged(entity, &cells)) {
+                if entry.merged_cells().any(|cell| cell.dot == dot) {
+                    let field = later_value(entry.attribute, entry.field.winner()).field;
+                    later.retain(|winner| winner.field != field);
+                }
+            }
+        }
+        (cells, outcome)
+    }
+
+    fn decide_in_view(
         &self,
         offline: &OfflineWrite<'_>,
         position: i64,

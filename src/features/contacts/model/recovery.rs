@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use grapevine_crdt::raw::{Entity, FieldCell, LwwMap};
+use grapevine_crdt::raw::{Entity, FieldCell};
 
 use super::{
     attributes::{
@@ -18,7 +18,7 @@ use super::{
 #[must_use]
 pub fn shows_same(one: &Entity, other: &Entity) -> bool {
     let content = |entity| {
-        let attributes = LwwMap::new(entity).iter();
+        let attributes = visible(entity).into_iter();
         attributes.filter(|(name, _)| !is_bookkeeping(name) && !name.starts_with(GROUP_PREFIX))
     };
     let [(ids, names), (other_ids, other_names)] = [one, other].map(groups);

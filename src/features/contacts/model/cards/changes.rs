@@ -1,14 +1,14 @@
 //! Compares a card that a program sent with the version that it had read.
 //!
 //! - A fact that is new on the card was added. If a similar fact is gone from the card, the new one
-//!   replaces it in the same attribute. So two edits of one phone number are a conflict.
+//!   replaces it in the same attribute. So two edits of one phone number meet in one field.
 //! - A fact that is no longer on the card was deleted. But a program that drops what it does not
 //!   know has not deleted it, and a program that names no version deletes nothing.
 //! - All other facts stay as they are now, also if somebody has changed them since.
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use grapevine_crdt::raw::Entity;
+use grapevine_crdt::raw::{Cell, Entity};
 
 use super::tag::{CardRead, Fact, Facts, element_fact, fact, facts, slot};
 use crate::{
@@ -16,6 +16,7 @@ use crate::{
     attributes::Attributes,
     draft::ContactDraft,
     element::{Element, ElementDraft, Kind, arrange, began_as},
+    entries::{Entry, rebase},
     membership::Membership,
     merge::SINGLE,
     photo::view::is_photo,
@@ -121,6 +122,48 @@ impl<'a> CardChanges<'a> {
         target
     }
 
+    /// Returns an entry with the changes of the program and those of somebody else, if they have
+    /// changed different parts.
+    fn rebased(&self, attribute: &str, stored: &[u8], sent: &[u8]) -> Option<Vec<u8>> {
+        let read: Vec<Fact> = self.deleted_from(attribute).collect();
+        if read.is_empty() || self.seen.contains_key(&fact(attribute, stored)?) {
+            return None;
+        }
+        let is_read =
+            |bytes: &[u8]| fact(attribute, bytes).is_some_and(|fact| read.contains(&fact));
+        rebase(attribute, stored, sent, is_read)
+    }
+
+    /// Adds the changes of others to the entries in `target` that the program has edited. Returns
+    /// the stored values whose changes were added.
+    pub(super) fn rebase_entries(
+        &self,
+        entries: &[Entry<'_>],
+        target: &mut Attributes,
+    ) -> Attributes {
+        let mut included = Attributes::new();
+        let CardRead::Version(tag) = self.read else {
+            return included;
+        };
+        for entry in entries {
+            let name = entry.attribute;
+            // If the program has edited a value that is a conflict by now, the two stay apart.
+            let is_read = |cell: &&Cell| {
+                tag.version.covers(cell.dot)
+                    || cell.bytes().is_some_and(|bytes| tag.has(name, bytes))
+            };
+            if !entry.lost.iter().any(is_read)
+                && let Some(sent) = target.get_mut(name)
+                && let Some(old) = entry.value()
+                && let Some(both) = self.rebased(name, &old, sent)
+            {
+                *sent = both;
+                included.insert(name.to_owned(), old);
+            }
+        }
+        included
+    }
+
     fn replaceable_lines<'s>(&self, stored: &'s Attributes) -> Vec<(&'s String, RawProperty)> {
         let lines = stored.iter().filter_map(|(name, bytes)| {
             let raw = typed_line(name, bytes)?;
@@ -179,11 +222,17 @@ impl<'a> CardChanges<'a> {
         let rules: [IsEdit<'_>; 3] = [
             &|old, new| old.content == new.content,
             &|old, new| {
-                let relabeled = element_fact(kind, old.label.as_deref(), &new.content);
-                let changed = element_fact(kind, new.label.as_deref(), &old.content);
-                let attribute = attribute(old);
-                let mut deleted = self.deleted_from(&attribute);
-                deleted.any(|fact| fact == relabeled || fact == changed)
+                let new = Element {
+                    label: new.label.clone(),
+                    content: new.content.clone(),
+                    ..old.clone()
+                };
+                let (attribute, stored) = old.encode(kind);
+                let is_edited = old.label == new.label && self.is_deleted(fact_of(old));
+                is_edited
+                    || self
+                        .rebased(&attribute, &stored, &new.encode(kind).1)
+                        .is_some()
             },
             &|old, new| old.label == new.label,
         ];

@@ -20,8 +20,9 @@ use crate::{
         Attributes, CARD_NAME, CARD_UID, GROUP_PREFIX, MERGED_PREFIX, NAME, is_bookkeeping,
         last_values,
     },
-    edits::{ContactEdit, WriteStamp, diff},
+    edits::{ContactEdit, WriteStamp, diff_view},
     element::Kind,
+    entries::{Entry, StaleRead, complete_write, editable},
     name_parts::{NameParts, NamePartsExt as _},
     photo::view::is_photo,
     raw_property::RawProperty,
@@ -90,10 +91,10 @@ impl CardWrite {
             ..CardTag::default()
         };
         let last_sent = self.sender.last_sent(entity);
-        let target = if is_new {
+        let changes = CardChanges::new(&read, &new);
+        let mut target = if is_new {
             self.with_identity(id, new)
         } else {
-            let changes = CardChanges::new(&read, &new);
             let unknown = self.unknown_address(&stored);
             let would_return = |name: &str, bytes: &[u8]| {
                 !unknown.contains(&name) && self.would_return(name, bytes, &last_sent)
@@ -104,10 +105,29 @@ impl CardWrite {
             target
         };
         sent.update_slots(&read, &target);
-        let (mut cells, change) = diff(entity, target, stamp);
+        let entries = Entry::read_all(entity);
+        let included = changes.rebase_entries(&entries, &mut target);
+        let mut known = match &read {
+            CardRead::Version(tag) => tag.clone(),
+            CardRead::Nothing | CardRead::Unknown => CardTag::default(),
+        };
+        known.facts.extend(facts(&included));
+        let seen = known.version.seen(entity);
+        let view = editable(entity, &entries);
+        let (mut cells, change) = diff_view(&view, target, stamp);
         for cell in cells.iter_mut().filter(|_| !is_new) {
-            self.keep_conflicts(entity, cell, &read, &last_sent);
+            self.keep_conflicts(&view, cell, &known, &last_sent);
         }
+        let stale = StaleRead {
+            seen: &seen,
+            has_value: &|attribute, bytes| sent.has(attribute, bytes),
+        };
+        complete_write(
+            entity,
+            &Entry::read_seen(entity, &seen),
+            &mut cells,
+            Some(stale),
+        );
         self.sender
             .add_receipt(entity, (&read, sent), &mut cells, stamp);
         (cells, change)
@@ -210,7 +230,7 @@ impl CardWrite {
         &self,
         entity: &Entity,
         new: &mut FieldCell,
-        read: &CardRead,
+        read: &CardTag,
         last_sent: &CardTag,
     ) {
         let (Some(attribute), Some(field)) = (new.field.attribute(), entity.field(&new.field))
@@ -222,10 +242,7 @@ impl CardWrite {
             let Some(bytes) = cell.bytes().filter(|_| cell.value != new.cell.value) else {
                 return false;
             };
-            let is_seen = match read {
-                CardRead::Version(tag) => tag.version.covers(cell.dot) || tag.has(attribute, bytes),
-                CardRead::Nothing | CardRead::Unknown => false,
-            };
+            let is_seen = read.version.covers(cell.dot) || read.has(attribute, bytes);
             let raw = RawProperty::from_attribute(attribute, bytes);
             let is_typed = !is_bookkeeping(attribute) && !raw.as_ref().is_some_and(is_derived);
             let is_moved = || {

@@ -24,6 +24,7 @@ use crate::{
         AWAITED_PREFIX, Attributes, FORMER_PREFIX, GROUP_PREFIX, KIND, encode_value, is_bookkeeping,
     },
     element::{Element, Kind},
+    entries::{combined, plain_value},
     membership::Membership,
     photo::{parser::PhotoSource, view::is_photo},
     raw_property::{RAW_PREFIX, RawProperty},
@@ -61,7 +62,10 @@ impl CardTag {
     pub fn from_entity(entity: &Entity) -> Self {
         Self {
             version: EntityVersion::from_entity(entity),
-            facts: LwwMap::new(entity).iter().filter_map(entry).collect(),
+            facts: LwwMap::new(&combined(entity))
+                .iter()
+                .filter_map(entry)
+                .collect(),
             ..Self::default()
         }
     }
@@ -205,7 +209,7 @@ pub(super) fn fact(attribute: &str, bytes: &[u8]) -> Option<Fact> {
         return Some(hash(&[GROUP_PREFIX, &membership.name.text?]));
     }
     if !attribute.starts_with(RAW_PREFIX) {
-        return Some(hash(&[attribute.as_bytes(), bytes]));
+        return Some(hash(&[attribute.as_bytes(), plain_value(attribute, bytes)]));
     }
     let raw = RawProperty::decode(bytes).filter(|raw| raw.property != "UID")?;
     if is_photo(&raw) {

@@ -439,3 +439,25 @@ fn an_address_that_is_only_a_label_keeps_its_type_in_an_edit() {
         assert!(served.contains(line) && !served.contains("Old"), "{served}");
     }
 }
+
+#[test]
+fn two_phones_on_two_nodes_edit_different_parts_of_an_address() {
+    let address = "item2.ADR;type=HOME;type=pref:;;Old 1;Oslo;;1000;\r\nitem2.X-ABADR:no\r\nORG:";
+    let card = CARD.replace("ORG:", address);
+    let mut office = Fixture::from_card(&card);
+    let mut ship = Fixture {
+        writes: 10,
+        ..office.clone()
+    };
+    let read = office.read();
+    office.put(&card.replace("Old 1", "New 2"), &read);
+    ship.put(&card.replace(";1000;", ";2000;"), &read);
+    office.entity.merge(&ship.entity);
+    assert_eq!(conflicts(&office.entity), []);
+    let served = office.served(CardVersion::V3);
+    let lines: Vec<&str> = served
+        .lines()
+        .filter(|line| line.contains("Oslo"))
+        .collect();
+    assert_eq!(lines, ["item2.ADR;type=HOME;type=pref:;;New 2;Oslo;;2000;"]);
+}

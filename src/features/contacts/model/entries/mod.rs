@@ -1,0 +1,34 @@
+//! Entries: the values of a contact that have parts. These are its phones, e-mail, web and postal
+//! addresses, and the parts of its name.
+//!
+//! For example, the office corrects a number while a ship changes its label. Each writes the whole
+//! entry as one cell, and records which write last changed each part. Both cells stay in the field,
+//! and a reader combines them. If both changed the same part, the earlier cell is a conflict as a
+//! whole. Entries with equal content that two people added under different ids are *twins*, and are
+//! shown as one.
+//!
+//! - `parts` splits a value, and `revision` merges two cells.
+//! - `entry` combines the cells of a field, and finds twins.
+//! - `view` returns an entity with one value for each entry. The rest of the crate reads that.
+//! - `write` completes the cells of an edit that was computed from such a view.
+//!
+//! Laws: the result depends only on cells that garbage collection keeps. Cells of version 0.3.0
+//! alone show what they showed there, so they need no conversion.
+
+mod entry;
+#[cfg(test)]
+mod laws;
+mod parts;
+mod revision;
+#[cfg(test)]
+mod tests;
+mod view;
+mod write;
+
+pub(crate) use entry::Entry;
+pub(crate) use parts::{is_entry, rebase};
+pub(crate) use revision::without_provenance;
+pub use view::with_visible_ids;
+pub(crate) use view::{combined, editable, plain_value};
+pub use write::trim_conflicts;
+pub(crate) use write::{StaleRead, complete_write, rewrite_removed_twins};
