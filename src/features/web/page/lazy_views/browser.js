@@ -12,16 +12,17 @@ const MAX_NAME = { counters: 1_024, keys: 1_024, maps: 1_024, sets: 512, topics:
 /**
  * @typedef {object} Browsed
  * @property {(typeof DATA)[number] | "topics"} name The view. Its texts have the same name.
- * @property {string[]} route What is chosen: `id` and the id of an item, or `new`.
+ * @property {string[]} route What is chosen: `id` and the id of an item, `new`, or `conflicts`.
  * @property {(prefix: string, cursor: string | null) => Promise<{ items: any[], next: string | null }>} read
  * @property {(item: any) => string} idOf
  * @property {(item: any) => any} detail What is shown to the right of an item in the list.
  * @property {any} Item The view of an item. Its `name` is the id.
  * @property {any} [New] The view for a new item. Most items begin with their name alone.
+ * @property {any} [Conflicts] The view of the conflicts of all items that begin with its `prefix`.
  */
 
 /** @param {Browsed} properties */
-export function Browser({ name, route: [kind = "", id = ""], read, idOf, detail, Item, New }) {
+export function Browser({ name, route: [kind = "", id = ""], read, idOf, detail, Item, New, Conflicts }) {
   const texts = t[name];
   const [prefix, setPrefix] = useState("");
   const rows = useRows((cursor) => read(prefix, cursor), [prefix]);
@@ -42,6 +43,10 @@ export function Browser({ name, route: [kind = "", id = ""], read, idOf, detail,
         <${NewLink} view=${name} label=${texts.add} />
       </header>
       ${name !== "topics" && html`<${Kinds} chosen=${name} />`}
+      ${
+        Conflicts &&
+        html`<p class="tasks"><a href=${link(name, "conflicts")} aria-current=${kind === "conflicts" ? "page" : undefined}>${t.maps.allConflicts}</a></p>`
+      }
       ${rows && html`<${Failure} error=${rows.error} />`}
       ${isEmpty && html`<${Empty} title=${texts.empty} help=${texts.emptyHelp} />`}
       ${
@@ -57,6 +62,7 @@ export function Browser({ name, route: [kind = "", id = ""], read, idOf, detail,
     <section class="detail">
       ${kind && html`<a class="back" href=${link(name)}><${Icon} name="back" />${t.nav[name]}</a>`}
       ${kind === "new" && html`<h2>${texts.add}</h2>${New ? html`<${New} />` : html`<${NewItem} name=${name} />`}`} ${kind === "id" && html`<${Item} key=${id} name=${id} />`}
+      ${kind === "conflicts" && Conflicts && html`<${Conflicts} prefix=${prefix} />`}
       ${!kind && html`<${Empty} title=${texts.choose} help=${texts.chooseHelp} />`}
     </section>
   </div>`;

@@ -41,7 +41,7 @@ function OfContact({ conflict, isNamed, changed }) {
 
 /**
  * Two values, side by side.
- * @typedef {{ value: any, deleted?: boolean, node?: string | null, author?: string | null, at?: string }} Side
+ * @typedef {{ value: any, deleted?: boolean, node?: string | null, author?: string | null, at?: string | null }} Side
  * @param {{ title: any, field?: string, winner: Side, other: Side, settle: (isOther: boolean) => Promise<unknown>, changed: () => void }} properties
  */
 export function Choice({ title, field, winner, other, settle, changed }) {

@@ -1,12 +1,12 @@
 // Maps: JSON objects whose fields merge one by one.
-import { formatJson, readJson } from "../../../../../clients/javascript/src/util.js";
 import { edit, grapevine, list, mayWrite } from "../data.js";
 import { t } from "../texts.js";
 import { ask, deleteOpenItem, Failure, html, IconButton, useAction, useData } from "../ui.js";
 import { useUnsaved } from "../unsaved.js";
 import { useEffect, useLayoutEffect, useRef, useState } from "../vendor/hooks.js";
 import { Browser } from "./browser.js";
-import { Choice } from "./conflicts.js";
+import { AllMapConflicts, MapConflicts } from "./map_conflicts.js";
+import { difference, parse, write } from "./map_values.js";
 
 /** @typedef {import("../../../../../clients/javascript/src/client.js").MapEntry} MapEntry */
 
@@ -24,7 +24,7 @@ function read(prefix, cursor, limit = 500) {
 /** @param {{ route: string[] }} properties */
 export default function Maps({ route }) {
   return html`<${Browser}
-    ...${{ name: "maps", route, read, Item: MapView }}
+    ...${{ name: "maps", route, read, Item: MapView, Conflicts: AllMapConflicts }}
     idOf=${(/** @type {MapEntry} */ map) => map.key}
     detail=${(/** @type {MapEntry} */ { conflicts, fields }) =>
       conflicts > 0 ? html`<span class="badge">${t.contacts.conflicts}</span>` : t.maps.fields(Object.keys(fields).length)}
@@ -35,7 +35,7 @@ export default function Maps({ route }) {
 function MapView({ name }) {
   // The list has more about a map than its fields, and the shortest key with this prefix is the first.
   const find = async () => (await read(name, null, 1)).items.find(({ key }) => key === name);
-  const { data: map, error, isLoaded } = useData(find, [name]);
+  const { data: map, error, isLoaded, reload } = useData(find, [name]);
   const { run, error: failure } = useAction();
   // The fields with unsaved text, and their values. They must stay if somebody deletes them.
   const [edited] = useState(() => new Map());
@@ -49,9 +49,9 @@ function MapView({ name }) {
   };
   return html`<h2 class="mono">${name}</h2>
     <${Failure} error=${error ?? failure} />
-    ${map && map.conflicts > 0 && html`<${MapConflicts} map=${map} />`}
+    ${(!map || map.conflicts > 0) && html`<${MapConflicts} name=${name} isAbsent=${!map} changed=${reload} />`}
     <div class="entries">
-      ${fields.map(([field, value]) => html`<${Field} key=${field} map=${map ?? { key: name }} ...${{ field, value, edited }} />`)}
+      ${fields.map(([field, value]) => html`<${Field} key=${field} map=${map ?? { key: name }} ...${{ field, value, edited, saved: reload }} />`)}
     </div>
     ${mayWrite && html`<${NewField} name=${name} map=${map} />`}
     <p class="muted">${t.maps.help}</p>
@@ -66,9 +66,9 @@ function MapView({ name }) {
 
 /**
  * One field. The typed text stays until it is saved, also if somebody else changes the field.
- * @param {{ map: MapEntry, field: string, value: any, edited: Map<string, any> }} properties
+ * @param {{ map: MapEntry, field: string, value: any, edited: Map<string, any>, saved: () => void }} properties
  */
-function Field({ map, field, value, edited }) {
+function Field({ map, field, value, edited, saved }) {
   const text = write(value);
   const [draft, setDraft] = useState(/** @type {{ text: string, seen: MapEntry, isSaved?: boolean } | undefined} */ (undefined));
   const { run, isRunning, error } = useAction();
@@ -89,6 +89,7 @@ function Field({ map, field, value, edited }) {
     run(async () => {
       await change(draft.seen, field, parse(draft.text));
       setDraft({ ...draft, isSaved: true });
+      saved();
     });
   };
   const add = (/** @type {number} */ by) => run(() => grapevine.maps.add(map.key, field, by));
@@ -107,7 +108,7 @@ function Field({ map, field, value, edited }) {
         isChanged
           ? html`<button class="main" disabled=${isRunning}>${t.common.save}</button>`
           : mayWrite &&
-            html`<${IconButton} icon="close" label=${t.common.remove} onClick=${() => run(() => change(map, field, null))} />`
+            html`<${IconButton} icon="close" label=${t.common.remove} onClick=${() => run(() => change(map, field, undefined))} />`
       }
     </form>
     <${Failure} error=${error} />`;
@@ -139,65 +140,20 @@ function NewField({ name, map }) {
     <${Failure} error=${error} />`;
 }
 
-/** @param {{ map: MapEntry }} properties */
-function MapConflicts({ map: { key } }) {
-  const { data, reload } = useData(() => grapevine.maps.conflicts(key), [key]);
-  if (!data?.items.length) return null;
-  const side = (/** @type {{ value: any }} */ version) => ({ ...version, value: write(version.value) });
-  return html`<section class="conflicts" aria-label=${t.conflicts.title}>
-    <p>${t.conflicts.help}</p>
-    ${data.items.map(
-      (conflict) =>
-        html`<${Choice}
-          key=${conflict.id}
-          title=${html`<span class="mono">${conflict.field}</span>`}
-          winner=${side(conflict.shown)}
-          other=${side(conflict)}
-          settle=${(/** @type {boolean} */ isOther) => grapevine.maps[isOther ? "choose" : "dismiss"](key, conflict.id)}
-          changed=${reload}
-        />`,
-    )}
-  </section>`;
-}
-
 /**
- * Changes a field of the map that the person saw. `null` removes it.
+ * Changes a field of the map that the person saw. `undefined` removes it.
  * @param {MapEntry | { key: string }} seen @param {string} field @param {any} value
  */
-function change(seen, field, value) {
+async function change(seen, field, value) {
   const unsaved = editOf(seen, field, value);
-  return edit(unsaved.edit, unsaved.read);
+  if (unsaved) await edit(unsaved.edit, unsaved.read);
 }
 
 /** @param {MapEntry | { key: string }} seen @param {string} field @param {any} value */
 function editOf(seen, field, value) {
   const isMap = "fields" in seen;
-  const patch = { [field]: difference(isMap ? seen.fields[field] : undefined, value) };
+  const before = isMap && Object.hasOwn(seen.fields, field) ? { [field]: seen.fields[field] } : {};
+  const patch = difference(before, { [field]: value });
+  if (Object.keys(patch).length === 0) return false;
   return { edit: { collection: "maps", key: seen.key, op: "patch", patch }, read: isMap ? seen : undefined };
-}
-
-/** Returns the merge patch that makes `after` of `before`. @param {any} before @param {any} after @returns {any} */
-function difference(before, after) {
-  const isObject = (/** @type {any} */ value) => typeof value === "object" && value !== null && !Array.isArray(value);
-  if (!isObject(before) || !isObject(after)) return after;
-  const names = [...new Set([...Object.keys(before), ...Object.keys(after)])].filter(
-    (name) => formatJson(before[name]) !== formatJson(after[name]),
-  );
-  return Object.fromEntries(
-    names.map((name) => [name, Object.hasOwn(after, name) ? difference(before[name], after[name]) : null]),
-  );
-}
-
-/** Writes a value as people read it: a text stands in quotation marks only if it would otherwise be read as JSON. @param {any} value */
-function write(value) {
-  return typeof value === "string" && parse(value) === value ? value : formatJson(value, 2);
-}
-
-/** @param {string} text */
-function parse(text) {
-  try {
-    return readJson(text);
-  } catch {
-    return text;
-  }
 }

@@ -6,6 +6,7 @@ import { chooseLanguage, LANGUAGES, language, t } from "../texts.js";
 import { Ago, ask, Empty, Failure, html, link, nameOfCollection, useAction, useCopyState, useData } from "../ui.js";
 import { Value } from "./conflicts.js";
 import ContactForm from "./contact_form.js";
+import { formatPath, patchRows, write } from "./map_values.js";
 
 /** @typedef {import("../../../../../clients/javascript/src/client.js").Outcome} Outcome */
 /** @typedef {import("../../../../../clients/javascript/src/client.js").PendingEdit} PendingEdit */
@@ -88,6 +89,7 @@ async function resend(outcomes) {
 
 /** @param {Outcome} outcome */
 function reasonOf(outcome) {
+  if (outcome.deleted) return t.maps.editHidden;
   return `${isMerged(outcome) ? t.offline.later : t.offline[/** @type {"lost"} */ (outcome.status)]} ${outcome.why ?? ""}`;
 }
 
@@ -99,8 +101,9 @@ function OutcomeCard({ outcome }) {
     html`<button type="button" disabled=${isRunning} onClick=${() => run(act)}>${text}</button>`;
   const forget = async () => copy?.forget(seq);
   const isContact = edit.collection === "contacts";
+  const isMap = edit.collection === "maps";
   const actions = isMerged(outcome)
-    ? html`${isContact && html`<a class="button" href=${link("contacts", "id", edit.key)}>${t.contacts.details}</a>`}
+    ? html`${(isContact || isMap) && html`<a class="button" href=${link(edit.collection, "id", edit.key)}>${t.contacts.details}</a>`}
         ${button(t.offline.understood, forget)}`
     : html`${
         mayWrite &&
@@ -111,10 +114,11 @@ function OutcomeCard({ outcome }) {
   return html`<li class="card">
     <${What} edit=${edit} />
     <p class=${isMerged(outcome) ? "" : "note"}>${reasonOf(outcome)}</p>
-    ${later?.map(
-      ({ field, value }) =>
-        html`<p class="change"><span class="muted">${nameOf(field)}</span> <ins><${Value} value=${value} /></ins></p>`,
-    )}
+    ${later?.map(({ field, path, value, at }) => {
+      const name = isMap ? formatPath(path ?? [field]) : nameOf(field);
+      const visible = isMap ? (at ? write(value) : t.conflicts.deleted) : value;
+      return html`<p class="change"><span class="muted">${name}</span> <ins><${Value} value=${visible} /></ins></p>`;
+    })}
     <${Failure} error=${error} />
     <div class="actions">${actions}</div>
   </li>`;
@@ -129,7 +133,7 @@ function nameOf(field) {
 /** Returns the fields that an edit writes, each with its text. @param {PendingEdit} edit @returns {string[][]} */
 function rowsOf({ collection, contact, patch = {} }) {
   const textOf = (/** @type {any} */ value) => (typeof value === "string" ? value : value === null ? "–" : formatJson(value));
-  if (collection !== "contacts") return Object.entries(patch).map(([field, value]) => [field, textOf(value)]);
+  if (collection !== "contacts") return patchRows(patch);
   const { name, ...created } = contact ?? {};
   const partsOf = (/** @type {any} */ { id, ...parts }) =>
     Object.entries(parts)

@@ -319,6 +319,11 @@ export default {
     fields: (/** @type {number} */ n) => (n === 1 ? "1 field" : `${n.toLocaleString("en")} fields`),
     field: "New field",
     help: "A value is a text, a number, true, false, or JSON.",
+    allConflicts: "Conflicts of maps",
+    moreConflicts: "More conflicts appear when you have settled these.",
+    deletedHelp:
+      "One person deleted this map while another changed it. If you keep a change, the map comes back with only the changed values.",
+    editHidden: "Somebody has deleted this map. Your change is kept as a conflict.",
     confirmDelete: (/** @type {string} */ key) => `Delete the map ${key}?`,
   },
   sets: {

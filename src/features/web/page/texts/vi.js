@@ -317,6 +317,11 @@ export default {
     fields: (n) => `${n.toLocaleString("vi")} trường`,
     field: "Trường mới",
     help: "Giá trị là văn bản, số, true, false hoặc JSON.",
+    allConflicts: "Xung đột của các bản ghi",
+    moreConflicts: "Các xung đột khác sẽ hiện ra sau khi bạn giải quyết những xung đột này.",
+    deletedHelp:
+      "Một người đã xóa bản ghi này trong khi người khác sửa nó. Nếu bạn giữ một thay đổi, bản ghi sẽ trở lại và chỉ có các giá trị đã sửa.",
+    editHidden: "Người khác đã xóa bản ghi này. Thay đổi của bạn được giữ dưới dạng xung đột.",
     confirmDelete: (key) => `Xóa bản ghi ${key}?`,
   },
   sets: {

@@ -91,6 +91,8 @@ test("the other forms ask too, and all keep their text if a colleague deletes wh
     await click(page, "Keep editing");
     assert.equal(await field(page, name).inputValue(), "typed");
     await click(page, "Save");
+    // An edit does not bring back a deleted map. It is a conflict until somebody keeps it.
+    if (key === "ship") await page.locator(".card", { hasText: "typed" }).getByRole("button", { name: "Keep this one" }).click();
     await page.getByRole("option", { selected: true }).waitFor();
     await until(async () => !(await page.locator("main button:disabled").count()), "the form is saved");
   }

@@ -85,6 +85,7 @@ const VIEWS = [
   ...["contacts", "contacts/new", "contacts/id/ada", "contacts/id/ada/edit", "contacts/id/ada/history", "contacts/duplicates"],
   ...[
     "contacts/conflicts",
+    "maps/conflicts",
     "contacts/import",
     "counters/id/visits",
     "keys/id/config",
