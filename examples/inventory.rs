@@ -22,7 +22,7 @@ enum State {
 }
 
 fn tools(node: &Node) -> Table<Tool> {
-    node.table("tools/")
+    node.table("tools")
 }
 
 #[tokio::main]
@@ -31,13 +31,13 @@ async fn main() -> Result<()> {
     let open = |name| Node::builder(name).data(directory.path().join(name));
 
     let office = open("office").start().await?;
-    let van = open("van").seed(office.peer_addr()).start().await?;
     let saw = Tool {
         stock: 10,
         state: State::OnShelf,
     };
     tools(&office).put("saw", &saw).await?;
-    ensure!(office.wait_until_synced(Duration::from_secs(60)).await);
+    let van = open("van").seed(office.peer_addr()).start().await?;
+    ensure!(van.wait_until_synced(Duration::from_secs(60)).await);
     println!("both nodes have {saw:?}");
 
     // Each node is edited while the other one is off.

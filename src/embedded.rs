@@ -179,11 +179,24 @@ impl Node {
         self.check_synced(Duration::ZERO, RESPONSE_TIME).await
     }
 
-    /// Waits until [`Self::is_synced`] holds for the writes so far. Returns false after `timeout`.
+    /// Waits until this node has downloaded the data of the connected nodes, and
+    /// [`Self::is_synced`] holds for its own writes so far. Returns false after `timeout`, for
+    /// example if it reaches no other node.
     ///
     /// Cancel safe.
     pub async fn wait_until_synced(&self, timeout: Duration) -> bool {
-        self.check_synced(timeout, CHECK_PERIOD).await
+        let began = std::time::Instant::now();
+        let service = Arc::clone(&self.parts.service);
+        let download = async move {
+            while !service.cluster().has_downloaded().await {
+                if began.elapsed() >= timeout {
+                    return false;
+                }
+                sleep(CHECK_PERIOD).await;
+            }
+            true
+        };
+        self.check_synced(timeout, CHECK_PERIOD).await && self.on_runtime(download).await
     }
 
     /// Asks the other nodes until `timeout`. They have at least `response_time` to confirm.
@@ -228,7 +241,7 @@ impl Node {
         } else {
             Duration::ZERO
         };
-        let is_synced = self.wait_until_synced(timeout).await;
+        let is_synced = self.check_synced(timeout, CHECK_PERIOD).await;
         self.task.stop.cancel();
         let _panicked = (&mut self.task.handle).await;
         is_synced

@@ -9,11 +9,11 @@
 //!
 //! # #[tokio::main] async fn main() -> Result<(), Box<dyn std::error::Error>> {
 //! let office = Node::temporary().await?;
-//! let mut changes = office.table::<Tool>("tools/").watch(None).await?;
+//! let mut changes = office.table::<Tool>("tools").watch(None).await?;
 //!
 //! let kiosk = Node::builder("kiosk").temporary().seed(office.peer_addr()).start().await?;
 //! let saw = Tool { shelf: "A1".into(), stock: 10 };
-//! kiosk.table("tools/").put("saw", &saw).await?;
+//! kiosk.table("tools").put("saw", &saw).await?;
 //!
 //! let change = changes.next().await.ok_or("the office has stopped")??;
 //! assert_eq!(change.record, Some(Record::Whole(saw)));

@@ -98,11 +98,7 @@ impl CatchUp {
         let reports = self.node.driver.peers().await;
         let known = self.node.known();
         let up = || reports.iter().filter(|report| report.status.up);
-        // A peer whose disk hangs may never respond.
-        let conditions = self.node.driver.conditions();
-        let condition = |peer: &PeerReport| conditions.get(&peer.info.as_ref()?.store).copied();
-        let mut sources = up().filter(|peer| condition(peer).is_none_or(Condition::can_commit));
-        if let Some(behind) = sources.find_map(behind) {
+        if let Some(behind) = sources(&self.node, &reports).find_map(behind) {
             return Some(behind);
         }
         if let unreported @ 1.. = self.node.checkpoints.unreported_partitions() {
@@ -136,6 +132,26 @@ impl CatchUp {
         }
         None
     }
+}
+
+/// Returns true if this node is connected to its cluster, and has fetched all that it knows to lack.
+/// Unlike [`CatchUpStatus`], this never holds for a node that is alone.
+pub(super) async fn has_downloaded(node: &NodeContext) -> bool {
+    let reports = node.driver.peers().await;
+    let mut sources = sources(node, &reports).peekable();
+    node.has_met_cluster() && sources.peek().is_some() && sources.find_map(behind).is_none()
+}
+
+/// Returns the connected peers, without those whose disk hangs: they may never respond.
+fn sources<'a>(
+    node: &NodeContext,
+    reports: &'a [PeerReport],
+) -> impl Iterator<Item = &'a PeerReport> {
+    let conditions = node.driver.conditions();
+    let condition = move |peer: &PeerReport| conditions.get(&peer.info.as_ref()?.store).copied();
+    reports
+        .iter()
+        .filter(move |peer| peer.status.up && condition(peer).is_none_or(Condition::can_commit))
 }
 
 /// Counts the writes to user data that this incarnation did not make.

@@ -17,7 +17,7 @@ use grapevine_telemetry::metrics::Exposition;
 use tokio::time::{sleep, sleep_until};
 
 use super::{
-    catching_up::CatchUpStatus,
+    catching_up::{CatchUpStatus, has_downloaded},
     context::{KnownMembers, NodeContext, read_member_list},
     metrics::{self, WorkerMetrics},
     seed_check::SeedCheck,
@@ -126,6 +126,10 @@ impl ClusterView for NodeView {
 
     fn catching_up(&self) -> Option<String> {
         self.catching_up.borrow().clone()
+    }
+
+    async fn has_downloaded(&self) -> bool {
+        has_downloaded(&self.node).await
     }
 
     fn missing_partitions(&self) -> Option<String> {

@@ -1,6 +1,8 @@
 //! A node inside a program: its start, its end, and its place in a cluster.
 
 mod histories;
+mod record_model;
+mod shapes;
 mod table;
 
 use std::{
@@ -170,6 +172,29 @@ async fn a_node_is_synced_only_when_another_has_its_writes() -> Result<()> {
     assert!(office.wait_until_synced(DEADLINE).await);
     drop(kiosk);
     assert!(office.is_synced().await);
+    Ok(())
+}
+
+#[tokio::test]
+async fn a_program_can_wait_for_its_first_download() -> Result<()> {
+    let site = Site::new();
+    let office = builder(&site, "office").start().await?;
+    let put =
+        |key: u32| json!({"collection": "counters", "op": "increment", "key": key.to_string()});
+    office
+        .batch(&(0..1_000).map(put).collect::<Vec<_>>())
+        .await?;
+    for builder in [
+        builder(&site, "kiosk").seed(office.peer_addr()),
+        builder(&site, "laptop").seed(office.peer_addr()).metered(),
+        builder(&site, "without-seed"),
+    ] {
+        let node = builder.start().await?;
+        node.add_seed(office.peer_addr())?;
+        assert!(node.wait_until_synced(DEADLINE).await);
+        assert_eq!(node.counters().list("").take(2_000).await?.len(), 1_000);
+        assert!(office.wait_until_synced(DEADLINE).await);
+    }
     Ok(())
 }
 

@@ -24,6 +24,7 @@ use super::{
     problem::{Problem, ProblemKind},
     retry::{Failure, RetryState},
     session::Session,
+    table::RecordLocks,
     transport::{Responder, Transport},
 };
 
@@ -65,6 +66,7 @@ struct Inner {
     uploads: Arc<Uploads>,
     options: ClientOptions,
     session: Session,
+    record_locks: RecordLocks,
 }
 
 impl ClientOptions {
@@ -106,8 +108,13 @@ impl Client {
             uploads: Arc::default(),
             options,
             session: Session::default(),
+            record_locks: RecordLocks::default(),
         };
         Self(Arc::new(inner), request_options)
+    }
+
+    pub(super) fn record_locks(&self) -> &RecordLocks {
+        &self.0.record_locks
     }
 
     /// Returns a client with the same nodes and connections, and a new session that continues from
@@ -122,6 +129,7 @@ impl Client {
             uploads: Arc::clone(&self.0.uploads),
             options: self.0.options.clone(),
             session: Session::starting_with(token),
+            record_locks: RecordLocks::default(),
         };
         Self(Arc::new(inner), self.1.clone())
     }

@@ -38,8 +38,16 @@ pub enum ClientError {
     Stopped,
     /// A record cannot be updated, because it is [partial](crate::Record::Partial). Nothing was
     /// written.
-    #[error("the record {0} lacks fields, or has another type; replace or delete it")]
-    PartialRecord(String),
+    #[error("the record {key} does not decode: {reason}; replace or delete it")]
+    PartialRecord {
+        /// The key of its map.
+        key: String,
+        /// The error of `Deserialize`.
+        reason: String,
+    },
+    /// The record with this key does not exist. Nothing was written.
+    #[error("the record {0} does not exist; put it first")]
+    MissingRecord(String),
     /// An option of the client is not valid. Nothing was sent.
     #[error("{0}")]
     Options(String),
@@ -125,7 +133,7 @@ impl ClientError {
     /// Returns true if a node answered that the item does not exist.
     #[must_use]
     pub fn is_not_found(&self) -> bool {
-        self.is(ProblemKind::NotFound)
+        self.is(ProblemKind::NotFound) || matches!(self, Self::MissingRecord(_))
     }
 
     /// Returns true if a node answered with a problem of this kind.
@@ -145,7 +153,8 @@ impl ClientError {
             Self::Address { .. }
             | Self::NoNode
             | Self::Stopped
-            | Self::PartialRecord(_)
+            | Self::PartialRecord { .. }
+            | Self::MissingRecord(_)
             | Self::Options(_)
             | Self::Request(_)
             | Self::Source { .. }
@@ -162,7 +171,8 @@ impl ClientError {
             Self::Address { .. }
             | Self::NoNode
             | Self::Stopped
-            | Self::PartialRecord(_)
+            | Self::PartialRecord { .. }
+            | Self::MissingRecord(_)
             | Self::Options(_)
             | Self::Request(_)
             | Self::Source { .. }

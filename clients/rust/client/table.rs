@@ -1,23 +1,40 @@
 //! Tables: records of the application's own type, each stored as a map.
+//!
+//! `shape` and `probe` find out which parts of a record can merge. `diff` finds what an update has
+//! changed, and `encoding` turns that into the fields of a map. None of them does I/O.
+
+mod diff;
+mod encoding;
+mod locks;
+mod probe;
+mod shape;
 
 use std::{fmt, marker::PhantomData};
 
 use futures_util::{Stream, TryStreamExt as _};
-use grapevine_api::{Change, Conflict, MapEntry};
+use grapevine_api::{AddBody, Change, Conflict, FieldNumber, MapEntry};
 use hyper::header;
 use serde::{Serialize, de::DeserializeOwned};
 use serde_json::Value;
 
-use super::{call::Call, error::Result, maps::path};
+use self::encoding::{Encoded, decode, find_integer, patch_body, put_body};
+use super::{
+    call::{Call, escaped},
+    error::{Result, found},
+    maps::path,
+};
 use crate::{Client, ClientError, Condition, Feed, Fields, ProblemKind};
 
-/// An update gives up when other writes have changed its record this many times.
-const MAX_UPDATE_ATTEMPTS: usize = 1_000;
+pub(crate) use locks::RecordLocks;
 
-/// The records of type `T` whose keys begin with a prefix. `T` must serialize as a JSON object.
+/// A write gives up when other writes have changed its record this many times.
+const MAX_ATTEMPTS: usize = 1_000;
+
+/// The records of type `T` whose keys begin with a prefix.
 ///
-/// The fields of a record merge one by one. If two nodes change the same field while they are apart,
-/// the later value wins as a whole, and the other stays as a [conflict](Self::conflicts).
+/// The fields of structs and the entries of maps merge one by one, at any depth. An enum or a list
+/// is one value, and so is `None`. If two nodes change the same value while they are apart, the
+/// later one wins, and the other stays as a [conflict](Self::conflicts).
 pub struct Table<T> {
     client: Client,
     prefix: String,
@@ -29,9 +46,13 @@ pub struct Table<T> {
 pub enum Record<T> {
     /// A value of the table's type.
     Whole(T),
-    /// Fields that do not make such a value. For example, one node deleted the record while another
-    /// changed one field, so only that field is left.
-    Partial(Fields),
+    /// A map that does not decode. For example, an older program wrote it without a new field.
+    Partial {
+        /// The stored fields.
+        fields: Fields,
+        /// The error of `Deserialize`, after the path of the wrong value.
+        reason: String,
+    },
 }
 
 /// A change of a record: see [`Table::watch`].
@@ -44,12 +65,23 @@ pub struct RecordChange<T> {
     pub record: Option<Record<T>>,
     /// See [`Change::local`].
     pub local: bool,
+    /// The number of its [conflicts](Table::conflicts), which a deleted record can have too.
+    pub conflicts: u64,
 }
 
 impl Client {
-    /// Returns the table of the maps whose keys begin with `prefix`, such as `tools/`.
+    /// Returns the table `name`. The record `saw` of the table `tools` is the map `tools/saw`.
+    ///
+    /// No `/` is added if the name is empty, or already ends with ASCII punctuation, as `tools:` does.
     #[must_use]
-    pub fn table<T>(&self, prefix: &str) -> Table<T> {
+    pub fn table<T>(&self, name: &str) -> Table<T> {
+        let needs_slash = name.ends_with(|last: char| !last.is_ascii_punctuation());
+        self.table_with_prefix(&format!("{name}{}", if needs_slash { "/" } else { "" }))
+    }
+
+    /// Returns the table of all maps whose keys begin with exactly `prefix`.
+    #[must_use]
+    pub fn table_with_prefix<T>(&self, prefix: &str) -> Table<T> {
         Table {
             client: self.clone(),
             prefix: prefix.to_owned(),
@@ -75,16 +107,17 @@ impl<T: Serialize + DeserializeOwned + 'static> Table<T> {
     /// If cancelled, the change may still happen.
     ///
     /// # Errors
-    /// The [common errors](crate::ClientError#common-errors).
+    /// [`Request`](crate::ClientError::Request) if JSON cannot keep a value, such as NaN.
+    /// Also the [common errors](crate::ClientError#common-errors).
     pub async fn put(&self, key: &str, record: &T) -> Result<()> {
         let maps = self.client.maps();
-        let fields = fields_of(record)?;
+        let fields = put_body(record).map_err(unstorable)?;
         maps.put(&self.map_key(key), &fields, None, &Condition::None)
             .await
             .map(drop)
     }
 
-    /// Lets `change` edit a record, and writes only the fields that it has changed. Returns the new
+    /// Lets `change` edit a record, and writes only the values that it has changed. Returns the new
     /// record; `None` if there is none. `change` runs again if another write came between.
     ///
     /// For a number that several nodes change, take [`Self::add`].
@@ -92,43 +125,102 @@ impl<T: Serialize + DeserializeOwned + 'static> Table<T> {
     /// If cancelled, the change may still happen.
     ///
     /// # Errors
-    /// [`PartialRecord`](crate::ClientError::PartialRecord) if the stored record lacks fields.
+    /// [`PartialRecord`](crate::ClientError::PartialRecord) if the stored record does not decode.
+    /// [`Request`](crate::ClientError::Request) if JSON cannot keep a value, such as NaN.
     /// Also the [common errors](crate::ClientError#common-errors).
     pub async fn update(&self, key: &str, mut change: impl FnMut(&mut T)) -> Result<Option<T>> {
         let maps = self.client.maps();
         let key = self.map_key(key);
         let mut attempts = 0;
+        let mut turn = None;
         while let Some(stored) = maps.get(&key).await? {
             let unchanged = stored.unchanged();
-            let Record::Whole(mut record) = stored.value.clone().into() else {
-                return Err(ClientError::PartialRecord(key));
-            };
-            let before = fields_of(&record)?;
+            let (mut record, json) = decode(&stored.value).map_err(|error| partial(&key, error))?;
+            let before = Encoded::new(&record).map_err(unstorable)?;
             change(&mut record);
-            let changes = difference(before, fields_of(&record)?);
-            check_changes::<T>(stored.value, &changes)?;
+            let patch = patch_body(stored.value, &json, &before, &record).map_err(unstorable)?;
             attempts += 1;
-            match maps.put_fields(&key, &changes, &unchanged).await {
+            match maps.patch(&key, &patch, &unchanged).await {
                 Err(error)
-                    if error.is(ProblemKind::PreconditionFailed)
-                        && attempts < MAX_UPDATE_ATTEMPTS => {}
+                    if error.is(ProblemKind::PreconditionFailed) && attempts < MAX_ATTEMPTS => {}
                 result => return result.map(|_| Some(record)),
+            }
+            if turn.is_none() {
+                turn = Some(self.client.record_locks().lock(&key).await);
             }
         }
         Ok(None)
     }
 
-    /// Adds `by` to a number in a record, and returns the sum. The additions of all nodes add up, so
-    /// give the field a signed type. A missing field stands at 0.
+    /// Adds `by` to an integer field at the top of a record, and returns the sum. `None` stands at 0.
+    ///
+    /// The additions of all nodes add up, and each node checks only its own sum. So give the field
+    /// a signed type if nodes subtract from it while they are apart.
     ///
     /// If cancelled, the change may still happen.
     ///
     /// # Errors
-    /// [`Conflict`](crate::ProblemKind::Conflict) if the value is not a number, or would overflow.
+    /// [`MissingRecord`](crate::ClientError::MissingRecord) if there is no record, and
+    /// [`PartialRecord`](crate::ClientError::PartialRecord) if it does not decode.
+    /// [`Request`](crate::ClientError::Request) if `T` has no such field, or the sum does not fit it.
+    /// [`Conflict`](crate::ProblemKind::Conflict) if the sum would overflow an `i64`.
     /// Also the [common errors](crate::ClientError#common-errors).
     pub async fn add(&self, key: &str, field: &str, by: i64) -> Result<i64> {
         let key = self.map_key(key);
-        Ok(self.client.maps().add(&key, field, by).await?.value)
+        let mut turn = None;
+        for _ in 1..MAX_ATTEMPTS {
+            match self.try_add(&key, field, by).await {
+                Err(error) if error.is(ProblemKind::PreconditionFailed) => {}
+                result => return result,
+            }
+            if turn.is_none() {
+                turn = Some(self.client.record_locks().lock(&key).await);
+            }
+        }
+        self.try_add(&key, field, by).await
+    }
+
+    /// Fails with `PreconditionFailed` if another write came between.
+    async fn try_add(&self, key: &str, field: &str, by: i64) -> Result<i64> {
+        let maps = self.client.maps();
+        let missing = || ClientError::MissingRecord(key.to_owned());
+        let refused =
+            |error| ClientError::Request(format!("cannot add {by} to `{field}`: {error}"));
+        let stored = maps.get(key).await?.ok_or_else(missing)?;
+        let (name, value) = {
+            let (record, _) = decode::<T>(&stored.value).map_err(|error| partial(key, error))?;
+            find_integer(&stored.value, &record, field).map_err(refused)?
+        };
+        let check = |sum: i64| {
+            let mut fields = stored.value.clone();
+            fields.insert(name.clone(), sum.into());
+            decode::<T>(&fields).map(drop).map_err(refused)
+        };
+        check(value.saturating_add(by))?;
+        if stored.value.get(&name).is_none_or(Value::is_null) {
+            let start = Fields::from_iter([(name.clone(), value.into())]);
+            maps.put_fields(key, &start, &stored.unchanged()).await?;
+        }
+
+        // With a condition, an increment does not bring back a record that another node deletes.
+        let mut condition = Condition::Unchanged("*".to_owned());
+        let path = path(key, &format!("/fields/{}", escaped(&name)));
+        if [i64::MIN, 0, i64::MAX]
+            .into_iter()
+            .try_for_each(check)
+            .is_err()
+        {
+            // Not every sum fits the type, so no other addition may come between.
+            let response = found(self.client.send(Call::get(&path)).await)?;
+            let current = response.ok_or_else(missing)?.tagged::<Value>()?;
+            check(current.value.as_i64().unwrap_or(value).saturating_add(by))?;
+            condition = current.unchanged();
+        }
+        let call = Call::post(format!("{path}/increment")).json(&AddBody { by: by.into() })?;
+        let call = self
+            .client
+            .apply_lifetime(call.with_condition(&condition)?, None);
+        Ok(self.client.send(call).await?.json::<FieldNumber>()?.value)
     }
 
     /// Deletes a record. Returns true if it existed.
@@ -157,7 +249,9 @@ impl<T: Serialize + DeserializeOwned + 'static> Table<T> {
             .map_ok(move |map| (table.record_key(&map.key), map.fields.into()))
     }
 
-    /// Returns the values of a record that lost a merge. A new value of a field settles its conflicts.
+    /// Returns the values of a record that lost a merge, or that its deletion hides. A new value
+    /// settles the conflicts at its path. So do [`Maps::choose`](crate::Maps::choose) and
+    /// [`Maps::dismiss`](crate::Maps::dismiss), with the `key` and the `id` of a conflict.
     ///
     /// Cancel safe.
     ///
@@ -165,7 +259,7 @@ impl<T: Serialize + DeserializeOwned + 'static> Table<T> {
     /// The [common errors](crate::ClientError#common-errors).
     pub async fn conflicts(&self, key: &str) -> Result<Vec<Conflict>> {
         let mut conflicts = self.client.maps().conflicts(&self.map_key(key));
-        conflicts.take(usize::MAX).await
+        Ok(found(conflicts.take(usize::MAX).await)?.unwrap_or_default())
     }
 
     /// Follows the changes of all records, as [`Client::watch`] does.
@@ -196,7 +290,12 @@ impl<T: Serialize + DeserializeOwned + 'static> Table<T> {
             // The record is too large for an event.
             None => self.get(&key).await?,
         };
-        Ok(RecordChange { key, record, local })
+        Ok(RecordChange {
+            key,
+            record,
+            local,
+            conflicts: change.conflicts.unwrap_or(0),
+        })
     }
 
     fn map_key(&self, key: &str) -> String {
@@ -211,44 +310,15 @@ impl<T: Serialize + DeserializeOwned + 'static> Table<T> {
     }
 }
 
-/// Returns the fields that are not null. Refuses a record that a read would return differently.
-fn fields_of<T: Serialize + DeserializeOwned>(record: &T) -> Result<Fields> {
-    let encode = |record: &T| {
-        let mut fields: Fields = serde_json::from_value(serde_json::to_value(record)?)?;
-        fields.retain(|_, value| !value.is_null());
-        serde_json::Result::Ok(fields)
-    };
-    let fields = encode(record).map_err(unstorable)?;
-    let read = T::deserialize(&fields)
-        .and_then(|record| encode(&record))
-        .map_err(unstorable)?;
-    match read.keys().find(|name| !fields.contains_key(*name)) {
-        Some(name) => Err(unstorable(format!(
-            "`{name}` is None or NaN, but has a default"
-        ))),
-        None => Ok(fields),
-    }
-}
-
-/// Refuses `changes` if the stored fields are no record afterwards.
-fn check_changes<T: DeserializeOwned>(mut stored: Fields, changes: &Fields) -> Result<()> {
-    stored.extend(changes.clone());
-    stored.retain(|_, value| !value.is_null());
-    if stored.is_empty() {
-        return Err(unstorable("it has no field with a value"));
-    }
-    T::deserialize(&stored).map(drop).map_err(unstorable)
-}
-
 fn unstorable(reason: impl fmt::Display) -> ClientError {
-    ClientError::Request(format!("the record cannot be stored as a map: {reason}"))
+    ClientError::Request(format!("the record cannot be stored: {reason}"))
 }
 
-/// Returns the changed fields, and a null for each removed one.
-fn difference(mut before: Fields, mut after: Fields) -> Fields {
-    after.retain(|name, value| before.remove(name).as_ref() != Some(value));
-    after.extend(before.into_iter().map(|(name, _)| (name, Value::Null)));
-    after
+fn partial(key: &str, reason: impl fmt::Display) -> ClientError {
+    ClientError::PartialRecord {
+        key: key.to_owned(),
+        reason: reason.to_string(),
+    }
 }
 
 impl<T> Record<T> {
@@ -256,20 +326,26 @@ impl<T> Record<T> {
     pub fn into_whole(self) -> Option<T> {
         match self {
             Self::Whole(value) => Some(value),
-            Self::Partial(_) => None,
+            Self::Partial { .. } => None,
         }
     }
 }
 
 impl<T: DeserializeOwned> From<Fields> for Record<T> {
     fn from(fields: Fields) -> Self {
-        T::deserialize(&fields).map_or(Self::Partial(fields), Self::Whole)
+        match decode(&fields) {
+            Ok((record, _)) => Self::Whole(record),
+            Err(error) => Self::Partial {
+                fields,
+                reason: error.to_string(),
+            },
+        }
     }
 }
 
 impl<T> Clone for Table<T> {
     fn clone(&self) -> Self {
-        self.client.table(&self.prefix)
+        self.client.table_with_prefix(&self.prefix)
     }
 }
 

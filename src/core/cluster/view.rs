@@ -210,6 +210,11 @@ pub trait ClusterView: Send + Sync + 'static {
         None
     }
 
+    /// Returns true if this node is connected, and has nothing left to fetch from its peers.
+    async fn has_downloaded(&self) -> bool {
+        false
+    }
+
     /// Returns why this node does not have its partitions yet, after its start or after it became an
     /// owner.
     fn missing_partitions(&self) -> Option<String> {

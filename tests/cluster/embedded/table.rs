@@ -3,7 +3,10 @@
 use std::collections::BTreeSet;
 
 use anyhow::{Context as _, Result};
-use futures_util::{TryStreamExt as _, future::try_join_all};
+use futures_util::{
+    TryStreamExt as _,
+    future::{join_all, try_join_all},
+};
 use grapevine::{ClientError, Node, Record, Table};
 use serde::{Deserialize, Serialize};
 use serde_json::json;
@@ -56,8 +59,8 @@ async fn records_that_were_edited_apart_merge_by_whole_fields() -> Result<()> {
     drop(van);
     let office = open("office").await?;
     let state = State::Broken { parts: 2 };
-    tools(&office).add("saw", "stock", -2).await?;
     for key in ["axe", "saw"] {
+        tools(&office).add(key, "stock", -2).await?;
         tools(&office)
             .update(key, |tool| tool.state = state.clone())
             .await?;
@@ -66,14 +69,14 @@ async fn records_that_were_edited_apart_merge_by_whole_fields() -> Result<()> {
     let mut changes = tools(&office).watch(None).await?;
     let van = open("van").await?;
     connect(&van, &office).await?;
-    assert!(!changes.next().await.context("no change")??.local);
-    let axe = Record::Partial(serde_json::from_value(json!({ "state": state }))?);
+    let change = changes.next().await.context("no change")??;
+    assert!(!change.local && change.conflicts > 0, "{change:?}");
     let saw = Record::Whole(Tool {
         stock: 5,
         note: None,
         state,
     });
-    let expected = [("axe".to_owned(), axe), ("saw".to_owned(), saw)];
+    let expected = [("saw".to_owned(), saw)];
     for table in [tools(&office), tools(&van)] {
         assert_eq!(table.list().try_collect::<Vec<_>>().await?, expected);
         let lost: Vec<_> = table
@@ -83,10 +86,9 @@ async fn records_that_were_edited_apart_merge_by_whole_fields() -> Result<()> {
             .map(|conflict| conflict.lost.value)
             .collect();
         assert_eq!(lost, [json!(State::Lent { days: 7 })]);
-        assert!(matches!(
-            table.update("axe", lend).await,
-            Err(ClientError::PartialRecord(_))
-        ));
+        assert_eq!(table.update("axe", lend).await?, None);
+        let hidden = table.conflicts("axe").await?;
+        assert!(hidden.iter().any(|conflict| conflict.field == "state"));
     }
     Ok(())
 }
@@ -133,30 +135,152 @@ async fn a_slow_reader_loses_no_change_also_across_a_restart() -> Result<()> {
     Ok(())
 }
 
+#[derive(Debug, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default)]
+#[allow(clippy::option_option, reason = "JSON cannot keep this shape")]
+struct Crate {
+    #[serde(alias = "shelf")]
+    place: u8,
+    stock: u32,
+    weights: Vec<Option<f64>>,
+    serial: u128,
+    owner: Option<Option<u8>>,
+}
+
 #[tokio::test]
 async fn a_write_that_a_read_would_not_return_is_refused() -> Result<()> {
-    #[derive(Default, Serialize, Deserialize)]
-    #[serde(default)]
-    struct Crate {
-        #[serde(alias = "shelf")]
-        place: u8,
-        weight: f64,
+    let node = Node::temporary().await?;
+    let crates = node.table("");
+    crates.put("k", &Crate::default()).await?;
+    let changes: [fn(&mut Crate); 3] = [
+        |record| record.weights = vec![Some(f64::NAN)],
+        |record| record.serial = u128::MAX,
+        |record| record.owner = Some(None),
+    ];
+    for (change, cause) in changes.into_iter().zip(["NaN", "`serial`", "Some(None)"]) {
+        let mut record = Crate::default();
+        change(&mut record);
+        for result in [
+            crates.put("k", &record).await,
+            crates.update("k", change).await.map(drop),
+        ] {
+            let error = result.expect_err(cause).to_string();
+            assert!(error.contains(cause), "{error}");
+        }
     }
+    assert_eq!(
+        crates.get("k").await?,
+        Some(Record::Whole(Crate::default()))
+    );
+    let map = node.maps().get("k").await?.context("no map")?;
+    assert_eq!(json!(map.value), json!(Crate::default()));
+    Ok(())
+}
+
+#[tokio::test]
+async fn any_json_comes_back_also_with_names_that_have_a_meaning() -> Result<()> {
+    let node = Node::temporary().await?;
+    let table = node.table("");
+    let mut values = vec![json!({}), json!(null), json!({"a": null}), json!({"a": {}})];
+    for name in ["$replace", "$base64", "$whole", "$group"] {
+        values.extend([
+            json!({name: "YQ=="}),
+            json!({"a": {name: "YQ=="}}),
+            json!({"a": {name: {"b": null}}}),
+        ]);
+    }
+    for before in &values {
+        for after in &values {
+            table.put("k", before).await?;
+            assert_eq!(table.get("k").await?, Some(Record::Whole(before.clone())));
+            table.update("k", |record| record.clone_from(after)).await?;
+            assert_eq!(
+                table.get("k").await?,
+                Some(Record::Whole(after.clone())),
+                "{before}"
+            );
+        }
+    }
+    Ok(())
+}
+
+#[tokio::test]
+async fn a_renamed_field_keeps_the_name_that_the_old_program_reads() -> Result<()> {
     let node = Node::temporary().await?;
     let crates = node.table::<Crate>("");
-    let raw = node.table("");
-    raw.put("k", &json!({"shelf": 1})).await?;
-    assert!(
-        crates
-            .update("k", |record| record.weight = f64::NAN)
-            .await
-            .is_err()
-    );
-    assert!(crates.update("k", |record| record.place = 2).await.is_err());
-    assert!(raw.update("k", |record| *record = json!({})).await.is_err());
+    // Concurrent puts of both programs leave both names.
+    for mut stored in [json!({"shelf": 1}), json!({"shelf": 1, "place": 9})] {
+        node.table("").put("k", &stored).await?;
+        crates.update("k", |record| record.place += 1).await?;
+        assert_eq!(crates.add("k", "place", 1).await?, 3);
+        stored["shelf"] = json!(3);
+        assert_eq!(node.table("").get("k").await?, Some(Record::Whole(stored)));
+    }
+    Ok(())
+}
+
+#[tokio::test]
+async fn an_addition_never_breaks_a_record() -> Result<()> {
+    let node = Node::temporary().await?;
+    let crates = node.table::<Crate>("");
+    assert!(matches!(
+        crates.add("k", "stock", 1).await,
+        Err(ClientError::MissingRecord(_))
+    ));
+    assert_eq!(crates.get("k").await?, None);
+    crates.put("k", &Crate::default()).await?;
+    for (field, by) in [("stok", 1), ("stock", -1), ("place", 256), ("weights", 1)] {
+        let result = crates.add("k", field, by).await;
+        assert!(
+            matches!(result, Err(ClientError::Request(_))),
+            "{field}: {result:?}"
+        );
+    }
+    try_join_all((0..200).map(|_| crates.add("k", "stock", 1))).await?;
+    let taken = join_all((0..200).map(|_| crates.add("k", "stock", -2))).await;
+    assert_eq!(taken.iter().flatten().count(), 100);
     assert_eq!(
-        raw.get("k").await?,
-        Some(Record::Whole(json!({"shelf": 1})))
+        crates.get("k").await?,
+        Some(Record::Whole(Crate::default()))
     );
+    assert_eq!(crates.add("k", "owner", 2).await?, 2);
+
+    let tools = tools(&node);
+    tools.put("saw", &tool()).await?;
+    let sums = try_join_all((0..200).map(|_| tools.add("saw", "stock", -1))).await?;
+    assert_eq!(sums.into_iter().min(), Some(10 - 200));
+    Ok(())
+}
+
+#[tokio::test]
+async fn a_record_that_does_not_decode_comes_with_the_reason() -> Result<()> {
+    let node = Node::temporary().await?;
+    let stored = json!({"stock": 1, "state": {"Lent": {"days": "two"}}});
+    node.table("tools").put("saw", &stored).await?;
+    let Some(Record::Partial { fields, reason }) = tools(&node).get("saw").await? else {
+        panic!("the record must be partial");
+    };
+    assert_eq!(json!(fields), stored);
+    assert!(
+        reason.starts_with("state.Lent.days: invalid type"),
+        "{reason}"
+    );
+    let result = tools(&node).update("saw", |_| ()).await;
+    assert!(result.is_err_and(|error| error.to_string().contains(&reason)));
+    Ok(())
+}
+
+#[tokio::test]
+async fn a_table_does_not_list_the_records_of_a_longer_name() -> Result<()> {
+    let node = Node::temporary().await?;
+    let users = node.table("user");
+    let mut changes = users.watch(None).await?;
+    node.table("user_groups").put("admins", &1).await?;
+    users.put("ada", &2).await?;
+    let listed: Vec<_> = users.list().try_collect().await?;
+    assert_eq!(listed, [("ada".to_owned(), Record::Whole(2))]);
+    assert_eq!(changes.next().await.context("no change")??.key, "ada");
+    let both = node.table_with_prefix::<u8>("user").list();
+    assert_eq!(both.try_collect::<Vec<_>>().await?.len(), 2);
     Ok(())
 }

@@ -1,0 +1,199 @@
+//! Random edits of records on two nodes that are apart.
+//!
+//! The model of a record is a list of numbers: one for each part that merges on its own. A function
+//! builds the record from them. Of two changes of a number, the later wins.
+
+use std::{fmt::Debug, fs};
+
+use anyhow::Result;
+use grapevine::{Condition, Node, Record, Table, new_secret};
+use rand::{RngExt as _, SeedableRng as _, rngs::StdRng};
+use serde::{Serialize, de::DeserializeOwned};
+use serde_json::{Value, json};
+
+use super::builder;
+use crate::support::nodes::Site;
+
+const CASES: u64 = 60;
+
+pub(super) trait Shape: Serialize + DeserializeOwned + PartialEq + Debug + 'static {}
+impl<T: Serialize + DeserializeOwned + PartialEq + Debug + 'static> Shape for T {}
+
+#[derive(Clone, Copy, Debug, PartialEq)]
+enum Operation {
+    Put,
+    Update,
+    Delete,
+}
+
+#[derive(Debug)]
+struct Case {
+    key: String,
+    base: Vec<u8>,
+    /// What each node does, and the parts of its record afterwards. The second one is later.
+    edits: [(Operation, Vec<u8>); 2],
+}
+
+impl Case {
+    /// The second node knows only the first `known` parts.
+    fn random(seed: u64, parts: usize, known: usize) -> Self {
+        let mut random = StdRng::seed_from_u64(seed);
+        let base: Vec<u8> = (0..parts).map(|_| random.random_range(0..5)).collect();
+        let edits = [parts, known].map(|known| {
+            let mut after = base.clone();
+            for _ in 0..known {
+                after[random.random_range(0..known)] = random.random_range(0..5);
+            }
+            match random.random_range(0..8) {
+                0 => (Operation::Delete, after),
+                1..=3 => (Operation::Put, after),
+                _ => (Operation::Update, after),
+            }
+        });
+        Self {
+            key: seed.to_string(),
+            base,
+            edits,
+        }
+    }
+
+    async fn edit<T: Shape>(
+        &self,
+        side: usize,
+        table: &Table<T>,
+        build: fn(&[u8]) -> T,
+    ) -> Result<()> {
+        let (operation, parts) = &self.edits[side];
+        match operation {
+            Operation::Put => table.put(&self.key, &build(parts)).await?,
+            Operation::Update => {
+                _ = table
+                    .update(&self.key, |record| *record = build(parts))
+                    .await?;
+            }
+            Operation::Delete => _ = table.delete(&self.key).await?,
+        }
+        let expected = (*operation != Operation::Delete).then(|| Record::Whole(build(parts)));
+        assert_eq!(table.get(&self.key).await?, expected, "{self:?}");
+        Ok(())
+    }
+
+    async fn check<T: Shape>(
+        &self,
+        table: &Table<T>,
+        build: fn(&[u8]) -> T,
+        puts: Puts,
+    ) -> Result<()> {
+        use Operation::{Delete, Put, Update};
+        let [(first, early), (second, late)] = &self.edits;
+        let record = table.get(&self.key).await?;
+        let expected = match (first, second) {
+            (Delete, Delete | Update) | (Update, Delete) => None,
+            (Put, Delete) => Some(early.clone()),
+            (Put | Delete, Put) if puts == Puts::LaterWins => Some(late.clone()),
+            (Update, Update) => {
+                let mut merged = early.clone();
+                let mut has_lost = false;
+                for (index, base) in self.base.iter().enumerate() {
+                    if late[index] != *base {
+                        has_lost |= ![*base, late[index]].contains(&early[index]);
+                        merged[index] = late[index];
+                    }
+                }
+                let conflicts = table.conflicts(&self.key).await?;
+                assert_eq!(!conflicts.is_empty(), has_lost, "{self:?}: {conflicts:?}");
+                Some(merged)
+            }
+            (Put, _) | (_, Put) => {
+                assert!(
+                    matches!(record, Some(Record::Whole(_))),
+                    "{self:?}: {record:?}"
+                );
+                return Ok(());
+            }
+        };
+        assert_eq!(
+            record,
+            expected.map(|parts| Record::Whole(build(&parts))),
+            "{self:?}"
+        );
+        Ok(())
+    }
+}
+
+/// What two concurrent puts give.
+#[derive(Clone, Copy, PartialEq)]
+enum Puts {
+    LaterWins,
+    /// The later program does not write all fields, so the result only has to decode.
+    Mix,
+}
+
+/// Metered nodes listen nowhere, so only bundles connect them.
+pub(super) async fn start_apart(site: &Site) -> Result<[Node; 2]> {
+    let secret = new_secret();
+    let start = |name| builder(site, name).secret(&secret).metered().start();
+    Ok([start("office").await?, start("van").await?])
+}
+
+pub(super) async fn exchange(site: &Site, nodes: &[Node; 2]) -> Result<()> {
+    for (from, to) in [(0, 1), (1, 0)] {
+        let mut bundle = Vec::new();
+        nodes[from]
+            .bundles()
+            .export(None, &mut bundle, drop)
+            .await?;
+        fs::write(site.data("bundle"), bundle)?;
+        nodes[to].bundles().import(&site.data("bundle")).await?;
+    }
+    Ok(())
+}
+
+/// The number of parts of a type, and the function that builds it.
+type Program<T> = (usize, fn(&[u8]) -> T);
+
+pub(super) async fn check_programs<New: Shape, Old: Shape>(
+    (parts, new): Program<New>,
+    (known, old): Program<Old>,
+) -> Result<()> {
+    let site = Site::new();
+    let nodes = start_apart(&site).await?;
+    let cases: Vec<_> = (0..CASES)
+        .map(|seed| Case::random(seed, parts, known))
+        .collect();
+    for (index, case) in cases.iter().enumerate() {
+        match json!(new(&case.base)) {
+            // Version 0.3.0 stored each object like this.
+            Value::Object(fields) if index % 2 == 0 && !fields.values().all(Value::is_null) => {
+                nodes[0]
+                    .maps()
+                    .put(&case.key, &fields, None, &Condition::None)
+                    .await?;
+            }
+            _ => nodes[0].table("").put(&case.key, &new(&case.base)).await?,
+        }
+    }
+    exchange(&site, &nodes).await?;
+    for case in &cases {
+        case.edit(0, &nodes[0].table(""), new).await?;
+    }
+    for case in &cases {
+        case.edit(1, &nodes[1].table(""), old).await?;
+    }
+    exchange(&site, &nodes).await?;
+    let puts = if known == parts {
+        Puts::LaterWins
+    } else {
+        Puts::Mix
+    };
+    for case in &cases {
+        for node in &nodes {
+            case.check(&node.table(""), new, puts).await?;
+        }
+    }
+    Ok(())
+}
+
+pub(super) async fn check<T: Shape>(parts: usize, build: fn(&[u8]) -> T) -> Result<()> {
+    check_programs((parts, build), (parts, build)).await
+}
