@@ -125,9 +125,22 @@ impl Count {
 const CONFLICT_COLUMNS: &[Column<Conflict>] = &[
     ("KEY", |conflict| conflict.key.clone()),
     ("CONFLICT", |conflict| conflict.id.clone()),
-    ("FIELD", |conflict| conflict.field.clone()),
+    ("PATH", |conflict| {
+        // The escapes of a JSON pointer (RFC 6901).
+        let names = conflict
+            .path
+            .iter()
+            .map(|name| name.replace('~', "~0").replace('/', "~1"));
+        names.collect::<Vec<_>>().join("/")
+    }),
     ("LOST", |conflict| conflict.lost.value.to_string()),
-    ("SHOWN", |conflict| conflict.shown.value.to_string()),
+    ("SHOWN", |conflict| {
+        if conflict.shown.deleted {
+            "(deleted)".to_owned()
+        } else {
+            conflict.shown.value.to_string()
+        }
+    }),
     ("AT", |conflict| {
         conflict.lost.at.clone().unwrap_or_default()
     }),

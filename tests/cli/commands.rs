@@ -4,14 +4,17 @@
 use std::{fs, process::Stdio};
 
 use serde_json::{Value, json};
+use uuid::Uuid;
 
 use crate::support::{
+    client::http_client,
     nodes::{UnresponsiveServer, nobody, node, url},
     process::lines_of,
     program::{
         command_for, error_message, grapevine, json_of, run, run_on, run_with_input, stdout_of,
         text_of,
     },
+    responses::{expect, send},
     wait::{DEADLINE, until},
 };
 
@@ -471,4 +474,35 @@ async fn every_client_command_sends_its_access_token() {
     // There is no flag for the token itself.
     let flag = run_on(&url, &["kv", "get", "a", "--token", first]);
     assert_eq!(flag.status.code(), Some(2));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_conflicts_of_a_deleted_map_are_listed_with_their_paths_and_settled() {
+    let directory = tempfile::tempdir().expect("a temporary directory can be made");
+    let node = node(directory.path(), "one", &[]).await;
+    let node = url(&node);
+    let lines = |command: &str| json_of(&node, &command.split(' ').collect::<Vec<_>>());
+    for (action, result) in [
+        ("dismiss", json!({})),
+        ("choose", json!({"checks": {"a/c": 1}})),
+    ] {
+        lines(r#"map put van {"checks":{"horn":0}}"#);
+        let version = lines("map list")[0]["version"].clone();
+        lines("map delete van");
+        let edit = json!({"id": Uuid::now_v7(), "at": 1, "collection": "maps", "key": "van",
+            "op": "patch", "patch": {"checks": {"a/c": 1}}, "creates": [], "version": version});
+        let merge = http_client().post(format!("{node}/v1/merge"));
+        expect(
+            send(merge.json(&json!({"now": 1, "edits": [edit]}))).await,
+            200,
+        )
+        .await;
+
+        let table = text_of(&node, &["map", "conflicts", "van"]);
+        let row = table.lines().last().expect("there is a conflict");
+        let row: Vec<_> = row.split_whitespace().collect();
+        assert_eq!(row[2..5], ["checks/a~1c", "1", "(deleted)"]);
+        assert_eq!(lines(&format!("map {action} van {}", row[1])), [result]);
+        assert!(lines("map conflicts").is_empty());
+    }
 }
