@@ -9,6 +9,7 @@
 //!   the optional ones. `context` has the parts that all tasks share.
 //! * `membership` combines gossip and the member list, and keeps this node's own entry correct.
 //! * `trimming`, `retention`, `expiry` and `checkpoints` delete what is no longer needed.
+//! * `duplicates` cancels what is left of an offline edit that two nodes have applied.
 //! * `secret_file` reads the cluster secrets again when their file changes.
 //! * `first_token` adds the first admin token from a file.
 //! * `peer_audit` logs the tokens and members that arrive from other nodes.
@@ -26,6 +27,7 @@ mod catching_up;
 mod census;
 mod checkpoints;
 mod context;
+mod duplicates;
 mod error;
 mod expiry;
 mod features;

@@ -29,6 +29,7 @@ use super::{
     census::Census,
     checkpoints::CheckpointWorker,
     context::NodeContext,
+    duplicates::DuplicateWorker,
     expiry::Expiry,
     features::{self, RunningFeatures},
     first_token::FirstAccessToken,
@@ -285,6 +286,7 @@ fn start_workers(node: &Arc<NodeContext>, cluster: &Arc<dyn ClusterView>, metric
         clock: node.clock.clone(),
         last_scans: tokio::sync::Mutex::default(),
     });
+    node.spawn_worker(DuplicateWorker::new(node.store.clone()));
     node.spawn_worker(TopicRetention {
         store: node.store.clone(),
         cluster: cluster.clone(),

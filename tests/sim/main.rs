@@ -29,6 +29,7 @@ mod network;
 mod node;
 mod offline_client;
 mod oracle;
+mod own_edits;
 mod partition_contents;
 mod positions;
 mod random;

@@ -41,7 +41,7 @@ pub struct MergeResult {
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub key: Option<String>,
-    /// `applied`, `already_there`, `lost`, `gone`, `too_old` or `rejected`.
+    /// `applied`, `already_there`, `lost`, `gone`, `behind`, `too_old` or `rejected`.
     pub status: String,
     /// The new version of the entity, for the client's next edit.
     #[serde(skip_serializing_if = "Option::is_none")]

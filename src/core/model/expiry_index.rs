@@ -4,9 +4,9 @@
 use std::{collections::BTreeSet, ops::Range};
 
 use bytes::Bytes;
-use grapevine_crdt::raw::{LazyOrMap, PnCounter, SharedLifetimes};
+use grapevine_crdt::raw::{Entity, LazyOrMap, PnCounter, SharedLifetimes};
 
-use super::{Collection, EntityId, IndexRules, MessageDraft};
+use super::{Collection, EntityId, IndexRules, MessageDraft, offline_edit::has_stale_duplicates};
 
 /// The first byte of the rows.
 const TAG: u8 = 7;
@@ -15,6 +15,8 @@ const DELAYED_TAG: u8 = 15;
 
 /// The first byte of the rows of transient messages. They have the time of the post.
 const TRANSIENT_TAG: u8 = 16;
+/// The first byte of the rows of entities with stale duplicates of offline edits.
+const DUPLICATES_TAG: u8 = 21;
 
 /// The time in the row of an absent map that has conflicts. A count of the keys finds it there.
 const NEVER_DUE_MS: u64 = u64::MAX - 1;
@@ -88,6 +90,12 @@ pub(super) const MESSAGE_RULES: IndexRules = IndexRules {
     ..rules::<{ Collection::Topics as u8 }>()
 };
 
+/// Returns the row of an entity with stale duplicates of offline edits. It is due at once.
+pub(super) fn duplicates_row(id: &EntityId, entity: &Entity) -> Option<Bytes> {
+    let has_stale = has_stale_duplicates(id.collection(), entity);
+    has_stale.then(|| encode(DUPLICATES_TAG, 0, 0, id.collection().into(), id.key()))
+}
+
 /// A time from which an entity has something to clean up.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ExpiryRow {
@@ -118,6 +126,12 @@ impl ExpiryRow {
         range(TRANSIENT_TAG, before_ms)
     }
 
+    /// Returns the range of the rows of the entities with stale duplicates of offline edits.
+    #[must_use]
+    pub fn duplicates() -> Range<Vec<u8>> {
+        range(DUPLICATES_TAG, 1)
+    }
+
     /// Returns the ranges of the rows that are due before `before_ms`, if the deletions before
     /// `forgotten_ms` are forgotten.
     #[must_use]
@@ -137,7 +151,11 @@ fn encode(tag: u8, due_ms: u64, bytes: usize, collection: u8, key: &str) -> Byte
 }
 
 fn decode(row: &[u8]) -> Option<(u64, u32, u8, &str)> {
-    let [TAG | DELAYED_TAG | TRANSIENT_TAG, rest @ ..] = row else {
+    let [
+        TAG | DELAYED_TAG | TRANSIENT_TAG | DUPLICATES_TAG,
+        rest @ ..,
+    ] = row
+    else {
         return None;
     };
     let (due_ms, rest) = rest.split_first_chunk()?;

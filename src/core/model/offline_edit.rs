@@ -1,20 +1,22 @@
 //! Offline edits: decides how a node applies them to the data that it holds.
 //!
 //! The client gives every edit an id. A created contact gets a key that follows from this id, and a
-//! count gets an idempotency key from it. An edit that sets, deletes or removes something also
-//! leaves a *trace*: a tombstone of rank 0 in a field named after the id. With the trace, every
-//! node that has received the edit recognizes it when the client sends it again, even if its values
-//! were replaced since. Without the trace, a node with another clock could give the edit a later
-//! rank, and the edit would win over its own replacement. Traces are tombstones and are remembered
-//! as long as deletions are. An older edit is refused, because no node could recognize it.
+//! count gets an idempotency key from it. Every other edit leaves a `trace`, by which nodes
+//! recognize it when it comes again. If it comes to a node that lacks the trace, it is applied a
+//! second time: see `duplicates`.
 //!
 //! The mark of the edit is also in the times of the cells that it writes. So a node recognizes the
 //! edit in a cell that another node wrote for it.
 
+mod duplicates;
 mod json;
+mod trace;
 
 use core::fmt;
-use std::{collections::BTreeSet, sync::Arc};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+};
 
 use grapevine_crdt::raw::{
     CausalContext, Cell, Dot, Entity, FieldCell, FieldKey, Observation, OfflineWrite, OrMap,
@@ -25,10 +27,13 @@ use serde_json::{Map, Value};
 use uuid::Uuid;
 
 use super::{CountKey, DELETION_PREFIX, EntityId, EntityVersion, Frontier};
-use crate::register::marker;
+pub(crate) use duplicates::Duplicates;
+pub use duplicates::{cancel_duplicates, has_stale_duplicates, without_duplicates};
+pub use trace::{has_trace, traced, writes_of};
 
-/// The prefix of the name of a trace. The id of the edit follows.
-const TRACE_PREFIX: &str = "edit/";
+/// The longest time that a request is assumed to be on its way. If `not_after` is still earlier,
+/// the client was wrong about the clocks of the nodes.
+const MAX_DELAY_MS: i64 = 5 * 60 * 1_000;
 
 /// The operation of an edit. Each collection has its own.
 pub trait OfflineOperation: fmt::Debug + Send + Sync {
@@ -83,6 +88,10 @@ pub struct OfflineEdit {
     pub at_ms: i64,
     /// The version of the entity that the client had read. Empty if it had read nothing of it.
     pub version: EntityVersion,
+    /// The client's own estimate of the time of the edit by the clocks of the nodes.
+    not_after_ms: Option<i64>,
+    /// An earlier edit of the entity that the node must have.
+    follows: Option<Uuid>,
     operation: Arc<dyn OfflineOperation>,
 }
 
@@ -109,7 +118,7 @@ pub enum EditOutcome {
     Applied(Vec<WinningEdit>),
     /// Like [`Self::Applied`], but somebody else has deleted the map, which stays absent.
     Hidden(Vec<WinningEdit>),
-    /// Nothing is written: the edit was applied before, or the entity already has these values.
+    /// No value is written: the edit was applied before, or the entity already has these values.
     AlreadyThere,
     /// The value is not written: a register, which keeps no conflicts, has a later one.
     Lost(WinningEdit),
@@ -120,6 +129,8 @@ pub enum EditOutcome {
     TooOld,
     /// Nothing is written: the edit is not possible.
     Rejected(String),
+    /// Nothing is written: this replica lacks the edit that this one follows.
+    Behind,
 }
 
 impl EditOutcome {
@@ -135,7 +146,9 @@ impl EditOutcome {
         match self {
             Self::Applied(later) | Self::Hidden(later) => later,
             Self::Lost(later) => core::slice::from_ref(later),
-            Self::AlreadyThere | Self::Gone | Self::TooOld | Self::Rejected(_) => &[],
+            Self::AlreadyThere | Self::Gone | Self::TooOld | Self::Rejected(_) | Self::Behind => {
+                &[]
+            }
         }
     }
 }
@@ -177,6 +190,8 @@ impl OfflineEdit {
             target,
             at_ms,
             version: EntityVersion::default(),
+            not_after_ms: None,
+            follows: None,
             operation,
         }
     }
@@ -186,7 +201,10 @@ impl OfflineEdit {
     #[must_use]
     pub fn adjusted_time(&self, ahead_ms: i64, now_ms: u64) -> Timestamp {
         let at_ms = self.at_ms.saturating_sub(ahead_ms);
-        let at_ms = u64::try_from(at_ms).unwrap_or(0);
+        // A slow request looks like a clock that is behind, and makes its edits later.
+        let plausible = at_ms.saturating_sub(MAX_DELAY_MS)..at_ms;
+        let limit_ms = self.not_after_ms.filter(|ms| plausible.contains(ms));
+        let at_ms = u64::try_from(limit_ms.unwrap_or(at_ms)).unwrap_or(0);
         Timestamp::from_unix_ms(at_ms.min(now_ms))
     }
 
@@ -202,8 +220,15 @@ impl OfflineEdit {
     /// Applies the edit. Returns the cells of the write, and the result.
     #[must_use]
     pub fn bring(&self, context: MergeContext<'_>) -> (Vec<FieldCell>, EditOutcome) {
-        if self.target.collection().rules().is_removed_whole && !self.version.is_of(context.entity)
-        {
+        let entity = context.entity;
+        let is_unknown = |id| writes_of(id, entity).is_empty();
+        if self.follows.is_some_and(is_unknown) && is_unknown(self.id) {
+            return (Vec::new(), EditOutcome::Behind);
+        }
+        let own = &self.own_writes(entity, context.own);
+        let context = MergeContext { own, ..context };
+        let is_other = || own.is_empty() && !self.version.is_of(entity) && is_unknown(self.id);
+        if self.target.collection().rules().is_removed_whole && is_other() {
             // The entity that the client had read was removed and forgotten. Another one now has
             // its key.
             return (Vec::new(), EditOutcome::Gone);
@@ -224,14 +249,18 @@ impl OfflineEdit {
     /// its earlier edits.
     fn seen(&self, entity: &Entity, own: &BTreeSet<Dot>) -> CausalContext {
         let mut seen = self.version.seen(entity);
+        // A context that covers a write also covers the earlier writes of its replica, and those
+        // may be somebody else's.
+        let mut first_unseen = BTreeMap::new();
+        for dot in unseen(entity, &seen).filter(|dot| !own.contains(dot)) {
+            let first = first_unseen.entry(dot.replica).or_insert(dot);
+            *first = dot.min(*first);
+        }
         for dot in own {
-            // A context that covers a write also covers the earlier writes of its replica, and
-            // those may be somebody else's.
-            let claims_more = entity.cells().any(|(_, cell)| {
-                let is_earlier = cell.dot.replica == dot.replica && cell.dot.seq < dot.seq;
-                is_earlier && !seen.covers(cell.dot)
-            });
-            if !claims_more {
+            if first_unseen
+                .get(&dot.replica)
+                .is_none_or(|first| dot < first)
+            {
                 seen.insert(*dot);
             }
         }
@@ -246,10 +275,12 @@ impl OfflineEdit {
         after: &Entity,
         own: &BTreeSet<Dot>,
         vector: &VersionVector,
+        outcome: &EditOutcome,
     ) -> EntityVersion {
+        let own = &self.own_writes(after, own);
         if self.target.collection().rules().is_removed_whole {
             let seen = self.seen(after, own);
-            let has_seen_all = after.cells().all(|(_, cell)| seen.covers(cell.dot));
+            let has_seen_all = unseen(after, &seen).next().is_none();
             return if has_seen_all {
                 EntityVersion::from_entity(after)
             } else {
@@ -257,12 +288,14 @@ impl OfflineEdit {
             };
         }
         let mut observation = self.observation(own);
-        // The result tells the client which value a register has.
-        let registers = after
-            .digested()
-            .filter(|(key, _)| key.attribute().is_none());
-        observation.extend(registers.map(|(_, cell)| cell.dot));
-        if self.version.lacking(vector) == 0 && observation.covers_all(after) {
+        let register = after.field(&FieldKey::Register("value".to_owned()));
+        if matches!(outcome, EditOutcome::Lost(_)) && after.is_visible() {
+            // The result tells the client which value the register has.
+            observation.extend(register.map(|field| field.winner().dot));
+        }
+        // A deleted key has an empty version, but the client's next put must win over its delete.
+        let is_deleted = register.is_some() && !after.is_visible();
+        if !is_deleted && self.version.lacking(vector) == 0 && observation.covers_all(after) {
             return EntityVersion::from_entity(after);
         }
         observation.truncate();
@@ -297,35 +330,15 @@ impl OfflineEdit {
         let hash = blake3::hash(self.id.as_bytes());
         u16::from_be_bytes([hash.as_bytes()[0], hash.as_bytes()[1]])
     }
-
-    /// Returns the name of the field that records that the edit was applied.
-    #[must_use]
-    pub fn trace(&self) -> String {
-        format!("{TRACE_PREFIX}{}", self.id.simple())
-    }
 }
 
-/// Applies an edit that leaves a trace. Writes nothing if the trace exists already.
-pub fn traced(
-    offline: &OfflineWrite<'_>,
-    trace: FieldKey,
-    dot: Dot,
-    decide: impl FnOnce() -> (Vec<FieldCell>, EditOutcome),
-) -> (Vec<FieldCell>, EditOutcome) {
-    if offline.entity.field(&trace).is_some() {
-        let removed = matches!(trace, FieldKey::Attribute(_)) && !offline.entity.is_visible();
-        let outcome = if removed {
-            EditOutcome::Gone
-        } else {
-            EditOutcome::AlreadyThere
-        };
-        return (Vec::new(), outcome);
-    }
-    let (mut cells, outcome) = decide();
-    if !cells.is_empty() {
-        cells.push(marker(trace, dot, CausalContext::default()));
-    }
-    (cells, outcome)
+/// Returns the dots of the cells that users have written and that `seen` does not cover.
+fn unseen(entity: &Entity, seen: &CausalContext) -> impl Iterator<Item = Dot> {
+    entity
+        .cells()
+        .filter(|(_, cell)| !cell.is_marker() && !seen.covers(cell.dot))
+        .map(|(_, cell)| cell.dot)
+        .filter(|dot| !duplicates::is_cancellation(entity, *dot))
 }
 
 /// Writes all fields of a hidden entity again, in addition to the `cells` of an edit that brings it

@@ -100,7 +100,11 @@ impl Schema {
     #[must_use]
     pub fn index_rows(&self, id: &EntityId, entity: &Entity) -> BTreeSet<Bytes> {
         let index = self.hooks(id.collection()).index.as_ref();
-        index.map_or_else(BTreeSet::new, |index| (index.rows)(id.key(), entity))
+        index.map_or_else(BTreeSet::new, |index| {
+            let mut rows = (index.rows)(id.key(), entity);
+            rows.extend(expiry_index::duplicates_row(id, entity));
+            rows
+        })
     }
 
     /// Returns the entity that a row belongs to, or `None` if the key is not an index row.

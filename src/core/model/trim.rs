@@ -18,7 +18,7 @@ use grapevine_crdt::raw::{
     CausalContext, Cell, Dot, Entity, Field, FieldCell, ReplicaId, Seq, Timestamp,
 };
 
-use crate::register::marker;
+use crate::{offline_edit::Duplicates, register::marker};
 
 /// How many conflicts of one field are kept. The latest ones stay.
 pub const MAX_CONFLICTS_PER_FIELD: usize = 16;
@@ -29,15 +29,18 @@ pub const MAX_CONFLICT_AGE_MS: u64 = 90 * 24 * 60 * 60 * 1_000;
 /// there is nothing to trim. Law: after they are merged, there is nothing left to trim at `now`.
 #[must_use]
 pub fn trim(entity: &Entity, dot: Dot, now: Timestamp) -> Vec<FieldCell> {
+    let duplicates = Duplicates::new(entity);
     entity
         .fields()
         .filter(|(key, field)| key.attribute().is_some() && !field.conflicts().is_empty())
-        .filter_map(|(key, field)| Some(marker(key.clone(), dot, trimmed(field, now)?)))
+        .filter_map(|(key, field)| {
+            Some(marker(key.clone(), dot, trimmed(field, &duplicates, now)?))
+        })
         .collect()
 }
 
 /// Returns the causal context of the marker for `field`; `None` if there is nothing to trim.
-fn trimmed(field: &Field, now: Timestamp) -> Option<CausalContext> {
+fn trimmed(field: &Field, duplicates: &Duplicates<'_>, now: Timestamp) -> Option<CausalContext> {
     let is_old = |cell: &Cell| {
         now.unix_ms().saturating_sub(cell.rank.time().unix_ms()) > MAX_CONFLICT_AGE_MS
     };
@@ -49,6 +52,9 @@ fn trimmed(field: &Field, now: Timestamp) -> Option<CausalContext> {
     for cell in field.conflicts() {
         if cell.is_marker() {
             markers.push(cell);
+        } else if duplicates.is_same_edit(cell.dot, field.winner().dot) {
+            // Trimming it would make the winner a stale duplicate.
+            retained.insert(cell.dot);
         } else if live < MAX_CONFLICTS_PER_FIELD && !is_old(cell) {
             live += 1;
             retained.insert(cell.dot);

@@ -186,7 +186,10 @@ fn lacking(edits: &[(usize, OfflineEdit)], snapshot: &Snapshot) -> u64 {
 fn set_reply(result: &mut MergeResult, reply: Reply, later_bytes: &mut usize) {
     let has_space = *later_bytes < MAX_LATER_BYTES;
     *later_bytes += reply.bytes();
-    if let Reply::Merged { outcome, version } = reply {
+    if let Reply::Merged {
+        outcome, version, ..
+    } = reply
+    {
         if !outcome.later().is_empty() {
             let later = outcome.later().iter().map(to_api::winning_edit);
             result.later = has_space.then(|| later.collect());
@@ -207,6 +210,7 @@ fn set_status(result: &mut MergeResult, outcome: EditOutcome) {
         }
         EditOutcome::Lost(_) => "lost",
         EditOutcome::AlreadyThere => "already_there",
+        EditOutcome::Behind => "behind",
         EditOutcome::Gone => "gone",
         EditOutcome::TooOld => "too_old",
         EditOutcome::Rejected(why) => {

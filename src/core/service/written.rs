@@ -39,11 +39,6 @@ impl WriteReceipt {
         dots.map(|dot| (self.partition, *dot))
     }
 
-    /// Returns the dot of the write; `None` if nothing had to be written.
-    pub(crate) const fn own(&self) -> Option<Dot> {
-        self.own
-    }
-
     /// Returns what a node must hold to show `entity` as it is.
     #[must_use]
     pub fn nothing(id: &EntityId, entity: &Entity) -> Self {

@@ -68,7 +68,7 @@ impl FeatureCollection for Hooks {
         let time = command.requested_time;
         let was_online = context.now_ms.saturating_sub(time.unix_ms()) <= MAX_ONLINE_DELAY_MS;
         ContactWriter::scope(writer, |writer| {
-            let (reply, written) = writer.write(id, |edit| {
+            let reply = writer.write(id, |edit| {
                 command.merge(edit, context, |cells| {
                     if was_online {
                         Ok(assign_groups_at(edit, cells, time)?)
@@ -77,7 +77,7 @@ impl FeatureCollection for Hooks {
                     }
                 })
             })?;
-            command.note_written(written);
+            command.note_written(&reply);
             Ok(reply)
         })
     }

@@ -84,7 +84,10 @@ fn check_outcome(decided: &DecidedEdit) -> Result<(), String> {
     // An edit that loses writes no value, but it cancels the increments that its client had read.
     let only_cancels =
         matches!(decided.fate, EditOutcome::Lost(_)) && timed(decided).next().is_none();
-    if applied == decided.cells.is_empty() && !only_cancels {
+    // An edit that changes nothing still leaves its trace.
+    let trace = FieldKey::Attribute(decided.incoming.edit.trace());
+    let changes_nothing = decided.cells.iter().all(|cell| cell.field == trace);
+    if applied == changes_nothing && !only_cancels {
         return Err("the outcome does not match the cells".to_owned());
     }
     let mut after = decided.entity.clone();

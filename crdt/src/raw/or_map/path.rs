@@ -80,11 +80,15 @@ impl fmt::Display for Path<'_> {
 /// Reads the path at the start of `text`. Returns its field and its encoded members.
 pub(super) fn parse(text: &str) -> Option<(&str, &str)> {
     let (field, members) = split_name(text)?;
-    let mut rest = members;
-    while let Some((_, after)) = split_name(rest) {
-        rest = after;
+    Some((field, members.strip_suffix(skip(members))?))
+}
+
+/// Returns what follows the encoded names at the start of `text`.
+pub(super) fn skip(mut text: &str) -> &str {
+    while let Some((_, rest)) = split_name(text) {
+        text = rest;
     }
-    Some((field, members.strip_suffix(rest)?))
+    text
 }
 
 /// Returns the names in encoded members.

@@ -126,6 +126,12 @@ impl<'a> OrMap<'a> {
         }
     }
 
+    /// Returns the entity of which this is a view.
+    #[must_use]
+    pub const fn entity(&self) -> &'a Entity {
+        self.entity
+    }
+
     /// Creates a view of some chunks of `entity`. It takes the sum of a chunk instead of its slots,
     /// where that gives the same results.
     pub(super) fn from_chunks(entity: &'a Entity, chunks: Vec<&'a Chunk>) -> Self {

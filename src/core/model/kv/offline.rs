@@ -68,7 +68,7 @@ impl OfflineOperation for Operation {
     ) -> (Vec<FieldCell>, EditOutcome) {
         let dot = context.dot;
         let bytes = self.0.as_deref();
-        let (mut cells, outcome) = traced(offline, FieldKey::Register(edit.trace()), dot, || {
+        let (mut cells, outcome) = traced(offline, FieldKey::Attribute(edit.trace()), dot, || {
             let (cells, winner) = edit.write(offline, context, |write| {
                 let winner =
                     write.set_register(bytes.map(|bytes| (bytes.to_vec(), Deadline::Never)));

@@ -13,6 +13,7 @@ use super::{
 use crate::{
     MAX_CONFLICT_AGE_MS, MAX_CONFLICTS_PER_FIELD,
     conflict::{Conflict, ConflictPosition, Settlement, Version},
+    offline_edit::Duplicates,
 };
 
 /// Returns true if an entity of any collection belongs into the index of conflicts.
@@ -259,11 +260,18 @@ impl<'a> MapConflicts<'a> {
         write: &mut OrMapWrite<'a>,
         is_selected: impl Fn(usize, &HiddenWrite<'a>) -> bool,
     ) {
+        let duplicates = Duplicates::new(write.map().entity());
+        // To cancel a duplicate of the winner would make the winner stale.
+        let is_winner = |hidden: &HiddenWrite<'_>| {
+            let mut winner = hidden.visible.iter();
+            winner
+                .any(|(winner, _)| duplicates.is_same_edit(winner.cell.dot, hidden.entry.cell.dot))
+        };
         for writes in self.writes.chunk_by(|one, other| one.path == other.path) {
             let selected = writes
                 .iter()
                 .enumerate()
-                .filter(|(index, hidden)| is_selected(*index, hidden));
+                .filter(|(index, hidden)| is_selected(*index, hidden) && !is_winner(hidden));
             let entries: Vec<_> = selected.map(|(_, hidden)| hidden.entry).collect();
             write.cancel(&writes[0].path, &entries);
         }

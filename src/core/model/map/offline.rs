@@ -68,9 +68,6 @@ impl OfflineOperation for Operation {
         let entity = context.entity;
         let dot = context.dot;
         let now_ms = context.time.unix_ms();
-        if matches!(self, Self::Remove) && entity.field(&trace(edit)).is_some() {
-            return (Vec::new(), EditOutcome::AlreadyThere);
-        }
         traced(offline, trace(edit), dot, || {
             if matches!(self, Self::Remove)
                 && edit.observation(context.own).is_empty()

@@ -24,17 +24,35 @@ impl OfflineEdit {
             None => None,
         };
         let (collection, read) = read.ok_or_else(|| format!("{name} has no operation {op}"))?;
-        let known = ["id", "at", "version", "collection", "key", "op"];
+        let known = [
+            "id",
+            "at",
+            "version",
+            "collection",
+            "key",
+            "op",
+            "follows",
+            "not_after",
+        ];
         let unknown = |name: &&String| {
             !known.contains(&name.as_str()) && !read.members.contains(&name.as_str())
         };
         if let Some(name) = object.keys().find(unknown) {
             return Err(format!("{name} is not a field of this edit"));
         }
+        let not_after_ms = object
+            .get("not_after")
+            .map(|time| read_instant(time).ok_or("not_after must be a time, like at"));
+        let follows = object.get("follows").map(|id| {
+            let id = Uuid::try_parse(id.as_str().unwrap_or_default());
+            id.map_err(|_| "follows must be the id of an edit")
+        });
         Ok(Self {
             id,
             target: EntityId::new(collection, read.key).map_err(|error| error.to_string())?,
             at_ms,
+            not_after_ms: not_after_ms.transpose()?,
+            follows: follows.transpose()?,
             version: version(object)?,
             operation: read.operation,
         })

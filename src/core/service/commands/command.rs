@@ -13,7 +13,7 @@ use super::{
     RecoverCommand, SetCommand, TopicCommand,
 };
 use crate::{
-    Caller, Metadata, Preconditions, ServiceError, WriteReceipt, audit::AuditEntry, fencing::checks,
+    Caller, Metadata, Preconditions, Reply, ServiceError, audit::AuditEntry, fencing::checks,
 };
 
 /// A change that a client asks for.
@@ -176,9 +176,9 @@ impl Write {
     }
 
     /// Notes what a replica has written for this write, for later edits of the same request.
-    pub(crate) fn note_forwarded(&self, receipts: &[WriteReceipt]) {
+    pub(crate) fn note_forwarded(&self, reply: &Reply) {
         if let Command::Offline(command) = &self.command {
-            command.note_written(receipts.first().and_then(WriteReceipt::own));
+            command.note_written(reply);
         }
     }
 

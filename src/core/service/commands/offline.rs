@@ -8,6 +8,7 @@ use std::{
 use grapevine_crdt::raw::{Dot, FieldCell, Rank, Timestamp};
 use grapevine_model::{
     EditOutcome, EntityId, EntityVersion, MergeContext, OfflineEdit,
+    offline_edit::writes_of,
     set::{self, SetKey},
 };
 use grapevine_store::Edit;
@@ -126,7 +127,7 @@ impl OfflineCommand {
         let set = SetKey::from_id(id).map(|set| sets::state(&set, writer));
         let generation = set.transpose()?.and_then(|state| state.generation());
         let context = writer.context;
-        let (reply, written) = writer.write(id, |edit| {
+        let reply = writer.write(id, |edit| {
             self.merge(edit, context, |cells| {
                 if let Some(generation) = generation {
                     set::join(cells, generation);
@@ -134,21 +135,21 @@ impl OfflineCommand {
                 Ok(())
             })
         })?;
-        if let Some((keyed, dot)) = keyed.zip(written) {
+        if let Some((keyed, &dot)) = keyed.zip(writes(&reply).first()) {
             keyed.finish(dot, None, writer)?;
         }
-        self.note_written(written);
+        self.note_written(&reply);
         Ok(reply)
     }
 
-    /// Returns the cells of the edit, the reply, and the dot for [`Self::note_written`]. `complete`
+    /// Returns the cells of the edit, and the reply for [`Self::note_written`]. `complete`
     /// may add cells that the collection needs.
     pub fn merge(
         &self,
         edit: &Edit<'_>,
         context: &RequestContext,
         complete: impl FnOnce(&mut Vec<FieldCell>) -> Result<(), ServiceError>,
-    ) -> Result<(Vec<FieldCell>, MergeReply), ServiceError> {
+    ) -> Result<(Vec<FieldCell>, Reply), ServiceError> {
         let own = lock(&self.own);
         let (mut cells, outcome) = self.edit.bring(MergeContext {
             entity: edit.entity,
@@ -164,23 +165,41 @@ impl OfflineCommand {
         complete(&mut cells)?;
         let mut after = edit.entity.clone();
         after.merge_under(edit.entity.fence(), cells.iter().cloned());
-        let written = (!cells.is_empty()).then_some(edit.dot);
-        let seen = own.iter().copied().chain(written).collect();
-        let version = self.edit.version_after(&after, &seen, edit.vector);
-        Ok((cells, (Reply::Merged { outcome, version }, written)))
+        let mut writes = writes_of(self.edit.id, edit.entity);
+        writes.extend((!cells.is_empty()).then_some(edit.dot));
+        let seen = own.iter().chain(&writes).copied().collect();
+        let version = self
+            .edit
+            .version_after(&after, &seen, edit.vector, &outcome);
+        Ok((
+            cells,
+            Reply::Merged {
+                outcome,
+                version,
+                writes,
+            },
+        ))
     }
 
-    /// Records that the edit has made the write `written`, so that later edits of the request have
-    /// seen it.
-    pub fn note_written(&self, written: Option<Dot>) {
-        lock(&self.own).extend(written);
+    /// Records the writes of the edit, so that later edits of the request have seen them.
+    pub fn note_written(&self, reply: &Reply) {
+        lock(&self.own).extend(writes(reply));
     }
 }
 
 fn without_version(outcome: EditOutcome) -> Reply {
     let version = EntityVersion::default();
-    Reply::Merged { outcome, version }
+    Reply::Merged {
+        outcome,
+        version,
+        writes: Vec::new(),
+    }
 }
 
-/// The reply to an edit, and the dot of its write if it has one.
-type MergeReply = (Reply, Option<Dot>);
+fn writes(reply: &Reply) -> &[Dot] {
+    if let Reply::Merged { writes, .. } = reply {
+        writes
+    } else {
+        &[]
+    }
+}

@@ -5,6 +5,7 @@ use std::{any::Any, fmt::Debug, sync::Arc};
 use grapevine_api::{
     Counter, FieldNumber, Hinted, Message, Number, RecoveryOutcome, SetChange, Tally, TopicSettings,
 };
+use grapevine_crdt::raw::Dot;
 use grapevine_model::{Collection, EditOutcome, EntityId, EntityVersion, GROUP_SEPARATOR};
 use serde::{Deserialize, Serialize};
 
@@ -115,6 +116,8 @@ pub enum Reply {
         outcome: EditOutcome,
         /// The new version of the entity, for the client's next edit.
         version: EntityVersion,
+        /// The writes that have applied the edit, now or before.
+        writes: Vec<Dot>,
     },
     /// The reply to a command of a feature.
     #[serde(skip)]

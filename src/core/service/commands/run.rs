@@ -142,10 +142,13 @@ fn run(
         Command::Set(command) => command.run(preconditions, writer),
         Command::Feature(command) => command.run(id, preconditions, writer),
         Command::Offline(command) => {
-            match (command.too_old(), features.collection(id.collection())) {
-                (Some(too_old), _) => Ok(too_old),
-                (None, Some(rules)) => rules.merge_offline(&command, id, writer),
-                (None, None) => command.run(id, writer),
+            if let Some(too_old) = command.too_old() {
+                return Ok(too_old);
+            }
+            writer.cancel_duplicates(id)?;
+            match features.collection(id.collection()) {
+                Some(rules) => rules.merge_offline(&command, id, writer),
+                None => command.run(id, writer),
             }
         }
         Command::Recover(command) => match features.collection(id.collection()) {

@@ -3,7 +3,12 @@
 use std::{collections::BTreeMap, fmt::Debug, sync::Arc};
 
 use grapevine_crdt::raw::{Entity, Fence, FieldCell};
-use grapevine_model::{Collection, EntityId, Grant, kv, map::MapEdit, set::SetKey};
+use grapevine_model::{
+    Collection, EntityId, Grant, kv,
+    map::MapEdit,
+    offline_edit::{cancel_duplicates, has_stale_duplicates},
+    set::SetKey,
+};
 use grapevine_store::{BatchWriter, Edit, Rows, read_entity};
 
 use super::shared_names;
@@ -149,6 +154,19 @@ impl<'a, 'w> Writer<'a, 'w> {
         // Only the write of the client has a receipt.
         self.written.truncate(receipts);
         self.write_cells(id, edit)
+    }
+
+    /// Cancels the stale duplicates of offline edits, so that the next edit does not build on one.
+    pub(super) fn cancel_duplicates(&mut self, id: &EntityId) -> Result<(), ServiceError> {
+        if !has_stale_duplicates(id.collection(), &self.batch.entity(id)?) {
+            return Ok(());
+        }
+        self.write(id, |edit| {
+            Ok((
+                cancel_duplicates(id.collection(), edit.entity, edit.dot),
+                (),
+            ))
+        })
     }
 
     /// Returns the fence of the client's lease, in the current epoch of `id`.

@@ -40,6 +40,7 @@ impl From<Result<Reply, ServiceError>> for Delivery {
                 | EditOutcome::Hidden(_)
                 | EditOutcome::AlreadyThere
                 | EditOutcome::Lost(_) => Self::Merged,
+                EditOutcome::Behind => Self::Postponed,
                 EditOutcome::Gone => Self::Refused(GONE.to_owned()),
                 EditOutcome::TooOld => Self::Refused(TOO_OLD.to_owned()),
                 EditOutcome::Rejected(why) => Self::Refused(format!("rejected: {why}")),

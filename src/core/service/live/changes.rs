@@ -10,7 +10,8 @@ use grapevine_api::{Change, ChangesPage};
 use grapevine_crdt::raw::{Entity, PnCounter, ReplicaId, VersionVector};
 use grapevine_model::{
     Collection, EntityId, EntityVersion, MessageDraft, Origin, PartitionSet, Position, Retention,
-    Role, Since, TopicEntity, kv::MAX_VALUE_BYTES, kv_json, read_topic_key, set::Member,
+    Role, Since, TopicEntity, kv::MAX_VALUE_BYTES, kv_json, offline_edit::without_duplicates,
+    read_topic_key, set::Member,
 };
 use grapevine_positions::loss_count_of;
 use grapevine_store::{DeltaBudget, Snapshot};
@@ -236,6 +237,8 @@ pub(crate) fn change(
     now_ms: u64,
     max_value_bytes: usize,
 ) -> Option<Change> {
+    // An offline client would base its next edits on a value that it has replaced itself.
+    let entity = &*without_duplicates(id.collection(), entity);
     let value = match id.collection() {
         Collection::Contacts => {
             let Some(rules) = features.collection(id.collection()) else {

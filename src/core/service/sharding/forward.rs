@@ -278,7 +278,7 @@ impl Forwarding<'_> {
                 outcome => {
                     if let Ok((reply, receipts)) = &outcome {
                         self.reply_bytes += reply.bytes();
-                        part.write.note_forwarded(receipts);
+                        part.write.note_forwarded(reply);
                         // Later requests go to this replica until a preferred one has the write.
                         for (partition, dot) in receipts.iter().flat_map(WriteReceipt::dots) {
                             self.service

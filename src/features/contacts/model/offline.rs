@@ -2,10 +2,10 @@
 
 use std::sync::Arc;
 
-use grapevine_crdt::raw::{FieldCell, FieldKey, OfflineWrite};
+use grapevine_crdt::raw::{Dot, Entity, FieldCell, FieldKey, OfflineWrite};
 use grapevine_model::{
-    EditOutcome, MergeContext, OfflineEdit, OfflineOperation, ReadOperation,
-    offline_edit::{remove, text, traced},
+    DELETION_PREFIX, EditOutcome, MergeContext, OfflineEdit, OfflineOperation, ReadOperation,
+    offline_edit::{has_trace, remove, text, traced},
 };
 use serde_json::{Map, Value};
 use uuid::Uuid;
@@ -96,6 +96,20 @@ fn created_key(id: Uuid) -> String {
     derived(u128::from_be_bytes(first(&hash.into())))
 }
 
+/// Returns the writes that have deleted the contact.
+fn deletions(entity: &Entity) -> impl Iterator<Item = Dot> {
+    let marks = entity.attributes(DELETION_PREFIX);
+    marks
+        .flat_map(|(_, field)| field.cells())
+        .map(|cell| cell.dot)
+}
+
+/// Returns true if the contact is deleted, and not by an offline edit. That could be a later edit of
+/// the same client.
+fn is_deleted_online(entity: &Entity) -> bool {
+    !entity.is_visible() && !deletions(entity).any(|dot| has_trace(entity, dot))
+}
+
 impl OfflineOperation for Operation {
     fn decide(
         &self,
@@ -113,16 +127,27 @@ impl OfflineOperation for Operation {
             collected: Some(&context.frontier.vector),
             region,
         };
+        let is_repeated = offline.entity.field(&trace).is_some();
+        if is_repeated && !matches!(self, Self::Remove) && is_deleted_online(offline.entity) {
+            return (Vec::new(), EditOutcome::Gone);
+        }
+        let is_own = |dot| context.own.contains(&dot);
         match self {
-            Self::Create(draft, hash) => match edits::create(offline.entity, draft, hash, stamp) {
-                Creation::Created(cells) => (cells, EditOutcome::Applied(Vec::new())),
-                Creation::Repeated => (Vec::new(), EditOutcome::AlreadyThere),
-                Creation::Deleted => (Vec::new(), EditOutcome::Gone),
-                Creation::KeyReused => {
-                    let why = "another contact has this key".to_owned();
-                    (Vec::new(), EditOutcome::Rejected(why))
+            Self::Create(draft, hash) => traced(offline, trace, dot, || {
+                match edits::create(offline.entity, draft, hash, stamp) {
+                    Creation::Created(cells) => (cells, EditOutcome::Applied(Vec::new())),
+                    Creation::Repeated => (Vec::new(), EditOutcome::AlreadyThere),
+                    Creation::Deleted if deletions(offline.entity).any(is_own) => {
+                        let (cells, _) = edits::put(offline.entity, draft, stamp);
+                        (cells, EditOutcome::Applied(Vec::new()))
+                    }
+                    Creation::Deleted => (Vec::new(), EditOutcome::Gone),
+                    Creation::KeyReused => {
+                        let why = "another contact has this key".to_owned();
+                        (Vec::new(), EditOutcome::Rejected(why))
+                    }
                 }
-            },
+            }),
             Self::Patch(patch) => traced(offline, trace, dot, || {
                 patch.decide(offline, edit.at_ms, (dot, region))
             }),
@@ -143,8 +168,12 @@ impl OfflineOperation for Operation {
                 let (cells, _) = edits::put(entity, draft, stamp);
                 (cells, EditOutcome::Applied(Vec::new()))
             }),
-            Self::Remove if !offline.entity.is_visible() => (Vec::new(), EditOutcome::AlreadyThere),
+            // With a trace, an unused key would look like that of a deleted contact.
+            Self::Remove if offline.entity.is_empty() => (Vec::new(), EditOutcome::AlreadyThere),
             Self::Remove => traced(offline, trace, dot, || {
+                if !offline.entity.is_visible() {
+                    return (Vec::new(), EditOutcome::AlreadyThere);
+                }
                 let (mut cells, outcome) = remove(offline, dot, &patch::later_value);
                 if !cells.is_empty() {
                     // The trash shows when the contact disappeared for everybody else.
