@@ -22,9 +22,10 @@ const PAGE_SIZE = 1_000;
  * @param {Grapevine} client
  * @param {IDBDatabase} database
  * @param {Scope} scope
- * @param {{ signal: AbortSignal, onChange: () => Promise<void> }} options
+ * @param {{ signal: AbortSignal, onChange: () => Promise<void>,
+ *   upload: () => Promise<void> }} options `upload` sends all edits that wait.
  */
-export async function download(client, database, scope, { signal, onChange }) {
+export async function download(client, database, scope, { signal, onChange, upload }) {
   const { collection, prefix, maxEntities } = scope;
   for (;;) {
     const progress = await readProgress(begin(database, "readonly", "meta").meta, scope);
@@ -41,7 +42,13 @@ export async function download(client, database, scope, { signal, onChange }) {
       if (!since || kind !== "gone") throw error;
     }
     signal.throwIfAborted();
-    const { entities, meta } = begin(database, "readwrite", "entities", "meta");
+    const { entities, meta, edits } = begin(database, "readwrite", "entities", "meta", "edits");
+    // Another tab has sent edits, and has no results yet. If the page contains these edits, the copy
+    // would apply them a second time.
+    if (page?.items.length && (await resultOf(edits.getAll(null, 1)))[0]?.isSent) {
+      await upload();
+      continue;
+    }
     // Another tab has stored a newer page, or has cleared the copy.
     if ((await readProgress(meta, scope)).since !== since) continue;
     // A removed member that is long, or no text, has no name in the list.

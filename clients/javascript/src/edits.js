@@ -1,6 +1,6 @@
 // Offline edits: checks them, and applies them to values as a node does.
 
-import { exactInteger, formatJson, readJson, writeJson } from "./util.js";
+import { exactInteger, formatJson, readJson, uuid, writeJson } from "./util.js";
 
 /** @import { GrapevineError } from "./error.js" */
 /** @import { Grapevine } from "./grapevine.js" */
@@ -10,6 +10,15 @@ import { exactInteger, formatJson, readJson, writeJson } from "./util.js";
 const isObject = (value) => typeof value === "object" && value !== null && !Array.isArray(value);
 /** @param {any} value */
 const isText = (value) => typeof value === "string";
+/** True for `{ $replace: value }`, which stores the value as a whole. @param {any} value */
+const isReplacement = (value) => isObject(value) && Object.keys(value).join() === "$replace";
+/** True if a patch merges `value` member by member. @param {any} value */
+const hasMembers = (value) => isObject(value) && !isReplacement(value);
+/** @param {any} value */
+const literal = (value) => (isReplacement(value) ? value.$replace : value);
+/** @param {any} object @param {string} name */
+const memberOf = (object, name) =>
+  isObject(object) && Object.hasOwn(object, name) ? object[name] : undefined;
 
 /** @typedef {[(edit: any) => boolean, string]} Rule A check, and what it asks for. */
 /** @type {Rule} */
@@ -33,6 +42,7 @@ const OPERATIONS = {
   "kv put": [({ text, base64 }) => isText(text ?? base64), "text or base64 must be a string"],
   "kv delete": ANY,
   "maps patch": PATCH,
+  "maps put": [({ fields }) => isObject(fields), "fields must be an object"],
   "maps remove": ANY,
   "sets add": MEMBER,
   "sets remove": MEMBER,
@@ -69,13 +79,45 @@ const EMPTY_CONTACT = {
  * @returns {Edit}
  */
 export function checkEdit(given) {
-  const { seq, id, at, version, base, name, isSent, ...edit } = readJson(writeJson(given));
+  const { seq, id, at, version, base, creates, not_after, name, isSent, ...edit } = readJson(
+    writeJson(given),
+  );
   const rule = OPERATIONS[`${edit.collection} ${edit.op}`];
   if (!rule) throw new TypeError(`${edit.collection} has no operation ${edit.op}`);
   if (!isText(edit.key) || !edit.key) throw new TypeError("key must be a string, and not empty");
   const [isValid, problem] = rule;
   if (!isValid(edit)) throw new TypeError(problem);
   return edit;
+}
+
+/**
+ * Returns the id of the edit after `last`: a UUID of version 8. Its last group rises, and the others
+ * name this copy. So a node knows that the person had seen the earlier edits.
+ * @param {string} [last]
+ */
+export function nextEditId(last) {
+  const [high, low] = [uuid(), uuid()].map((random) => random.slice(24));
+  const copy =
+    last?.slice(0, 24) ??
+    `${high.slice(0, 8)}-${high.slice(8)}-8${low.slice(0, 3)}-8${low.slice(3, 6)}-`;
+  // With the time, a copy that was restored from a backup uses no id again.
+  const number = Math.max(Number.parseInt(last?.slice(24) ?? "0", 16) + 1, Date.now());
+  return copy + number.toString(16).padStart(12, "0");
+}
+
+/**
+ * Returns the paths of the objects in `patch` at which `value` has no object.
+ * @param {any} value
+ * @param {any} patch
+ * @param {string[]} [path]
+ * @returns {string[][]}
+ */
+export function createdPaths(value, patch, path = []) {
+  if (!hasMembers(patch)) return [];
+  const inside = Object.entries(patch).flatMap(([name, change]) =>
+    createdPaths(memberOf(value, name), change, [...path, name]),
+  );
+  return isObject(value) ? inside : [path, ...inside];
 }
 
 /** True if a node has stored the edit of an outcome. @param {{ status: string }} outcome */
@@ -103,23 +145,43 @@ export function baseOf(contact, patch) {
  * lost.
  * @param {Grapevine} client
  * @param {PendingEdit} edit
+ * @returns {Promise<Pick<Outcome, "later" | "deleted">>}
  */
-export async function lostFields(client, { collection, key, patch }) {
-  if (!patch) return undefined;
-  /** @type {Outcome["later"]} */
-  let later;
+export async function lostFields(client, { collection, key, fields, patch = fields }) {
+  if (!patch) return {};
+  const isMap = collection === "maps";
+  const isOurs = (/** @type {Conflict} */ { field, path = [field], element, value }) => {
+    if (element) return element in (patch[field] ?? {});
+    const written = path.reduce((object, name) => literal(memberOf(object, name)), patch);
+    return isSame(written, value);
+  };
   try {
-    const { items } = await client[collection === "maps" ? "maps" : "contacts"].conflicts(key);
-    const isOurs = (/** @type {Conflict} */ { field, element, value }) =>
-      element ? element in (patch[field] ?? {}) : formatJson(patch[field]) === formatJson(value);
-    later = items
-      .filter(isOurs)
-      .map(({ field, shown }) => ({ field, value: shown.value, at: shown.at }));
+    const { items } = await client[isMap ? "maps" : "contacts"].conflicts(key);
+    const later = items.filter(isOurs).map(({ field, path, shown }) => ({
+      field,
+      ...(path && { path }),
+      value: shown.value,
+      at: shown.at,
+    }));
+    if (later.length === 0) return {};
+    return { later, deleted: isMap && !(await client.maps.get(key)) };
   } catch (error) {
     // Somebody has deleted it since. That must not hold up the queue.
     if (/** @type {GrapevineError} */ (error).kind !== "not-found") throw error;
+    return {};
   }
-  return later?.length ? later : undefined;
+}
+
+/**
+ * Compares JSON values. A node may have changed the order of members.
+ * @param {any} one
+ * @param {any} other
+ * @returns {boolean}
+ */
+function isSame(one, other) {
+  if (![one, other].every((value) => value instanceof Object))
+    return formatJson(one) === formatJson(other);
+  return Object.keys({ ...one, ...other }).every((name) => isSame(one[name], other[name]));
 }
 
 /**
@@ -146,8 +208,9 @@ export function applyEdit(value, edit) {
         updated_at: at,
         ...(edit.base64 === undefined ? { text: edit.text } : { base64: edit.base64 }),
       };
-    case "maps patch": {
-      const fields = mergePatch(value?.fields, edit.patch);
+    case "maps patch":
+    case "maps put": {
+      const fields = op === "put" ? putFields(edit.fields) : mergePatch(value?.fields, edit.patch);
       const isGone = Object.keys(fields).length === 0;
       return isGone ? undefined : { key, conflicts: 0, ...value, fields, updated_at: at };
     }
@@ -158,6 +221,12 @@ export function applyEdit(value, edit) {
   }
 }
 
+/** Returns the fields of a map after a put. @param {Record<string, any>} [fields] */
+function putFields(fields = {}) {
+  const given = Object.entries(fields).filter(([, value]) => value !== null);
+  return Object.fromEntries(given.map(([name, value]) => [name, literal(value)]));
+}
+
 /**
  * Returns `value` after a merge patch (RFC 7396).
  * @param {any} value
@@ -165,7 +234,7 @@ export function applyEdit(value, edit) {
  * @returns {any}
  */
 function mergePatch(value, patch) {
-  if (!isObject(patch)) return patch;
+  if (!hasMembers(patch)) return literal(patch);
   const fields = new Map(Object.entries(isObject(value) ? value : {}));
   for (const [name, change] of Object.entries(patch)) {
     if (change === null) fields.delete(name);

@@ -12,10 +12,10 @@ import {
   withMembers,
 } from "./database.js";
 import { download, readProgress } from "./download.js";
-import { applyEdit, baseOf, checkEdit, isMerged } from "./edits.js";
+import { applyEdit, baseOf, checkEdit, createdPaths, isMerged, nextEditId } from "./edits.js";
 import { GrapevineError } from "./error.js";
-import { Uploader } from "./upload.js";
-import { sleep, throttle, uuid } from "./util.js";
+import { mergedSince, readClockOffset, Uploader } from "./upload.js";
+import { sleep, throttle } from "./util.js";
 
 /** @import { Grapevine } from "./grapevine.js" */
 /** @import { Change, CopyState, Edit, Outcome, PendingEdit, StoredEntity } from "./types.js" */
@@ -220,7 +220,7 @@ export class LocalCopy extends EventTarget {
     const { waiting, failed } = this.state;
     if (replaces === undefined && waiting + failed >= MAX_UNSENT_EDITS)
       throw new RangeError(`${MAX_UNSENT_EDITS} edits are not sent: send or discard some first`);
-    const stores = this.#stores("readwrite", "entities", "edits", "outcomes");
+    const stores = this.#stores("readwrite", "entities", "edits", "outcomes", "meta");
     const { edits, outcomes } = stores;
     /** @type {Outcome | undefined} */
     const old = replaces === undefined ? undefined : await resultOf(outcomes.get(replaces));
@@ -229,7 +229,11 @@ export class LocalCopy extends EventTarget {
     const edit = await this.#prepare(stores, source, read);
     // The person has not seen what others wrote since, so that must not be replaced silently.
     if (old?.edit.version && !checked && old.status !== "gone")
-      Object.assign(edit, { version: old.edit.version, base: old.edit.base });
+      Object.assign(edit, {
+        version: old.edit.version,
+        base: old.edit.base,
+        creates: old.edit.creates,
+      });
     if (old) outcomes.delete(old.seq);
     if (isDraft) outcomes.add({ edit, status: "draft" });
     else edits.put({ ...edit, ...(await joinedCount(edits, edit)) });
@@ -245,17 +249,31 @@ export class LocalCopy extends EventTarget {
    * @param {Edit} edit
    * @param {any} read
    */
-  async #prepare({ entities, edits }, edit, read) {
+  async #prepare({ entities, edits, meta }, edit, read) {
     const { collection, key } = edit;
     const stored = /** @type {StoredEntity | undefined} */ (
       await resultOf(entities.get([collection, rowKey(edit)]))
     );
     if (read?.version && !stored && !this.#stopping.signal.aborted)
       entities.put({ collection, key, value: read });
-    const version = this.#uploader.latestVersion(edit, read?.version ?? stored?.value.version);
-    const prepared = { ...edit, id: uuid(), at: new Date().toISOString(), version };
-    if (collection !== "contacts") return prepared;
+    const id = nextEditId(await resultOf(meta.get("lastEdit")));
+    meta.put(id, "lastEdit");
+    const now = new Date();
+    const version = read?.version ?? stored?.value.version;
+    const prepared = { ...edit, id, at: now.toISOString(), version };
+    // Only times order the values of a key, so a slow request must not make this one later.
+    if (collection === "kv")
+      return { ...prepared, not_after: now.getTime() + (await readClockOffset(meta)) };
+    if (collection !== "contacts" && edit.op !== "patch") return prepared;
     const waiting = await resultOf(edits.index("entity").getAll([collection, key]));
+    if (collection === "maps") {
+      const isCopied = this.state.complete.includes(collection) && key.startsWith(this.#prefix);
+      // The map may have more than the copy knows, and creating it would replace that.
+      if (!isCopied && !read) return prepared;
+      const merged = read?.version ? await mergedSince(meta, edit, version) : [];
+      const map = [...merged, ...waiting].reduce(applyEdit, read ?? stored?.value);
+      return { ...prepared, creates: createdPaths(map?.fields, edit.patch) };
+    }
     const contact = read ?? waiting.reduce(applyEdit, stored?.value);
     return { ...prepared, name: contact?.name, base: baseOf(contact, edit.patch) };
   }
@@ -329,15 +347,21 @@ export class LocalCopy extends EventTarget {
       const needsProbe =
         !this.state.isOnline && (await this.edits()).some((edit) => edit.collection === "counters");
       if (needsProbe) await this.#client.request("GET", "/healthz", { signal });
-      while (await this.#send());
+      await this.#uploader.repeatSinceDownload();
+      const upload = async () => {
+        while (await this.#send());
+      };
+      await upload();
       await this.#downloadAfter;
-      const areComplete = await Promise.all(
-        this.#collections.map((collection) => {
-          const scope = { collection, prefix: this.#prefix, maxEntities: this.#maxEntities };
-          const onChange = () => this.#changed();
-          return download(this.#client, this.#database, scope, { signal, onChange });
-        }),
-      );
+      const downloads = this.#collections.map((collection) => {
+        const scope = { collection, prefix: this.#prefix, maxEntities: this.#maxEntities };
+        const onChange = () => this.#changed();
+        return download(this.#client, this.#database, scope, { signal, onChange, upload });
+      });
+      // If one fails, the others must not store an old page during the next upload.
+      await Promise.allSettled(downloads);
+      const areComplete = await Promise.all(downloads);
+      await this.#uploader.noteDownload();
       const partial = this.#collections.filter((_, index) => !areComplete[index]);
       // Nothing tells what has changed in a collection that is not copied.
       if (partial.length) this.#emit("change");

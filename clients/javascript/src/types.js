@@ -104,7 +104,7 @@
  */
 /**
  * @typedef {FieldVersion & { id: string, collection: "contacts" | "maps", key: string,
- *   field: string, element: string | null, shown: FieldVersion }} Conflict
+ *   field: string, path?: string[], element: string | null, shown: FieldVersion }} Conflict
  */
 /** @typedef {{ field: string, element: string | null, before: any, after: any }} FieldChange */
 /**
@@ -232,7 +232,8 @@
  * @property {string} key
  * @property {string} op
  * @property {Partial<Contact>} [contact]
- * @property {Record<string, any>} [patch]
+ * @property {Record<string, any>} [patch] In a map, `{ $replace: value }` stores a value as a whole.
+ * @property {Record<string, any>} [fields]
  * @property {number} [by]
  * @property {string} [text]
  * @property {string} [base64]
@@ -241,11 +242,13 @@
  */
 /**
  * @typedef {Edit & { seq: number, id: string, at: string, version?: string, name?: string,
- *   base?: Record<string, any> }} PendingEdit `name` is that of the contact before the edit.
+ *   base?: Record<string, any>, creates?: string[][], not_after?: number, isSent?: boolean,
+ *   mergedMs?: number }} PendingEdit `name` is that of the contact before the edit.
  */
 /**
  * @typedef {{ seq: number, edit: PendingEdit, status: string, later?: { field: string, value: any,
- *   at: string }[], why?: string }} Outcome What became of an edit that was not simply applied.
+ *   path?: string[], at: string | null }[], deleted?: boolean, why?: string }} Outcome What became
+ *   of an edit that was not simply applied. `deleted` says that somebody else had deleted the map.
  */
 /** @typedef {{ collection: string, key: string, value: any, round?: number }} StoredEntity */
 /**

@@ -1,7 +1,7 @@
 // Real nodes for tests, and a bad network in front of them.
 import { spawn, spawnSync } from "node:child_process";
 import { once } from "node:events";
-import { mkdtemp, rm } from "node:fs/promises";
+import { mkdtemp, readFile, rm } from "node:fs/promises";
 import * as http from "node:http";
 import { connect, createServer } from "node:net";
 import { tmpdir } from "node:os";
@@ -58,6 +58,53 @@ export class Cluster {
   async close() {
     await Promise.all(this.nodes.map((node) => node.kill()));
     await rm(this.directory, { recursive: true, force: true });
+  }
+}
+
+/** The three nodes of `grapevine dev`, which can be cut off from each other. */
+export class Playground {
+  /** @type {string[]} */
+  urls = [];
+  #url = "";
+  close = async () => {};
+
+  /** @param {string[]} settings */
+  static async start(...settings) {
+    const playground = new Playground();
+    const directory = await mkdtemp(join(tmpdir(), "grapevine-"));
+    const ports = ["--http-port", "0", "--peer-port", "0", "--redis-port", "0"];
+    const started = spawn(program, ["dev", "--empty", "--data", directory, ...ports, ...settings], { stdio: "ignore" });
+    const exited = once(started, "exit");
+    process.once("exit", () => started.kill("SIGKILL"));
+    playground.close = async () => {
+      started.kill("SIGKILL");
+      await exited;
+      await rm(directory, { recursive: true, force: true });
+    };
+    const readUrl = () => readFile(join(directory, "playground.url"), "utf8").catch(() => "");
+    playground.#url = await until(readUrl, "the playground is ready", 60);
+    await playground.heal();
+    return playground;
+  }
+
+  /** @param {string} name */
+  cut(name) {
+    return this.#control(`cut/${name}`);
+  }
+
+  /** Connects all nodes, and waits until they agree. */
+  async heal() {
+    await this.#control("heal");
+    for (const url of this.urls)
+      await until(async () => (await fetch(`${url}/v1/cluster/convergence?wait=5s`)).ok, "the nodes agree", 60);
+  }
+
+  /** @param {string} action */
+  async #control(action) {
+    const response = await fetch(new URL(`/dev/${action}`, this.#url), { method: "POST" });
+    /** @type {{ url: string }[]} */
+    const nodes = await response.json();
+    this.urls = nodes.map(({ url }) => url);
   }
 }
 

@@ -49,6 +49,35 @@ async function age(name, days) {
   request.result.close();
 }
 
+test("an edit of a map that somebody has deleted says so, also after a lost response", async () => {
+  for (const state of /** @type {const} */ (["open", "deaf"])) {
+    const key = uuid();
+    await direct.maps.put(key, { title: "Van", checks: { horn: false } });
+    const copy = await open({ collections: ["maps"], prefix: key });
+    await copy.sync();
+    link.set("partitioned");
+    await direct.maps.delete(key);
+    await copy.edit({ collection: "maps", key, op: "patch", patch: { checks: { horn: true } } });
+    link.set(state);
+    await until(
+      () =>
+        copy
+          .sync()
+          .catch(() => {})
+          .then(() => direct.maps.conflicts(key))
+          .then(
+            ({ items }) => items.length,
+            () => 0,
+          ),
+      "the edit arrives",
+    );
+    link.set("open");
+    await copy.sync();
+    const [{ deleted, later }] = await copy.outcomes();
+    assert.deepEqual([deleted, later?.[0].path, await copy.get("maps", key)], [true, ["checks", "horn"], undefined]);
+  }
+});
+
 test("an edit is good for 30 days, and an older one stays whole until it is sent again", async () => {
   link.set("partitioned");
   const copy = await open({ name: "old" });

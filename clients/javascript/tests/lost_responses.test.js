@@ -1,0 +1,206 @@
+// One person never conflicts with themselves: whatever the network does, the edits of one copy end
+// as in a plain dictionary. SEED and HISTORIES choose other random histories.
+import "fake-indexeddb/auto";
+import assert from "node:assert/strict";
+import { after, before, describe, test } from "node:test";
+import { isDeepStrictEqual } from "node:util";
+import { Grapevine, LocalCopy, uuid } from "../src/client.js";
+import { Playground, until } from "./cluster.js";
+import { COLLECTIONS, Dictionary, plainValue, seededChoice } from "./dictionary.js";
+
+const SEED = Number(process.env.SEED ?? 0);
+const HISTORIES = Number(process.env.HISTORIES ?? 14);
+const STEPS = 8;
+
+const realFetch = globalThis.fetch;
+/** @type {Map<string, Device>} */
+const devices = new Map();
+globalThis.fetch = (input, init) => {
+  const url = new URL(String(input));
+  return devices.get(url.hostname)?.forward(url, init) ?? realFetch(input, init);
+};
+
+/** A local copy with one key, behind a load balancer and a bad network. */
+class Device {
+  key = uuid();
+  /** @type {string[]} What has happened, for the message of a failure. */
+  log = [];
+  /** @type {RequestInit[]} The requests that are still on their way. */
+  delayed = [];
+  #fault = "offline";
+  #node = "";
+  /** @type {LocalCopy} */
+  copy = /** @type {any} */ (undefined);
+
+  /** @param {string} collection */
+  constructor(collection) {
+    this.collection = collection;
+    this.model = new Dictionary(collection);
+    devices.set(this.key, this);
+  }
+
+  async reload() {
+    this.log.push("reload");
+    this.copy?.close();
+    const client = new Grapevine({ nodes: `http://${this.key}`, rounds: 1 });
+    this.copy = await LocalCopy.open(client, { name: this.key, collections: [this.collection], prefix: this.key });
+  }
+
+  /** @param {any} edit */
+  async edit(edit) {
+    this.log.push(JSON.stringify(edit));
+    this.model.apply(edit);
+    await this.copy.edit({ collection: this.collection, key: this.key, ...edit });
+  }
+
+  /** Synchronizes once, and goes offline again. @param {string} node */
+  async sync(node, fault = "none") {
+    await this.copy.sync().catch(() => {});
+    [this.#node, this.#fault] = [node, fault];
+    const error = await this.copy.sync().catch((error) => (error.isTemporary ? error.kind : Promise.reject(error)));
+    this.#fault = "offline";
+    this.log.push(`sync with ${node}, fault: ${fault}, error: ${error}`);
+    return !error;
+  }
+
+  /** Lets the oldest delayed request arrive. @param {string} node */
+  async deliver(node) {
+    const request = this.delayed.shift();
+    if (!request) return;
+    const response = await realFetch(`${node}/v1/merge`, { ...request, signal: null });
+    this.log.push(`late at ${node}: ${await response.text()}`);
+  }
+
+  /** @param {URL} url @param {RequestInit} [request] */
+  async forward({ pathname, search }, request = {}) {
+    const fault = this.#fault;
+    const isMerge = pathname === "/v1/merge";
+    if (isMerge && fault === "slow request") this.delayed.push(request);
+    const isLost = isMerge ? fault.endsWith("request") : pathname === "/v1/changes" && fault === "lost download";
+    if (isLost || fault === "offline" || pathname === "/v1/watch") throw new TypeError(fault);
+    const response = await realFetch(this.#node + pathname + search, request);
+    if (isMerge) this.log.push(`  ${await response.clone().text()}`);
+    if (isMerge && fault === "lost response") throw new TypeError(fault);
+    return response;
+  }
+
+  async checkCopy() {
+    const value = plainValue(this.collection, await this.copy.get(this.collection, this.key));
+    this.#assertEqual([value, await this.copy.outcomes()], [this.model.value, []]);
+  }
+
+  /** Checks the value and the conflicts on a node. @param {string} node */
+  async checkNode(node) {
+    const url = `${node}/v1/${this.collection}/${this.key}`;
+    const read = async () => {
+      const response = await realFetch(this.collection === "sets" ? `${url}/members` : url);
+      const text = await response.text();
+      const json = this.collection === "kv" ? { text } : JSON.parse(text);
+      const body = this.collection === "maps" ? { fields: json } : json;
+      const hasConflicts = ["maps", "contacts"].includes(this.collection);
+      const conflicts = hasConflicts ? await (await realFetch(`${url}/conflicts`)).json() : {};
+      return [plainValue(this.collection, response.status === 404 ? undefined : body), conflicts.items ?? []];
+    };
+    // Nodes cancel duplicates in the background.
+    const expected = [this.model.value, []];
+    await until(async () => isDeepStrictEqual(await read(), expected), "").catch(() => {});
+    this.#assertEqual(await read(), expected);
+  }
+
+  /** @param {unknown} actual @param {unknown} expected */
+  #assertEqual(actual, expected) {
+    const message = [...this.log, `${JSON.stringify(actual)} is not ${JSON.stringify(expected)}`];
+    assert.deepEqual(actual, expected, message.join("\n"));
+  }
+}
+
+for (const layout of [[], ["--replication-factor", "2"]])
+  describe(layout.length ? "with a layout" : "without a layout", () => {
+    /** @type {Playground} */
+    let cluster;
+    before(async () => {
+      cluster = await Playground.start("--token-wait-ms", "50", ...layout);
+    });
+    after(async () => {
+      for (const device of devices.values()) device.copy.close();
+      await cluster.close();
+    });
+
+    /** Repairs the network, and compares everything with the models. @param {Device[]} all */
+    async function finish(all) {
+      await cluster.heal();
+      await Promise.all(all.map((device) => until(() => device.sync(cluster.urls[0]), "the copy is sent")));
+      for (const device of all) while (device.delayed.length) await device.deliver(cluster.urls[1]);
+      await cluster.heal();
+      for (const device of all) {
+        for (const node of cluster.urls) await device.checkNode(node);
+        await until(() => device.sync(cluster.urls[2]), "the copy is current");
+        await device.checkCopy();
+        device.copy.close();
+      }
+    }
+
+    test("random histories end as in a plain dictionary", async () => {
+      const faults = ["none", "lost request", "slow request", "lost response", "lost response", "lost download"];
+      const histories = Array.from({ length: HISTORIES }, (_, index) => {
+        const device = new Device(COLLECTIONS[(SEED + index) % COLLECTIONS.length]);
+        device.log.push(`SEED=${SEED + index}`);
+        return { device, choose: seededChoice(SEED + index) };
+      });
+      /** @param {(typeof histories)[0]} history */
+      const run = async ({ device, choose }) => {
+        for (let step = 0; step < STEPS; step++) {
+          if (!device.copy || choose([true, false, false])) await device.reload();
+          for (let left = choose([1, 1, 2]); left > 0; left--) await device.edit(device.model.randomEdit(choose));
+          if (choose([true, false])) await device.deliver(choose(cluster.urls));
+          await device.sync(choose(cluster.urls), choose(faults));
+          // Until the nodes have corrected it, a count that two of them have applied shows twice.
+          if (device.collection !== "counters") await device.checkCopy();
+        }
+      };
+      for (const cut of ["node-1", undefined, "node-2"]) {
+        await (cut ? cluster.cut(cut) : cluster.heal());
+        for (const { device } of histories) device.log.push(`cut: ${cut} of ${cluster.urls}`);
+        await Promise.all(histories.map(run));
+      }
+      await finish(histories.map(({ device }) => device));
+    });
+
+    test("an edit follows its predecessors from earlier requests", { skip: layout.length > 0 }, async () => {
+      const device = new Device("maps");
+      await device.reload();
+      for (let number = 0; number < 520; number++) await device.edit({ op: "patch", patch: { [number % 70]: number } });
+      await device.sync(cluster.urls[0], "lost response");
+      await device.reload();
+      await device.edit({ op: "remove" });
+      await finish([device]);
+    });
+
+    test("a plain HTTP client can send its edits again, to any node", async () => {
+      await cluster.cut("node-1");
+      const histories = Array.from({ length: HISTORIES }, async (_, index) => {
+        const device = new Device(COLLECTIONS[(SEED + index) % COLLECTIONS.length]);
+        const { collection, key, model } = device;
+        const choose = seededChoice(SEED + index);
+        /** @type {object[]} */
+        const edits = [];
+        const send = async (/** @type {string} */ node) => {
+          const call = { json: { now: Date.now(), edits } };
+          const result = await new Grapevine({ nodes: node, rounds: 1 }).request("POST", "/v1/merge", call).catch(String);
+          device.log.push(`${node}: ${JSON.stringify([edits.at(-1), result])}`);
+          return result.results;
+        };
+        for (let left = choose([2, 3, 6]); left > 0; left--) {
+          const edit = model.randomEdit(choose);
+          model.apply(edit);
+          const at = Date.now();
+          edits.push({ id: uuid(), at, ...(collection === "kv" && { not_after: at }), collection, key, ...edit });
+          await send(choose(cluster.urls));
+        }
+        await until(() => send(cluster.urls[1]), "the edits have results");
+        await device.reload();
+        return device;
+      });
+      await finish(await Promise.all(histories));
+    });
+  });
