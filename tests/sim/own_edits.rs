@@ -3,7 +3,7 @@
 
 use std::collections::BTreeSet;
 
-use grapevine_contacts::SCHEMA;
+use grapevine_contacts::{SCHEMA, read_contact};
 use grapevine_crdt::raw::{Dot, Entity, Rank, ReplicaId, Seq, Timestamp, VersionVector};
 use grapevine_model::{
     Collection, Frontier, MAX_CONFLICT_AGE_MS, MergeContext, OfflineEdit,
@@ -63,6 +63,11 @@ impl Replicas {
         let values = cells.filter_map(|(key, cell)| {
             let is_time = matches!(key.attribute(), Some("created" | "touched"));
             let bytes = cell.bytes().filter(|_| !is_time)?;
+            if key.attribute() == Some("name_parts") {
+                // The bytes of an entry also have dots, which differ between the replicas.
+                let contact = read_contact("k", &self.entities[0])?;
+                return Some(json!([contact.name_parts, contact.conflicts]).to_string());
+            }
             Some(format!("{key:?} {}", bytes.escape_ascii()))
         });
         values.collect()

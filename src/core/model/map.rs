@@ -14,7 +14,7 @@ mod tree;
 mod value;
 mod view;
 
-pub use conflicts::{MapConflicts, has_conflicts};
+pub use conflicts::{LostValue, MapConflicts, has_conflicts};
 pub use edit::{FieldChanges, MapEdit};
 pub(crate) use offline::read_operation;
 pub use patch::Patch;

@@ -85,12 +85,14 @@ impl Service {
         let reader = self.read_entity(caller, session, &id).await?;
         let list = ConflictList::new(self, after).await?;
         long_read(move || {
-            let Some(conflicts) = list.read(&id, &reader.entity(&id)?, reader.now_ms) else {
+            let mut page = PageBuilder::new(request.limit);
+            if list
+                .add_item(&mut page, &id, &reader.entity(&id)?, reader.now_ms)
+                .is_none()
+            {
                 let detail = format!("there is no such item in {}", id.collection());
                 return Err(ServiceError::NotFound(detail));
-            };
-            let mut page = PageBuilder::new(request.limit);
-            let _complete = list.add(&mut page, &id, conflicts);
+            }
             page.finish()
         })
         .await
@@ -113,15 +115,31 @@ impl ConflictList {
         })
     }
 
-    /// Returns the conflicts of a map, or of an item of a feature; `None` if it does not exist and
-    /// has none.
-    fn read(&self, id: &EntityId, entity: &Entity, now_ms: u64) -> Option<Vec<Conflict>> {
+    /// Adds the conflicts of a map, or of an item of a feature. Breaks when the page is complete.
+    /// Returns `None` if the item does not exist and has none.
+    fn add_item(
+        &self,
+        page: &mut PageBuilder,
+        id: &EntityId,
+        entity: &Entity,
+        now_ms: u64,
+    ) -> Option<ControlFlow<()>> {
         if id.collection() == Collection::Maps {
-            let conflicts = MapConflicts::new(entity, now_ms).describe();
-            return (!conflicts.is_empty() || Map::read(entity, now_ms).is_some())
-                .then_some(conflicts);
+            let conflicts = MapConflicts::new(entity, now_ms);
+            let exists = conflicts.count() > 0 || Map::read(entity, now_ms).is_some();
+            let conflicts = conflicts
+                .iter()
+                .map(|lost| (Position::new(&lost.position()), move || lost.describe()));
+            return exists.then(|| self.add(page, id, conflicts.collect()));
         }
-        self.features.collection(id.collection())?.conflicts(entity)
+        let conflicts = self
+            .features
+            .collection(id.collection())?
+            .conflicts(entity)?;
+        let conflicts = conflicts
+            .into_iter()
+            .map(|conflict| (Position::new(&conflict.position), move || conflict));
+        Some(self.add(page, id, conflicts.collect()))
     }
 
     /// Adds the conflicts of the keys with `prefix`. Breaks when the page is complete.
@@ -136,8 +154,8 @@ impl ConflictList {
         let mut visit = |id: &EntityId, entity: &Entity| {
             // A cursor can name any key.
             if id.key().starts_with(prefix) && caller.may_see(id) {
-                let conflicts = self.read(id, entity, reader.now_ms);
-                self.add(page, id, conflicts.unwrap_or_default())?;
+                self.add_item(page, id, entity, reader.now_ms)
+                    .unwrap_or_else(|| end_item(page, id))?;
                 page.count(entity);
             }
             ControlFlow::Continue(())
@@ -166,24 +184,22 @@ impl ConflictList {
         Ok(flow)
     }
 
-    /// Adds the conflicts of one item. Breaks when the page is complete.
+    /// Adds the conflicts of one item. Each is built only if it is on the page.
     fn add(
         &self,
         page: &mut PageBuilder,
         id: &EntityId,
-        mut conflicts: Vec<Conflict>,
+        mut conflicts: Vec<(Position, impl FnOnce() -> Conflict)>,
     ) -> ControlFlow<()> {
         let after = self.after.as_ref().filter(|after| after.id == *id);
-        conflicts.sort_by_cached_key(|conflict| Position::new(&conflict.position));
-        for conflict in conflicts {
-            let position = Position::new(&conflict.position);
+        conflicts.sort_by(|(one, _), (other, _)| one.cmp(other));
+        for (position, build) in conflicts {
             if after.is_none_or(|after| after.position < position) {
                 let cursor = Cursor::encode(id, &position);
-                page.take(&cursor, || self.render(id, conflict).map(Some))?;
+                page.take(&cursor, || self.render(id, build()).map(Some))?;
             }
         }
-        // The item counts as read, also if it has no conflict.
-        page.take(&Cursor::encode(id, &Position::End), || Ok(None))
+        end_item(page, id)
     }
 
     fn render(&self, id: &EntityId, conflict: Conflict) -> Result<Vec<u8>, ServiceError> {
@@ -210,6 +226,11 @@ impl ConflictList {
             shown: conflict.winner.map_or(removal, field_version),
         })
     }
+}
+
+/// Counts an item as read, also if it has no conflict.
+fn end_item(page: &mut PageBuilder, id: &EntityId) -> ControlFlow<()> {
+    page.take(&Cursor::encode(id, &Position::End), || Ok(None))
 }
 
 /// A position among the conflicts of one item, short enough for a cursor.

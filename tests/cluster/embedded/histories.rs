@@ -55,7 +55,14 @@ impl Values {
             }
             4 | 5 => {
                 self.map.insert(replica, key.clone(), json!([number]));
-                node.maps().set("map", &key, &json!([number])).await
+                // An insertion creates the map, like `HSET`. Over HTTP, an increment does that.
+                node.maps().add("map", "count", 0).await?;
+                let mut patch = field(json!([number]));
+                patch.insert("count".to_owned(), Value::Null);
+                node.maps()
+                    .patch("map", &patch, &Condition::None)
+                    .await
+                    .map(drop)
             }
             6 => {
                 self.map.remove(replica, &key);

@@ -63,6 +63,7 @@ fn step_during_upgrade() -> impl Strategy<Value = Step> {
         2 => select(old).prop_map(|request| Step::Run(2, request, Protocol::OldVersion)),
         4 => (0..2_usize, select(edits()))
             .prop_map(|(node, request)| Step::Run(node, request, Protocol::Http)),
+        1 => Just(Step::Run(0, Remove("title"), Protocol::Redis)),
         1 => (0..2_usize).prop_map(|node| Step::Pull(node, 1 - node)),
         1 => (0..2_usize).prop_map(Step::CleanUp),
         1 => (0..3_usize).prop_map(Step::CollectGarbage),

@@ -1,6 +1,8 @@
 //! The conflicts of a map: the live writes that are not visible (rule 12). An absent map can have
 //! some too.
 
+use std::collections::BTreeMap;
+
 use grapevine_crdt::raw::{Cell, Entity, LazyOrMap, OrMap, OrMapWrite, Path, Timestamp};
 use serde_json::Value;
 
@@ -42,35 +44,105 @@ fn has_hidden_edits(entity: &Entity) -> bool {
 pub struct MapConflicts<'a> {
     /// Sorted by path, then the latest first.
     writes: Vec<HiddenWrite<'a>>,
-    increments: Vec<HiddenIncrements<'a>>,
+    /// The fields of these writes.
+    trees: BTreeMap<&'a str, Tree<'a>>,
+    /// Those of the fields that have increments.
+    numbers: BTreeMap<&'a str, Number<'a>>,
+    is_created: bool,
     now_ms: u64,
 }
 
-/// The increments of one field of a deleted map.
+/// A field with increments.
 #[derive(Debug)]
-struct HiddenIncrements<'a> {
-    path: Path<'a>,
-    sum: Value,
-    cell: &'a Cell,
+struct Number<'a> {
+    /// The latest value, plus the increments.
+    total: Value,
+    /// The cell of that value, if there is one.
+    value: Option<&'a Cell>,
+    increments: &'a Cell,
 }
 
-/// One conflict.
+/// One conflict of a map.
 #[derive(Debug)]
-pub(super) struct LostValue<'a> {
-    pub(super) path: &'a Path<'a>,
+pub struct LostValue<'a> {
+    conflicts: &'a MapConflicts<'a>,
+    pub(super) path: Path<'a>,
     pub(super) cell: &'a Cell,
-    value: &'a Value,
-    /// `None` if a removal hides the value.
-    pub(super) visible: Option<(&'a Cell, &'a Value)>,
+    /// `None` for increments without a value.
+    write: Option<&'a HiddenWrite<'a>>,
 }
 
-impl LostValue<'_> {
-    fn position(&self) -> ConflictPosition {
+impl<'a> LostValue<'a> {
+    /// Returns its position among the conflicts of its map.
+    #[must_use]
+    pub fn position(&self) -> ConflictPosition {
         if self.path.is_field() {
             return ConflictPosition::new(self.path.field(), self.cell);
         }
         // The name of the field comes first, because the list is sorted by it.
         ConflictPosition::new(&format!("{}\0{}", self.path.field(), self.path), self.cell)
+    }
+
+    /// Returns the conflict with its id and its values.
+    #[must_use]
+    pub fn describe(&self) -> Conflict {
+        let version = |(cell, value): (&Cell, Value)| Version {
+            value,
+            deleted: false,
+            replica: cell.dot.replica,
+            author: None,
+            at: cell.rank.time(),
+        };
+        let (lost, visible) = self.values();
+        Conflict {
+            id: self.position().id(),
+            position: self.position(),
+            field: self.path.field().to_owned(),
+            members: self.path.names().skip(1).map(str::to_owned).collect(),
+            element: None,
+            lost: version((self.cell, lost)),
+            winner: visible.map(version),
+        }
+    }
+
+    /// Returns the value that lost, and the visible one with its cell, unless a removal has won.
+    pub(super) fn values(&self) -> (Value, Option<(&'a Cell, Value)>) {
+        let name = self.path.field();
+        let values = self
+            .write
+            .and_then(|write| self.conflicts.trees.get(name)?.values_of(write));
+        let (lost, visible) = values.unwrap_or_default();
+        let winner = self
+            .write
+            .and_then(|write| write.winner)
+            .map(|entry| entry.cell);
+        match self
+            .conflicts
+            .numbers
+            .get(name)
+            .filter(|_| self.path.is_field())
+        {
+            Some(number) if self.conflicts.is_created => {
+                (lost, winner.zip(Some(number.total.clone())))
+            }
+            Some(number)
+                if !lost.is_object() && number.value.is_none_or(|cell| cell == self.cell) =>
+            {
+                (number.total.clone(), None)
+            }
+            Some(_) | None => (lost, winner.zip(visible)),
+        }
+    }
+}
+
+impl<'a> Number<'a> {
+    fn read(map: &OrMap<'a>, name: &str, now_ms: u64) -> Option<Self> {
+        let (_, increments) = map.increments(name, now_ms)?;
+        Some(Self {
+            total: field_value(map, name, now_ms)?.into_json(),
+            value: map.values(name, now_ms).next().map(|entry| entry.cell),
+            increments,
+        })
     }
 }
 
@@ -83,39 +155,27 @@ impl<'a> MapConflicts<'a> {
 
     pub(super) fn from_view(map: &OrMap<'a>, now_ms: u64) -> Self {
         let is_created = map.is_created(now_ms);
-        let mut writes = Vec::new();
-        let mut increments = Vec::new();
+        let mut conflicts = Self {
+            writes: Vec::new(),
+            trees: BTreeMap::new(),
+            numbers: BTreeMap::new(),
+            is_created,
+            now_ms,
+        };
         for name in map.names(now_ms) {
             if is_created && Tree::is_single_value(map, name, now_ms) {
                 continue;
             }
-            let path = Path::from(name);
-            let mut hidden = Tree::new(map, name, now_ms).hidden(&path, is_created);
-            match map.increments(name, now_ms) {
-                Some((sum, cell)) if !is_created => {
-                    let sum = FieldValue::from_number(sum).into_json();
-                    increments.push(HiddenIncrements { path, sum, cell });
-                }
-                // The visible value includes them.
-                Some(_) => {
-                    let total = field_value(map, name, now_ms).map(FieldValue::into_json);
-                    for write in hidden.iter_mut().filter(|write| write.path == path) {
-                        write.visible = write
-                            .visible
-                            .take()
-                            .map(|(entry, _)| entry)
-                            .zip(total.clone());
-                    }
-                }
-                None => {}
+            let tree = Tree::new(map, name, now_ms);
+            conflicts
+                .writes
+                .extend(tree.hidden(&name.into(), is_created));
+            conflicts.trees.insert(name, tree);
+            if let Some(number) = Number::read(map, name, now_ms) {
+                conflicts.numbers.insert(name, number);
             }
-            writes.append(&mut hidden);
         }
-        Self {
-            writes,
-            increments,
-            now_ms,
-        }
+        conflicts
     }
 
     /// Returns the number of conflicts.
@@ -124,31 +184,9 @@ impl<'a> MapConflicts<'a> {
         self.iter().count()
     }
 
-    /// Returns the conflicts with their ids and the values that are visible in their place.
-    #[must_use]
-    pub fn describe(&self) -> Vec<Conflict> {
-        let version = |(cell, value): (&Cell, &Value)| Version {
-            value: value.clone(),
-            deleted: false,
-            replica: cell.dot.replica,
-            author: None,
-            at: cell.rank.time(),
-        };
-        let conflicts = self.iter().map(|lost| Conflict {
-            id: lost.position().id(),
-            position: lost.position(),
-            field: lost.path.field().to_owned(),
-            members: lost.path.names().skip(1).map(str::to_owned).collect(),
-            element: None,
-            lost: version((lost.cell, lost.value)),
-            winner: lost.visible.map(version),
-        });
-        conflicts.collect()
-    }
-
     /// Returns the times of the hidden writes, by which they are trimmed.
     pub fn times(&self) -> impl Iterator<Item = Timestamp> {
-        let increments = self.increments.iter().map(|increments| increments.cell);
+        let increments = self.hidden_numbers().map(|(_, number)| number.increments);
         let cells = self
             .writes
             .iter()
@@ -157,24 +195,34 @@ impl<'a> MapConflicts<'a> {
         cells.map(|cell| cell.rank.time())
     }
 
-    pub(super) fn iter(&self) -> impl Iterator<Item = LostValue<'_>> {
-        let values = self.writes.iter().filter_map(|write| {
-            Some(LostValue {
-                path: &write.path,
+    /// Returns the conflicts.
+    pub fn iter(&self) -> impl Iterator<Item = LostValue<'_>> {
+        let values = self
+            .writes
+            .iter()
+            .filter(|write| !write.is_redundant)
+            .map(|write| LostValue {
+                conflicts: self,
+                path: write.path.clone(),
                 cell: write.entry.cell,
-                value: write.value.as_ref()?,
-                visible: write
-                    .visible
-                    .as_ref()
-                    .map(|(entry, json)| (entry.cell, json)),
-            })
-        });
-        values.chain(self.increments.iter().map(|increments| LostValue {
-            path: &increments.path,
-            cell: increments.cell,
-            value: &increments.sum,
-            visible: None,
+                write: Some(write),
+            });
+        let increments = self
+            .hidden_numbers()
+            .filter(|(_, number)| number.value.is_none());
+        values.chain(increments.map(|(name, number)| LostValue {
+            conflicts: self,
+            path: name.into(),
+            cell: number.increments,
+            write: None,
         }))
+    }
+
+    fn hidden_numbers(&self) -> impl Iterator<Item = (&'a str, &Number<'a>)> {
+        self.numbers
+            .iter()
+            .filter(|_| !self.is_created)
+            .map(|(name, number)| (*name, number))
     }
 
     /// Settles the conflicts at the path of the conflict `id`; `None` if there is no such conflict.
@@ -188,23 +236,18 @@ impl<'a> MapConflicts<'a> {
         write.edit().keep_hidden_edits();
         match settlement {
             Settlement::Choose => {
-                if !write.map().is_created(self.now_ms) {
+                if !self.is_created {
                     write.create_map();
                 }
-                let value = FieldValue::from_json(FieldValue::escape(lost.value.clone())).ok()?;
-                let creates = if lost.visible.is_some() {
-                    &Creates::Missing
-                } else {
-                    &Creates::All
-                };
+                let value = FieldValue::from_json(FieldValue::escape(lost.values().0)).ok()?;
                 let mut writer = PatchWriter {
                     write,
-                    creates,
+                    creates: &Creates::Removed,
                     edit_id: None,
                 };
-                writer.apply(&Patch::replacing(lost.path, value), self.now_ms);
+                writer.apply(&Patch::replacing(&lost.path, value), self.now_ms);
             }
-            Settlement::Dismiss => self.dismiss(lost.path, write),
+            Settlement::Dismiss => self.dismiss(&lost.path, write),
         }
         Some(())
     }
@@ -215,19 +258,15 @@ impl<'a> MapConflicts<'a> {
             object.entry.is_creation()
                 && path.starts_with(&object.path)
                 && !self.iter().any(|other| {
-                    other.path != path
-                        && *other.path != object.path
+                    other.path != *path
+                        && other.path != object.path
                         && other.path.starts_with(&object.path)
                 })
         };
         self.cancel(write, |_, hidden| {
             is_emptied(hidden) || (hidden.path == *path && !hidden.entry.is_creation())
         });
-        if self
-            .increments
-            .iter()
-            .any(|increments| increments.path == *path)
-        {
+        if !self.is_created && path.is_field() {
             write.cancel_increments(Some(path.field()));
         }
     }
@@ -240,17 +279,15 @@ impl<'a> MapConflicts<'a> {
         };
         self.cancel(write.edit(), |index, hidden| {
             let outlives_winner = hidden
-                .visible
-                .as_ref()
-                .is_some_and(|(winner, _)| winner.deadline() < hidden.entry.deadline());
+                .winner
+                .is_some_and(|winner| winner.deadline() < hidden.entry.deadline());
             !outlives_winner && (index >= MAX_CONFLICTS_PER_FIELD || is_old(hidden.entry.cell))
         });
-        for increments in self
-            .increments
-            .iter()
-            .filter(|increments| is_old(increments.cell))
+        for (name, _) in self
+            .hidden_numbers()
+            .filter(|(_, number)| is_old(number.increments))
         {
-            write.cancel_increments(Some(increments.path.field()));
+            write.cancel_increments(Some(name));
         }
     }
 
@@ -263,9 +300,9 @@ impl<'a> MapConflicts<'a> {
         let duplicates = Duplicates::new(write.map().entity());
         // To cancel a duplicate of the winner would make the winner stale.
         let is_winner = |hidden: &HiddenWrite<'_>| {
-            let mut winner = hidden.visible.iter();
-            winner
-                .any(|(winner, _)| duplicates.is_same_edit(winner.cell.dot, hidden.entry.cell.dot))
+            hidden.winner.is_some_and(|winner| {
+                duplicates.is_same_edit(winner.cell.dot, hidden.entry.cell.dot)
+            })
         };
         for writes in self.writes.chunk_by(|one, other| one.path == other.path) {
             let selected = writes

@@ -82,11 +82,16 @@ impl<'a> MapEdit<'a> {
     pub fn change(&self, changes: &FieldChanges) -> Vec<FieldCell> {
         let map = self.state.partial(changes.keys().map(String::as_str));
         let mut write = map.write(self.dot, self.time, self.now_ms);
-        // A map of version 0.3.0 gets a creation, so that it need not keep its deleted values.
-        let deletes_old_value =
-            || !map.has_creation() && changes.keys().any(|name| self.get(name).is_some());
+        // A large map of version 0.3.0 gets a creation. Thousands of masks would make it slow.
+        let deletes_old_value = || {
+            self.entity.is_large()
+                && !map.has_creation()
+                && changes.keys().any(|name| self.get(name).is_some())
+        };
         if changes.values().any(Option::is_some) || deletes_old_value() {
             write.create_map();
+        } else {
+            write.edit();
         }
         for (name, value) in changes {
             match value {

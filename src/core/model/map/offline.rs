@@ -123,7 +123,7 @@ impl Operation {
                 write.assume_absent().create_map()
             }
             Creates::All if patch.has_values() => write.create_map(),
-            Creates::Listed(_) | Creates::All | Creates::Missing => write.edit(),
+            Creates::Listed(_) | Creates::All | Creates::Missing | Creates::Removed => write.edit(),
         };
         let edit_id = Some(id.into_bytes());
         PatchWriter {
@@ -139,7 +139,7 @@ impl Operation {
         let mut later: Vec<_> = MapConflicts::from_view(after, now_ms)
             .iter()
             .filter(|lost| lost.cell.dot == dot)
-            .map(|lost| winning_edit(lost.path, lost.visible))
+            .map(|lost| winning_edit(&lost.path, lost.values().1))
             .collect();
         if !after.exists(now_ms) {
             return later;
@@ -189,17 +189,18 @@ fn remaining_values(
             .into_iter()
             .min_by_key(|write| write.entry.latest_first());
         let cell = latest.map_or(field.cell, |write| write.entry.cell);
-        Some(winning_edit(path, Some((cell, value))))
+        Some(winning_edit(path, Some((cell, value.clone()))))
     });
     Some(values.collect())
 }
 
-fn winning_edit(path: &Path<'_>, visible: Option<(&Cell, &Value)>) -> WinningEdit {
+fn winning_edit(path: &Path<'_>, visible: Option<(&Cell, Value)>) -> WinningEdit {
+    let (cell, value) = visible.unzip();
     WinningEdit {
         field: path.field().to_owned(),
         members: path.names().skip(1).map(str::to_owned).collect(),
-        value: visible.map(|(_, value)| value.clone()).unwrap_or_default(),
-        at: visible.map(|(cell, _)| rfc3339(cell.rank.time())),
-        by: visible.map(|(cell, _)| cell.dot.replica.to_string()),
+        value: value.unwrap_or_default(),
+        at: cell.map(|cell| rfc3339(cell.rank.time())),
+        by: cell.map(|cell| cell.dot.replica.to_string()),
     }
 }

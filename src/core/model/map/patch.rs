@@ -29,6 +29,8 @@ pub(super) enum Change {
 pub(super) enum Creates {
     /// Those that this node does not show.
     Missing,
+    /// Like [`Self::Missing`], but the hidden edits inside them stay, and become visible.
+    Removed,
     /// Those that an offline client had not seen. The empty path is the map.
     Listed(BTreeSet<Vec<String>>),
     /// All that the patch names. They keep their other members.
@@ -186,7 +188,7 @@ impl<'a> PatchWriter<'_, 'a> {
                 self.change_members(path, members, &Tree::default(), None);
             }
             Change::Merge(members) => {
-                if let Creates::All = self.creates {
+                if self.is_created_again(visible) {
                     self.create_again(path, stored);
                 }
                 self.change_members(path, members, stored, visible);
@@ -207,13 +209,23 @@ impl<'a> PatchWriter<'_, 'a> {
         }
     }
 
+    /// Returns true if the patch creates an object, and keeps the members that it may have.
+    fn is_created_again(&self, visible: Option<&Value>) -> bool {
+        match self.creates {
+            Creates::All => true,
+            Creates::Removed => !visible.is_some_and(Value::is_object),
+            Creates::Missing | Creates::Listed(_) => false,
+        }
+    }
+
+    /// Returns true if the patch replaces what it has observed at `path` by an empty object.
     fn is_new_object(&self, path: &Path<'_>, visible: Option<&Value>) -> bool {
         match self.creates {
             Creates::Missing => !visible.is_some_and(Value::is_object),
             Creates::Listed(paths) => {
                 paths.contains(&path.names().map(str::to_owned).collect::<Vec<_>>())
             }
-            Creates::All => false,
+            Creates::All | Creates::Removed => false,
         }
     }
 

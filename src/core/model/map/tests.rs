@@ -8,7 +8,11 @@ use proptest::{
 use serde_json::{Value, json};
 
 use super::*;
-use crate::{MAX_CONFLICT_AGE_MS, conflict::Settlement, merged};
+use crate::{
+    MAX_CONFLICT_AGE_MS,
+    conflict::{Conflict, Settlement},
+    merged,
+};
 
 #[test]
 fn any_bytes_are_kept_and_shown_in_json() {
@@ -61,6 +65,21 @@ fn fields(entity: &Entity) -> Value {
         .map(|map| map.to_json())
         .unwrap_or_default()
         .into()
+}
+
+fn conflicts(entity: &Entity) -> Vec<Conflict> {
+    MapConflicts::new(entity, 0)
+        .iter()
+        .map(|lost| lost.describe())
+        .collect()
+}
+
+/// Returns `entity` after some patches of `replica`. Those of a greater replica are later.
+fn apply(entity: &Entity, replica: u8, patches: &[Value]) -> Entity {
+    let patches = (u64::from(replica) * 10..).zip(patches);
+    patches.fold(entity.clone(), |entity, (now_ms, json)| {
+        edit(&entity, replica, now_ms, |map| map.patch(&patch(json)))
+    })
 }
 
 /// RFC 7396, with `$replace`.
@@ -126,7 +145,7 @@ proptest! {
 
     #[test]
     fn choosing_shows_the_lost_value_and_dismissing_changes_no_field(entity in any_merged_map()) {
-        let conflicts = MapConflicts::new(&entity, 0).describe();
+        let conflicts = conflicts(&entity);
         for conflict in &conflicts {
             let settle = |settlement| {
                 edit(&entity, 0, 99, |map| map.settle(&conflict.id, settlement).expect("it exists"))
@@ -209,4 +228,36 @@ fn a_small_patch_cannot_make_huge_paths() {
     let fields = [("a".to_owned(), json!({"b".repeat(9_999): members}))];
     let refused = Patch::from_json(fields.into_iter().collect());
     assert_eq!(refused.err(), Some(InvalidMap::LongPaths));
+}
+
+#[test]
+fn a_conflict_offers_a_replacement_with_its_own_patches_and_no_others() {
+    let base = apply(&Entity::default(), 1, &[json!({"s": 0})]);
+    let side = |replica, name: &str| {
+        let replacement = json!({"s": {"$replace": {name: 1, "by": replica}}});
+        apply(&base, replica, &[replacement, json!({"s": {name: 2}})])
+    };
+    let mut entity = side(2, "street");
+    entity.merge(&side(3, "box"));
+    assert_eq!(
+        conflicts(&entity)[0].lost.value,
+        json!({"street": 2, "by": 2})
+    );
+}
+
+#[test]
+fn choosing_a_value_does_not_create_the_visible_objects_above_it() {
+    let base = apply(
+        &Entity::default(),
+        1,
+        &[json!({"t": 1, "c": {"i": {"d": 0}}})],
+    );
+    let mut entity = apply(&base, 2, &[json!({"c": {"i": null}})]);
+    entity.merge(&apply(&base, 3, &[json!({"c": {"i": {"d": 1}}})]));
+    let id = &conflicts(&entity)[0].id;
+    let mut chosen = edit(&entity, 4, 40, |map| {
+        map.settle(id, Settlement::Choose).expect("it exists")
+    });
+    chosen.merge(&apply(&entity, 5, &[json!({"c": null})]));
+    assert_eq!(fields(&chosen), json!({"t": 1}));
 }

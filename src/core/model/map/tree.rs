@@ -22,6 +22,8 @@ pub(super) struct Tree<'a> {
 struct StoredValue<'a> {
     entry: Entry<'a>,
     json: Value,
+    /// The value with those members, if it has any.
+    original: Option<Value>,
     /// Bytes are no object, although their JSON can be one.
     is_object: bool,
 }
@@ -31,6 +33,7 @@ struct StoredValue<'a> {
 pub(super) struct Write<'t, 'a> {
     pub(super) entry: Entry<'a>,
     json: &'t Value,
+    original: &'t Value,
     pub(super) is_object: bool,
 }
 
@@ -39,10 +42,10 @@ pub(super) struct Write<'t, 'a> {
 pub(super) struct HiddenWrite<'a> {
     pub(super) path: Path<'a>,
     pub(super) entry: Entry<'a>,
-    /// `None` if it is no conflict: the same value is visible, or its members stand for it.
-    pub(super) value: Option<Value>,
-    /// The write that is visible at the path, and the value there.
-    pub(super) visible: Option<(Entry<'a>, Value)>,
+    /// True if it is no conflict: the winner has the same value, or its members stand for it.
+    pub(super) is_redundant: bool,
+    /// The write that is visible at the path.
+    pub(super) winner: Option<Entry<'a>>,
 }
 
 impl Write<'_, '_> {
@@ -50,6 +53,7 @@ impl Write<'_, '_> {
         let json = self.json.get(name).filter(|_| self.is_object)?;
         Some(Self {
             json,
+            original: self.original.get(name)?,
             is_object: json.is_object(),
             ..self
         })
@@ -109,6 +113,23 @@ impl<'a> Tree<'a> {
         writes
     }
 
+    /// Returns the value of a hidden write of this field, and the value that is visible in its place.
+    /// Both can be large, so they are built only when somebody asks for them.
+    pub(super) fn values_of(&self, hidden: &HiddenWrite<'a>) -> Option<(Value, Option<Value>)> {
+        let tree = hidden
+            .path
+            .names()
+            .skip(1)
+            .try_fold(self, |tree, name| tree.members.get(name))?;
+        let writes = self.writes_at(&hidden.path);
+        let find = |entry| writes.iter().copied().find(|write| write.entry == entry);
+        let visible = hidden
+            .winner
+            .and_then(find)
+            .map(|winner| tree.merge(winner));
+        Some((tree.complete(find(hidden.entry)?), visible))
+    }
+
     /// Returns the hidden writes of the field at `path`: by path, then the latest first.
     pub(super) fn hidden(&self, path: &Path<'a>, map_is_created: bool) -> Vec<HiddenWrite<'a>> {
         let mut hidden = Vec::new();
@@ -122,6 +143,7 @@ impl<'a> Tree<'a> {
         let own = self.values.iter().map(|value| Write {
             entry: value.entry,
             json: &value.json,
+            original: value.original.as_ref().unwrap_or(&value.json),
             is_object: value.is_object,
         });
         let mut writes: Vec<_> = own.chain(inherited).collect();
@@ -155,7 +177,9 @@ impl<'a> Tree<'a> {
         for (name, tree) in self.members.iter().filter(|_| hidden.is_object) {
             if let Some(member) = hidden.member(name) {
                 json[name] = tree.complete(member);
-            } else if let Some(member) = tree.winner(None) {
+            } else if hidden.original.get(name).is_some()
+                && let Some(member) = tree.winner(None)
+            {
                 json[name] = tree.merge(member);
             }
         }
@@ -178,15 +202,13 @@ impl<'a> Tree<'a> {
             {
                 continue;
             }
-            let visible = winner.map(|winner| (winner.entry, self.merge(winner)));
             let is_redundant = (is_creation && !self.members.is_empty())
                 || winner.is_some_and(|winner| winner.json == write.json);
-            let value = (!is_redundant).then(|| self.complete(write));
             hidden.push(HiddenWrite {
                 path: path.clone(),
                 entry: write.entry,
-                value: value.filter(|value| visible.as_ref().is_none_or(|(_, json)| json != value)),
-                visible,
+                is_redundant,
+                winner: winner.map(|winner| winner.entry),
             });
         }
         for (name, tree) in &self.members {
@@ -202,18 +224,22 @@ impl<'a> StoredValue<'a> {
             return Some(Self {
                 entry,
                 json: Object::new().into(),
+                original: None,
                 is_object: true,
             });
         }
         let value = FieldValue::decode(entry.bytes)?;
         let is_object = value.is_object();
         let mut json = value.into_json();
+        let mut original = None;
         for names in map.masked_members(&entry).filter(|_| is_object) {
+            original.get_or_insert_with(|| json.clone());
             remove_member(&mut json, &names);
         }
         Some(Self {
             entry,
             json,
+            original,
             is_object,
         })
     }

@@ -22,7 +22,8 @@ pub(super) fn visible(entity: &Entity, now_ms: u64) -> Option<Visible> {
         deadline: map.and_then(|map| map.expires_ms),
         ..Visible::default()
     };
-    for conflict in MapConflicts::new(entity, now_ms).describe() {
+    for lost in MapConflicts::new(entity, now_ms).iter() {
+        let conflict = lost.describe();
         let path = [vec![conflict.field], conflict.members].concat().join("/");
         let shown = conflict
             .winner

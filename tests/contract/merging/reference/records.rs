@@ -269,20 +269,29 @@ impl History {
             let sum = increments
                 .map(|write| write.increment)
                 .reduce(|sum, more| sum + more);
-            let text = match &fields[name] {
-                Value::Null => {
-                    visible
-                        .conflicts
-                        .extend(sum.map(|sum| (name.to_owned(), sum.to_string())));
-                    continue;
-                }
-                Value::String(text) => text.parse().map_or_else(
-                    |_| text.clone(),
+            let add = |text: &str| {
+                text.parse().map_or_else(
+                    |_| text.to_owned(),
                     |number: i64| (number + sum.unwrap_or(0)).to_string(),
-                ),
-                object => object.to_string(),
+                )
             };
-            visible.values.insert(name.to_owned(), text);
+            match &fields[name] {
+                Value::Null if sum.is_none() => {}
+                // The hidden increments belong to the latest hidden value.
+                Value::Null => {
+                    let latest = self.value(&join(&[], name), &live).unwrap_or("0".into());
+                    if let Some(text) = latest.as_str() {
+                        visible
+                            .conflicts
+                            .remove(&(name.to_owned(), text.to_owned()));
+                        visible.conflicts.insert((name.to_owned(), add(text)));
+                    }
+                }
+                json => {
+                    let text = json.as_str().map_or_else(|| json.to_string(), add);
+                    visible.values.insert(name.to_owned(), text);
+                }
+            }
         }
         let data = live.iter().filter(|write| write.kind != Kind::Map);
         let deadline = data
