@@ -2,15 +2,14 @@
 
 use std::{fs, path::Path};
 
-const INVARIANTS: usize = 36;
-
 #[test]
 fn each_invariant_names_tests_that_exist() {
     let root = Path::new(env!("CARGO_MANIFEST_DIR"));
     let page = fs::read_to_string(root.join("docs/invariants.md")).expect("the page can be read");
     let sections: Vec<&str> = page.split("\n### ").skip(1).collect();
-    assert_eq!(sections.len(), INVARIANTS);
-    for (number, section) in (1..).zip(sections) {
+    let numbers = (1..=36).chain([38]);
+    assert_eq!(sections.len(), numbers.clone().count());
+    for (number, section) in numbers.zip(sections) {
         assert!(section.starts_with(&format!("{number}. ")), "{section}");
         // An item of a list has a file, and then the names of tests in it.
         let items: Vec<&str> = section.split("\n- ").skip(1).collect();

@@ -54,7 +54,8 @@ async fn assert_merged(node: &NodeProcess) {
     let keys = client.whole_list("/v1/kv").await.expect("a list");
     let keys: Vec<_> = keys.iter().map(|entry| &entry["key"]).collect();
     assert_eq!(keys, ["stays"]);
-    assert_eq!(get("/v1/maps/m").await, json!({"b": 2}));
+    assert_eq!(get("/v1/maps").await["items"], json!([]));
+    assert_eq!(get("/v1/maps/m/conflicts").await["items"][0]["value"], 2);
     let ada = get("/v1/contacts/ada").await;
     let fields = json!([ada["name"], ada["title"], ada["note"], ada["revived"]]);
     assert_eq!(fields, json!(["Ada", "Countess", "at sea", true]), "{ada}");

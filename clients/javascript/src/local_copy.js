@@ -269,9 +269,9 @@ export class LocalCopy extends EventTarget {
     if (collection === "maps") {
       const isCopied = this.state.complete.includes(collection) && key.startsWith(this.#prefix);
       // The map may have more than the copy knows, and creating it would replace that.
-      if (!isCopied && !read) return prepared;
+      if (read?.version ? !read.fields : !isCopied && !stored?.round) return prepared;
       const merged = read?.version ? await mergedSince(meta, edit, version) : [];
-      const map = [...merged, ...waiting].reduce(applyEdit, read ?? stored?.value);
+      const map = [...merged, ...waiting].reduce(applyEdit, read?.version ? read : stored?.value);
       return { ...prepared, creates: createdPaths(map?.fields, edit.patch) };
     }
     const contact = read ?? waiting.reduce(applyEdit, stored?.value);

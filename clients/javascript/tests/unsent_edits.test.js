@@ -78,6 +78,17 @@ test("an edit of a map that somebody has deleted says so, also after a lost resp
   }
 });
 
+test("a patch keeps the other fields, whatever is given as the value that was read", async () => {
+  const key = uuid();
+  await direct.maps.put(key, { title: "Van", checks: { horn: true } });
+  const copy = await open({ collections: ["maps"], prefix: key });
+  await copy.sync();
+  const { fields, version } = await copy.get("maps", key);
+  for (const read of [fields, { version }]) await copy.edit({ collection: "maps", key, op: "patch", patch: { checks: { oil: 1 } } }, read);
+  await copy.sync();
+  assert.deepEqual((await copy.get("maps", key)).fields, { title: "Van", checks: { horn: true, oil: 1 } });
+});
+
 test("an edit is good for 30 days, and an older one stays whole until it is sent again", async () => {
   link.set("partitioned");
   const copy = await open({ name: "old" });

@@ -10,6 +10,7 @@
 
 mod duplicates;
 mod json;
+mod retries;
 mod trace;
 
 use core::fmt;
@@ -29,7 +30,8 @@ use uuid::Uuid;
 use super::{CountKey, DELETION_PREFIX, EntityId, EntityVersion, Frontier};
 pub(crate) use duplicates::Duplicates;
 pub use duplicates::{cancel_duplicates, has_stale_duplicates, without_duplicates};
-pub use trace::{has_trace, traced, writes_of};
+pub use retries::traced;
+pub use trace::{has_trace, writes_of};
 
 /// The longest time that a request is assumed to be on its way. If `not_after` is still earlier,
 /// the client was wrong about the clocks of the nodes.

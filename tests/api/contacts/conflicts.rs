@@ -112,6 +112,7 @@ async fn a_lost_value_is_listed_with_its_writer_its_time_and_the_shown_value() {
         lost["collection"] = json!("contacts");
         lost["key"] = json!("ada");
         lost["field"] = json!(field);
+        lost["path"] = json!([field]);
         lost["element"] = element;
         lost["shown"] = visible.clone();
         lost

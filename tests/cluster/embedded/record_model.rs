@@ -149,6 +149,13 @@ pub(super) async fn exchange(site: &Site, nodes: &[Node; 2]) -> Result<()> {
     Ok(())
 }
 
+/// Version 0.3.0 left out the nulls, and refused a record that did not decode then.
+fn old_version_accepts<T: Shape>(fields: &serde_json::Map<String, Value>) -> bool {
+    let mut fields = fields.clone();
+    fields.retain(|_, value| !value.is_null());
+    !fields.is_empty() && T::deserialize(&fields).is_ok()
+}
+
 /// The number of parts of a type, and the function that builds it.
 type Program<T> = (usize, fn(&[u8]) -> T);
 
@@ -164,7 +171,7 @@ pub(super) async fn check_programs<New: Shape, Old: Shape>(
     for (index, case) in cases.iter().enumerate() {
         match json!(new(&case.base)) {
             // Version 0.3.0 stored each object like this.
-            Value::Object(fields) if index % 2 == 0 && !fields.values().all(Value::is_null) => {
+            Value::Object(fields) if index % 2 == 0 && old_version_accepts::<New>(&fields) => {
                 nodes[0]
                     .maps()
                     .put(&case.key, &fields, None, &Condition::None)

@@ -5,7 +5,7 @@ use std::cmp::Reverse;
 use super::{
     Content, Deadline, Generation, Path,
     keys::{content, split_key},
-    masks::ValueId,
+    part::ValueId,
 };
 use crate::raw::{Cell, Dot, FieldKey, Rank};
 

@@ -1,12 +1,10 @@
 //! How an observed-remove map is laid out in an entity: the keys of its fields, and their cells.
 
-use std::collections::BTreeMap;
-
 use super::{
     part::{Content, Part},
     path::{self, Path},
 };
-use crate::raw::{Cell, Dot, Entity, Field, FieldKey, Origin, Value};
+use crate::raw::{Cell, Dot, FieldKey, Origin, Value};
 
 /// The length of an [`Origin`] as text.
 const ORIGIN_CHARS: usize = 12;
@@ -102,28 +100,6 @@ pub(super) fn split_key(key: &FieldKey) -> (&str, &str) {
     {
         Some(text) => path::parse(text).unwrap_or_default(),
         None => (field_name(key), ""),
-    }
-}
-
-impl Entity {
-    /// Returns the fields of a map in groups. A group has the values at one path, or the creations
-    /// there, and the tombstones that have cancelled some of them.
-    #[must_use]
-    pub fn fields_by_path(&self) -> Vec<Vec<(&FieldKey, &Field)>> {
-        let mut groups: BTreeMap<_, Vec<_>> = BTreeMap::new();
-        for (key, field) in self.fields() {
-            let name = key.attribute().unwrap_or_default();
-            let suffix = name.strip_prefix(PATH_PREFIX).map_or(name, path::skip);
-            if suffix.starts_with(['=', '~', '{']) {
-                let group = (
-                    split_key(key),
-                    suffix.starts_with('{'),
-                    is_map_creation(key),
-                );
-                groups.entry(group).or_default().push((key, field));
-            }
-        }
-        groups.into_values().collect()
     }
 }
 

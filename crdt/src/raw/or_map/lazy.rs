@@ -7,38 +7,12 @@ use std::{
 };
 
 use super::{
-    Deadline, Generation, OrMap, Path,
-    keys::{
-        MAP_CREATION_PREFIX, PATH_PREFIX, content, field_name, is_nested, split_key, value_key,
-    },
+    Deadline, Generation, OrMap,
+    keys::{MAP_CREATION_PREFIX, field_name, value_key},
     summary::MapSummary,
     view::OmittedValues,
 };
-use crate::raw::{Entity, Field, FieldKey};
-
-impl Entity {
-    /// Returns the fields of a map that have nested values, creations or masks.
-    #[must_use]
-    pub fn nested_field_names(&self) -> BTreeSet<&str> {
-        if self.fields.totals().nested == 0 {
-            return BTreeSet::new();
-        }
-        self.fields_with_prefix(PATH_PREFIX.to_owned())
-            .filter(|(key, field)| {
-                is_nested(key) && field.cells().any(|cell| content(cell).is_some())
-            })
-            .map(|(key, _)| split_key(key).0)
-            .collect()
-    }
-
-    /// Returns the nested values, creations and masks of the field `name`.
-    pub(super) fn nested_fields(
-        &self,
-        name: &str,
-    ) -> impl Iterator<Item = (&FieldKey, &Field)> + use<'_> {
-        self.fields_with_prefix(format!("{PATH_PREFIX}{}", Path::from(name)))
-    }
-}
+use crate::raw::{Entity, FieldKey};
 
 impl MapSummary {
     /// Returns the summary of a large entity.
@@ -181,7 +155,7 @@ mod tests {
 
     use super::*;
     use crate::raw::{
-        CausalContext, Dot, FieldCell, LARGE_ENTITY_FIELDS, ReplicaId, Seq, Timestamp,
+        CausalContext, Dot, FieldCell, LARGE_ENTITY_FIELDS, Path, ReplicaId, Seq, Timestamp,
         cell_totals::CellTotals,
     };
 

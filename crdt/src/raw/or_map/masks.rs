@@ -8,37 +8,14 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use serde::{Deserialize, Serialize};
-
 use super::{
     Content, Entry, OrMap, OrMapWrite, Path,
     keys::{content, is_nested_cancellation, mask_key},
-    part::TaggedValue,
+    part::{TaggedValue, ValueId},
     path,
+    view::Mask,
 };
-use crate::raw::{Cell, Dot, Entity, FieldKey, Observation, Origin, Seq, Value};
-
-/// The name by which a mask knows a value.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
-pub(crate) enum ValueId {
-    Write(Origin, Seq),
-    /// The id of an offline edit, which two nodes may have written under different dots.
-    Edit([u8; 16]),
-}
-
-impl From<Dot> for ValueId {
-    fn from(dot: Dot) -> Self {
-        Self::Write(dot.replica.into(), dot.seq)
-    }
-}
-
-/// The merged masks of one path.
-#[derive(Clone, Debug, Default)]
-pub(crate) struct Mask {
-    pub(super) values: BTreeSet<ValueId>,
-    /// True if a cancellation has added a value that the cells do not name.
-    pub(super) is_dirty: bool,
-}
+use crate::raw::{Cell, Entity, FieldKey, Observation, Value};
 
 impl<'a> OrMap<'a> {
     /// Returns the members of the value of `entry` that are cancelled. Each is a list of names that

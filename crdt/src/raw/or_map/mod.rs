@@ -38,6 +38,7 @@ mod masks;
 mod observe;
 mod part;
 mod path;
+mod path_fields;
 mod shared_lifetimes;
 mod slot;
 mod summary;

@@ -4,8 +4,8 @@ use std::collections::BTreeSet;
 
 use serde::{Deserialize, Serialize};
 
-use super::{Corrections, Generation, lifetimes::Lifetimes, masks::ValueId, slot::Slot};
-use crate::raw::{Observation, raw_bytes};
+use super::{Corrections, Generation, lifetimes::Lifetimes, slot::Slot};
+use crate::raw::{Dot, Observation, Origin, Seq, raw_bytes};
 
 /// The approximate size of an entry of a slot or a cancellation.
 const ENTRY_BYTES: usize = 48;
@@ -40,6 +40,20 @@ pub(crate) struct TaggedValue {
     pub(super) id: Option<ValueId>,
     #[serde(with = "raw_bytes")]
     pub(super) bytes: Vec<u8>,
+}
+
+/// The name by which a mask knows a value.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+pub(crate) enum ValueId {
+    Write(Origin, Seq),
+    /// The id of an offline edit, which two nodes may have written under different dots.
+    Edit([u8; 16]),
+}
+
+impl From<Dot> for ValueId {
+    fn from(dot: Dot) -> Self {
+        Self::Write(dot.replica.into(), dot.seq)
+    }
 }
 
 impl Content {

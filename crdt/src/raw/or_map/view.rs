@@ -12,8 +12,7 @@ use super::{
         content, field_name, is_map_creation, is_value_key, lifetimes_key, slot_key, split_key,
     },
     lifetimes::Lifetimes,
-    masks::Mask,
-    part::{Cancellation, Content},
+    part::{Cancellation, Content, ValueId},
     slot::{Run, Slot},
 };
 use crate::raw::{Cell, Chunk, Entity, Field, FieldKey, Origin, Timestamp};
@@ -63,6 +62,14 @@ pub(crate) struct OmittedValues<'a> {
     pub(super) bytes: usize,
     /// The name of the last of them that creates the map.
     pub(super) last_creator: Option<&'a str>,
+}
+
+/// The merged masks of one path.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Mask {
+    pub(super) values: BTreeSet<ValueId>,
+    /// True if a cancellation has added a value that the cells do not name.
+    pub(super) is_dirty: bool,
 }
 
 /// The merged cells of one slot.

@@ -3,8 +3,7 @@
 use super::{
     Content, Entry, OrMapWrite, Path,
     keys::{creation_keys, value_keys},
-    masks::ValueId,
-    part::TaggedValue,
+    part::{TaggedValue, ValueId},
 };
 use crate::raw::{CausalContext, FieldKey, Rank, Value};
 

@@ -9,8 +9,7 @@ use serde_json::Value;
 use super::{
     FieldValue, Patch,
     patch::{Creates, PatchWriter},
-    tree::{HiddenWrite, Tree},
-    view::field_value,
+    tree::{HiddenWrite, Tree, field_value},
 };
 use crate::{
     MAX_CONFLICT_AGE_MS, MAX_CONFLICTS_PER_FIELD,

@@ -7,7 +7,7 @@ use grapevine_crdt::raw::{Dot, Entity, FieldCell, LazyOrMap, OrMapWrite, Timesta
 use super::{
     FieldValue, Map, MapConflicts, Patch,
     patch::{Creates, PatchWriter},
-    view::field_value,
+    tree::field_value,
 };
 use crate::{
     conflict::Settlement,

@@ -8,8 +8,7 @@ use uuid::Uuid;
 use super::{
     MapConflicts, Patch,
     patch::{Change, Creates, PatchWriter},
-    tree::Tree,
-    view::field_value,
+    tree::{Tree, field_value},
 };
 use crate::{
     EditOutcome, MergeContext, OfflineEdit, OfflineOperation, ReadOperation, WinningEdit, merged,

@@ -9,6 +9,7 @@ use grapevine_crdt::raw::{Entry, OrMap, Path};
 use serde_json::{Map as Object, Value};
 
 use super::{FieldValue, value::MAX_DEPTH};
+use crate::number::read_number;
 
 /// The live writes at one path and below it.
 #[derive(Debug, Default)]
@@ -243,6 +244,25 @@ impl<'a> StoredValue<'a> {
             is_object,
         })
     }
+}
+
+/// Returns the value of a field. That of a number includes its increments.
+pub(super) fn field_value(map: &OrMap<'_>, name: &str, now_ms: u64) -> Option<FieldValue> {
+    let field = map.get(name, now_ms)?;
+    if !Tree::is_single_value(map, name, now_ms)
+        && let Some(object) = Tree::new(map, name, now_ms).object()
+    {
+        return Some(FieldValue::Json(object));
+    }
+    let value = field
+        .bytes
+        .map_or(Some(FieldValue::from_number(0)), FieldValue::decode)?;
+    let number = (field.sum != 0)
+        .then(|| read_number(&value.clone().into_bytes()))
+        .flatten();
+    Some(number.map_or(value, |number| {
+        FieldValue::from_number(number.saturating_add(field.sum))
+    }))
 }
 
 fn remove_member(json: &mut Value, names: &[&str]) -> Option<Value> {

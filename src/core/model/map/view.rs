@@ -1,10 +1,9 @@
 //! Reads a map.
 
-use grapevine_crdt::raw::{Entity, LazyOrMap, OrMap, Timestamp};
+use grapevine_crdt::raw::{Entity, LazyOrMap, Timestamp};
 use serde_json::{Map as Object, Value};
 
-use super::{FieldValue, MapConflicts, tree::Tree};
-use crate::number::read_number;
+use super::{FieldValue, MapConflicts, tree::field_value};
 
 /// A map that exists.
 #[derive(Clone, Debug)]
@@ -73,23 +72,4 @@ impl<'a> Map<'a> {
     pub fn conflict_count(&self) -> usize {
         MapConflicts::from_view(self.state.whole(), self.now_ms).count()
     }
-}
-
-/// Returns the value of a field. That of a number includes its increments.
-pub(super) fn field_value(map: &OrMap<'_>, name: &str, now_ms: u64) -> Option<FieldValue> {
-    let field = map.get(name, now_ms)?;
-    if !Tree::is_single_value(map, name, now_ms)
-        && let Some(object) = Tree::new(map, name, now_ms).object()
-    {
-        return Some(FieldValue::Json(object));
-    }
-    let value = field
-        .bytes
-        .map_or(Some(FieldValue::from_number(0)), FieldValue::decode)?;
-    let number = (field.sum != 0)
-        .then(|| read_number(&value.clone().into_bytes()))
-        .flatten();
-    Some(number.map_or(value, |number| {
-        FieldValue::from_number(number.saturating_add(field.sum))
-    }))
 }

@@ -5,8 +5,6 @@ use grapevine_crdt::raw::{Entity, Field, FieldCell, FieldKey, LwwMap, Value};
 use grapevine_util::codec;
 use serde::Serialize;
 
-use super::entries::{combined, plain_value};
-
 pub(super) use grapevine_model::Attributes;
 
 /// The scalar fields, in the order in which they are shown.
@@ -65,26 +63,6 @@ pub(super) fn is_bookkeeping(attribute: &str) -> bool {
 /// Returns true if `entity` shows a contact.
 pub(super) fn is_contact(entity: &Entity) -> bool {
     entity.is_visible() && stored_field(entity, KIND).is_none()
-}
-
-/// Returns the attributes that `entity` shows.
-pub(super) fn visible(entity: &Entity) -> Attributes {
-    if entity.is_visible() {
-        last_values(entity)
-    } else {
-        Attributes::new()
-    }
-}
-
-/// Returns the attributes that `entity` shows, or showed before it was deleted.
-pub(super) fn last_values(entity: &Entity) -> Attributes {
-    let view = combined(entity);
-    let values = view.fields().filter_map(|(key, field)| {
-        let name = key.attribute()?;
-        let bytes = field.winner().bytes()?;
-        Some((name.to_owned(), plain_value(name, bytes).to_vec()))
-    });
-    values.collect()
 }
 
 /// Returns the field of the attribute `name`, also if it or the entity is deleted.

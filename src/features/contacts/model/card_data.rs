@@ -5,9 +5,10 @@ use grapevine_api::{CardData, CardProperty};
 use grapevine_crdt::raw::{Entity, FieldCell};
 
 use super::{
-    attributes::{self, CARD_NAME, CARD_UID, MERGED_PREFIX, visible_text},
+    attributes::{CARD_NAME, CARD_UID, MERGED_PREFIX, visible_text},
     cards::contact_of_card,
     edits::{WriteStamp, diff},
+    entries::visible,
     raw_property::{
         MAX_RAW_BYTES, MAX_RAW_PROPERTIES, MAX_RAW_PROPERTY_BYTES, RAW_PREFIX, RawProperty,
         is_within_limits,
@@ -48,7 +49,7 @@ pub fn replace(
     stamp: WriteStamp<'_>,
 ) -> Result<Vec<FieldCell>, InvalidField> {
     check(id, &data)?;
-    let mut target = attributes::visible(entity);
+    let mut target = visible(entity);
     target.retain(|name, _| !name.starts_with(RAW_PREFIX));
     if let Some(name) = data.name {
         target.entry(CARD_NAME.to_owned()).or_insert(name.into());

@@ -14,7 +14,7 @@ use super::{
     contact::{Contact, encode_time},
     draft::ContactDraft,
     element::{Element, Kind, arrange},
-    entries::{Entry, complete_write, editable, rewrite_removed_twins},
+    entries::{Entry, combined, complete_write, editable, rewrite_removed_twins},
     membership::Membership,
     name_parts::{NameParts, NamePartsExt as _},
     photo::view::photos,
@@ -150,7 +150,7 @@ pub(super) fn draft_attributes(
     }
     let has_elements = |kind| !draft.elements(kind).is_empty();
     for kind in Kind::ALL.into_iter().filter(|kind| has_elements(*kind)) {
-        let stored = Element::read_all(entity, kind);
+        let stored = Element::from_attributes(LwwMap::new(&combined(entity)).iter(), kind);
         let arranged = arrange(&stored, draft.elements(kind), kind, region);
         target.extend(arranged.into_iter().map(|element| element.encode(kind)));
     }

@@ -7,16 +7,12 @@
 
 use std::collections::BTreeSet;
 
-use grapevine_crdt::raw::{Entity, LwwMap};
 use grapevine_util::codec;
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value, json};
 
 use super::{
-    Region,
-    address_parts::AddressParts,
-    attributes::encode_value,
-    entries::{combined, without_provenance},
+    Region, address_parts::AddressParts, attributes::encode_value, entries::without_provenance,
     phone_parser::e164,
 };
 
@@ -146,11 +142,6 @@ impl From<Element> for ElementDraft {
 }
 
 impl Element {
-    /// The elements that `entity` shows, in order.
-    pub(super) fn read_all(entity: &Entity, kind: Kind) -> Vec<Self> {
-        Self::from_attributes(LwwMap::new(&combined(entity)).iter(), kind)
-    }
-
     /// The elements among `attributes`, in order.
     pub(super) fn from_attributes<'a>(
         attributes: impl Iterator<Item = (&'a str, &'a [u8])>,

@@ -14,11 +14,11 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value as Json;
 
 use super::{
-    attributes::{ADDED_PREFIX, AUTHORS, Attributes, NAME, is_bookkeeping, last_values, visible},
+    attributes::{ADDED_PREFIX, AUTHORS, Attributes, NAME, is_bookkeeping},
     authors::author_of,
     conflicts::{json_value, split_named},
     edits::{WriteStamp, delete, diff},
-    entries::{combined, plain_value},
+    entries::{combined, last_values, plain_value, visible},
     membership::Membership,
     merge::MergeRecord,
     photo::view::{self as photo, PHOTO},

@@ -22,8 +22,9 @@ use grapevine_crdt::raw::{Entity, FieldCell};
 use serde::{Deserialize, Serialize};
 
 use super::{
-    attributes::{self, Attributes},
+    attributes::Attributes,
     edits::{WriteStamp, diff},
+    entries::visible,
     photo::{
         image_type::image_type,
         view::{FIELD, PHOTO, PROPERTY, photos},
@@ -116,7 +117,7 @@ pub fn remove(entity: &Entity, stamp: WriteStamp<'_>) -> Option<Vec<FieldCell>> 
 
 /// Returns all shown attributes except photos.
 fn without(entity: &Entity) -> Attributes {
-    let mut all = attributes::visible(entity);
+    let mut all = visible(entity);
     for name in photos(entity) {
         all.remove(&name);
     }

@@ -7,9 +7,9 @@ use grapevine_crdt::raw::{Entity, FieldCell};
 use super::{
     attributes::{
         ADDED_PREFIX, AUTHORS, Attributes, GROUP_PREFIX, KIND, TOUCHED, is_bookkeeping, is_contact,
-        visible,
     },
     edits::{WriteStamp, diff},
+    entries::visible,
     membership::Membership,
     merge::{has_merged, merged_into, release_merged},
 };

@@ -19,11 +19,12 @@ use super::{
 };
 use crate::{
     attributes::{
-        AWAITED_PREFIX, Attributes, CARD_NAME, CARD_UID, FORMER_PREFIX, KIND, NAME, last_values,
-        stored_field, visible_text,
+        AWAITED_PREFIX, Attributes, CARD_NAME, CARD_UID, FORMER_PREFIX, KIND, NAME, stored_field,
+        visible_text,
     },
     draft::fit_group,
     edits::{ContactEdit, WriteStamp, diff},
+    entries::last_values,
     membership::ContactGroupName,
     raw_property::{MAX_RAW_PROPERTIES, RawProperty},
     uid::{id_of_uid, parse_uuid},

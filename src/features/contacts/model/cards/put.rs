@@ -18,11 +18,10 @@ use super::{
 use crate::{
     attributes::{
         Attributes, CARD_NAME, CARD_UID, GROUP_PREFIX, MERGED_PREFIX, NAME, is_bookkeeping,
-        last_values,
     },
     edits::{ContactEdit, WriteStamp, diff_view},
     element::Kind,
-    entries::{Entry, StaleRead, complete_write, editable},
+    entries::{Entry, StaleRead, complete_write, editable, last_values},
     name_parts::{NameParts, NamePartsExt as _},
     photo::view::is_photo,
     raw_property::RawProperty,

@@ -7,7 +7,7 @@
 //! whole. Entries with equal content that two people added under different ids are *twins*, and are
 //! shown as one.
 //!
-//! - `parts` splits a value, and `revision` merges two cells.
+//! - `parts` splits a value, `framing` stores it with its provenance, and `revision` merges two cells.
 //! - `entry` combines the cells of a field, and finds twins.
 //! - `view` returns an entity with one value for each entry. The rest of the crate reads that.
 //! - `write` completes the cells of an edit that was computed from such a view.
@@ -16,6 +16,7 @@
 //! alone show what they showed there, so they need no conversion.
 
 mod entry;
+mod framing;
 #[cfg(test)]
 mod laws;
 mod parts;
@@ -26,9 +27,9 @@ mod view;
 mod write;
 
 pub(crate) use entry::Entry;
+pub(crate) use framing::without_provenance;
 pub(crate) use parts::{is_entry, rebase};
-pub(crate) use revision::without_provenance;
 pub use view::with_visible_ids;
-pub(crate) use view::{combined, editable, plain_value};
+pub(crate) use view::{combined, editable, last_values, plain_value, visible};
 pub use write::trim_conflicts;
 pub(crate) use write::{StaleRead, complete_write, rewrite_removed_twins};

@@ -1,8 +1,5 @@
 //! A revision: the value of an entry in one cell, and which write last changed each of its parts.
 //!
-//! A cell stores the byte [`FORMAT`], the length of the value in two bytes, the value, and its
-//! [`Provenance`]. A cell of version 0.3.0 has only the value.
-//!
 //! The provenance has its own dots and causal context, and no times. So it stays true when a rejoin
 //! or a clock repair writes the cell again.
 
@@ -10,9 +7,10 @@ use grapevine_crdt::raw::{CausalContext, Cell, Dot};
 use grapevine_util::codec;
 use serde::{Deserialize, Serialize};
 
-use super::parts::{CONTENT, Parts};
-
-const FORMAT: u8 = 2;
+use super::{
+    framing::{join, split},
+    parts::{CONTENT, Parts},
+};
 
 /// Says whether the writer of a number or an address knew another entry with the same content.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -44,24 +42,6 @@ struct Provenance {
     writes: Vec<PartWrite>,
     /// The writes that the writer had seen.
     seen: CausalContext,
-}
-
-/// Splits the bytes of a cell into value and provenance.
-fn split(bytes: &[u8]) -> Option<(&[u8], &[u8])> {
-    let (length, rest) = bytes.strip_prefix(&[FORMAT])?.split_first_chunk()?;
-    rest.split_at_checked(u16::from_be_bytes(*length).into())
-}
-
-/// Returns the value in the cell of an entry.
-pub(crate) fn without_provenance(bytes: &[u8]) -> &[u8] {
-    split(bytes).map_or(bytes, |(value, _)| value)
-}
-
-fn join(value: &[u8], provenance: &Provenance) -> Option<Vec<u8>> {
-    let length = u16::try_from(value.len()).ok()?.to_be_bytes();
-    let mut bytes = [&[FORMAT][..], &length, value].concat();
-    codec::encode_into(provenance, &mut bytes).ok()?;
-    Some(bytes)
 }
 
 /// Returns the bytes of the cell that adds an entry with `value`.

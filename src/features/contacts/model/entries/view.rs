@@ -7,7 +7,7 @@ use grapevine_crdt::raw::{Cell, Entity, FieldCell, FieldKey, Value};
 use serde_json::Value as Json;
 
 use super::{Entry, is_entry, without_provenance};
-use crate::element::Kind;
+use crate::{attributes::Attributes, element::Kind};
 
 impl<'a> Entry<'a> {
     /// Returns the entries that consist of several cells. Most contacts have none, and for most of
@@ -41,6 +41,26 @@ fn may_have_combined(entity: &Entity) -> bool {
 /// Returns the view for reading. Use [`plain_value`] before you compare or copy its bytes.
 pub(crate) fn combined(entity: &Entity) -> Cow<'_, Entity> {
     editable(entity, &Entry::read_combined(entity))
+}
+
+/// Returns the attributes that `entity` shows.
+pub(crate) fn visible(entity: &Entity) -> Attributes {
+    if entity.is_visible() {
+        last_values(entity)
+    } else {
+        Attributes::new()
+    }
+}
+
+/// Returns the attributes that `entity` shows, or showed before it was deleted.
+pub(crate) fn last_values(entity: &Entity) -> Attributes {
+    let view = combined(entity);
+    let values = view.fields().filter_map(|(key, field)| {
+        let name = key.attribute()?;
+        let bytes = field.winner().bytes()?;
+        Some((name.to_owned(), plain_value(name, bytes).to_vec()))
+    });
+    values.collect()
 }
 
 /// Returns the value of any attribute without provenance.

@@ -1,0 +1,65 @@
+//! Uses the traces when a client sends edits again, or sends its next ones without a response.
+
+use std::collections::BTreeSet;
+
+use grapevine_crdt::raw::{CausalContext, Dot, Entity, FieldCell, FieldKey, OfflineWrite};
+use uuid::Version;
+
+use super::{
+    EditOutcome, OfflineEdit,
+    trace::{TRACE_PREFIX, dots, find, trace_name, traces},
+};
+use crate::register::marker;
+
+/// In an id of UUID version 8, so many hexadecimal digits name the client. The others rise with
+/// each of its edits.
+const CLIENT_DIGITS: usize = 20;
+
+impl OfflineEdit {
+    /// Returns the name of the attribute that records that the edit was applied.
+    #[must_use]
+    pub fn trace(&self) -> String {
+        trace_name(self.id)
+    }
+
+    /// Returns the writes that the client had observed although its version lacks them: those of
+    /// the same `request`, its other earlier edits, and the duplicates of all that it had observed.
+    pub(super) fn own_writes(&self, entity: &Entity, request: &BTreeSet<Dot>) -> BTreeSet<Dot> {
+        let ours = self.trace();
+        let client = &ours[..TRACE_PREFIX.len() + CLIENT_DIGITS];
+        let names_client = self.id.get_version() == Some(Version::Custom);
+        let is_earlier = |name: &str| names_client && name.starts_with(client) && name < &*ours;
+        let is_observed = |dot: Dot| self.version.covers(dot) || request.contains(&dot);
+        // A write of which only markers are left has nothing that an edit could replace.
+        let unobserved: BTreeSet<Dot> = entity
+            .cells()
+            .filter(|(_, cell)| !cell.is_marker() && !is_observed(cell.dot))
+            .map(|(_, cell)| cell.dot)
+            .collect();
+        traces(entity)
+            .filter(|(name, trace)| is_earlier(name) || dots(trace).any(is_observed))
+            .flat_map(|(_, trace)| dots(trace))
+            .filter(|dot| unobserved.contains(dot))
+            .chain(request.iter().copied())
+            .collect()
+    }
+}
+
+/// Applies an edit that leaves a trace. Writes nothing if the trace exists already.
+pub fn traced(
+    offline: &OfflineWrite<'_>,
+    trace: FieldKey,
+    dot: Dot,
+    decide: impl FnOnce() -> (Vec<FieldCell>, EditOutcome),
+) -> (Vec<FieldCell>, EditOutcome) {
+    let name = trace.attribute().unwrap_or_default();
+    if find(offline.entity, name).is_some() {
+        return (Vec::new(), EditOutcome::AlreadyThere);
+    }
+    let (mut cells, outcome) = decide();
+    // An edit that changes nothing now could undo the client's next edit when it comes again.
+    if !cells.is_empty() || outcome == EditOutcome::AlreadyThere {
+        cells.push(marker(trace, dot, CausalContext::default()));
+    }
+    (cells, outcome)
+}
