@@ -22,7 +22,7 @@ fn each_invariant_names_tests_that_exist() {
             let tests = &quoted[1..];
             let code = fs::read_to_string(root.join(file)).unwrap_or_default();
             for test in tests {
-                let exists = code.contains(&format!("fn {test}()"));
+                let exists = code.contains(&format!("fn {test}("));
                 assert!(exists, "invariant {number}: {file} has no test {test}");
             }
         }

@@ -84,7 +84,8 @@ test("a patch keeps the other fields, whatever is given as the value that was re
   const copy = await open({ collections: ["maps"], prefix: key });
   await copy.sync();
   const { fields, version } = await copy.get("maps", key);
-  for (const read of [fields, { version }]) await copy.edit({ collection: "maps", key, op: "patch", patch: { checks: { oil: 1 } } }, read);
+  for (const read of [fields, { version }])
+    await copy.edit({ collection: "maps", key, op: "patch", patch: { checks: { oil: 1 } } }, read);
   await copy.sync();
   assert.deepEqual((await copy.get("maps", key)).fields, { title: "Van", checks: { horn: true, oil: 1 } });
 });

@@ -14,21 +14,25 @@ impl<'a> OrMap<'a> {
     /// Returns true if the map has a visible field.
     #[must_use]
     pub fn exists(&self, now_ms: u64) -> bool {
-        self.is_created(now_ms) && self.fields_deadline() > Some(Deadline::At(now_ms))
+        self.is_created(now_ms)
+            && self
+                .field_deadlines()
+                .any(|deadline| deadline > Deadline::At(now_ms))
     }
 
     /// Returns false if all edits of the map are hidden.
     #[must_use]
     pub fn is_created(&self, now_ms: u64) -> bool {
-        self.creation_deadline() > Some(Deadline::At(now_ms))
+        self.creation_deadlines()
+            .any(|deadline| deadline > Deadline::At(now_ms))
             || self
                 .slots
                 .iter()
                 .any(|stored| stored.creates_map && stored.slot.sum(now_ms).is_some())
     }
 
-    /// Returns the latest deadline of the creations, and of the values that create the map.
-    pub(super) fn creation_deadline(&self) -> Option<Deadline> {
+    /// Returns the deadlines of the creations, and of the values that create the map.
+    pub(super) fn creation_deadlines(&self) -> impl Iterator<Item = Deadline> {
         let values = self.entries.iter().filter(|entry| entry.creates_map);
         let omitted = self
             .omitted
@@ -38,11 +42,10 @@ impl<'a> OrMap<'a> {
             .chain(&self.creations)
             .map(Entry::deadline)
             .chain(omitted.map(|omitted| omitted.generation.deadline))
-            .max()
     }
 
-    /// Returns the latest deadline of the values and increments at the top.
-    pub(super) fn fields_deadline(&self) -> Option<Deadline> {
+    /// Returns the deadlines of the values and increments at the top.
+    pub(super) fn field_deadlines(&self) -> impl Iterator<Item = Deadline> {
         self.entries
             .iter()
             .filter(|entry| entry.members.is_empty() && !entry.is_masked)
@@ -53,7 +56,6 @@ impl<'a> OrMap<'a> {
                     .iter()
                     .map(|omitted| omitted.generation.deadline),
             )
-            .max()
     }
 
     /// Returns true if the map has a creation. Then no value has to stay for it.

@@ -54,7 +54,10 @@ impl MapSummary {
         Self {
             cost: entity.field_count() - sums.map(|chunk| chunk.fields().len() - 1).sum::<usize>(),
             latest: map.generations().max(),
-            exists_until: map.creation_deadline().min(map.fields_deadline()),
+            exists_until: map
+                .creation_deadlines()
+                .max()
+                .min(map.field_deadlines().max()),
             clean_up_times: map.clean_up_times(),
         }
     }

@@ -379,14 +379,29 @@ impl<'a> OrMap<'a> {
 
     /// Returns the entries at `path` and below it.
     pub(super) fn entries_below(&self, path: &Path<'_>) -> &[Entry<'a>] {
-        let rest = &self.entries[self.entries.partition_point(|entry| entry.path() < *path)..];
+        let rest = self.entries_from(path);
         &rest[..rest.partition_point(|entry| entry.path().starts_with(path))]
     }
 
     /// Returns the entries at `path`, the latest first.
     pub(super) fn entries_at(&self, path: &Path<'_>) -> &[Entry<'a>] {
-        let below = self.entries_below(path);
-        &below[..below.partition_point(|entry| entry.members == path.members)]
+        let rest = self.entries_from(path);
+        let is_at_path =
+            |entry: &&Entry<'_>| entry.name == path.field && entry.members == path.members;
+        &rest[..rest.iter().take_while(is_at_path).count()]
+    }
+
+    fn entries_from(&self, path: &Path<'_>) -> &[Entry<'a>] {
+        let start = (path.field, &*path.members);
+        &self.entries[self
+            .entries
+            .partition_point(|entry| (entry.name, entry.members) < start)..]
+    }
+
+    /// Returns true if each value is a whole field, in which no patch has changed a member.
+    #[must_use]
+    pub fn is_flat(&self) -> bool {
+        self.entity.fields.totals().nested == 0 && self.masks.is_empty()
     }
 
     /// Returns the slot of `owner` in the field `name`.

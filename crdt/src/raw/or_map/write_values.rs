@@ -102,7 +102,7 @@ impl<'a> OrMapWrite<'a> {
                 .slots
                 .iter()
                 .any(|stored| stored.creates_map && !stored.slot.runs.is_empty())
-            && self.map.creation_deadline().is_none()
+            && self.map.creation_deadlines().next().is_none()
         {
             self.create_map();
         }
@@ -117,6 +117,9 @@ impl<'a> OrMapWrite<'a> {
             self.cancel_increments(Some(path.field));
         } else if self.cancellation.is_some() {
             self.cancelled_paths.insert(Some(path.to_string()));
+        }
+        if self.map.is_flat() {
+            return;
         }
         let entries = self.map.entries_below(path);
         let at_path = entries.partition_point(|entry| entry.members == path.members);

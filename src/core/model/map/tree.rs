@@ -249,7 +249,8 @@ impl<'a> StoredValue<'a> {
 /// Returns the value of a field. That of a number includes its increments.
 pub(super) fn field_value(map: &OrMap<'_>, name: &str, now_ms: u64) -> Option<FieldValue> {
     let field = map.get(name, now_ms)?;
-    if !Tree::is_single_value(map, name, now_ms)
+    if !map.is_flat()
+        && !Tree::is_single_value(map, name, now_ms)
         && let Some(object) = Tree::new(map, name, now_ms).object()
     {
         return Some(FieldValue::Json(object));
