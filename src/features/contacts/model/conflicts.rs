@@ -7,7 +7,7 @@
 //! a later edit is no conflict either: each node garbage-collects its tombstone at another time,
 //! and all nodes must list the same.
 //!
-//! Edits of different parts of an [entry](super::entries) are no conflict.
+//! Edits of different parts of an entry are no conflict.
 //!
 //! Resolving a conflict is an edit of the field that has seen all of its cells. So it resolves all
 //! conflicts of the field, on every node.
