@@ -443,7 +443,7 @@ export class Topics {
       if (known.has(message.id)) return;
       setBounded(known, message.id, true);
       since = message.at;
-      deliver(message);
+      return deliver(message);
     };
     return new Subscription(
       this.#client,

@@ -28,14 +28,27 @@ export class Subscription {
     this.#path = path;
     this.#options = options;
     this.#run(initialQuery, deliver).catch((error) => {
-      if (!this.#closing.signal.aborted)
-        options.onError ? options.onError(error) : console.error(error);
+      if (!this.#closing.signal.aborted) this.#report(error);
     });
   }
 
   /** Ends the subscription. */
   close() {
     this.#closing.abort();
+  }
+
+  /** @param {any} error */
+  #report(error) {
+    (this.#options.onError ?? console.error)(error);
+  }
+
+  /** Calls the application. Its error is no reason to connect again. @param {() => unknown} callback */
+  async #notify(callback) {
+    try {
+      await callback();
+    } catch (error) {
+      this.#report(error);
+    }
   }
 
   /**
@@ -47,7 +60,7 @@ export class Subscription {
     /** @type {boolean | undefined} */
     let isConnected;
     const setConnected = (/** @type {boolean} */ now) => {
-      if (isConnected !== now) onState(now);
+      if (isConnected !== now) this.#notify(() => onState(now));
       isConnected = now;
     };
     let position = "";
@@ -69,14 +82,14 @@ export class Subscription {
         for await (const event of events(response, signal)) {
           backoffMs = MIN_BACKOFF_MS;
           if (event.name === "overflow") break;
-          if (event.data) deliver(readJson(event.data));
+          if (event.data) this.#notify(() => deliver(readJson(event.data)));
           position = event.id ?? position;
         }
       } catch (error) {
         const { kind = "", isTemporary = true } = error instanceof GrapevineError ? error : {};
         if (position && onGap && ["gone", "behind"].includes(kind)) {
           position = "";
-          onGap();
+          this.#notify(onGap);
         } else if (!isTemporary) throw error;
       } finally {
         globalThis.document?.removeEventListener("visibilitychange", hide);

@@ -59,6 +59,29 @@ test("a subscription goes on when its node is killed", async () => {
   });
 });
 
+test("a callback that throws is reported, and gets each change once", async () => {
+  await withNodes(1, async (cluster) => {
+    const grapevine = new Grapevine({ nodes: cluster.nodes[0].url });
+    /** @type {string[]} */
+    const errors = [];
+    const fail = (/** @type {string} */ message) => {
+      throw new Error(message);
+    };
+    const subscription = grapevine.watch({}, ({ key }) => (key === "b" ? Promise.reject(new Error(key)) : fail(key)), {
+      onState: (isConnected) => isConnected && fail("connected"),
+      onError: ({ message }) => errors.push(message),
+    });
+    try {
+      await until(() => errors.length, "the subscription is connected");
+      for (const key of "abc") await grapevine.kv.put(key, "");
+      await until(() => errors.length >= 4, "all changes arrive");
+      assert.deepEqual(errors.sort(), ["a", "b", "c", "connected"]);
+    } finally {
+      subscription.close();
+    }
+  });
+});
+
 test("a subscription without the right to read ends with an error", async () => {
   await withNodes(1, async (cluster) => {
     const grapevine = new Grapevine({ nodes: cluster.nodes[0].url });
