@@ -95,7 +95,7 @@ async function storePage({ entities, meta }, { collection, prefix, maxEntities }
   if (isComplete && !progress.isComplete)
     for (const row of await resultOf(entities.getAll(range)))
       if ((row.round ?? 0) < firstRound) entities.delete([collection, row.key]);
-  if ((await resultOf(entities.count(range))) <= maxEntities) {
+  if (maxEntities === Infinity || (await resultOf(entities.count(range))) <= maxEntities) {
     meta.put({ since: page.token, round: firstRound, isComplete }, [collection, prefix]);
     return true;
   }

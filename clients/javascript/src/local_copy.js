@@ -20,8 +20,6 @@ import { sleep, throttle } from "./util.js";
 /** @import { Grapevine } from "./grapevine.js" */
 /** @import { Change, CopyState, Edit, Outcome, PendingEdit, StoredEntity } from "./types.js" */
 
-/** Maximum number of entities of a copy, unless its options say otherwise. */
-const MAX_ENTITIES = 20_000;
 /** Maximum number of edits that wait or were not applied. None is dropped: new ones are refused. */
 const MAX_UNSENT_EDITS = 100_000;
 /** The longest pause before the copy tries again. */
@@ -58,6 +56,8 @@ export class LocalCopy extends EventTarget {
    */
   #queued;
   #isDue = false;
+  /** @type {Promise<boolean> | undefined} */
+  #persistence;
   /** @type {() => void} */
   #wake = () => {};
   /** @type {CopyState} */
@@ -68,12 +68,13 @@ export class LocalCopy extends EventTarget {
    * @param {Grapevine} client
    * @param {{ name?: string, collections?: string[], prefix?: string, maxEntities?: number,
    *   downloadAfter?: Promise<unknown> }} [options] `prefix` limits the copy to keys that begin with
-   *   it, and `maxEntities` is the limit of each collection. Downloads wait for `downloadAfter`.
+   *   it, and a collection with more than `maxEntities` is not copied. Downloads
+   *   wait for `downloadAfter`.
    */
   static async open(client, options = {}) {
     const { name = "grapevine", collections = ["contacts", "counters", "kv", "maps", "sets"] } =
       options;
-    const { prefix = "", maxEntities = MAX_ENTITIES, downloadAfter } = options;
+    const { prefix = "", maxEntities = Infinity, downloadAfter } = options;
     const settings = { name, collections, prefix, maxEntities, downloadAfter };
     const copy = new LocalCopy(client, await openDatabase(name), settings);
     await copy.#count();
@@ -238,6 +239,8 @@ export class LocalCopy extends EventTarget {
     if (isDraft) outcomes.add({ edit, status: "draft" });
     else edits.put({ ...edit, ...(await joinedCount(edits, edit)) });
     await committed(edits);
+    // Only this device has the edit, so the browser should not evict the copy.
+    this.#persistence ??= globalThis.navigator?.storage?.persist?.().catch(() => false);
     await this.#changed();
     this.sync().catch(() => {});
     return edit.id;
@@ -369,7 +372,11 @@ export class LocalCopy extends EventTarget {
     } catch (error) {
       if (signal.aborted) return;
       const hasResponse = error instanceof GrapevineError && error.kind !== "unreachable";
-      this.#set({ isOnline: hasResponse, error: /** @type {GrapevineError} */ (error) });
+      const isDiskFull = error instanceof DOMException && error.name === "QuotaExceededError";
+      this.#set({
+        isOnline: isDiskFull ? this.state.isOnline : hasResponse,
+        error: /** @type {GrapevineError} */ (error),
+      });
       throw error;
     }
   }
@@ -402,16 +409,28 @@ export class LocalCopy extends EventTarget {
       this.#collections.length === 1
         ? { collection: this.#collections[0], prefix: this.#prefix }
         : {};
-    const changes = this.#client.watch(filter, (change) => isOurs(change) && soon(), {
-      onState: soon,
-      onGap: soon,
-      onError: () => {},
-    });
+    /** @type {string | undefined} The access token with which the stream of changes has ended. */
+    let refusedToken;
+    const watch = () => {
+      const { token } = this.#client;
+      refusedToken = undefined;
+      return this.#client.watch(filter, (change) => isOurs(change) && soon(), {
+        onState: soon,
+        onGap: soon,
+        onError: () => {
+          refusedToken = token;
+          soon();
+        },
+      });
+    };
+    let changes = watch();
     signal.addEventListener("abort", () => changes.close());
     for (let backoffMs = 1_000; !signal.aborted; ) {
+      if (refusedToken !== undefined && refusedToken !== this.#client.token) changes = watch();
       this.#isDue = false;
+      // Without a stream, the copy polls. Then `state` has the error, if it concerns the data too.
       const failed = await this.sync().then(
-        () => false,
+        () => refusedToken !== undefined,
         () => true,
       );
       if (signal.aborted) return;

@@ -215,7 +215,8 @@
  * @property {(isConnected: boolean) => void} [onState] Called when the connection to a node begins
  *   or ends, and if the first one fails.
  * @property {(error: GrapevineError) => void} [onError] Called with the error that ends the
- *   subscription, such as a missing right.
+ *   subscription, such as a missing right. It also gets what your callbacks throw; the subscription
+ *   then goes on.
  * @property {() => void} [onGap] If no reachable node can continue from the position, the
  *   subscription calls this and begins again, so events may be missing. Without this option,
  *   `watch` waits for such a node, or ends with the error `gone`.
@@ -261,7 +262,8 @@
  * @property {number} unread The number of outcomes that nobody has read.
  * @property {number} failed How many of these have an edit that was not applied.
  * @property {string} [syncedAt] When the copy last got all changes.
- * @property {GrapevineError} [error] Why the copy could not synchronize.
+ * @property {GrapevineError} [error] Why the copy could not synchronize. For a full disk, it is
+ *   the browser's `QuotaExceededError`.
  */
 
 export {};

@@ -59,9 +59,14 @@ function emitChange() {
   changes.dispatchEvent(new Event("change"));
 }
 
+/** The page reads a larger collection from the node, instead of copying it. */
+const MAX_COPIED = 20_000;
+
 /** Opens the copy. @param {Promise<unknown>} downloadAfter */
 export async function open(downloadAfter) {
-  copy = await LocalCopy.open(grapevine, { name: scoped("grapevine"), downloadAfter }).catch(() => undefined);
+  copy = await LocalCopy.open(grapevine, { name: scoped("grapevine"), maxEntities: MAX_COPIED, downloadAfter }).catch(
+    () => undefined,
+  );
   let wasOnline = copy?.state.isOnline;
   copy?.addEventListener("change", emitChange);
   copy?.addEventListener("state", () => {
