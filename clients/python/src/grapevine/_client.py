@@ -4,6 +4,7 @@ import os
 import socket
 import ssl
 from contextlib import AbstractContextManager
+from functools import partial
 from typing import Any
 
 import httpx
@@ -33,13 +34,16 @@ class Client(AbstractContextManager["Client"]):
         if not nodes:
             raise ValueError('name at least one node, such as Client("localhost:7801")')
         urls = [(node if "://" in node else f"http://{node}").rstrip("/") for node in nodes]
-        verify = ssl.create_default_context(cafile=ca)
-        # With a limit, open feeds could block the renewal of a lease.
-        limits = httpx.Limits(max_connections=None)
-        http = httpx.Client(timeout=timeout, verify=verify, limits=limits, trust_env=False)
-        if token:
-            http.headers["Authorization"] = f"Bearer {token.strip()}"
-        self._transport = Transport(http, urls, write_concern)
+        new_http = partial(
+            httpx.Client,
+            headers={"Authorization": f"Bearer {token.strip()}"} if token else None,
+            timeout=timeout,
+            verify=ssl.create_default_context(cafile=ca),
+            # With a limit, slow requests could block the renewal of a lease.
+            limits=httpx.Limits(max_connections=None),
+            trust_env=False,
+        )
+        self._transport = Transport(new_http, urls, write_concern)
         self.contacts = Contacts(self._transport)
         self.counters = Counters(self._transport)
         self.kv = KeyValues(self._transport)

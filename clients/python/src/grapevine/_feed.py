@@ -1,9 +1,11 @@
 """Server-sent events that continue on another node."""
 
 import json
+import os
 import time
 from collections.abc import Iterator
 from contextlib import AbstractContextManager, closing, suppress
+from dataclasses import replace
 
 import httpx
 
@@ -19,7 +21,9 @@ class Feed(Iterator[Json], AbstractContextManager["Feed"]):
     """Events, for one thread. To continue later, store `position` and pass it as `since`."""
 
     def __init__(self, transport: Transport, url: str, **params: str | None) -> None:
-        self._transport, self._url, self._params = transport, url, params
+        # Dropping a stream locks its pool. After a fork, a shared pool could be locked for ever.
+        self._transport = replace(transport, http_by_pid={})
+        self._url, self._params = url, params
         self.position = params.get("since")
         self._is_closed = False
         self._connect()
@@ -31,6 +35,8 @@ class Feed(Iterator[Json], AbstractContextManager["Feed"]):
 
     def __next__(self) -> Json:
         while not self._is_closed:
+            if self._pid != os.getpid():
+                self._connect()
             for event in self._events:
                 self.position = event.get("id", self.position)
                 if event.get("data") and event.get("event") != "overflow":
@@ -41,13 +47,13 @@ class Feed(Iterator[Json], AbstractContextManager["Feed"]):
 
     def close(self) -> None:
         self._is_closed = True
-        self._response.close()
+        self._transport.http.close()
 
     def __exit__(self, *_: object) -> None:
         self.close()
 
     def _connect(self) -> None:
-        self._response = self._transport.send(
+        response = self._transport.send(
             "GET",
             self._url,
             stream=True,
@@ -55,7 +61,8 @@ class Feed(Iterator[Json], AbstractContextManager["Feed"]):
             headers={"Accept": "text/event-stream, application/problem+json"},
             timeout=httpx.Timeout(self._transport.http.timeout.connect, read=_IDLE_TIMEOUT_S),
         )
-        self._events = _parse(self._response)
+        self._events = _parse(response)
+        self._pid = os.getpid()
 
 
 def _parse(response: httpx.Response) -> Iterator[dict[str, str]]:

@@ -1,5 +1,6 @@
 """Leases. The local clock decides when one is lost, so no response is needed for that."""
 
+import os
 import time
 from collections.abc import Iterator
 from contextlib import contextmanager, suppress
@@ -23,6 +24,7 @@ class Lease:
     def __init__(self, transport: Transport, name: str, token: int, ttl: int) -> None:
         self.name, self.token, self.ttl = name, token, ttl
         self._transport = transport
+        self._pid = os.getpid()
         self._ended, self._lock = Event(), Lock()
         # Other threads must observe the writes of the last holder too.
         sessions = ThreadSessions(transport.sessions.current.token)
@@ -37,6 +39,9 @@ class Lease:
     @property
     def lost(self) -> bool:
         """True, for good, once a renewal is refused or none succeeded for two thirds of `ttl`."""
+        # After a fork, only the parent holds the lease.
+        if self._pid != os.getpid():
+            return True
         if time.monotonic() >= self._deadline():
             self._ended.set()
         return self._ended.is_set()
@@ -81,6 +86,15 @@ class Lease:
             if not error.is_retryable:
                 self._ended.set()
 
+    def _release(self) -> None:
+        if self._pid != os.getpid():
+            return
+        self._ended.set()
+        url = path("leases", self.name, "release")
+        # If the release fails, the lease expires.
+        with suppress(GrapevineError):
+            self._transport.send("POST", url, json={"token": self.token})
+
 
 def _acquire(transport: Transport, name: str, holder: str, ttl: int, wait: bool) -> Lease:
     url, key = path("leases", name, "acquire"), str(uuid4())
@@ -105,7 +119,4 @@ def hold(transport: Transport, name: str, holder: str, ttl: int, wait: bool) -> 
         yield lease
         lease.check()
     finally:
-        lease._ended.set()
-        # If the release fails, the lease expires.
-        with suppress(GrapevineError):
-            transport.send("POST", path("leases", name, "release"), json={"token": lease.token})
+        lease._release()

@@ -1,5 +1,6 @@
 """Sends requests: failover, retries and session tokens."""
 
+import os
 import threading
 import time
 from collections.abc import Callable, Iterator
@@ -42,12 +43,19 @@ class ThreadSessions(threading.local):
 
 @dataclass
 class Transport:
-    http: httpx.Client
+    new_http: Callable[[], httpx.Client]
     nodes: list[str]
     write_concern: int | str | None = None
     preferred: int = 0
     sessions: ThreadSessions = field(default_factory=ThreadSessions)
     write_headers: Callable[[], dict[str, str]] = dict
+    http_by_pid: dict[int, httpx.Client] = field(default_factory=dict)
+
+    @property
+    def http(self) -> httpx.Client:
+        """The connections of this process. A child must not use its parent's sockets or locks."""
+        pid = os.getpid()
+        return self.http_by_pid.get(pid) or self.http_by_pid.setdefault(pid, self.new_http())
 
     def send(
         self, method: str, url: str, *, repeatable: bool = True, **options: Any
