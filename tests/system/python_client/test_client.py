@@ -8,7 +8,7 @@ from concurrent.futures import ThreadPoolExecutor
 import httpx
 import pytest
 
-from grapevine import Client, GrapevineError, LeaseLost
+from grapevine import BatchError, Client, GrapevineError, LeaseLost
 from support.tools import ROOT
 
 pytestmark = pytest.mark.timeout(120, func_only=True)
@@ -78,6 +78,63 @@ def test_a_list_has_all_pages(client):
     members = {str(number) for number in range(120)}
     client.sets.add("many", *members)
     assert set(client.sets.members("many")) == members
+
+
+@pytest.mark.parametrize(
+    ("name", "write"),
+    [
+        ("counters", {"op": "increment"}),
+        ("kv", {"op": "put", "text": "a"}),
+        ("maps", {"op": "put", "fields": {"a": 1}}),
+        ("sets", {"op": "put", "members": ["a"]}),
+        ("topics", {"op": "post", "message": {"author": "ada", "body": "a"}}),
+    ],
+)
+def test_each_collection_lists_what_a_batch_wrote(client, name, write):
+    keys = [f"page-{number:03}" for number in range(120)]
+    results = client.batch({"collection": name, "key": key, **write} for key in [*keys, "pages"])
+    assert len(results) == 121
+    assert list(getattr(client, name).keys("page-")) == keys
+
+
+def test_a_failed_write_of_a_batch_raises_and_the_others_happen(client):
+    put = {"collection": "kv", "op": "put", "text": "a", "if_none_match": "*"}
+    with pytest.raises(BatchError, match=r"writes\[1\]") as failure:
+        client.batch({**put, "key": key} for key in ["new/1", "new/1", "new/2"])
+    assert failure.value.results[1]["status"] == 412
+    assert [item["text"] for item in client.kv.list("new/", values=True)] == ["a", "a"]
+    assert client.batch([]) == []
+
+
+def test_a_batch_is_repeated_only_if_that_is_safe(client, nodes, proxy):
+    proxy.mode = "drop"
+    count = {"collection": "counters", "op": "increment", "key": "batch"}
+    put = {"collection": "kv", "op": "put", "key": "batch", "text": "a"}
+    add = {"collection": "sets", "op": "patch", "key": "batch", "patch": {"add": ["a"]}}
+    for writes in [[count], [put, add]]:
+        Client(proxy.url, nodes[0]).batch(writes)
+    for write in [count, put | {"if_match": "*"}, add | {"patch": {"remove": ["a"]}}]:
+        with fails("unreachable", may_have_happened=True):
+            Client(proxy.url, nodes[0]).batch([put, write])
+    assert client.counters.get("batch") == 2
+
+
+def test_conflicts_are_listed_chosen_and_dismissed(client, nodes, dev, control):
+    client.maps.put("note/deleted", {"text": "old"})
+    dev.converge()
+    control("cut", "node-3")
+    for writer, text in [(client, "first"), (Client(nodes[2]), "second")]:
+        for key in ["note/both", "note/deleted", "other"]:
+            writer.maps.patch(key, {"text": text})
+    client.maps.delete("note/deleted")
+    dev.control("heal", "node-3")
+    dev.converge()
+    both, deleted = client.maps.conflicts(prefix="note/")
+    assert list(client.maps.conflicts("note/both")) == [both]
+    client.maps.choose(both["key"], both["id"])
+    client.maps.dismiss(deleted["key"], deleted["id"])
+    assert [item["fields"] for item in client.maps.list("note/")] == [{"text": "first"}]
+    assert [conflict["key"] for conflict in client.maps.conflicts()] == ["other"]
 
 
 def test_a_write_whose_response_is_lost_takes_effect_once(client, nodes, proxy):

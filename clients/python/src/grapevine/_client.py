@@ -3,16 +3,19 @@
 import os
 import socket
 import ssl
+from collections.abc import Iterable
 from contextlib import AbstractContextManager
 from functools import partial
 from typing import Any
 
 import httpx
 
+from ._batch import Write, accepts_idempotency_key, is_idempotent
 from ._collections import Contacts, Counters, KeyValues, Maps, Sets, Topics
+from ._error import GrapevineError, check_batch
 from ._feed import Feed
 from ._lease import Lease, hold
-from ._transport import Transport
+from ._transport import Json, Transport
 
 
 class Client(AbstractContextManager["Client"]):
@@ -59,6 +62,27 @@ class Client(AbstractContextManager["Client"]):
     @session.setter
     def session(self, token: str | None) -> None:
         self._transport.sessions.current.token = token
+
+    def batch(self, writes: Iterable[Write]) -> list[Json]:
+        """Sends up to 1,000 writes in one request, and returns their results in the same order.
+
+        It is not a transaction: if a write fails, the others happen, and it raises `BatchError`.
+        """
+        writes = list(writes)
+        if not writes:
+            return []
+        body = {"writes": writes}
+        if all(map(accepts_idempotency_key, writes)):
+            try:
+                response = self._transport.post_once("/v1/batch", json=body)
+                return check_batch(response["results"])
+            except GrapevineError as error:
+                # The key has a partition of its own, whose loss must not stop the writes.
+                if error.kind != "no-replica" or error.may_have_happened:
+                    raise
+        repeatable = all(map(is_idempotent, writes))
+        response = self._transport.json("POST", "/v1/batch", json=body, repeatable=repeatable)
+        return check_batch(response["results"])
 
     def watch(
         self, collection: str | None = None, *, prefix: str | None = None, since: str | None = None

@@ -25,6 +25,15 @@ class Collection:
         self._transport = transport
 
 
+class ListMixin(Collection):
+    def list(self, prefix: str | None = None) -> Iterator[Json]:
+        """Lists the items whose keys begin with `prefix`. Fetches each page when it is needed."""
+        return self._transport.items(path(self._name), prefix=prefix)
+
+    def keys(self, prefix: str | None = None) -> Iterator[str]:
+        return (item["key"] for item in self.list(prefix))
+
+
 class ExpiryMixin(Collection):
     def expire(self, key: str, ttl: int | str) -> None:
         """Changes only the lifetime. Fails with the kind `not-found` if the item is missing."""
@@ -32,10 +41,10 @@ class ExpiryMixin(Collection):
 
 
 class ConflictsMixin(Collection):
-    def conflicts(self, key: str | None = None) -> Iterator[Json]:
-        """Lists the conflicts of one item, or of the whole collection."""
+    def conflicts(self, key: str | None = None, *, prefix: str | None = None) -> Iterator[Json]:
+        """Lists the conflicts of one item, or else of all whose keys begin with `prefix`."""
         if key is None:
-            return self._transport.items(path("conflicts"), collection=self._name)
+            return self._transport.items(path("conflicts"), collection=self._name, prefix=prefix)
         return self._transport.items(path(self._name, key, "conflicts"))
 
     def choose(self, key: str, conflict_id: str) -> Json:
@@ -74,7 +83,7 @@ class Contacts(ConflictsMixin):
         return self._transport.items(path("contacts"), q=search, group=group)
 
 
-class Counters(ExpiryMixin):
+class Counters(ListMixin, ExpiryMixin):
     _name = "counters"
 
     def get(self, name: str) -> int:
@@ -97,7 +106,7 @@ class Counters(ExpiryMixin):
         self._transport.send("DELETE", path("counters", name), repeatable=False)
 
 
-class KeyValues(ExpiryMixin):
+class KeyValues(ListMixin, ExpiryMixin):
     _name = "kv"
 
     def get(self, key: str) -> bytes | None:
@@ -115,11 +124,12 @@ class KeyValues(ExpiryMixin):
     def delete(self, key: str) -> None:
         self._transport.send("DELETE", path("kv", key))
 
-    def keys(self, prefix: str | None = None) -> Iterator[str]:
-        return (item["key"] for item in self._transport.items(path("kv"), prefix=prefix))
+    def list(self, prefix: str | None = None, *, values: bool = False) -> Iterator[Json]:
+        """With `values`, each item has its value in `text` or `base64`."""
+        return self._transport.items(path("kv"), prefix=prefix, values="true" if values else None)
 
 
-class Maps(ExpiryMixin, ConflictsMixin):
+class Maps(ListMixin, ExpiryMixin, ConflictsMixin):
     _name = "maps"
 
     def get(self, key: str) -> Json | None:
@@ -137,7 +147,7 @@ class Maps(ExpiryMixin, ConflictsMixin):
         self._transport.send("DELETE", path("maps", key))
 
 
-class Sets(ExpiryMixin):
+class Sets(ListMixin, ExpiryMixin):
     _name = "sets"
 
     def add(self, key: str, *members: str, **lifetime: Unpack[Lifetime]) -> None:
@@ -166,7 +176,9 @@ class Sets(ExpiryMixin):
         return self._transport.items(path("sets", key, "members"))
 
 
-class Topics(Collection):
+class Topics(ListMixin):
+    _name = "topics"
+
     def post(self, topic: str, *, author: str, body: str) -> Json:
         message = {"author": author, "body": body}
         return self._transport.post_once(path("topics", topic, "messages"), json=message)

@@ -1,5 +1,7 @@
 """The errors of the client."""
 
+from typing import Any
+
 import httpx
 
 _NOTHING_WRITTEN = {"behind", "clock-off", "damaged", "no-replica", "overloaded"}
@@ -17,8 +19,23 @@ class GrapevineError(Exception):
         self.may_have_happened = status >= 500 and kind not in _NOTHING_WRITTEN
 
 
+class BatchError(GrapevineError):
+    """Some writes of a batch failed, and the others happened. `results` has one for each write."""
+
+    results: list[dict[str, Any]]
+
+
 class LeaseLost(Exception):
     """The holder must stop its work, because another one may get the lease."""
+
+
+def check_batch(results: list[dict[str, Any]]) -> list[dict[str, Any]]:
+    for index, result in enumerate(results):
+        if problem := result.get("problem"):
+            error = BatchError(f"writes[{index}] failed: {problem.get('detail')}", "batch")
+            error.results, error.may_have_happened = results, True
+            raise error
+    return results
 
 
 def from_response(response: httpx.Response) -> GrapevineError:
