@@ -21,11 +21,11 @@ def fails(kind, may_have_happened=False):
     )
 
 
-def test_the_example_of_the_readme_runs(nodes, capsys):
+def test_the_examples_of_the_readme_run(nodes, capsys):
     readme = (ROOT / "clients/python/README.md").read_text()
-    code = re.search(r"```python\n(.*?)```", readme, re.S)[1]
-    exec(re.sub(r"localhost:780(\d)", lambda port: nodes[int(port[1]) - 1], code))
-    assert capsys.readouterr().out == "greeting b'hello'\n"
+    for code in re.findall(r"```python\n(.*?)```", readme, re.S):
+        exec(re.sub(r"localhost:780(\d)", lambda port: nodes[int(port[1]) - 1], code), {})
+    assert capsys.readouterr().out == "greeting b'hello'\njobs/1\n{'state': 'done'}\n"
 
 
 @pytest.mark.parametrize("key", ["a//b %2F?é#", "a/../b", "a.b"])

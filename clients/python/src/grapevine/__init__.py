@@ -1,9 +1,23 @@
-"""Client for Grapevine, a replicated store. Begin with `Client`."""
+"""Client for Grapevine, a replicated store. Begin with `Client` or `AsyncClient`."""
 
+from ._async.client import AsyncClient
+from ._async.feed import AsyncFeed
+from ._async.lease import AsyncLease
 from ._batch import Write
-from ._client import Client
 from ._error import BatchError, GrapevineError, LeaseLost
-from ._feed import Feed
-from ._lease import Lease
+from ._sync.client import Client
+from ._sync.feed import Feed
+from ._sync.lease import Lease
 
-__all__ = ["BatchError", "Client", "Feed", "GrapevineError", "Lease", "LeaseLost", "Write"]
+__all__ = [
+    "AsyncClient",
+    "AsyncFeed",
+    "AsyncLease",
+    "BatchError",
+    "Client",
+    "Feed",
+    "GrapevineError",
+    "Lease",
+    "LeaseLost",
+    "Write",
+]

@@ -1,9 +1,7 @@
 """Sends requests: failover, retries and session tokens."""
 
 import os
-import threading
-import time
-from collections.abc import Callable, Iterator
+from collections.abc import AsyncIterator, Callable
 from dataclasses import dataclass, field
 from typing import Any
 from urllib.parse import quote
@@ -11,10 +9,12 @@ from uuid import uuid4
 
 import httpx
 
-from ._error import GrapevineError, from_response
+from .._error import GrapevineError, from_response
+from .runtime import Sessions, Workers, shield, sleep
 
 Json = dict[str, Any]
 
+_CLOSE_TIMEOUT_S = 5
 # The pause before each round over all nodes.
 _ROUND_PAUSES_S = (0, 0.2, 1)
 # The lease and the write concern of a client do not apply to these paths.
@@ -30,34 +30,28 @@ def path(*segments: str) -> str:
 
 
 @dataclass
-class Session:
-    token: str | None = None
-
-
-class ThreadSessions(threading.local):
-    """Each thread has its own session, because a token does not cover concurrent requests."""
-
-    def __init__(self, initial_token: str | None = None) -> None:
-        self.current = Session(initial_token)
-
-
-@dataclass
 class Transport:
-    new_http: Callable[[], httpx.Client]
+    new_http: Callable[[], httpx.AsyncClient]
     nodes: list[str]
     write_concern: int | str | None = None
     preferred: int = 0
-    sessions: ThreadSessions = field(default_factory=ThreadSessions)
+    sessions: Sessions = field(default_factory=Sessions)
     write_headers: Callable[[], dict[str, str]] = dict
-    http_by_pid: dict[int, httpx.Client] = field(default_factory=dict)
+    workers: Workers = field(default_factory=Workers)
+    http_by_pid: dict[int, httpx.AsyncClient] = field(default_factory=dict)
 
     @property
-    def http(self) -> httpx.Client:
+    def http(self) -> httpx.AsyncClient:
         """The connections of this process. A child must not use its parent's sockets or locks."""
         pid = os.getpid()
         return self.http_by_pid.get(pid) or self.http_by_pid.setdefault(pid, self.new_http())
 
-    def send(
+    async def aclose(self) -> None:
+        with shield(_CLOSE_TIMEOUT_S):
+            await self.workers.cancel()
+            await self.http.aclose()
+
+    async def send(
         self, method: str, url: str, *, repeatable: bool = True, **options: Any
     ) -> httpx.Response:
         """Tries the nodes in turn. Repeats a write that may have happened only if `repeatable`."""
@@ -65,10 +59,10 @@ class Transport:
         errors = []
         first = self.preferred
         for pause in _ROUND_PAUSES_S:
-            time.sleep(pause)
+            await sleep(pause)
             for index in range(first, first + len(self.nodes)):
                 try:
-                    return self.send_to(index, method, url, **options)
+                    return await self.send_to(index, method, url, **options)
                 except GrapevineError as error:
                     in_doubt |= method != "GET" and error.may_have_happened
                     error.may_have_happened = in_doubt
@@ -80,7 +74,7 @@ class Transport:
         last.may_have_happened = in_doubt
         raise last
 
-    def send_to(
+    async def send_to(
         self, index: int, method: str, url: str, *, stream: bool = False, **options: Any
     ) -> httpx.Response:
         """Makes one attempt. `options` are those of httpx."""
@@ -96,13 +90,13 @@ class Transport:
         if session.token:
             request.headers["Grapevine-Token"] = session.token
         try:
-            response = self.http.send(request, stream=stream)
+            response = await self.http.send(request, stream=stream)
             # A write that too few replicas confirmed has a token too.
             session.token = response.headers.get("Grapevine-Token", session.token)
             if response.is_success:
                 self.preferred = index
                 return response
-            response.read()
+            await response.aread()
             error = from_response(response)
         except httpx.RequestError as cause:
             error = GrapevineError(f"{node} did not respond: {cause}")
@@ -111,24 +105,27 @@ class Transport:
             self.preferred = (index + 1) % len(self.nodes)
         raise error
 
-    def json(self, method: str, url: str, **options: Any) -> Json:
-        return dict(self.send(method, url, **options).json())
+    async def json(self, method: str, url: str, **options: Any) -> Json:
+        return dict((await self.send(method, url, **options)).json())
 
-    def post_once(self, url: str, key: str | None = None, **options: Any) -> Json:
-        return self.json("POST", url, headers={"Idempotency-Key": key or str(uuid4())}, **options)
+    async def post_once(self, url: str, key: str | None = None, **options: Any) -> Json:
+        return await self.json(
+            "POST", url, headers={"Idempotency-Key": key or str(uuid4())}, **options
+        )
 
-    def if_found(self, method: str, url: str, **options: Any) -> httpx.Response | None:
+    async def if_found(self, method: str, url: str, **options: Any) -> httpx.Response | None:
         try:
-            return self.send(method, url, **options)
+            return await self.send(method, url, **options)
         except GrapevineError as error:
             if error.kind != "not-found":
                 raise
             return None
 
-    def items(self, url: str, **params: str | None) -> Iterator[Any]:
+    async def items(self, url: str, **params: str | None) -> AsyncIterator[Any]:
         while True:
-            page = self.json("GET", url, params=params)
-            yield from page["items"]
+            page = await self.json("GET", url, params=params)
+            for item in page["items"]:
+                yield item
             if page["next"] is None:
                 return
             params["cursor"] = page["next"]

@@ -1,3 +1,4 @@
+# Generated from _async by generate_sync.py. Do not edit.
 """Leases. The local clock decides when one is lost, so no response is needed for that."""
 
 import os
@@ -5,14 +6,18 @@ import time
 from collections.abc import Iterator
 from contextlib import contextmanager, suppress
 from dataclasses import replace
+from functools import partial
 from itertools import count
-from threading import Event, Lock, Thread
+from threading import Lock
 from urllib.parse import quote
 from uuid import uuid4
 
-from ._collections import KeyValues, Maps
-from ._error import GrapevineError, LeaseLost
-from ._transport import ThreadSessions, Transport, path
+import httpx
+
+from .._error import GrapevineError, LeaseLost
+from .collections import KeyValues, Maps
+from .runtime import Event, Sessions, Workers, shield, wait_for
+from .transport import Transport, path
 
 _MAX_WAIT_S = 60
 _WAIT_MARGIN_S = 15
@@ -26,15 +31,14 @@ class Lease:
         self._transport = transport
         self._pid = os.getpid()
         self._ended, self._lock = Event(), Lock()
-        # Other threads must observe the writes of the last holder too.
-        sessions = ThreadSessions(transport.sessions.current.token)
+        # Other threads and tasks must observe the writes of the last holder too.
+        sessions = Sessions(transport.sessions.current.token)
         sessions.current = transport.sessions.current
         fenced = replace(transport, sessions=sessions, write_headers=self._fence)
         self.kv, self.maps = KeyValues(fenced), Maps(fenced)
+        self._workers = Workers()
         # The lease began at an unknown moment of `acquire`, so its time counts from a renewal.
         self._renewed_at = time.monotonic()
-        transport.send("POST", path("leases", name, "renew"), json={"token": token})
-        Thread(target=self._keep_renewing, daemon=True).start()
 
     @property
     def lost(self) -> bool:
@@ -52,10 +56,10 @@ class Lease:
             raise LeaseLost(f"the lease {self.name} is no longer held")
 
     def sleep(self, seconds: float) -> None:
-        """Like `time.sleep`, but raises `LeaseLost` as soon as the lease is lost."""
+        """Pauses, but raises `LeaseLost` as soon as the lease is lost."""
         end = time.monotonic() + seconds
         while not self.lost and time.monotonic() < end:
-            self._ended.wait(min(end, self._deadline()) - time.monotonic())
+            wait_for(self._ended, min(end, self._deadline()) - time.monotonic())
         self.check()
 
     def _deadline(self) -> float:
@@ -66,12 +70,23 @@ class Lease:
         name = quote(self.name, safe="")
         return {"Grapevine-Lease": name, "Grapevine-Fencing-Token": str(self.token)}
 
+    def _start(self) -> None:
+        url = path("leases", self.name, "renew")
+        try:
+            self._transport.send("POST", url, json={"token": self.token})
+        except BaseException as error:
+            # After a failed request, `_acquire` may get the same lease again.
+            if not isinstance(error, GrapevineError):
+                self._release()
+            raise
+        self._workers.spawn(self._keep_renewing)
+
     def _keep_renewing(self) -> None:
         # A slow node may hang, or only wait for a new leader. So attempts overlap.
         with suppress(LeaseLost):
             for index in count(self._transport.preferred):
                 self.sleep(self._renewed_at + self.ttl / 3 - time.monotonic())
-                Thread(target=self._renew, args=[index], daemon=True).start()
+                self._workers.spawn(partial(self._renew, index))
                 self.sleep(self.ttl / 15)
 
     def _renew(self, index: int) -> None:
@@ -92,7 +107,8 @@ class Lease:
         self._ended.set()
         url = path("leases", self.name, "release")
         # If the release fails, the lease expires.
-        with suppress(GrapevineError):
+        with shield(self.ttl), suppress(GrapevineError):
+            self._workers.cancel()
             self._transport.send("POST", url, json={"token": self.token})
 
 
@@ -100,10 +116,23 @@ def _acquire(transport: Transport, name: str, holder: str, ttl: int, wait: bool)
     url, key = path("leases", name, "acquire"), str(uuid4())
     wait_s = _MAX_WAIT_S if wait else 0
     body = {"holder": holder, "ttl": ttl, "wait": wait_s}
+    headers, timeout = {"Idempotency-Key": key}, wait_s + _WAIT_MARGIN_S
+    request = partial(transport.send, "POST", url, json=body, headers=headers, timeout=timeout)
+
+    def accept(granted: httpx.Response) -> Lease:
+        session = transport.sessions.current
+        session.token = granted.headers.get("Grapevine-Token", session.token)
+        return Lease(transport, name, granted.json()["token"], ttl)
+
+    def release(granted: httpx.Response) -> None:
+        accept(granted)._release()
+
     while True:
         try:
-            granted = transport.post_once(url, key, json=body, timeout=wait_s + _WAIT_MARGIN_S)
-            lease = Lease(transport, name, granted["token"], ttl)
+            # A node keeps a cancelled request in its queue, and grants the lease to it later.
+            granted = transport.workers.run_or_undo(request, release)
+            lease = accept(granted)
+            lease._start()
             if not lease.lost:
                 return lease
         except GrapevineError as error:

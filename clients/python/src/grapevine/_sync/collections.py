@@ -1,10 +1,11 @@
+# Generated from _async by generate_sync.py. Do not edit.
 """The operations on each kind of data."""
 
 from collections.abc import Iterator
 from typing import TypedDict, Unpack
 
-from ._feed import Feed
-from ._transport import Json, Transport, path
+from .feed import Feed
+from .transport import Json, Transport, path
 
 
 class Lifetime(TypedDict, total=False):
@@ -87,7 +88,8 @@ class Counters(ListMixin, ExpiryMixin):
     _name = "counters"
 
     def get(self, name: str) -> int:
-        return int(self._transport.json("GET", path("counters", name))["value"])
+        counter = self._transport.json("GET", path("counters", name))
+        return int(counter["value"])
 
     def increment(
         self,
@@ -192,4 +194,4 @@ class Topics(ListMixin):
 
     def follow(self, topic: str, *, since: str | None = None) -> Feed:
         """Follows the messages from now on, or since a position or a time (RFC 3339)."""
-        return Feed(self._transport, path("topics", topic, "stream"), since=since)
+        return Feed._open(self._transport, path("topics", topic, "stream"), since=since)

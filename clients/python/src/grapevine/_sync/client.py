@@ -1,3 +1,4 @@
+# Generated from _async by generate_sync.py. Do not edit.
 """The entry point of the package."""
 
 import os
@@ -10,12 +11,12 @@ from typing import Any
 
 import httpx
 
-from ._batch import Write, accepts_idempotency_key, is_idempotent
-from ._collections import Contacts, Counters, KeyValues, Maps, Sets, Topics
-from ._error import GrapevineError, check_batch
-from ._feed import Feed
-from ._lease import Lease, hold
-from ._transport import Json, Transport
+from .._batch import Write, accepts_idempotency_key, is_idempotent
+from .._error import GrapevineError, check_batch
+from .collections import Contacts, Counters, KeyValues, Maps, Sets, Topics
+from .feed import Feed
+from .lease import Lease, hold
+from .transport import Json, Transport
 
 
 class Client(AbstractContextManager["Client"]):
@@ -56,7 +57,7 @@ class Client(AbstractContextManager["Client"]):
 
     @property
     def session(self) -> str | None:
-        """The session token of this thread. Set it to `None` to begin a new session."""
+        """The session token of this thread or task. Set it to `None` to begin a new session."""
         return self._transport.sessions.current.token
 
     @session.setter
@@ -88,7 +89,9 @@ class Client(AbstractContextManager["Client"]):
         self, collection: str | None = None, *, prefix: str | None = None, since: str | None = None
     ) -> Feed:
         """Follows the changes from now on. Each has `collection`, `key` and `deleted`."""
-        return Feed(self._transport, "/v1/watch", collection=collection, prefix=prefix, since=since)
+        return Feed._open(
+            self._transport, "/v1/watch", collection=collection, prefix=prefix, since=since
+        )
 
     def lease(
         self, name: str, *, holder: str | None = None, ttl: int = 15, wait: bool = True
@@ -102,7 +105,7 @@ class Client(AbstractContextManager["Client"]):
         return self._transport.send(method.upper(), path, repeatable=False, **options)
 
     def close(self) -> None:
-        self._transport.http.close()
+        self._transport.close()
 
     def __exit__(self, *_: object) -> None:
         self.close()

@@ -1,0 +1,1 @@
+"""The client for asyncio. After a change, run `generate_sync.py`."""

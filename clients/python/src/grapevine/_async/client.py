@@ -1,0 +1,110 @@
+"""The entry point of the package."""
+
+import os
+import socket
+import ssl
+from collections.abc import Iterable
+from contextlib import AbstractAsyncContextManager
+from functools import partial
+from typing import Any
+
+import httpx
+
+from .._batch import Write, accepts_idempotency_key, is_idempotent
+from .._error import GrapevineError, check_batch
+from .collections import Contacts, Counters, KeyValues, Maps, Sets, Topics
+from .feed import AsyncFeed
+from .lease import AsyncLease, hold
+from .transport import Json, Transport
+
+
+class AsyncClient(AbstractAsyncContextManager["AsyncClient"]):
+    """A client for `nodes` such as `localhost:7801` or `https://ship.example/gv`.
+
+    `token` is the access token, and `ca` a PEM file with the certificates to trust. `timeout` is
+    how long a node may be silent, in seconds. `write_concern` is the number of replicas that must
+    store each write, or `majority` or `all`.
+    """
+
+    def __init__(
+        self,
+        *nodes: str,
+        token: str | None = None,
+        ca: str | None = None,
+        timeout: float = 10,
+        write_concern: int | str | None = None,
+    ) -> None:
+        if not nodes:
+            raise ValueError('name at least one node, such as AsyncClient("localhost:7801")')
+        urls = [(node if "://" in node else f"http://{node}").rstrip("/") for node in nodes]
+        new_http = partial(
+            httpx.AsyncClient,
+            headers={"Authorization": f"Bearer {token.strip()}"} if token else None,
+            timeout=timeout,
+            verify=ssl.create_default_context(cafile=ca),
+            # With a limit, slow requests could block the renewal of a lease.
+            limits=httpx.Limits(max_connections=None),
+            trust_env=False,
+        )
+        self._transport = Transport(new_http, urls, write_concern)
+        self.contacts = Contacts(self._transport)
+        self.counters = Counters(self._transport)
+        self.kv = KeyValues(self._transport)
+        self.maps = Maps(self._transport)
+        self.sets = Sets(self._transport)
+        self.topics = Topics(self._transport)
+
+    @property
+    def session(self) -> str | None:
+        """The session token of this thread or task. Set it to `None` to begin a new session."""
+        return self._transport.sessions.current.token
+
+    @session.setter
+    def session(self, token: str | None) -> None:
+        self._transport.sessions.current.token = token
+
+    async def batch(self, writes: Iterable[Write]) -> list[Json]:
+        """Sends up to 1,000 writes in one request, and returns their results in the same order.
+
+        It is not a transaction: if a write fails, the others happen, and it raises `BatchError`.
+        """
+        writes = list(writes)
+        if not writes:
+            return []
+        body = {"writes": writes}
+        if all(map(accepts_idempotency_key, writes)):
+            try:
+                response = await self._transport.post_once("/v1/batch", json=body)
+                return check_batch(response["results"])
+            except GrapevineError as error:
+                # The key has a partition of its own, whose loss must not stop the writes.
+                if error.kind != "no-replica" or error.may_have_happened:
+                    raise
+        repeatable = all(map(is_idempotent, writes))
+        response = await self._transport.json("POST", "/v1/batch", json=body, repeatable=repeatable)
+        return check_batch(response["results"])
+
+    async def watch(
+        self, collection: str | None = None, *, prefix: str | None = None, since: str | None = None
+    ) -> AsyncFeed:
+        """Follows the changes from now on. Each has `collection`, `key` and `deleted`."""
+        return await AsyncFeed._open(
+            self._transport, "/v1/watch", collection=collection, prefix=prefix, since=since
+        )
+
+    def lease(
+        self, name: str, *, holder: str | None = None, ttl: int = 15, wait: bool = True
+    ) -> AbstractAsyncContextManager[AsyncLease]:
+        """Holds a lease during a `with` block. Without `wait`, fails if it is not free."""
+        holder = holder or f"{socket.gethostname()}:{os.getpid()}"
+        return hold(self._transport, name, holder, ttl, wait)
+
+    async def request(self, method: str, path: str, **options: Any) -> httpx.Response:
+        """Sends any request, with the options of httpx. Repeats no write that may have happened."""
+        return await self._transport.send(method.upper(), path, repeatable=False, **options)
+
+    async def aclose(self) -> None:
+        await self._transport.aclose()
+
+    async def __aexit__(self, *_: object) -> None:
+        await self.aclose()
