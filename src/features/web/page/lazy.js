@@ -17,6 +17,8 @@ const NESTED = [
   "lazy_views/history",
   "lazy_views/import",
   "lazy_views/layout",
+  "lazy_views/map_conflicts",
+  "lazy_views/map_values",
   "vendor/qr",
 ];
 /** The paths of the modules that are loaded on demand. */
