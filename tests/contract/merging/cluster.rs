@@ -400,7 +400,12 @@ impl Cluster {
         };
         let own = NAMES.map(|_| Arc::default());
         let has_version = !client.observed.is_empty();
+        let mut has_removed_last_field = false;
         for (at_ms, operation) in client.edits {
+            // "Limits" in `docs/merging.md`: such a patch does not say that its map was absent.
+            if has_removed_last_field && matches!(operation, Operation::PatchCreatingAll(_)) {
+                continue;
+            }
             let data_type = self.history.data_type;
             let member = usize::from(
                 data_type == DataType::Set
@@ -458,6 +463,8 @@ impl Cluster {
             node.known.insert(self.history.events.len());
             client.observed.insert(self.history.events.len());
             self.history.push(&event);
+            has_removed_last_field =
+                event.operation != Operation::Delete && !self.history.exists(&client.observed, 0);
         }
     }
 
