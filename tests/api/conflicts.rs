@@ -31,9 +31,9 @@ impl Api {
     }
 
     /// Creates an item. Then an earlier offline edit arrives, which loses.
-    async fn conflict(&self, collection: &str, key: &str, shown: Value, lost: Value) {
+    async fn conflict(&self, collection: &str, key: &str, winner: Value, lost: Value) {
         let put = self.request("PUT", &format!("/v1/{collection}/{key}"));
-        expect(send(put.json(&shown)).await, 201).await;
+        expect(send(put.json(&winner)).await, 201).await;
         let edit = json!({"id": Uuid::now_v7(), "at": "2020-01-01T00:00:00Z",
             "collection": collection, "key": key, "op": "patch", "patch": lost});
         let edits = json!({"now": "2020-01-01T00:01:00Z", "edits": [edit]});
@@ -49,9 +49,9 @@ impl Api {
             ("maps", "a"),
             ("contacts", "az"),
         ] {
-            let shown = json!({"name": "Ada", "note": "new"});
+            let winner = json!({"name": "Ada", "note": "new"});
             let lost = json!({"note": "old"});
-            self.conflict(collection, key, shown, lost).await;
+            self.conflict(collection, key, winner, lost).await;
         }
     }
 

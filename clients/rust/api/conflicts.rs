@@ -9,7 +9,7 @@ use utoipa::ToSchema;
 pub struct FieldVersion {
     /// The value, in the same form as in the item; null for a deletion.
     pub value: Value,
-    /// Whether the write deleted the field.
+    /// True if the write deleted the field.
     pub deleted: bool,
     /// The replica id of the writer. Null for a removal in a map.
     pub replica: Option<String>,

@@ -181,7 +181,7 @@ impl Maps<'_> {
         List::new(self.0, call.parameter("prefix", prefix))
     }
 
-    /// Settles all conflicts of a field with the value of this conflict.
+    /// Settles all conflicts of a path with the value of this conflict.
     ///
     /// If cancelled, the change may still happen.
     ///
@@ -194,7 +194,7 @@ impl Maps<'_> {
         self.settle(key, conflict, "choose").await
     }
 
-    /// Settles all conflicts of a field with the current value.
+    /// Settles all conflicts of a path with the current value.
     ///
     /// If cancelled, the change may still happen.
     ///

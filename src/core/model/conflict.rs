@@ -13,7 +13,7 @@ use crate::short_hash;
 pub struct Version {
     /// The value, in the shape in which the item shows it; null for a deletion.
     pub value: Json,
-    /// Whether the write deleted the field.
+    /// True if the write deleted the field.
     pub deleted: bool,
     /// The replica id of the writer.
     pub replica: ReplicaId,

@@ -30,7 +30,7 @@ enum Operation {
 struct Case {
     key: String,
     base: Vec<u8>,
-    /// What each node does, and the parts of its record afterwards. The second one is later.
+    /// The operation of each node, and the parts of its record afterwards. The second one is later.
     edits: [(Operation, Vec<u8>); 2],
 }
 
@@ -121,7 +121,7 @@ impl Case {
     }
 }
 
-/// What two concurrent puts give.
+/// The result of two concurrent puts.
 #[derive(Clone, Copy, PartialEq)]
 enum Puts {
     LaterWins,

@@ -29,7 +29,7 @@ struct StoredValue<'a> {
     is_object: bool,
 }
 
-/// What one entry has written at a path: its whole value, or a member of it.
+/// The write of one entry at a path: its whole value, or a member of it.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Write<'t, 'a> {
     pub(super) entry: Entry<'a>,

@@ -25,25 +25,25 @@ pub(super) fn visible(entity: &Entity, now_ms: u64) -> Option<Visible> {
     for lost in MapConflicts::new(entity, now_ms).iter() {
         let conflict = lost.describe();
         let path = [vec![conflict.field], conflict.members].concat().join("/");
-        let shown = conflict
+        let winner = conflict
             .winner
             .map(|winner| winner.value)
             .unwrap_or_default();
         visible
             .conflicts
-            .extend(hidden_leaves(path, &conflict.lost.value, &shown));
+            .extend(hidden_leaves(path, &conflict.lost.value, &winner));
     }
     (visible != Visible::default()).then_some(visible)
 }
 
-fn hidden_leaves(path: String, lost: &Value, shown: &Value) -> Vec<(String, String)> {
+fn hidden_leaves(path: String, lost: &Value, winner: &Value) -> Vec<(String, String)> {
     let Value::Object(members) = lost else {
         return vec![(path, text(lost))];
     };
     members
         .iter()
-        .filter(|(name, member)| shown[name] != **member)
-        .flat_map(|(name, member)| hidden_leaves(format!("{path}/{name}"), member, &shown[name]))
+        .filter(|(name, member)| winner[name] != **member)
+        .flat_map(|(name, member)| hidden_leaves(format!("{path}/{name}"), member, &winner[name]))
         .collect()
 }
 

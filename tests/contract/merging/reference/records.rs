@@ -257,8 +257,8 @@ impl History {
         let fields = self.fields(&live).map_or(Value::Null, Value::Object);
         let mut visible = Visible::default();
         for write in &live {
-            let shown = write.path().iter().fold(&fields, |json, name| &json[name]);
-            if let Some(value) = write.value.clone().filter(|value| shown != value) {
+            let winner = write.path().iter().fold(&fields, |json, name| &json[name]);
+            if let Some(value) = write.value.clone().filter(|value| winner != value) {
                 visible.conflicts.insert((write.path().join("/"), value));
             }
         }

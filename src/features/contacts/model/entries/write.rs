@@ -14,7 +14,7 @@ use super::{
 };
 use crate::attributes::{CREATED, stored_field};
 
-/// What an offline client or an address book program had read. The node may have more.
+/// The state that an offline client or an address book program had read. The node may have more.
 #[derive(Clone, Copy)]
 pub(crate) struct StaleRead<'a> {
     pub(crate) seen: &'a CausalContext,
