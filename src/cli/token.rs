@@ -1,17 +1,21 @@
 //! `grapevine token`: manages the access tokens of the HTTP API.
 
 use std::{
+    collections::BTreeMap,
     path::{Path, PathBuf},
     sync::Arc,
 };
 
-use anyhow::{Context as _, bail};
+use anyhow::bail;
 use clap::{Args, Subcommand, ValueEnum};
-use grapevine_client::{Client, ClientError, NewToken, TokenDraft, TokenInfo};
+use grapevine_client::{AccessRight, Client, ClientError, NewToken, TokenDraft, TokenInfo};
 use grapevine_model as model;
-use grapevine_model::{Bearer, Collection, Grant, GrantDraft, GrantId, Limit};
+use grapevine_model::{Bearer, Grant, GrantId, Right};
 use grapevine_node::{BUILT_FEATURES, schema};
-use grapevine_service::access::{GrantError, Grants, random_first_token};
+use grapevine_service::{
+    access::{GrantError, Grants, random_first_token},
+    grant_draft,
+};
 use grapevine_store::{Store, StoreError, StoreOptions};
 use grapevine_util::clock::{SystemClock, WallClock as _};
 use serde_json::{Value, json};
@@ -53,6 +57,7 @@ enum Action {
     #[command(
         after_help = "Examples:\n  grapevine token new --role read --name dashboard\n  \
             grapevine token new --role write --collection kv --prefix till-7/ --days 90 --out till-7.token\n  \
+            grapevine token new --name ann --write users/ann/ --read teams/red/\n  \
             grapevine token new --role add --collection counters --key visits --out page.token\n  \
             grapevine token new --role admin --data /var/lib/grapevine --out admin.token"
     )]
@@ -129,8 +134,15 @@ enum Role {
 #[derive(Debug, Args)]
 struct New {
     /// Role
-    #[arg(long, value_enum)]
-    role: Role,
+    #[arg(long, value_enum, required_unless_present_any = ["read", "write"])]
+    role: Option<Role>,
+    /// Allow reading under this prefix, such as `teams/red/`, or `maps:teams/red/` for one
+    /// collection. Repeat it for more prefixes
+    #[arg(long, value_name = "PREFIX", conflicts_with_all = ["role", "collection"])]
+    read: Vec<String>,
+    /// Like `--read`, for reading and writing
+    #[arg(long, value_name = "PREFIX", conflicts_with_all = ["role", "collection"])]
+    write: Vec<String>,
     /// Name of the token
     #[arg(
         long,
@@ -268,13 +280,24 @@ async fn confirm(client: &Client, id: &str) -> anyhow::Result<TokenInfo> {
     Ok(client.tokens().confirm(id, &token.into()).await?)
 }
 
-/// Returns the keys to which a token is limited.
+/// Returns the keys to which a token is limited, such as `kv,maps/ann/*; kv/news (read)`.
 fn scope(token: &TokenInfo) -> Option<String> {
-    let collection = token.collection.as_ref()?;
-    Some(match &token.key {
-        Some(key) => format!("{collection}/{key}"),
-        None => format!("{collection}/{}*", token.prefix.as_deref().unwrap_or("")),
-    })
+    let mut collections_by_keys = BTreeMap::<String, Vec<&str>>::new();
+    for right in &token.rights {
+        let prefix = right.prefix.as_deref().unwrap_or("");
+        let mut keys = right.key.clone().unwrap_or_else(|| format!("{prefix}*"));
+        if right.role != token.role {
+            keys = format!("{keys} ({})", right.role);
+        }
+        collections_by_keys
+            .entry(keys)
+            .or_default()
+            .push(right.collection.as_deref()?);
+    }
+    let parts = collections_by_keys
+        .iter()
+        .map(|(keys, collections)| format!("{}/{keys}", collections.join(",")));
+    Some(parts.collect::<Vec<_>>().join("; "))
 }
 
 const COLUMNS: &[Column<TokenInfo>] = &[
@@ -289,38 +312,22 @@ const COLUMNS: &[Column<TokenInfo>] = &[
     }),
 ];
 
-impl New {
-    fn role(&self) -> model::Role {
-        match self.role {
-            Role::Read => model::Role::Read,
-            Role::Add => model::Role::Add,
-            Role::Write => model::Role::Write,
-            Role::Admin => model::Role::Admin,
+impl From<Role> for model::Role {
+    fn from(role: Role) -> Self {
+        match role {
+            Role::Read => Self::Read,
+            Role::Add => Self::Add,
+            Role::Write => Self::Write,
+            Role::Admin => Self::Admin,
         }
     }
+}
 
+impl New {
     /// Creates the token in the store of a stopped node.
     async fn create_offline(self, output: Output) -> anyhow::Result<()> {
-        let limit = match &self.collection {
-            None => None,
-            Some(name) => {
-                let collection = Collection::from_user_name(name);
-                let collection = collection.with_context(|| {
-                    format!("there is no collection {name}; use contacts, counters, kv, maps, sets or topics")
-                })?;
-                Some(match &self.key {
-                    Some(key) => Limit::key(collection, key),
-                    None => Limit::prefix(collection, self.prefix.clone().unwrap_or_default()),
-                })
-            }
-        };
         let now_ms = SystemClock.unix_ms();
-        let draft = GrantDraft {
-            name: self.name.clone(),
-            role: self.role(),
-            limit,
-            expires_ms: self.days.map(|days| now_ms + days * 86_400_000),
-        };
+        let draft = grant_draft(self.draft(), now_ms)?;
         let data = self.data.clone().unwrap_or_default();
         create_offline(&data, &self.out, output, async |grants| {
             grants.create(draft, now_ms).await
@@ -331,13 +338,32 @@ impl New {
     fn draft(&self) -> TokenDraft {
         TokenDraft {
             name: self.name.clone(),
-            role: self.role().name().to_owned(),
+            role: self
+                .role
+                .map_or("", |role| model::Role::from(role).name())
+                .to_owned(),
+            rights: rights("write", &self.write)
+                .chain(rights("read", &self.read))
+                .collect(),
             collection: self.collection.clone(),
             prefix: self.prefix.clone(),
             key: self.key.clone(),
             expires_in: self.days.map(|days| days * 86_400),
         }
     }
+}
+
+/// Returns the rights for the values of `--read` or `--write`.
+fn rights(role: &str, prefixes: &[String]) -> impl Iterator<Item = AccessRight> {
+    prefixes.iter().map(|text| {
+        let (collection, prefix) = Right::split_collection(text);
+        AccessRight {
+            role: role.to_owned(),
+            collection: collection.map(|collection| collection.name().to_owned()),
+            prefix: Some(prefix.to_owned()),
+            key: None,
+        }
+    })
 }
 
 impl Out {

@@ -74,6 +74,9 @@ pub enum NodeError {
         /// The cause. It does not repeat the content.
         reason: String,
     },
+    /// The settings for JWTs cannot be used, for this reason.
+    #[error("cannot accept JWTs: {0}")]
+    Jwt(String),
     /// The store cannot be opened.
     #[error("{0}")]
     Store(StoreError),

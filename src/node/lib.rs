@@ -34,6 +34,7 @@ mod features;
 mod first_token;
 mod handle;
 mod idempotency;
+mod issuer_keys;
 mod leaving;
 mod membership;
 mod metrics;

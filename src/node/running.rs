@@ -13,7 +13,10 @@ use grapevine_config::NodeConfig;
 use grapevine_http::InProcessApi;
 use grapevine_model::{ClusterMark, Condition};
 use grapevine_secret::Secrets;
-use grapevine_service::{Hints, Service, ServiceOptions, access::Grants};
+use grapevine_service::{
+    Hints, Service, ServiceOptions,
+    access::{GrantError, Grants},
+};
 use grapevine_store::{HistoryLimits, Store, StoreError, StoreOptions, run_blocking};
 use grapevine_util::{
     clock::{SystemClock, WallClock},
@@ -34,6 +37,7 @@ use super::{
     features::{self, RunningFeatures},
     first_token::FirstAccessToken,
     idempotency::IdempotencyWorker,
+    issuer_keys::KeyLoader,
     metrics::WorkerMetrics,
     peer_audit::PeerAudit,
     peering,
@@ -204,6 +208,7 @@ impl NodeCore {
         }
         let expects_seeds = !is_founder && store.snapshot().state().has_met_cluster();
         let first_token = FirstAccessToken::open(&config, &store, &clock).await?;
+        let key_loader = KeyLoader::open(&config).await?;
         let hints = open_hints(&config).await?;
         let peer_addr = addresses.peer_addr;
         let peering = peering::start(config, addresses, advertiser, store, clock).await?;
@@ -232,6 +237,7 @@ impl NodeCore {
             checkpoints: Some(Arc::clone(&node.checkpoints)),
             peers: Some(node.keyring.clone()),
             hints,
+            issuer: key_loader.as_ref().map(KeyLoader::issuer),
             ..ServiceOptions::from(&node.config)
         };
         peering
@@ -239,6 +245,9 @@ impl NodeCore {
             .add_hooks(node.config.features, &mut options);
         let service = Arc::new(Service::new(node.store.clone(), cluster.clone(), options));
         node.spawn_worker(IdempotencyWorker::new(&service, node.driver.stable()));
+        if let Some(key_loader) = key_loader {
+            node.spawn(key_loader.run());
+        }
         node.spawn(takeover.run(Arc::clone(&service)));
         let features = peering.features.finish(&node, &service);
         if let Some(audit) = &peering.audit {
@@ -321,6 +330,9 @@ fn check_guarded(config: &NodeConfig, store: &Store) -> Result<(), NodeError> {
     let is_guarded = !config.cluster_secrets.accept_anybody() || config.insecure;
     if !is_guarded && Grants::new(store.clone()).has_tokens()? {
         return Err(NodeError::PeersUnguarded);
+    }
+    if !is_guarded && config.jwt_issuer.is_some() {
+        return Err(NodeError::Jwt(GrantError::PeersUnguarded.to_string()));
     }
     Ok(())
 }

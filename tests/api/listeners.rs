@@ -61,7 +61,7 @@ async fn a_listener_among_thousands_gets_exactly_the_changes_since_it_began() {
         .expect("access is open");
     let watch = async || {
         let listener = Arc::clone(&service)
-            .watch(caller.clone(), Filter::default(), None)
+            .watch(caller.clone(), &[Filter::default()], None)
             .await;
         listener.expect("there is a place")
     };

@@ -19,6 +19,7 @@ mod counters;
 mod default_clients;
 mod expiry;
 mod fencing;
+mod filters;
 mod grammar;
 mod hostile_requests;
 mod kv;

@@ -9,8 +9,8 @@ use std::{
 use grapevine_contacts::SCHEMA;
 use grapevine_crdt::raw::{Dot, Entity, FieldCell, OrMap, Rank, Timestamp, VersionVector};
 use grapevine_model::{
-    Collection, Direction, EditOutcome, EntityId, EntityVersion, MergeContext, Moment, OfflineEdit,
-    Origin, Since,
+    Collection, Direction, EditOutcome, EntityId, EntityVersion, KeyRanges, MergeContext, Moment,
+    OfflineEdit, Origin, Since,
 };
 use grapevine_positions::{CheckpointReader, PositionError, Positions, read_since};
 use grapevine_store::DeltaBudget;
@@ -374,7 +374,7 @@ impl World {
             here,
             since,
             budget,
-            &is_sent_to_clients,
+            &KeyRanges::with_prefix(None, ""),
             &cut,
         );
         let now_ms = self.now_ms;

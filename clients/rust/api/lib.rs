@@ -76,7 +76,9 @@ pub use recovery::{
 };
 pub use sets::{MAX_MEMBERS_PER_WRITE, MembersBody, SetChange, SetEntry, SetPatch};
 pub use summary::{ContactsSummary, GroupSize};
-pub use tokens::{NewToken, RevokeAllBody, Ticket, TokenDraft, TokenInfo, TokenRights};
+pub use tokens::{
+    AccessRight, NewToken, RevokeAllBody, Ticket, TokenDraft, TokenInfo, TokenRights,
+};
 pub use topics::{Message, MessageBody, MessageOrder, RetentionBody, TopicSettings};
 pub use trash::{RestoreBody, RestoreResult, TrashEntry, TrashPage};
 

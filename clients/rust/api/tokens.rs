@@ -12,7 +12,8 @@ pub struct TokenDraft {
     /// A name for people.
     #[serde(default)]
     pub name: String,
-    /// The role: `read`, `add`, `write` or `admin`.
+    /// The role: `read`, `add`, `write` or `admin`. It is required, unless the token has `rights`.
+    #[serde(default, skip_serializing_if = "String::is_empty")]
     #[schema(pattern = "^(read|add|write|admin)$")]
     pub role: String,
     /// Allow only this collection.
@@ -25,6 +26,9 @@ pub struct TokenDraft {
     /// Allow only this key of the collection, such as one counter or one topic.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub key: Option<String>,
+    /// Several rights, in place of `role`, `collection`, `prefix` and `key`. None can be `admin`.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub rights: Vec<AccessRight>,
     /// The lifetime in seconds. Without it, the token does not expire.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[serde(deserialize_with = "duration::optional_seconds")]
@@ -32,16 +36,41 @@ pub struct TokenDraft {
     pub expires_in: Option<u64>,
 }
 
+/// A role for a part of the data.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+pub struct AccessRight {
+    /// The role: `read`, `add`, `write` or `admin`.
+    #[schema(pattern = "^(read|add|write|admin)$")]
+    pub role: String,
+    /// Only this collection. In a new token, a right without it is for counters, key-values, maps,
+    /// sets and topics. In a response, only a token for all data has null here.
+    #[schema(pattern = "^(contacts|counters|kv|maps|sets|topics)$")]
+    pub collection: Option<String>,
+    /// Only the keys that begin with this text.
+    pub prefix: Option<String>,
+    /// Only this key.
+    pub key: Option<String>,
+}
+
 /// An access token, without its secret.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct TokenInfo {
     /// The public id.
     pub id: String,
-    /// The name.
+    /// The name. For a JWT, it is the claim `sub`.
     pub name: String,
-    /// The role.
+    /// The claim `iss` of a JWT; null for an access token.
+    #[schema(required)]
+    pub issuer: Option<String>,
+    /// The highest role in `rights`.
     pub role: String,
-    /// The only collection that the token allows.
+    /// Everything that the token allows.
+    #[serde(default)]
+    #[schema(required)]
+    pub rights: Vec<AccessRight>,
+    /// The only collection that the token allows. This and the next two fields are null for a JWT,
+    /// and for a token that was created with `rights`.
     #[schema(required)]
     pub collection: Option<String>,
     /// The token allows only keys that begin with this text. For one topic, it is the name and a

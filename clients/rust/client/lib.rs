@@ -71,11 +71,11 @@ pub use dump::RawData;
 pub use error::ClientError;
 pub use feed::Feed;
 pub use grapevine_api::{
-    ApiDuration, BoundKey, BundleImported, CardReport, CardStatus, ClusterLayout, ClusterStatus,
-    ContactName, DuplicateReason, Duplicates, ExportFormat, Hint, Hinted, HintsSummary,
-    ImportCounts, ImportReport, KeyLocation, KeyReplica, LayoutBlock, Member, MemberMoves,
-    MemberPartitions, NewToken, NodeStatus, PartitionSize, RebalanceBody, RebalancePlan,
-    RecoveryCounts, RecoveryKey, RecoveryOptions, RecoveryOutcome, RecoveryReport,
+    AccessRight, ApiDuration, BoundKey, BundleImported, CardReport, CardStatus, ClusterLayout,
+    ClusterStatus, ContactName, DuplicateReason, Duplicates, ExportFormat, Hint, Hinted,
+    HintsSummary, ImportCounts, ImportReport, KeyLocation, KeyReplica, LayoutBlock, Member,
+    MemberMoves, MemberPartitions, NewToken, NodeStatus, PartitionSize, RebalanceBody,
+    RebalancePlan, RecoveryCounts, RecoveryKey, RecoveryOptions, RecoveryOutcome, RecoveryReport,
     RejectedProperty, Replacement, RestoreResult, Route, ShardingStatus, TokenDraft, TokenInfo,
     TokenRights, TrashEntry, Ttl, UnbindBody, UnbindReport, WriteConcern,
 };

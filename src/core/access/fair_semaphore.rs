@@ -54,6 +54,7 @@ impl FairSemaphore {
     pub fn try_acquire(&self, principal: &Principal, source: &RequestSource) -> Option<FairPermit> {
         self.try_acquire_for(match principal {
             Principal::By(grant) => Client::Token(grant.id()),
+            Principal::User(user) => Client::Token(user.grant().id()),
             Principal::Open | Principal::Owner => Client::Address(source.client.ip()),
         })
     }

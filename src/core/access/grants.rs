@@ -1,7 +1,14 @@
 //! Creates, lists and revokes the grants in a store. A grant is what the cluster knows of an access
 //! token.
 
-use std::collections::BTreeSet;
+use std::{
+    collections::BTreeSet,
+    ops::ControlFlow,
+    sync::{
+        Arc,
+        atomic::{AtomicUsize, Ordering::Relaxed},
+    },
+};
 
 use grapevine_crdt::raw::FieldCell;
 use grapevine_model::{
@@ -10,13 +17,17 @@ use grapevine_model::{
 };
 use grapevine_secret::Keyring;
 use grapevine_store::{
-    BatchWriter, Edit, Listing, Snapshot, Store, StoreError, WriteError, break_if,
+    BatchWriter, Edit, Listing, Snapshot, Store, StoreError, WriteError, run_blocking,
 };
 use rand::{TryRng as _, rngs::SysRng};
 
-/// The maximum number of grants of a cluster, with expired and without suspended ones.
+/// The maximum number of grants of a cluster, without expired and suspended ones.
 /// Concurrent requests may slightly exceed it.
 pub(crate) const MAX_GRANTS: usize = 10_000;
+/// Counting reads all grants. So a node uses one in this many free slots before it counts again.
+const SLOT_SHARE: usize = 16;
+/// The maximum number of expired grants that one commit deletes.
+const MAX_DELETED_GRANTS: usize = 1_000;
 
 /// The advice in [`GrantError::PeersUnguarded`].
 const SECRET_HELP: &str = "make a cluster secret with `grapevine secret new --out secret`, and start every node with \
@@ -46,7 +57,7 @@ pub enum GrantError {
     #[error("tokens protect nothing while peers can join without a cluster secret: {SECRET_HELP}")]
     PeersUnguarded,
     /// There are already `MAX_GRANTS` grants.
-    #[error("there are already {MAX_GRANTS} tokens; revoke some first, such as expired ones")]
+    #[error("there are already {MAX_GRANTS} tokens; revoke some first")]
     TooMany,
     /// A token that should stay valid does not exist.
     #[error("there is no token with the id {0}, or it was revoked")]
@@ -91,23 +102,26 @@ pub struct Grants {
     peers: Option<Keyring>,
     /// The grant of the request. Each write checks that it is still valid.
     requester: Option<Grant>,
+    /// The number of grants that this node may create before it counts them again.
+    free_slots: Arc<AtomicUsize>,
 }
 
 impl Grants {
     /// Returns the grants in `store`, on which no node runs.
     #[must_use]
-    pub const fn new(store: Store) -> Self {
+    pub fn new(store: Store) -> Self {
         Self::for_node(store, None)
     }
 
     /// Returns the grants in the store of a running node, whose peers must have a secret of
     /// `peers`. If peers need no secret, the first token is refused.
     #[must_use]
-    pub const fn for_node(store: Store, peers: Option<Keyring>) -> Self {
+    pub fn for_node(store: Store, peers: Option<Keyring>) -> Self {
         Self {
             store,
             peers,
             requester: None,
+            free_slots: Arc::default(),
         }
     }
 
@@ -135,9 +149,7 @@ impl Grants {
         draft: GrantDraft,
         now_ms: u64,
     ) -> Result<(Grant, Bearer), GrantError> {
-        if self.list()?.len() >= MAX_GRANTS {
-            return Err(GrantError::TooMany);
-        }
+        self.reserve_slot(MAX_GRANTS, now_ms).await?;
         let bearer = draft.bearer(random()?);
         let grant = Grant::new(&bearer, draft, now_ms)?;
         Ok((self.add(grant, false).await?, bearer))
@@ -213,19 +225,48 @@ impl Grants {
         self.store.write_batch(write).await?
     }
 
-    /// Returns the grants that are not suspended, in the order of their ids. Blocks while it reads.
-    pub(crate) fn list(&self) -> Result<Vec<Grant>, StoreError> {
+    /// Refuses a new grant if `max_grants` are valid. At that limit, it deletes expired grants, the
+    /// oldest first.
+    async fn reserve_slot(&self, max_grants: usize, now_ms: u64) -> Result<(), GrantError> {
+        if self
+            .free_slots
+            .fetch_update(Relaxed, Relaxed, |free| free.checked_sub(1))
+            .is_ok()
+        {
+            return Ok(());
+        }
+        let grants = self.clone();
+        let deadlines = run_blocking(move || grants.deadlines()).await;
+        let deadlines = deadlines.unwrap_or(Err(StoreError::Closed))?;
+        let expired = deadlines.partition_point(|(expires_ms, _)| *expires_ms <= now_ms);
+        let free = max_grants.checked_sub(deadlines.len() - expired + 1);
+        let free = free.ok_or(GrantError::TooMany)?;
+        if deadlines.len() >= max_grants {
+            self.write(move |writer, _| {
+                let mut oldest = deadlines.iter().take(expired.min(MAX_DELETED_GRANTS));
+                oldest.try_for_each(|(_, id)| revoke(writer, *id).map(drop))
+            })
+            .await?;
+        }
+        self.free_slots.store(free / SLOT_SHARE, Relaxed);
+        Ok(())
+    }
+
+    /// Returns the grants that are not suspended, sorted by their expiry. Blocks while it reads.
+    pub(crate) fn deadlines(&self) -> Result<Vec<(u64, GrantId)>, StoreError> {
         let listing = Listing::new(Collection::Tokens, "", None);
-        let mut grants = Vec::new();
+        let mut deadlines = Vec::new();
         let snapshot = self.store.snapshot();
         let epoch = epoch(&snapshot)?;
         snapshot.list(&listing, &mut |id, entity| {
-            let id = GrantId::parse(id.key());
-            let grant = id.and_then(|id| Grant::read(id, &entity));
-            grants.extend(grant.filter(|grant| !grant.is_suspended(epoch)));
-            break_if(grants.len() >= MAX_GRANTS)
+            let grant = GrantId::parse(id.key()).and_then(|id| Grant::read(id, &entity));
+            if let Some(grant) = grant.filter(|grant| !grant.is_suspended(epoch)) {
+                deadlines.push((grant.expires_ms().unwrap_or(u64::MAX), grant.id()));
+            }
+            ControlFlow::Continue(())
         })?;
-        Ok(grants)
+        deadlines.sort();
+        Ok(deadlines)
     }
 
     /// Returns the grant `id`, suspended or not; `None` if it does not exist or was revoked.
@@ -245,14 +286,15 @@ impl Grants {
 
     /// Revokes a grant. Returns false if this node knows neither the grant nor its revocation.
     pub async fn revoke(&self, id: GrantId) -> Result<bool, GrantError> {
-        self.write(move |writer, _| {
-            Ok(writer.write(&id.entity_id(), |edit| {
-                let cells = Grant::revoke(edit.entity, edit.dot, edit.time);
-                Ok::<_, GrantError>((cells, !edit.entity.is_empty()))
-            })?)
-        })
-        .await
+        self.write(move |writer, _| revoke(writer, id)).await
     }
+}
+
+fn revoke(writer: &mut BatchWriter<'_, '_>, id: GrantId) -> Result<bool, GrantError> {
+    Ok(writer.write(&id.entity_id(), |edit| {
+        let cells = Grant::revoke(edit.entity, edit.dot, edit.time);
+        Ok::<_, GrantError>((cells, !edit.entity.is_empty()))
+    })?)
 }
 
 /// Reads the grant `id` from a snapshot, unless it is suspended.
@@ -357,12 +399,41 @@ fn random<const N: usize>() -> Result<[u8; N], GrantError> {
 
 #[cfg(test)]
 mod tests {
-    use std::sync::Arc;
-
     use grapevine_store::StoreOptions;
     use grapevine_util::clock::SystemClock;
 
     use super::*;
+
+    #[tokio::test]
+    async fn expired_tokens_are_deleted_at_the_limit_and_valid_ones_stay() {
+        let directory = tempfile::tempdir().expect("a temporary directory");
+        let options = StoreOptions::new(directory.path(), grapevine_model::Schema::CORE);
+        let store = Store::open(options, Arc::new(SystemClock)).expect("the store opens");
+        for expires_ms in [None, Some(10), Some(20)] {
+            let draft = GrantDraft {
+                expires_ms,
+                ..GrantDraft::admin("")
+            };
+            Grants::new(store.clone())
+                .create(draft, 0)
+                .await
+                .expect("it is written");
+        }
+        let grants = Grants::new(store.clone());
+        assert!(matches!(
+            grants.reserve_slot(3, 9).await,
+            Err(GrantError::TooMany)
+        ));
+        grants.reserve_slot(3, 10).await.expect("one has expired");
+        let deadlines = grants.deadlines().expect("they can be read");
+        assert!(
+            deadlines
+                .iter()
+                .map(|(time_ms, _)| *time_ms)
+                .eq([20, u64::MAX])
+        );
+        store.close().await;
+    }
 
     #[tokio::test]
     async fn a_request_in_progress_changes_no_token_after_all_were_revoked() {

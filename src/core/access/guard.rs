@@ -20,13 +20,12 @@ use grapevine_secret::Keyring;
 use grapevine_store::{Snapshot, Store, StoreError};
 
 use crate::{
+    InvalidJwt, Issuer, User,
     attempts::Attempts,
-    grants::find,
+    grants::{MAX_GRANTS, find},
     tickets::{TICKET_VALID_FOR_MS, Tickets},
 };
 
-/// The maximum number of cached grants.
-const MAX_KNOWN: usize = 1_024;
 const NOT_POISONED: &str = "no holder of the lock panics";
 
 /// Why a request is let in.
@@ -38,6 +37,24 @@ pub enum Principal {
     Owner,
     /// The request has the token of this grant.
     By(Arc<Grant>),
+    /// The request has a JWT of this user.
+    User(Arc<User>),
+}
+
+impl Principal {
+    /// Returns the rights of the token, if the request has one.
+    #[must_use]
+    pub fn grant(&self) -> Option<&Arc<Grant>> {
+        match self {
+            Self::By(grant) => Some(grant),
+            Self::User(user) => Some(user.grant()),
+            Self::Open | Self::Owner => None,
+        }
+    }
+
+    fn has_expired(&self, now_ms: u64) -> bool {
+        self.grant().is_some_and(|grant| grant.has_expired(now_ms))
+    }
 }
 
 /// Why a request is refused.
@@ -45,11 +62,15 @@ pub enum Principal {
 pub enum Refusal {
     /// It has no token.
     NoToken {
-        /// Whether a token was ever created, as far as this node knows.
+        /// True if a token was ever created, as far as this node knows, or if it accepts JWTs.
         has_tokens: bool,
     },
     /// The token does not belong to this cluster, or was revoked.
     BadToken,
+    /// The JWT is not accepted.
+    BadJwt(InvalidJwt),
+    /// The node has not loaded the keys of the issuer yet, so it cannot check a JWT.
+    NoKeys,
     /// The token has expired.
     Expired,
     /// Too many attempts from this address have failed.
@@ -95,6 +116,7 @@ pub struct Guard {
     known: RwLock<BTreeMap<GrantId, CachedGrant>>,
     attempts: Mutex<Attempts>,
     tickets: Tickets,
+    issuer: Option<Arc<Issuer>>,
 }
 
 impl Guard {
@@ -113,7 +135,22 @@ impl Guard {
             known: RwLock::default(),
             attempts: Mutex::default(),
             tickets: Tickets::new(keyring),
+            issuer: None,
         }
+    }
+
+    /// Also accepts the JWTs of `issuer`. With an issuer, every request needs a token.
+    #[must_use]
+    pub fn with_issuer(mut self, issuer: Option<Arc<Issuer>>) -> Self {
+        self.open_until_first_token &= issuer.is_none();
+        self.issuer = issuer;
+        self
+    }
+
+    /// Returns the issuer whose JWTs are accepted.
+    #[must_use]
+    pub const fn issuer(&self) -> Option<&Arc<Issuer>> {
+        self.issuer.as_ref()
     }
 
     /// Checks a request from `client` with the token `token`, at the time `now_ms` (milliseconds
@@ -128,26 +165,37 @@ impl Guard {
             return Ok(Principal::Open);
         }
         let Some(token) = token else {
-            let has_tokens = self.is_closed()?;
+            let has_tokens = self.issuer.is_some() || self.is_closed()?;
             return Err(Refusal::NoToken { has_tokens });
         };
-        let grant = self.recognize(token, client)?;
-        if grant.has_expired(now_ms) {
+        let principal = match (Bearer::parse(token), &self.issuer) {
+            (Some(bearer), _) => Principal::By(self.recognize(&bearer, client)?),
+            (None, Some(issuer)) => match issuer.verify(token, now_ms) {
+                Ok(user) => Principal::User(user),
+                Err(InvalidJwt::UnknownKey) if issuer.keys().is_none() => {
+                    return Err(Refusal::NoKeys);
+                }
+                Err(error) => return Err(self.fail_with(client, Refusal::BadJwt(error))),
+            },
+            (None, None) => return Err(self.fail(client)),
+        };
+        if principal.has_expired(now_ms) {
             return Err(Refusal::Expired);
         }
-        Ok(Principal::By(grant))
+        Ok(principal)
     }
 
     /// Returns a ticket for a client, and the time at which it expires (milliseconds since 1970).
     #[must_use]
     pub fn ticket(&self, principal: &Principal, now_ms: u64) -> (String, u64) {
-        let id = match principal {
+        let holder = match principal {
             // While access is open, nobody checks tickets.
-            Principal::Open | Principal::Owner => GrantId::default(),
-            Principal::By(grant) => grant.id(),
+            Principal::Open | Principal::Owner => GrantId::default().to_string(),
+            Principal::By(grant) => grant.id().to_string(),
+            Principal::User(user) => user.to_ticket(),
         };
         let expires_ms = now_ms.saturating_add(TICKET_VALID_FOR_MS);
-        (self.tickets.sign(id, expires_ms), expires_ms)
+        (self.tickets.sign(&holder, expires_ms), expires_ms)
     }
 
     /// Checks a request from `client` with a ticket, at the time `now_ms` (milliseconds since
@@ -162,15 +210,21 @@ impl Guard {
             return Ok(Principal::Open);
         }
         let signed = self.tickets.read(ticket);
-        let (id, expires_ms) = signed.ok_or_else(|| self.fail(client))?;
-        let snapshot = self.store.snapshot();
-        let grant = find(&snapshot, id).map_err(Refusal::Store)?;
-        let grant = grant.ok_or(Refusal::BadToken)?;
-        if expires_ms <= now_ms || grant.has_expired(now_ms) {
+        let (holder, expires_ms) = signed.ok_or_else(|| self.fail(client))?;
+        let principal = if let Some(id) = GrantId::parse(holder) {
+            let snapshot = self.store.snapshot();
+            let grant = find(&snapshot, id).map_err(Refusal::Store)?;
+            grant.map(|grant| Principal::By(self.remember(grant, Stamp::new(&snapshot))))
+        } else {
+            self.issuer()
+                .and_then(|issuer| issuer.user_from_ticket(holder))
+                .map(Principal::User)
+        };
+        let principal = principal.ok_or(Refusal::BadToken)?;
+        if expires_ms <= now_ms || principal.has_expired(now_ms) {
             return Err(Refusal::Expired);
         }
-        let stamp = Stamp::new(&snapshot);
-        Ok(Principal::By(self.remember(grant, stamp)))
+        Ok(principal)
     }
 
     /// Returns true if the same request would still be let in at `now_ms`. Event streams and other
@@ -180,7 +234,8 @@ impl Guard {
         match principal {
             Principal::Owner => true,
             Principal::Open => self.open_until_first_token && matches!(self.is_closed(), Ok(false)),
-            Principal::By(grant) if grant.has_expired(now_ms) => false,
+            Principal::By(_) | Principal::User(_) if principal.has_expired(now_ms) => false,
+            Principal::User(user) => self.issuer().is_some_and(|issuer| issuer.has_key_of(user)),
             Principal::By(grant) => {
                 let snapshot = self.store.snapshot();
                 let stamp = Stamp::new(&snapshot);
@@ -202,22 +257,21 @@ impl Guard {
     }
 
     /// Returns the grant of a token.
-    fn recognize(&self, token: &str, client: IpAddr) -> Result<Arc<Grant>, Refusal> {
-        let bearer = Bearer::parse(token).ok_or_else(|| self.fail(client))?;
+    fn recognize(&self, bearer: &Bearer, client: IpAddr) -> Result<Arc<Grant>, Refusal> {
         let snapshot = self.store.snapshot();
         let stamp = Stamp::new(&snapshot);
         {
             let known = self.known.read().expect(NOT_POISONED);
             let cached = known.get(&bearer.id());
             if let Some(cached) = cached.filter(|cached| cached.stamp == stamp) {
-                let is_right = cached.grant.is_of(&bearer);
+                let is_right = cached.grant.is_of(bearer);
                 return is_right
                     .then(|| cached.grant.clone())
                     .ok_or_else(|| self.fail(client));
             }
         }
         let grant = find(&snapshot, bearer.id()).map_err(Refusal::Store)?;
-        let Some(grant) = grant.filter(|grant| grant.is_of(&bearer)) else {
+        let Some(grant) = grant.filter(|grant| grant.is_of(bearer)) else {
             return Err(self.fail(client));
         };
         Ok(self.remember(grant, stamp))
@@ -227,7 +281,7 @@ impl Guard {
     fn remember(&self, grant: Grant, stamp: Stamp) -> Arc<Grant> {
         let grant = Arc::new(grant);
         let mut known = self.known.write().expect(NOT_POISONED);
-        if known.len() >= MAX_KNOWN {
+        if known.len() >= MAX_GRANTS {
             known.clear();
         }
         let cached = CachedGrant {
@@ -261,14 +315,18 @@ impl Guard {
     /// Records a failed attempt and returns the refusal. Requests with a good token never get here.
     /// So a client that guesses tokens does not lock out others with the same address, such as
     /// those behind one proxy.
-    fn fail(&self, client: IpAddr) -> Refusal {
+    fn fail_with(&self, client: IpAddr, refusal: Refusal) -> Refusal {
         let now = Instant::now();
         let mut attempts = self.attempts.lock().expect(NOT_POISONED);
         if let Some(wait) = attempts.wait(client, now) {
             return Refusal::TooMany { wait };
         }
         attempts.failed(client, now);
-        Refusal::BadToken
+        refusal
+    }
+
+    fn fail(&self, client: IpAddr) -> Refusal {
+        self.fail_with(client, Refusal::BadToken)
     }
 }
 
@@ -276,7 +334,7 @@ impl Guard {
 mod tests {
     use std::net::Ipv4Addr;
 
-    use grapevine_model::{GrantDraft, Role};
+    use grapevine_model::{GrantDraft, Role, Scope};
     use grapevine_store::StoreOptions;
     use grapevine_util::clock::SystemClock;
     use tempfile::TempDir;
@@ -296,7 +354,7 @@ mod tests {
         GrantDraft {
             name: String::new(),
             role,
-            limit: None,
+            scope: Scope::All,
             expires_ms,
         }
     }
@@ -381,7 +439,7 @@ mod tests {
             .create(draft(Role::Write, None), 0)
             .await
             .expect("the token is created");
-        assert_eq!(grants.list().expect("it can be read").len(), 2);
+        assert_eq!(grants.deadlines().expect("it can be read").len(), 2);
         assert!(
             grants
                 .revoke(other.id())

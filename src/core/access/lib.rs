@@ -5,6 +5,8 @@
 //! them from snapshots of the store, so a change applies to every request that comes after this
 //! node has received it.
 //!
+//! End users have no stored grant. `jwt` derives theirs from the JWT of each request.
+//!
 //! Invariants: a secret is never stored, logged or shown after its creation. Once requests need a
 //! token, this never ends.
 //!
@@ -14,10 +16,12 @@ mod attempts;
 mod fair_semaphore;
 mod grants;
 mod guard;
+mod jwt;
 mod request;
 mod tickets;
 
 pub use fair_semaphore::{FairPermit, FairSemaphore, pause_for};
 pub use grants::{AccessEnded, GrantError, Grants, first_grant, random_first_token};
 pub use guard::{Guard, Principal, Refusal};
+pub use jwt::{InvalidJwt, Issuer, KeySet, User};
 pub use request::{ClientAddress, RequestId, RequestSource};

@@ -1,10 +1,10 @@
 //! Tickets: short-lived credentials for live streams. A browser opens a stream by its URL alone,
 //! and an access token must not be part of a URL, because URLs are logged in many places.
 //!
-//! A ticket names a grant and the time at which it expires. It is signed with a key that all nodes
-//! derive from the cluster secret, so every node accepts it, and no node stores it.
+//! A ticket names its holder and the time at which it expires. The holder is the id of a grant, or
+//! the claims of a user. A ticket is signed with a key that all nodes derive from the cluster
+//! secret, so every node accepts it, and no node stores it.
 
-use grapevine_model::GrantId;
 use grapevine_secret::Keyring;
 
 /// How long a ticket opens streams, in milliseconds.
@@ -27,25 +27,25 @@ impl Tickets {
         }
     }
 
-    /// Returns the ticket of the grant `id`, which is valid until `expires_ms`.
-    pub(super) fn sign(&self, id: GrantId, expires_ms: u64) -> String {
-        let claim = format!("{id}.{expires_ms:x}");
+    /// Returns the ticket of `holder`, which is valid until `expires_ms`.
+    pub(super) fn sign(&self, holder: &str, expires_ms: u64) -> String {
+        let claim = format!("{holder}.{expires_ms:x}");
         let signature = self.signatures(&claim).swap_remove(0);
         format!("{PREFIX}{claim}.{signature}")
     }
 
-    /// Returns the grant of a ticket and the time at which the ticket expires. Returns `None` if no
+    /// Returns the holder of a ticket and the time at which the ticket expires. Returns `None` if no
     /// node of this cluster signed it.
-    pub(super) fn read(&self, ticket: &str) -> Option<(GrantId, u64)> {
+    pub(super) fn read<'a>(&self, ticket: &'a str) -> Option<(&'a str, u64)> {
         let (claim, signature) = ticket.strip_prefix(PREFIX)?.rsplit_once('.')?;
         let signature = blake3::Hash::from_hex(signature).ok()?;
         // Hashes are compared in constant time.
         if !self.signatures(claim).contains(&signature) {
             return None;
         }
-        let (id, expires_ms) = claim.split_once('.')?;
+        let (holder, expires_ms) = claim.split_once('.')?;
         let expires_ms = u64::from_str_radix(expires_ms, 16).ok()?;
-        Some((GrantId::parse(id)?, expires_ms))
+        Some((holder, expires_ms))
     }
 
     /// Returns the signature with each accepted secret. The first is the current one.
@@ -73,7 +73,7 @@ mod tests {
 
     #[test]
     fn every_node_of_the_cluster_accepts_a_ticket_and_no_other_node_does() {
-        let id = GrantId::Legacy(7);
+        let id = "0000000000000007";
         let ticket = tickets(1).sign(id, 900);
         assert_eq!(tickets(1).read(&ticket), Some((id, 900)));
         assert_eq!(tickets(2).read(&ticket), None);

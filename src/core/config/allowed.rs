@@ -7,7 +7,7 @@ use std::{
     path::PathBuf,
 };
 
-use grapevine_model::WriteConcern;
+use grapevine_model::{RightTemplate, WriteConcern};
 use ipnet::IpNet;
 use tracing_subscriber::EnvFilter;
 
@@ -175,6 +175,29 @@ pub(super) fn network() -> CheckedParser<IpNet> {
         let network = address.or_else(|_| text.parse::<IpNet>()).ok()?;
         (network.prefix_len() > 0).then_some(network)
     })
+}
+
+/// The value of a claim of a JWT.
+pub(super) fn claim_value() -> CheckedParser<String> {
+    text("a text that is not empty", |text| {
+        !text.is_empty() && !is_secret(text)
+    })
+}
+
+/// A file or a URL. The node checks it when it starts.
+pub(super) fn key_source() -> CheckedParser<String> {
+    text(
+        "the path of a file, an https:// URL, or an http:// URL of this machine",
+        |text| !text.is_empty() && !is_secret(text),
+    )
+}
+
+/// One of several prefixes that can contain claims.
+pub(super) fn right_template() -> CheckedParser<RightTemplate> {
+    let description = format!(
+        "up to {MAX_LIST_VALUES} prefixes such as `users/{{sub}}/` or `maps:teams/{{team}}/`, with a slash after each claim"
+    );
+    allowed(description, RightTemplate::parse)
 }
 
 /// The form of a region's code. The address book checks that the region exists.

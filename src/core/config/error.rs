@@ -57,6 +57,12 @@ impl fmt::Display for Origin {
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum ConfigError {
+    /// With these two templates, a claim could reach the keys of another user.
+    #[error(
+        "the prefixes `{0}` and `{1}` of the settings jwt_write and jwt_read can overlap, so a \
+         claim could reach the keys of another user; begin them with different words"
+    )]
+    CollidingTemplates(String, String),
     /// The settings file cannot be read.
     #[error("cannot read the settings file {}: {source}", path.display())]
     Unreadable {

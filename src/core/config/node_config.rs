@@ -5,7 +5,7 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use grapevine_model::{FeatureSet, Retention, WriteConcern};
+use grapevine_model::{FeatureSet, Retention, RightTemplate, WriteConcern};
 use grapevine_secret::Secrets;
 use ipnet::IpNet;
 use serde::{Serialize, Serializer};
@@ -14,8 +14,8 @@ use serde_json::Value;
 use super::{
     ConfigError, Origin,
     allowed::{
-        address, choice, locale, name, network, node_url, number, origin, path, reachable,
-        reachable_host, region, seed, switch, write_concern,
+        address, choice, claim_value, key_source, locale, name, network, node_url, number, origin,
+        path, reachable, reachable_host, region, right_template, seed, switch, write_concern,
     },
     setting::{settings, text_of},
 };
@@ -239,6 +239,26 @@ settings! {
     /// attempts; repeat the flag, or separate them with commas
     trusted_proxies as "trusted-proxy": Vec<IpNet>, "NETWORK", network();
 
+    ["End users"]
+    /// Issuer whose JWTs the node accepts: the exact value of their claim `iss`; every request then
+    /// needs a token
+    ///
+    /// Default: none: JWTs are refused
+    jwt_issuer: Option<String>, "ISSUER", claim_value();
+    /// Value that the claim `aud` of a JWT must contain
+    jwt_audience: Option<String>, "AUDIENCE", claim_value();
+    /// File or URL with the public keys of the issuer, as a JWKS; the node follows its changes
+    jwt_keys: Option<String>, "SOURCE", key_source();
+    /// Prefixes under which a user may read and write; repeat the flag, or separate them with commas
+    #[serde(skip)]
+    jwt_write: Vec<RightTemplate>, "TEMPLATE", right_template();
+    /// Prefixes under which a user may only read; repeat the flag, or separate them with commas
+    #[serde(skip)]
+    jwt_read: Vec<RightTemplate>, "TEMPLATE", right_template();
+    /// Users whose JWTs are refused, by their claim `sub`; repeat the flag, or separate them with
+    /// commas
+    jwt_blocked_users as "jwt-blocked-user": Vec<String>, "USER", claim_value();
+
     [no settings]
     /// The secrets that the node shares with its cluster. It sends with the first one. They are no
     /// setting, because a flag or a settings file must not contain them.
@@ -320,12 +340,43 @@ impl NodeConfig {
         {
             return Err(ConfigError::Unsealed { address: self.peer });
         }
+        self.check_jwt()?;
         let (given, missing) = match (&self.tls_cert, &self.tls_key) {
             (Some(_), None) => ("tls_cert", "tls_key"),
             (None, Some(_)) => ("tls_key", "tls_cert"),
             (Some(_), Some(_)) | (None, None) => return Ok(()),
         };
         Err(ConfigError::Alone { given, missing })
+    }
+
+    /// Checks that the settings for JWTs are complete, and keep the users apart.
+    fn check_jwt(&self) -> Result<(), ConfigError> {
+        let templates = || self.jwt_write.iter().chain(&self.jwt_read);
+        let rights = if self.jwt_read.is_empty() {
+            "jwt_write"
+        } else {
+            "jwt_read"
+        };
+        let settings = [
+            ("jwt_issuer", self.jwt_issuer.is_some()),
+            ("jwt_audience", self.jwt_audience.is_some()),
+            ("jwt_keys", self.jwt_keys.is_some()),
+            (rights, templates().next().is_some()),
+        ];
+        if let Some((given, _)) = settings.into_iter().find(|(_, is_set)| *is_set)
+            && let Some((missing, _)) = settings.into_iter().find(|(_, is_set)| !is_set)
+        {
+            return Err(ConfigError::Alone { given, missing });
+        }
+        for first in templates() {
+            if let Some(second) = templates().find(|second| first.collides_with(second)) {
+                return Err(ConfigError::CollidingTemplates(
+                    first.to_string(),
+                    second.to_string(),
+                ));
+            }
+        }
+        Ok(())
     }
 }
 

@@ -90,7 +90,9 @@ pub(super) async fn list(request: ApiRequest<PageQuery>) -> ApiResult {
             example = json!({
                 "id": "0123456789abcdef", "name": "kiosk", "role": "write",
                 "collection": "counters", "prefix": "visits/", "key": null,
-                "created_at": "2025-06-01T12:00:00.000Z", "expires_at": null, "suspended": false
+                "created_at": "2025-06-01T12:00:00.000Z", "expires_at": null, "suspended": false,
+                "issuer": null,
+                "rights": [{"role": "write", "collection": "counters", "prefix": "visits/"}]
             })
         ),
         (status = 404, description = "")
@@ -103,7 +105,7 @@ pub(super) async fn get(Path(id): Path<String>, request: ApiRequest) -> ApiResul
 
 /// Get the access token of this request
 ///
-/// It says what the client may do.
+/// It says what the client may do, also for a JWT.
 #[utoipa::path(
     get, path = "/v1/tokens/self", tag = "admin: access", operation_id = "getOwnToken",
     responses(
@@ -112,7 +114,8 @@ pub(super) async fn get(Path(id): Path<String>, request: ApiRequest) -> ApiResul
             example = json!({
                 "id": "0123456789abcdef", "name": "kiosk", "role": "read", "collection": "counters",
                 "prefix": null, "key": null, "created_at": "2025-06-01T12:00:00.000Z",
-                "expires_at": null, "suspended": false
+                "expires_at": null, "suspended": false, "issuer": null,
+                "rights": [{"role": "read", "collection": "counters"}]
             })
         ),
         (status = 404, description = "The request has no token, and needs none")

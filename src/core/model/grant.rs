@@ -17,8 +17,8 @@ use grapevine_util::codec;
 use serde::{Deserialize, Serialize};
 
 use super::{
-    AccessTokenEpoch, Bearer, Collection, EntityId, GrantId, MAX_KEY_BYTES, Partitioning,
-    SECRET_BYTES, register::Register,
+    AccessTokenEpoch, Bearer, Collection, EntityId, GrantId, MAX_KEY_BYTES, MAX_RIGHTS, Role,
+    SECRET_BYTES, Scope, register::Register,
 };
 
 /// The maximum length of the name of a grant, in characters.
@@ -37,133 +37,6 @@ const CLOSED_KEY: &str = "!";
 /// The mark has no content, so it is only the format byte.
 const CLOSED: Register = Register::new("closed");
 
-/// The role of a token. Each role includes the rights of the ones before it.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-#[serde(into = "u8", try_from = "u8")]
-pub enum Role {
-    /// May read.
-    Read,
-    /// May also count up by one and post messages. Made for public web pages: it does not show the
-    /// state of the cluster.
-    Add,
-    /// May also write.
-    Write,
-    /// May do everything, which includes tokens, members and files of other nodes.
-    Admin,
-}
-
-impl Role {
-    /// All roles, from the fewest rights to the most.
-    pub const ALL: [Self; 4] = [Self::Read, Self::Add, Self::Write, Self::Admin];
-
-    /// The number that is stored.
-    const fn number(self) -> u8 {
-        match self {
-            Self::Read => 0,
-            Self::Write => 1,
-            Self::Admin => 2,
-            Self::Add => 3,
-        }
-    }
-
-    /// Returns the name.
-    #[must_use]
-    pub const fn name(self) -> &'static str {
-        match self {
-            Self::Read => "read",
-            Self::Add => "add",
-            Self::Write => "write",
-            Self::Admin => "admin",
-        }
-    }
-
-    /// Returns the role with this name.
-    #[must_use]
-    pub fn from_name(name: &str) -> Option<Self> {
-        Self::ALL.into_iter().find(|role| role.name() == name)
-    }
-}
-
-impl From<Role> for u8 {
-    fn from(role: Role) -> Self {
-        role.number()
-    }
-}
-
-impl TryFrom<u8> for Role {
-    type Error = String;
-
-    fn try_from(number: u8) -> Result<Self, Self::Error> {
-        let mut roles = Self::ALL.into_iter();
-        let role = roles.find(|role| role.number() == number);
-        role.ok_or_else(|| format!("no role has the number {number}"))
-    }
-}
-
-impl fmt::Display for Role {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(self.name())
-    }
-}
-
-/// The part of the data that a token is limited to: one key of a collection, or the keys that begin
-/// with a prefix.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Limit {
-    /// The collection.
-    pub collection: Collection,
-    /// The prefix of the allowed keys. The keys of a topic begin with its name and a slash.
-    pub prefix: String,
-    /// Whether the prefix is the only allowed key.
-    pub is_exact: bool,
-}
-
-impl Limit {
-    /// Returns the limit to the keys of `collection` that begin with `prefix`.
-    #[must_use]
-    pub const fn prefix(collection: Collection, prefix: String) -> Self {
-        Self {
-            collection,
-            prefix,
-            is_exact: false,
-        }
-    }
-
-    /// Returns the limit to one key of `collection`, or to one group, such as a topic.
-    #[must_use]
-    pub fn key(collection: Collection, key: &str) -> Self {
-        match collection.rules().partitioning {
-            Partitioning::Groups { separator, .. } => {
-                Self::prefix(collection, format!("{key}{separator}"))
-            }
-            Partitioning::Keys | Partitioning::OnePartition(_) | Partitioning::Prefix => Self {
-                is_exact: true,
-                ..Self::prefix(collection, key.to_owned())
-            },
-        }
-    }
-
-    /// Returns true if the limit allows the entity. The entities of a group, such as a topic, are
-    /// allowed if the whole group is.
-    #[must_use]
-    pub fn allows(&self, id: &EntityId) -> bool {
-        let group = id.collection().rules().partitioning.group_of(id.key());
-        // The separator is one byte.
-        let key = group.map_or(id.key(), |group| &id.key()[..=group.len()]);
-        if self.is_exact {
-            id.collection() == self.collection && key == self.prefix
-        } else {
-            self.allows_prefix(id.collection(), key)
-        }
-    }
-
-    /// Returns true if the limit allows all keys of `collection` that begin with `prefix`.
-    #[must_use]
-    pub fn allows_prefix(&self, collection: Collection, prefix: &str) -> bool {
-        !self.is_exact && self.collection == collection && prefix.starts_with(&self.prefix)
-    }
-}
-
 /// The reason why a grant is refused. No state changed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
@@ -180,6 +53,9 @@ pub enum InvalidGrant {
     /// An admin cannot be limited, because an admin can create an unlimited token.
     #[error("an admin token cannot be limited to a part of the data")]
     LimitedAdmin,
+    /// There are more than [`MAX_RIGHTS`] rights.
+    #[error("a token can have {MAX_RIGHTS} rights; one without a collection counts five times")]
+    TooManyRights,
 }
 
 /// The settings of a new grant.
@@ -189,8 +65,8 @@ pub struct GrantDraft {
     pub name: String,
     /// The role.
     pub role: Role,
-    /// The part of the data that the token is limited to; `None` for everything.
-    pub limit: Option<Limit>,
+    /// The data that the token may use.
+    pub scope: Scope,
     /// The time at which the grant expires, in milliseconds since 1970-01-01T00:00:00Z.
     pub expires_ms: Option<u64>,
 }
@@ -202,7 +78,7 @@ impl GrantDraft {
         Self {
             name: name.to_owned(),
             role: Role::Admin,
-            limit: None,
+            scope: Scope::All,
             expires_ms: None,
         }
     }
@@ -229,7 +105,7 @@ pub struct Grant {
     id: GrantId,
     name: String,
     role: Role,
-    limit: Option<Limit>,
+    scope: Scope,
     /// In milliseconds since 1970-01-01T00:00:00Z, like `expires_ms`.
     created_ms: u64,
     expires_ms: Option<u64>,
@@ -245,24 +121,25 @@ impl Grant {
     pub fn new(bearer: &Bearer, draft: GrantDraft, created_ms: u64) -> Result<Self, InvalidGrant> {
         let name = draft.name;
         let role = draft.role;
-        let limit = draft.limit;
+        let scope = draft.scope;
         if name.chars().count() > MAX_GRANT_NAME_CHARS || name.chars().any(char::is_control) {
             return Err(InvalidGrant::Name);
         }
-        if limit
-            .as_ref()
-            .is_some_and(|limit| limit.prefix.len() > MAX_KEY_BYTES)
-        {
+        let limits = || scope.limits(Role::Read).into_iter().flatten();
+        if limits().count() > MAX_RIGHTS {
+            return Err(InvalidGrant::TooManyRights);
+        }
+        if limits().any(|limit| limit.prefix.len() > MAX_KEY_BYTES) {
             return Err(InvalidGrant::Prefix);
         }
-        if role == Role::Admin && limit.is_some() {
+        if role == Role::Admin && scope.is_limited() {
             return Err(InvalidGrant::LimitedAdmin);
         }
         Ok(Self {
             id: bearer.id(),
             name,
             role,
-            limit,
+            scope,
             created_ms,
             expires_ms: draft.expires_ms,
             hash: bearer.hash(),
@@ -280,13 +157,23 @@ impl Grant {
         let mut stored: Self = GRANT.read(entity)?;
         stored.confirmation = CONFIRMATION.read(entity);
         // Another version may have written a limited admin. Such a grant gives no rights here.
-        (stored.role != Role::Admin || stored.limit.is_none()).then_some(Self { id, ..stored })
+        (stored.role != Role::Admin || !stored.scope.is_limited()).then_some(Self { id, ..stored })
     }
 
-    /// Sets the id, which the encoding of a grant leaves out.
+    /// Creates a grant that is never stored, and that no access token matches. It has the rights of
+    /// a user with a JWT, or of a client that another node has admitted.
     #[must_use]
-    pub fn with_id(self, id: GrantId) -> Self {
-        Self { id, ..self }
+    pub fn transient(id: GrantId, draft: GrantDraft, created_ms: u64) -> Self {
+        Self {
+            id,
+            name: draft.name,
+            role: draft.role,
+            scope: draft.scope,
+            created_ms,
+            expires_ms: draft.expires_ms,
+            hash: [0; 32],
+            confirmation: None,
+        }
     }
 
     /// Returns the cell of the write `dot` at `time` that stores the grant.
@@ -315,12 +202,13 @@ impl Grant {
         let draft = GrantDraft {
             name: self.name.clone(),
             role: self.role,
-            limit: self.limit.clone(),
+            scope: self.scope.clone(),
             expires_ms: self.expires_ms,
         };
         match self.id {
             GrantId::Legacy(number) => self.hash.starts_with(&number.to_be_bytes()),
             GrantId::Full(_) => self.id == draft.id(&self.hash),
+            GrantId::User(_) => false,
         }
     }
 
@@ -374,10 +262,10 @@ impl Grant {
         self.role
     }
 
-    /// Returns the part of the data that the grant is limited to; `None` for everything.
+    /// Returns the data that the grant may use.
     #[must_use]
-    pub const fn limit(&self) -> Option<&Limit> {
-        self.limit.as_ref()
+    pub const fn scope(&self) -> &Scope {
+        &self.scope
     }
 
     /// Returns the time of creation, in milliseconds since 1970-01-01T00:00:00Z.
@@ -413,7 +301,7 @@ impl fmt::Debug for Grant {
             .field("id", &self.id)
             .field("name", &self.name)
             .field("role", &self.role)
-            .field("limit", &self.limit)
+            .field("scope", &self.scope)
             .finish_non_exhaustive()
     }
 }
@@ -441,7 +329,7 @@ mod tests {
     use grapevine_crdt::raw::{ReplicaId, Seq};
 
     use super::*;
-    use crate::merged;
+    use crate::{Limit, merged};
 
     fn dot(seq: u64) -> Dot {
         Dot::new(ReplicaId::from_bytes([1; 16]), Seq::new(seq))
@@ -455,7 +343,7 @@ mod tests {
         let draft = GrantDraft {
             name: "till".to_owned(),
             role,
-            limit,
+            scope: limit.map_or(Scope::All, Scope::One),
             expires_ms: Some(9),
         };
         Grant::new(&bearer(1, 7), draft, 5)
@@ -504,7 +392,7 @@ mod tests {
         let draft = GrantDraft {
             name: "page".to_owned(),
             role: Role::Add,
-            limit: Some(Limit::key(Collection::Counters, "visits")),
+            scope: Scope::One(Limit::key(Collection::Counters, "visits")),
             expires_ms: Some(9),
         };
         let bearer = draft.bearer([7; 32]);
@@ -514,7 +402,9 @@ mod tests {
         let changes: [fn(&mut Grant); 5] = [
             |grant| grant.name.clear(),
             |grant| grant.role = Role::Write,
-            |grant| grant.limit = Some(Limit::prefix(Collection::Counters, "visits".to_owned())),
+            |grant| {
+                grant.scope = Scope::One(Limit::prefix(Collection::Counters, "visits".to_owned()));
+            },
             |grant| grant.expires_ms = None,
             |grant| grant.hash[31] ^= 1,
         ];
@@ -557,30 +447,6 @@ mod tests {
     fn a_limited_admin_is_refused() {
         let limit = Some(Limit::prefix(Collection::Kv, String::new()));
         assert_eq!(grant(Role::Admin, limit), Err(InvalidGrant::LimitedAdmin));
-    }
-
-    #[test]
-    fn a_limit_allows_only_keys_of_its_collection_that_begin_with_its_prefix() {
-        let limit = Limit::prefix(Collection::Kv, "a/".to_owned());
-        let id = |collection, key: &str| EntityId::new(collection, key).expect("the key is valid");
-        assert!(limit.allows(&id(Collection::Kv, "a/b")));
-        assert!(!limit.allows(&id(Collection::Kv, "a")));
-        assert!(!limit.allows(&id(Collection::Counters, "a/b")));
-        let topics = Limit::prefix(Collection::Topics, "news/0".to_owned());
-        assert!(!topics.allows(&id(Collection::Topics, "news/01")));
-        let topics = Limit::prefix(Collection::Topics, "news/".to_owned());
-        assert!(topics.allows(&id(Collection::Topics, "news/~01")));
-        assert!(!topics.allows(&id(Collection::Topics, "newsletter/01")));
-        assert!(
-            limit.allows_prefix(Collection::Kv, "a/") && !limit.allows_prefix(Collection::Kv, "a")
-        );
-        let counter = Limit::key(Collection::Counters, "visits");
-        assert!(counter.allows(&id(Collection::Counters, "visits")));
-        assert!(!counter.allows(&id(Collection::Counters, "visits2")));
-        assert!(!counter.allows_prefix(Collection::Counters, "visits"));
-        let topic = Limit::key(Collection::Topics, "news");
-        assert!(topic.allows(&id(Collection::Topics, "news/01")));
-        assert!(!topic.allows(&id(Collection::Topics, "news2/01")));
     }
 
     #[test]

@@ -12,6 +12,9 @@ pub enum GrantId {
     /// 128 bits of a hash of the secret, the name, the role, the limit and the expiry. So nobody
     /// can make a token with the same id and other rights.
     Full(u128),
+    /// A user with a JWT: 128 bits of a hash of the issuer and the subject. All tokens of that user
+    /// have this id. No grant is stored under it.
+    User(u128),
 }
 
 impl Default for GrantId {
@@ -21,7 +24,24 @@ impl Default for GrantId {
 }
 
 impl GrantId {
-    /// Reads an id, in lower case. Returns `None` if the text is not an id.
+    /// Returns the id of the user `subject` of `issuer`.
+    #[must_use]
+    pub fn user(issuer: &str, subject: &str) -> Self {
+        let key = blake3::hash(issuer.as_bytes());
+        Self::User(crate::shorten(&blake3::keyed_hash(
+            key.as_bytes(),
+            subject.as_bytes(),
+        )))
+    }
+
+    /// Reads the id of a user. Returns `None` if the text is not such an id.
+    #[must_use]
+    pub fn parse_user(text: &str) -> Option<Self> {
+        let digits = text.strip_prefix("user-")?;
+        u128::from_str_radix(digits, 16).ok().map(Self::User)
+    }
+
+    /// Reads the id of an access token, in lower case. Returns `None` if the text is not an id.
     #[must_use]
     pub fn parse(text: &str) -> Option<Self> {
         let digit = |byte: u8| byte.is_ascii_digit() || (b'a'..=b'f').contains(&byte);
@@ -38,7 +58,7 @@ impl GrantId {
     pub fn digest(self) -> [u8; 2] {
         let number = match self {
             Self::Legacy(number) => u128::from(number) << u64::BITS,
-            Self::Full(number) => number,
+            Self::Full(number) | Self::User(number) => number,
         };
         let [first, second, ..] = number.to_be_bytes();
         [first, second]
@@ -56,6 +76,7 @@ impl fmt::Display for GrantId {
         match self {
             Self::Legacy(number) => write!(f, "{number:016x}"),
             Self::Full(number) => write!(f, "{number:032x}"),
+            Self::User(number) => write!(f, "user-{number:032x}"),
         }
     }
 }

@@ -22,6 +22,10 @@ const KEY_BYTES: usize = 34;
 /// The approximate size of a record on disk with its log and index rows, without the counter's name.
 const RECORD_BYTES: usize = 400;
 
+/// The number of pools for the requests of users. Their offline edits have as many.
+const USER_POOLS: u32 = 64;
+const FIRST_USER_POOL: u32 = u32::MAX - 2 * USER_POOLS;
+
 /// The digest of the idempotency key of a count.
 pub type CountKey = [u8; 14];
 
@@ -50,10 +54,23 @@ impl RecordPool {
     #[must_use]
     pub fn public(token: GrantId) -> Self {
         let [a, b, c, d, ..] = short_hash(token.to_string().as_bytes()).to_be_bytes();
-        Self(u32::from_be_bytes([a, b, c, d]).clamp(2, u32::MAX - 1))
+        Self(u32::from_be_bytes([a, b, c, d]).clamp(2, FIRST_USER_POOL - 1))
     }
 
-    /// Returns true for the pool of a public token.
+    /// Returns the pool for the requests, or the offline edits, of a user with a JWT. Users are
+    /// spread over several pools, so that one of them cannot evict the records of all others.
+    #[must_use]
+    pub fn user(user: GrantId, is_offline: bool) -> Self {
+        let index = u32::from(user.digest()[0]) % USER_POOLS;
+        Self(FIRST_USER_POOL + 2 * index + u32::from(is_offline))
+    }
+
+    fn is_offline(self) -> bool {
+        let user_index = self.0.checked_sub(FIRST_USER_POOL);
+        self == Self::OFFLINE || user_index.is_some_and(|index| index % 2 == 1)
+    }
+
+    /// Returns true for the pool of a public token, or of users.
     #[must_use]
     pub fn is_public(self) -> bool {
         self > Self::OFFLINE
@@ -141,7 +158,7 @@ impl IdempotencyRecord {
     /// is never used for another one.
     #[must_use]
     pub fn is_valid_at(&self, now_ms: u64) -> bool {
-        now_ms < self.expires_ms || self.pool == RecordPool::OFFLINE
+        now_ms < self.expires_ms || self.pool.is_offline()
     }
 
     /// Returns the write of the count, if there is one.

@@ -27,6 +27,7 @@ mod idempotency;
 mod index_rules;
 mod instant;
 mod key_counts;
+mod key_ranges;
 pub mod kv;
 mod layout;
 pub mod map;
@@ -42,7 +43,10 @@ mod presence;
 mod recovery_filter;
 mod register;
 mod replication;
+mod right_template;
+mod role;
 mod schema;
+mod scope;
 pub mod set;
 mod token_epoch;
 mod topic;
@@ -63,9 +67,7 @@ pub use expiry_index::ExpiryRow;
 pub use feature_set::{FeatureName, FeatureSet};
 pub use fencing::{HolderRecord, TOKEN_LIMIT, UnbindRules};
 pub use garbage_kind::GarbageKind;
-pub use grant::{
-    FIRST_TOKEN_NAME, Grant, GrantDraft, InvalidGrant, Limit, Role, closed_id, closing, is_closed,
-};
+pub use grant::{FIRST_TOKEN_NAME, Grant, GrantDraft, InvalidGrant, closed_id, closing, is_closed};
 pub use grant_id::GrantId;
 pub use grapevine_consistency::WriteConcern;
 pub use grapevine_consistency::session::token_text::InvalidOpaqueToken;
@@ -82,6 +84,7 @@ pub use idempotency::{
 pub use index_rules::IndexRules;
 pub use instant::{read_instant, rfc3339};
 pub use key_counts::{KEY_COLLECTIONS, KeyCounts};
+pub use key_ranges::KeyRanges;
 pub use kv::kv_json;
 pub use layout::{Layout, LayoutId, LayoutMember, StoredLayout};
 pub use message::{InvalidMessage, MessageDraft, PostRecord};
@@ -110,7 +113,10 @@ pub use replication::{
     Claim, CommitRecord, Cursor, DeltaPage, EntityCells, Invalid, Op, Outcome, PartitionSummary,
     Root,
 };
+pub use right_template::RightTemplate;
+pub use role::Role;
 pub use schema::{Hooks, Schema};
+pub use scope::{Limit, MAX_RIGHTS, Right, Scope};
 pub use token_epoch::AccessTokenEpoch;
 pub use topic::{InvalidTopic, Retention, Topic, TopicEntity, read_topic_key};
 pub use trim::{MAX_CONFLICT_AGE_MS, MAX_CONFLICTS_PER_FIELD, trim};

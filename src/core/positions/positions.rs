@@ -14,7 +14,7 @@ use std::sync::{Arc, Mutex, MutexGuard, Once};
 use grapevine_cluster::MemberList;
 use grapevine_crdt::raw::ReplicaId;
 use grapevine_model::{
-    Collection, Cut, EntityId, Horizon, Moment, Origin, PartitionId, PartitionSet, PartitionState,
+    Collection, Cut, Horizon, KeyRanges, Moment, Origin, PartitionId, PartitionSet, PartitionState,
     Position, Since,
 };
 use grapevine_store::{DeltaBudget, Rows, Snapshot, State, Store, StoreError, visit_changed};
@@ -353,7 +353,7 @@ impl Positions {
         Ok(horizon)
     }
 
-    /// Returns the next page of changes after `start`, with the entities that `includes` accepts.
+    /// Returns the next page of changes after `start`, with the entities in `ranges`.
     /// `position` is the position of `view`, which has no layout. Blocks while it reads.
     pub fn read(
         &self,
@@ -361,7 +361,7 @@ impl Positions {
         position: Position,
         start: Option<Since>,
         budget: DeltaBudget,
-        includes: &dyn Fn(&EntityId) -> bool,
+        ranges: &KeyRanges,
     ) -> Result<ChangesRead, PositionError> {
         let cut = |moment| self.cut(view, moment);
         let here = (&view.state, position);
@@ -371,7 +371,7 @@ impl Positions {
             here,
             start,
             budget,
-            includes,
+            ranges,
             &cut,
         )
     }

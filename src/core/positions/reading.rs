@@ -10,7 +10,8 @@
 
 use grapevine_crdt::raw::Entity;
 use grapevine_model::{
-    Cut, EntityId, LogCursor, Moment, PageCursor, PartitionId, Position, Since, short_hash,
+    Cut, EntityId, KeyRanges, LogCursor, Moment, PageCursor, PartitionId, Position, Since,
+    short_hash,
 };
 use grapevine_store::{
     ChangesCursor, ChangesPage, DeltaBudget, Rows, State, StoreError, read_changes,
@@ -50,7 +51,7 @@ impl ChangesRead {
     }
 }
 
-/// Reads the next page of changes after `start`, with the entities that `includes` accepts.
+/// Reads the next page of changes after `start`, with the entities in `ranges`.
 /// `state` is the state of `rows`, and `position` the position of a client that has read all of
 /// them. `cut` returns the cut of a moment.
 pub fn read_since(
@@ -59,7 +60,7 @@ pub fn read_since(
     (state, position): (&State, Position),
     start: Option<Since>,
     budget: DeltaBudget,
-    includes: &dyn Fn(&EntityId) -> bool,
+    ranges: &KeyRanges,
     cut: &dyn Fn(Moment) -> Result<Cut, PositionError>,
 ) -> Result<ChangesRead, PositionError> {
     let reading = begin_page(reader, rows, (state, position), start)?;
@@ -78,7 +79,7 @@ pub fn read_since(
             && reading.base_hash.is_some()
             && reading.base_hash == Some(base_hash(base, reading.partition)),
     };
-    let ChangesPage { entities, next } = read_changes(rows, state, base, cursor, budget, includes)?;
+    let ChangesPage { entities, next } = read_changes(rows, state, base, cursor, budget, ranges)?;
     let since = match next {
         None => last_position(&reading),
         Some(next) => Since::Page(PageCursor {

@@ -96,17 +96,21 @@ fn write(
     id: Option<&EntityId>,
     outcome: &str,
 ) {
-    let (token, role) = match by {
-        None => ("-".to_owned(), "none"),
-        Some(Principal::Owner) => ("-".to_owned(), "owner"),
-        Some(Principal::Open) => ("-".to_owned(), "open"),
-        Some(Principal::By(grant)) => (grant.id().to_string(), grant.role().name()),
+    let grant = by.and_then(Principal::grant);
+    let token = grant.map_or_else(|| "-".to_owned(), |grant| grant.id().to_string());
+    let (role, user) = match by {
+        None => ("none", None),
+        Some(Principal::Owner) => ("owner", None),
+        Some(Principal::Open) => ("open", None),
+        Some(Principal::By(grant)) => (grant.role().name(), None),
+        Some(Principal::User(user)) => ("user", Some(user.grant().name())),
     };
     tracing::info!(
         target: "audit",
         request_id = %source.id,
         token,
         role,
+        user,
         client = %source.client,
         proxy = source.client.proxy().map(tracing::field::display),
         operation,

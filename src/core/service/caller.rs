@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use grapevine_config::AuditLog;
-use grapevine_model::{Collection, EntityId, Grant, Limit, Role};
+use grapevine_model::{Collection, EntityId, Grant, Limit, Role, Scope};
 use grapevine_util::clock::WallClock;
 
 use super::{AuditEntry, RequestSource, ServiceError, WriteTracker, audit};
@@ -60,18 +60,20 @@ impl Caller {
         is_valid.then_some(()).ok_or(AccessEnded)
     }
 
-    /// Refuses a client whose token does not have `role` or a higher one.
+    /// Refuses a client whose token has `role`, or a higher one, for no key.
     pub fn require(&self, role: Role) -> Result<(), ServiceError> {
-        match &self.principal {
-            Principal::By(grant) if grant.role() < role => {
+        match self.grant() {
+            Some(grant) if grant.role() < role => {
                 let own = grant.role();
                 let detail = format!(
                     "this request needs a token with the role {role}; the role of this token is {own}"
                 );
                 Err(self.refuse(None, detail))
             }
-            Principal::Open if role == Role::Admin => self.require_open_cluster(),
-            Principal::By(_) | Principal::Open | Principal::Owner => Ok(()),
+            None if role == Role::Admin && matches!(self.principal, Principal::Open) => {
+                self.require_open_cluster()
+            }
+            Some(_) | None => Ok(()),
         }
     }
 
@@ -90,41 +92,54 @@ impl Caller {
 
     /// Refuses a client whose token is limited to a part of the data.
     pub fn require_everything(&self) -> Result<(), ServiceError> {
-        let limit = self.limit();
-        limit.map_or(Ok(()), |limit| Err(self.outside(limit, None)))
+        self.ensure(!self.scope().is_limited(), Role::Read, None)
     }
 
-    /// Refuses access to an entity that the token does not allow.
+    /// Refuses to read an entity that the token does not allow.
     pub fn check(&self, id: &EntityId) -> Result<(), ServiceError> {
-        match self.limit() {
-            Some(limit) if !limit.allows(id) => Err(self.outside(limit, Some(id))),
-            Some(_) | None => Ok(()),
-        }
+        self.check_for(Role::Read, id)
     }
 
-    /// Returns true if the token allows access to an entity.
+    /// Refuses a client whose token does not have `role` for an entity.
+    pub fn check_for(&self, role: Role, id: &EntityId) -> Result<(), ServiceError> {
+        self.require(role)?;
+        self.ensure(self.scope().allows(role, id), role, Some(id))
+    }
+
+    /// Returns true if the token may read an entity.
     #[must_use]
     pub fn may_see(&self, id: &EntityId) -> bool {
-        self.limit().is_none_or(|limit| limit.allows(id))
+        self.scope().allows(Role::Read, id)
     }
 
-    /// Refuses access to keys of `collection` that begin with `prefix`, unless the token allows all
-    /// of them.
+    /// Refuses to read the keys of `collection` that begin with `prefix`, unless the token allows
+    /// all of them.
     pub fn check_all(&self, collection: Collection, prefix: &str) -> Result<(), ServiceError> {
-        match self.limit() {
-            Some(limit) if !limit.allows_prefix(collection, prefix) => {
-                Err(self.outside(limit, None))
-            }
-            Some(_) | None => Ok(()),
-        }
+        self.check_all_for(Role::Read, collection, prefix)
+    }
+
+    /// Like [`Self::check_all`], for an operation that needs `role`.
+    pub fn check_all_for(
+        &self,
+        role: Role,
+        collection: Collection,
+        prefix: &str,
+    ) -> Result<(), ServiceError> {
+        self.require(role)?;
+        self.ensure(
+            self.scope().allows_prefix(role, collection, prefix),
+            role,
+            None,
+        )
     }
 
     /// Refuses access to `collection` if the token allows nothing in it.
     pub(crate) fn check_collection(&self, collection: Collection) -> Result<(), ServiceError> {
-        match self.limit() {
-            Some(limit) if limit.collection != collection => Err(self.outside(limit, None)),
-            Some(_) | None => Ok(()),
-        }
+        self.ensure(
+            self.scope().overlaps(Role::Read, collection),
+            Role::Read,
+            None,
+        )
     }
 
     /// Returns true if the token is one for public web pages, which everybody may know.
@@ -142,42 +157,46 @@ impl Caller {
         Ok(())
     }
 
-    /// Narrows a list of `collection` to the keys that the token allows. `requested` is the prefix
-    /// that the client asks for. Returns the prefix to list, or `None` if the token allows none of
-    /// these keys.
-    pub fn narrow(
+    /// Returns the ranges of `collection` under `prefix` that the token may read, sorted and
+    /// disjoint. Refuses a token that allows nothing in the collection.
+    pub fn narrow(&self, collection: Collection, prefix: &str) -> Result<Vec<Limit>, ServiceError> {
+        self.check_collection(collection)?;
+        let requested = Limit::prefix(collection, prefix.to_owned());
+        let Some(limits) = self.scope().limits(Role::Read) else {
+            return Ok(vec![requested]);
+        };
+        let ranges = limits.filter_map(|limit| limit.intersection(&requested));
+        Ok(Limit::disjoint(ranges.collect()))
+    }
+
+    /// Like [`Self::narrow`], for a list of keys. A token for one key gets no list.
+    pub fn narrow_list(
         &self,
         collection: Collection,
-        requested: &str,
-    ) -> Result<Option<String>, ServiceError> {
-        let Some(limit) = self.limit() else {
-            return Ok(Some(requested.to_owned()));
-        };
-        if limit.collection != collection || limit.is_exact {
-            return Err(self.outside(limit, None));
-        }
-        let allowed = limit.prefix.as_str();
-        Ok(if requested.starts_with(allowed) {
-            Some(requested.to_owned())
-        } else if allowed.starts_with(requested) {
-            Some(allowed.to_owned())
-        } else {
-            None
-        })
+        prefix: &str,
+    ) -> Result<Vec<Limit>, ServiceError> {
+        let is_one_key = matches!(self.scope(), Scope::One(limit) if limit.is_exact);
+        self.ensure(!is_one_key, Role::Read, None)?;
+        self.narrow(collection, prefix)
     }
 
-    /// Returns the part of the data that the token is limited to.
+    /// Returns the ranges that the token may read, sorted and disjoint; `None` for all data.
     #[must_use]
-    pub fn limit(&self) -> Option<&Limit> {
-        self.grant()?.limit()
+    pub fn limits(&self) -> Option<Vec<Limit>> {
+        Some(Limit::disjoint(
+            self.scope().limits(Role::Read)?.cloned().collect(),
+        ))
     }
 
-    /// Returns the access token of the client, if it has one.
-    pub(crate) const fn grant(&self) -> Option<&Arc<Grant>> {
-        match &self.principal {
-            Principal::By(grant) => Some(grant),
-            Principal::Open | Principal::Owner => None,
-        }
+    /// Returns the data that the client may use.
+    #[must_use]
+    pub fn scope(&self) -> &Scope {
+        self.grant().map_or(&Scope::All, |grant| grant.scope())
+    }
+
+    /// Returns the rights of the client's token, if it has one.
+    pub(crate) fn grant(&self) -> Option<&Arc<Grant>> {
+        self.principal.grant()
     }
 
     /// Returns a short digest of the id of the access token, or zeros without a token.
@@ -201,17 +220,23 @@ impl Caller {
         AuditEntry::new(self.is_audited(role).then(client), operation)
     }
 
-    fn outside(&self, limit: &Limit, id: Option<&EntityId>) -> ServiceError {
-        let collection = limit.collection;
-        let prefix = &limit.prefix;
-        let detail = if limit.is_exact {
-            format!("this token allows only the key {prefix:?} in {collection}")
-        } else if prefix.is_empty() {
-            format!("this token allows only the collection {collection}")
-        } else {
-            format!("this token allows only keys in {collection} that begin with {prefix:?}")
+    /// Refuses the request unless `is_allowed`, and says where the token has `role`.
+    fn ensure(
+        &self,
+        is_allowed: bool,
+        role: Role,
+        id: Option<&EntityId>,
+    ) -> Result<(), ServiceError> {
+        if is_allowed {
+            return Ok(());
+        }
+        let detail = match self.scope() {
+            Scope::One(limit) => format!("this token allows only {}", describe(limit)),
+            Scope::All | Scope::Many(_) => {
+                format!("this token may not {role} this data; GET /v1/tokens/self lists its rights")
+            }
         };
-        self.refuse(id, detail)
+        Err(self.refuse(id, detail))
     }
 
     /// Returns the error for a request that the token does not allow. The audit log has an entry
@@ -220,6 +245,18 @@ impl Caller {
     pub fn refuse(&self, id: Option<&EntityId>, detail: String) -> ServiceError {
         audit::refused(self.audit, &self.source, Some(&self.principal), id);
         ServiceError::Forbidden(detail)
+    }
+}
+
+fn describe(limit: &Limit) -> String {
+    let collection = limit.collection;
+    let prefix = &limit.prefix;
+    if limit.is_exact {
+        format!("the key {prefix:?} in {collection}")
+    } else if prefix.is_empty() {
+        format!("the collection {collection}")
+    } else {
+        format!("keys in {collection} that begin with {prefix:?}")
     }
 }
 

@@ -89,7 +89,7 @@ impl Service {
             hints: self.hints.summary(self.now_ms()),
             failover_urls: self.settings.failover_urls.clone(),
         };
-        if caller.limit().is_some() {
+        if caller.scope().is_limited() {
             status.node.root.clear();
             status.collection.remembered_bytes = 0;
             status.hints.bytes = 0;
@@ -349,7 +349,7 @@ impl Service {
 fn member(mut member: MemberStatus, caller: &Caller) -> Member {
     // Links are compressed. So a client could write guesses at the values of others, and see from
     // these figures which guess was right.
-    if caller.limit().is_some() {
+    if caller.scope().is_limited() {
         let transfer = &mut member.transfer;
         transfer.bytes_in = 0;
         transfer.bytes_out = 0;

@@ -8,12 +8,12 @@ use base64::{Engine as _, prelude::BASE64_URL_SAFE_NO_PAD};
 use grapevine_api::FieldVersion;
 use grapevine_crdt::raw::{Dot, Entity, Rank};
 use grapevine_model::{
-    Collection, EntityId,
+    Collection, EntityId, Role,
     conflict::{Conflict, ConflictPosition, Version},
     map::{Map, MapConflicts},
     rfc3339, short_hash,
 };
-use grapevine_store::Listing;
+use grapevine_store::break_if;
 use grapevine_util::codec;
 use serde::{Deserialize, Serialize};
 
@@ -36,7 +36,6 @@ impl Service {
         collection: Option<Collection>,
         request: PageRequest,
     ) -> Result<Page, ServiceError> {
-        let collection = collection.or_else(|| caller.limit().map(|limit| limit.collection));
         let after = request.after.as_deref().map(Cursor::decode).transpose()?;
         let resumed = after.as_ref().map(|after| after.id.collection());
         if let Some(collection) = collection {
@@ -50,6 +49,7 @@ impl Service {
             .into_iter()
             .filter(|&listed| {
                 (listed == Collection::Maps || self.features.collection(listed).is_some())
+                    && caller.scope().overlaps(Role::Read, listed)
                     && collection.is_none_or(|collection| collection == listed)
                     && resumed.is_none_or(|resumed| resumed <= listed)
             })
@@ -60,10 +60,7 @@ impl Service {
             .page(request.limit, move |reader| {
                 let mut page = PageBuilder::new(request.limit);
                 for &collection in &collections {
-                    let flow = list.scan(&mut page, reader, collection, &request.prefix)?;
-                    if flow.is_break() {
-                        break;
-                    }
+                    list.scan(&mut page, reader, collection, &request.prefix)?;
                 }
                 page.finish()
             })
@@ -142,16 +139,16 @@ impl ConflictList {
         Some(self.add(page, id, conflicts.collect()))
     }
 
-    /// Adds the conflicts of the keys with `prefix`. Breaks when the page is complete.
+    /// Adds the conflicts of the keys with `prefix`, until the page is complete.
     fn scan(
         &self,
         page: &mut PageBuilder,
         reader: &Reader,
         collection: Collection,
         prefix: &str,
-    ) -> Result<ControlFlow<()>, ServiceError> {
+    ) -> Result<(), ServiceError> {
         let caller = &reader.caller;
-        let mut visit = |id: &EntityId, entity: &Entity| {
+        let visit = |page: &mut PageBuilder, id: &EntityId, entity: &Entity| {
             // A cursor can name any key.
             if id.key().starts_with(prefix) && caller.may_see(id) {
                 self.add_item(page, id, entity, reader.now_ms)
@@ -160,28 +157,24 @@ impl ConflictList {
             }
             ControlFlow::Continue(())
         };
-        if let Some(limit) = caller.limit().filter(|limit| limit.is_exact) {
-            let id = EntityId::new(collection, limit.prefix.as_str());
-            let id = id.map_err(|error| ServiceError::key("key", error))?;
-            return Ok(visit(&id, &reader.entity(&id)?));
-        }
-        let mut flow = ControlFlow::Continue(());
-        let Some(allowed) = caller.narrow(collection, prefix)? else {
-            return Ok(flow);
-        };
         let after = self.after.as_ref();
         let after = after.filter(|after| after.id.collection() == collection);
-        if let Some(after) = after.filter(|after| after.position != Position::End) {
-            flow = visit(&after.id, &reader.entity(&after.id)?);
+        if let Some(after) = after.filter(|after| after.position != Position::End)
+            && visit(page, &after.id, &reader.entity(&after.id)?).is_break()
+        {
+            return Ok(());
         }
-        if flow.is_continue() {
-            let listing = Listing::new(collection, &allowed, after.map(|after| after.id.key()));
-            reader.view.list_conflicting(&listing, &mut |id, entity| {
-                flow = visit(&id, &entity);
-                flow
-            })?;
-        }
-        Ok(flow)
+        let ranges = caller.narrow(collection, prefix)?;
+        page.fill(
+            &ranges,
+            after.map(|after| after.id.key()),
+            |page, range, listing| {
+                Ok(reader.view.list_conflicting(listing, &mut |id, entity| {
+                    break_if(!range.allows(&id))?;
+                    visit(page, &id, &entity)
+                })?)
+            },
+        )
     }
 
     /// Adds the conflicts of one item. Each is built only if it is on the page.

@@ -172,6 +172,12 @@ pub enum ServiceError {
 }
 
 impl ServiceError {
+    /// The error for a JWT that arrives before the keys of its issuer.
+    #[must_use]
+    pub fn no_issuer_keys() -> Self {
+        Self::Unavailable("this node has not loaded `jwt_keys` yet; its log says why".to_owned())
+    }
+
     /// A part of the request that cannot be read.
     pub fn malformed(field: &str, detail: impl Into<String>) -> Self {
         Self::Malformed {

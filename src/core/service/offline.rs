@@ -153,7 +153,7 @@ fn read_edits(
     let mut ids = BTreeSet::new();
     for (index, (json, result)) in given.iter().zip(&mut results).enumerate() {
         let refused = match features.read_client_edit(json) {
-            Ok(edit) if caller.check(&edit.target).is_err() => {
+            Ok(edit) if caller.check_for(Role::Write, &edit.target).is_err() => {
                 "the token does not allow this edit".to_owned()
             }
             Ok(edit) if ids.insert(edit.id) => {

@@ -8,6 +8,8 @@
 use std::ops::ControlFlow;
 
 use grapevine_crdt::raw::Entity;
+use grapevine_model::Limit;
+use grapevine_store::Listing;
 
 use super::ServiceError;
 
@@ -94,6 +96,31 @@ impl PageBuilder {
         }
         self.last = Some(cursor.to_owned());
         ControlFlow::Continue(())
+    }
+
+    /// Fills the page from sorted, disjoint ranges of keys. `scan` adds the items of one range.
+    pub fn fill(
+        &mut self,
+        ranges: &[Limit],
+        after: Option<&str>,
+        mut scan: impl FnMut(&mut Self, &Limit, &Listing<'_>) -> Result<(), ServiceError>,
+    ) -> Result<(), ServiceError> {
+        for range in ranges {
+            if self.is_complete() {
+                break;
+            }
+            scan(
+                self,
+                range,
+                &Listing::new(range.collection, &range.prefix, after),
+            )?;
+        }
+        Ok(())
+    }
+
+    /// Returns true if the page takes no more items.
+    const fn is_complete(&self) -> bool {
+        self.has_more || self.failure.is_some()
     }
 
     /// Counts the bytes that were read for an item, shown or hidden.

@@ -3,7 +3,7 @@
 use grapevine_api::{Counter, Tally};
 use grapevine_crdt::raw::{Entity, PnCounter};
 use grapevine_model::{Collection, EntityId, kv::KeyValue};
-use grapevine_store::Listing;
+use grapevine_store::break_if;
 
 use super::{Caller, DataView, Page, PageBuilder, PageRequest, ServiceError, long_read, to_api};
 
@@ -52,16 +52,16 @@ impl Reader {
         + Send
         + 'static,
     ) -> Result<Page, ServiceError> {
-        let Some(prefix) = self.caller.narrow(collection, &request.prefix)? else {
-            return Ok(Page::default());
-        };
+        let ranges = self.caller.narrow_list(collection, &request.prefix)?;
         self.page(request.limit, move |reader| {
-            let listing = Listing::new(collection, &prefix, request.after.as_deref());
             let mut page = PageBuilder::new(request.limit);
-            reader.view.list(&listing, &mut |id, entity| {
-                let flow = page.take(id.key(), || show(reader, &id, &entity));
-                page.count(&entity);
-                flow
+            page.fill(&ranges, request.after.as_deref(), |page, range, listing| {
+                Ok(reader.view.list(listing, &mut |id, entity| {
+                    break_if(range.is_exact && !range.allows(&id))?;
+                    let flow = page.take(id.key(), || show(reader, &id, &entity));
+                    page.count(&entity);
+                    flow
+                })?)
             })?;
             page.finish()
         })

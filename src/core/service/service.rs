@@ -22,7 +22,7 @@ use tokio_util::sync::CancellationToken;
 use crate::{
     Caller, Checkpoints, Feature, Features, Feed, Hints, IdempotencyKeys, RequestSource,
     ServiceError, SharedCommits, TombstoneRetention,
-    access::{Grants, Guard, Principal, Refusal},
+    access::{Grants, Guard, Issuer, Principal, Refusal},
     audit,
     calls::Router,
     concern::Confirmations,
@@ -64,6 +64,8 @@ pub struct ServiceOptions {
     pub peers: Option<Keyring>,
     /// Whether requests need no token until the first one is created.
     pub is_open: bool,
+    /// The issuer whose JWTs are accepted. With one, every request needs a token.
+    pub issuer: Option<Arc<Issuer>>,
     /// The other nodes to which clients may send their access tokens.
     pub failover_urls: Vec<String>,
     /// The changes that the audit log records.
@@ -106,6 +108,7 @@ impl From<&NodeConfig> for ServiceOptions {
             checkpoints: None,
             lease_hook: None,
             peers: None,
+            issuer: None,
             is_open: (config.is_local() || config.insecure) && config.first_token_file.is_none(),
             failover_urls: config.failover_urls.clone(),
             audit: config.audit_log,
@@ -197,7 +200,10 @@ impl Service {
             hints: options.hints,
             idempotency: Arc::new(options.idempotency),
             checkpoints,
-            guard: Arc::new(Guard::new(store.clone(), keyring.clone(), options.is_open)),
+            guard: Arc::new(
+                Guard::new(store.clone(), keyring.clone(), options.is_open)
+                    .with_issuer(options.issuer.clone()),
+            ),
             grants: Grants::for_node(store.clone(), peers),
             keyring,
             audit: options.audit,
@@ -282,6 +288,12 @@ impl Service {
         self.closing.clone()
     }
 
+    /// Returns the issuer whose JWTs this node accepts.
+    #[must_use]
+    pub fn issuer(&self) -> Option<&Arc<Issuer>> {
+        self.guard.issuer()
+    }
+
     /// Admits the program that embeds the node. It owns the files, so it needs no access token.
     #[must_use]
     pub fn admit_owner(&self) -> Caller {
@@ -308,7 +320,7 @@ impl Service {
         principal: Result<Principal, Refusal>,
         source: RequestSource,
     ) -> Result<Caller, Refusal> {
-        if let Err(Refusal::BadToken | Refusal::Expired) = principal {
+        if let Err(Refusal::BadToken | Refusal::BadJwt(_) | Refusal::Expired) = principal {
             audit::refused(self.audit, &source, None, None);
         }
         Ok(Caller {

@@ -9,7 +9,7 @@ use grapevine_model::{
     Collection, EntityId,
     set::{Member, SetKey},
 };
-use grapevine_store::{EntityRow, Listing};
+use grapevine_store::EntityRow;
 
 use super::{
     Caller, Page, PageBuilder, PageRequest, Preconditions, Reader, Service, ServiceError, Session,
@@ -86,12 +86,10 @@ impl Reader {
         request: PageRequest,
         render: impl Fn(&SetEntry) -> Result<Vec<u8>, ServiceError> + Send + 'static,
     ) -> Result<Page, ServiceError> {
-        let Some(prefix) = self.caller.narrow(Collection::Sets, &request.prefix)? else {
-            return Ok(Page::default());
-        };
+        let ranges = self.caller.narrow_list(Collection::Sets, &request.prefix)?;
         self.page(request.limit, move |reader| {
             let mut page = PageBuilder::new(request.limit);
-            let mut take = |name: &str| {
+            let take = |page: &mut PageBuilder, name: &str| {
                 page.take(name, || {
                     let Ok(key) = SetKey::new(name) else {
                         return Ok(None);
@@ -103,8 +101,11 @@ impl Reader {
                     }
                 })
             };
-            let listing = Listing::new(Collection::Sets, &prefix, request.after.as_deref());
-            reader.view.list_groups(&listing, &mut take)?;
+            page.fill(&ranges, request.after.as_deref(), |page, _, listing| {
+                Ok(reader
+                    .view
+                    .list_groups(listing, &mut |name| take(page, name))?)
+            })?;
             page.finish()
         })
         .await

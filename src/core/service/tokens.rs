@@ -1,17 +1,16 @@
 //! Access tokens, managed by admins.
 
 use grapevine_api::{NewToken, RevokeAllBody, Ticket, TokenDraft, TokenInfo, TokenRights};
-use grapevine_model::{Bearer, Collection, Grant, GrantDraft, GrantId, Limit, Role};
+use grapevine_model::{Bearer, Collection, Grant, GrantId, Role};
 
 use super::{Caller, Page, PageRequest, Service, ServiceError};
 use crate::{
     DataView,
     access::{GrantError, Grants, Principal},
     to_api,
+    token_rights::{grant_draft, info},
 };
 
-/// The longest lifetime of a token, in seconds: a hundred years.
-const MAX_EXPIRES_IN_S: u64 = 3_153_600_000;
 /// The creation of a token in the audit log.
 const CREATE: &str = "tokens create";
 
@@ -86,14 +85,21 @@ impl Service {
         Ok(info(&audited.record(confirmed.await)?, false))
     }
 
-    /// Refuses a stored write of a client whose token was revoked or suspended since.
+    /// Refuses a stored write of a client whose token was revoked, suspended or blocked since.
     pub(crate) fn require_active_token(&self, caller: &Caller) -> Result<(), ServiceError> {
-        match caller.grant().map(|grant| grant.id()) {
-            Some(id) if !self.grants.is_active(id)? => Err(ServiceError::Forbidden(format!(
-                "the token {id} was revoked or is suspended"
-            ))),
-            Some(_) | None => Ok(()),
-        }
+        let Some(grant) = caller.grant() else {
+            return Ok(());
+        };
+        let id = grant.id();
+        let is_active = match id {
+            GrantId::User(_) => self
+                .issuer()
+                .is_none_or(|issuer| !issuer.blocks(grant.name())),
+            GrantId::Legacy(_) | GrantId::Full(_) => self.grants.is_active(id)?,
+        };
+        let refusal =
+            || ServiceError::Forbidden(format!("the token {id} was revoked or is suspended"));
+        is_active.then_some(()).ok_or_else(refusal)
     }
 
     fn grants_for(&self, caller: &Caller) -> Grants {
@@ -153,6 +159,10 @@ impl Caller {
     pub fn token(&self) -> Result<TokenInfo, ServiceError> {
         match &self.principal {
             Principal::By(grant) => Ok(info(grant, false)),
+            Principal::User(user) => Ok(TokenInfo {
+                issuer: Some(user.issuer().to_owned()),
+                ..info(user.grant(), false)
+            }),
             Principal::Open | Principal::Owner => {
                 let detail = "this request has no token, and needs none";
                 Err(ServiceError::NotFound(detail.to_owned()))
@@ -180,67 +190,6 @@ async fn audit_creation(
 
 fn no_token() -> ServiceError {
     ServiceError::NotFound("there is no token with this id, or it was revoked".to_owned())
-}
-
-fn grant_draft(draft: TokenDraft, now_ms: u64) -> Result<GrantDraft, ServiceError> {
-    let role = Role::from_name(&draft.role).ok_or_else(|| {
-        let names = Role::ALL.map(Role::name).join(", ");
-        ServiceError::invalid("role", format!("role must be one of: {names}"))
-    })?;
-    let collection = draft.collection.map(|name| {
-        Collection::from_user_name(&name).ok_or_else(|| {
-            let names = Collection::names_of_users();
-            ServiceError::invalid("collection", format!("collection must be one of: {names}"))
-        })
-    });
-    let limit = match (collection.transpose()?, draft.prefix, draft.key) {
-        (None, None, None) => None,
-        (Some(collection), None, Some(key)) => Some(Limit::key(collection, &key)),
-        (Some(collection), prefix, None) => {
-            Some(Limit::prefix(collection, prefix.unwrap_or_default()))
-        }
-        (Some(_), Some(_), Some(_)) => {
-            let detail = "a token has a key or a prefix, not both";
-            return Err(ServiceError::invalid("key", detail));
-        }
-        (None, prefix, _) => {
-            let field = if prefix.is_some() { "prefix" } else { "key" };
-            let detail = format!("a {field} needs a collection; add the field collection");
-            return Err(ServiceError::invalid(field, detail));
-        }
-    };
-    let is_allowed = |seconds: u64| (1..=MAX_EXPIRES_IN_S).contains(&seconds);
-    if !draft.expires_in.is_none_or(is_allowed) {
-        let detail =
-            format!("expires_in must be a whole number of seconds from 1 to {MAX_EXPIRES_IN_S}");
-        return Err(ServiceError::invalid("expires_in", detail));
-    }
-    let expires_ms = |seconds: u64| now_ms.saturating_add(seconds.saturating_mul(1_000));
-    Ok(GrantDraft {
-        name: draft.name,
-        role,
-        limit,
-        expires_ms: draft.expires_in.map(expires_ms),
-    })
-}
-
-fn info(grant: &Grant, suspended: bool) -> TokenInfo {
-    let limit = grant.limit();
-    let allowed = |is_exact| {
-        let limit = limit.filter(|limit| limit.is_exact == is_exact);
-        limit.map(|limit| limit.prefix.clone())
-    };
-    TokenInfo {
-        id: grant.id().to_string(),
-        name: grant.name().to_owned(),
-        role: grant.role().name().to_owned(),
-        collection: limit.map(|limit| limit.collection.name().to_owned()),
-        prefix: allowed(false),
-        key: allowed(true),
-        created_at: to_api::time(grant.created_ms()),
-        expires_at: grant.expires_ms().map(to_api::time),
-        suspended,
-    }
 }
 
 impl From<GrantError> for ServiceError {

@@ -9,7 +9,7 @@ use grapevine_model::{
     read_topic_key,
 };
 use grapevine_store::{
-    EntityRow, Listing, Range, Rows, StoreError, list_range, list_range_reversed, read_entity,
+    EntityRow, Range, Rows, StoreError, list_range, list_range_reversed, read_entity,
 };
 
 use super::{
@@ -94,13 +94,13 @@ impl Reader {
     /// Lists the topics. The number of messages that are read for a page is limited, hidden ones
     /// included.
     pub async fn topics(self, request: PageRequest) -> Result<Page, ServiceError> {
-        let Some(prefix) = self.caller.narrow(Collection::Topics, &request.prefix)? else {
-            return Ok(Page::default());
-        };
+        let ranges = self
+            .caller
+            .narrow_list(Collection::Topics, &request.prefix)?;
         self.page(request.limit, move |reader| {
             let mut page = PageBuilder::new(request.limit);
             let mut budget = MAX_SKIPPED_MESSAGES;
-            let mut take = |name: &str| {
+            let mut take = |page: &mut PageBuilder, name: &str| {
                 page.take(name, || match Topic::new(name) {
                     Ok(topic) if topic_exists(&reader.view, &topic, &mut budget)? => {
                         to_api::json(&reader.topic_settings(&topic)?).map(Some)
@@ -108,8 +108,11 @@ impl Reader {
                     Ok(_) | Err(_) => Ok(None),
                 })
             };
-            let listing = Listing::new(Collection::Topics, &prefix, request.after.as_deref());
-            reader.view.list_groups(&listing, &mut take)?;
+            page.fill(&ranges, request.after.as_deref(), |page, _, listing| {
+                Ok(reader
+                    .view
+                    .list_groups(listing, &mut |name| take(page, name))?)
+            })?;
             page.finish()
         })
         .await

@@ -10,10 +10,8 @@ use grapevine_contacts::{
     search::next_group,
 };
 use grapevine_crdt::raw::Entity;
-use grapevine_model::{Collection, EntityId, PartitionSet, Position, Since};
-use grapevine_service::{
-    DataView, Filter, Selection, ServiceError, Session, ViewSource, long_read,
-};
+use grapevine_model::{Collection, EntityId, KeyRanges, PartitionSet, Position, Since};
+use grapevine_service::{DataView, Filter, ServiceError, Session, ViewSource, long_read};
 use grapevine_store::{DeltaBudget, Listing, break_if};
 use tokio::runtime::Handle;
 
@@ -68,7 +66,7 @@ pub(crate) enum CardsRequest {
 /// The changes since a position.
 struct Changes {
     runtime: Handle,
-    selection: Selection,
+    selection: KeyRanges,
     /// The position that a node without a layout gives.
     position: Position,
     since: Option<Since>,
@@ -175,7 +173,7 @@ impl Output {
         let mut read = 0;
         data.list(&listing, &mut |id, entity| {
             read += 1;
-            let flow = if entity.is_visible() {
+            let flow = if entity.is_visible() && self.client.caller.may_see(&id) {
                 self.add_card(data, &card_name(id.key(), &entity), id.key(), &entity)
             } else {
                 ControlFlow::Continue(())
@@ -260,11 +258,13 @@ impl Output {
             entities: changes.remaining.min(MAX_READ_AT_ONCE),
             bytes: MAX_BYTES_AT_ONCE,
         };
-        let selected = (&changes.selection, &self.client.caller);
         let page = (changes.position, changes.since);
-        let page = self
-            .client
-            .read_changes_blocking(&changes.runtime, page, budget, selected)?;
+        let page = self.client.read_changes_blocking(
+            &changes.runtime,
+            page,
+            budget,
+            &changes.selection,
+        )?;
         changes.remaining -= page.entities.len().min(changes.remaining);
         // Fetches the rows that the cards need.
         data.read_ahead(page.entities.len(), || {
@@ -317,14 +317,19 @@ impl Client {
         render: RenderCard,
     ) -> Result<Cards, ServiceError> {
         self.read(&self.caller, &Session::default()).await?;
-        let prefix = self.caller.narrow(Collection::Contacts, "")?;
+        // For several ranges, it reads all cards and leaves out the others.
+        let prefix = match self
+            .caller
+            .narrow_list(Collection::Contacts, "")?
+            .as_slice()
+        {
+            [range] => range.prefix.clone(),
+            _ => String::new(),
+        };
         let source = match request {
-            CardsRequest::All => match prefix {
-                Some(prefix) => CardSource::All {
-                    prefix,
-                    after: None,
-                },
-                None => CardSource::ByName(Vec::new().into_iter()),
+            CardsRequest::All => CardSource::All {
+                prefix,
+                after: None,
             },
             CardsRequest::ByName(names) => CardSource::ByName(names.into_iter()),
             CardsRequest::Changed { since, limit } => {
@@ -332,7 +337,7 @@ impl Client {
                     collection: Some(Collection::Contacts),
                     prefix: String::new(),
                 };
-                let selection = contacts.selection(&self.caller, false);
+                let selection = contacts.selection(&self.caller);
                 self.prepare_changes(
                     &self.caller,
                     since.as_ref(),

@@ -11,7 +11,7 @@ use grapevine_contacts::{
     search::{contact_with_id, contact_with_uid},
 };
 use grapevine_model::{Collection, EntityId, PartitionId, PartitionSet, Role, Since};
-use grapevine_service::{DataView, Filter, Preconditions, ServiceError, Tag, access::Principal};
+use grapevine_service::{DataView, Filter, Preconditions, ServiceError, Tag};
 use grapevine_store::Snapshot;
 
 use crate::{
@@ -41,25 +41,31 @@ impl Client {
     /// Returns what a program sees of the address book as a whole.
     pub(crate) async fn card_book(&self) -> Result<AddressBook, ServiceError> {
         self.caller.require(Role::Read)?;
-        self.caller.narrow(Collection::Contacts, "")?;
+        self.caller.narrow_list(Collection::Contacts, "")?;
         // With a layout, the vectors and the name arrive in one round of calls.
         let id = book_id();
-        let all = Filter::default().selection(&self.caller, false);
+        let all = Filter::default().selection(&self.caller);
         let current = self.prepare_changes(&self.caller, None, (PartitionSet::USER, &all));
         let ((), (_, book)) = tokio::try_join!(current, self.view_entity(&id))?;
         let (view, position) = self.checkpoints().now().await?;
         let digests = PartitionId::user_partitions().map(|id| view.state.partition(id).digest);
         let state = digests.fold(0, u128::wrapping_add);
         let name = book_name(&book);
-        let (holder, may_write) = match self.caller.principal() {
-            Principal::Open | Principal::Owner => (String::new(), true),
-            Principal::By(grant) => (grant.name().to_owned(), grant.role() >= Role::Write),
-        };
+        let grant = self.caller.principal().grant();
+        let holder = grant
+            .map(|grant| grant.name().to_owned())
+            .unwrap_or_default();
+        let may_write = grant.is_none_or(|grant| {
+            grant.role() >= Role::Write && grant.scope().overlaps(Role::Write, Collection::Contacts)
+        });
         Ok(AddressBook {
             name: name.unwrap_or_else(|| "Contacts".to_owned()),
             holder,
             may_write,
-            is_unlimited: self.caller.check_all(Collection::Contacts, "").is_ok(),
+            is_unlimited: self
+                .caller
+                .scope()
+                .allows_prefix(Role::Write, Collection::Contacts, ""),
             state: format!("{state:032x}"),
             position: Since::Position(position).to_text(),
         })
@@ -84,7 +90,8 @@ impl Client {
 
     /// Gives the address book a name, or takes it away.
     pub(crate) async fn name_card_book(&self, name: Option<String>) -> Result<(), ServiceError> {
-        self.caller.check_all(Collection::Contacts, "")?;
+        self.caller
+            .check_all_for(Role::Write, Collection::Contacts, "")?;
         let id = book_id();
         let command = CardCommand::NameBook(name);
         self.run(&id, command, Preconditions::default()).await?;
@@ -207,7 +214,8 @@ impl Client {
         }
         if new_uid.is_some() {
             // A new `UID` is a second name of the contact, which no prefix limits.
-            self.caller.check_all(Collection::Contacts, "")?;
+            self.caller
+                .check_all_for(Role::Write, Collection::Contacts, "")?;
         }
         let owner = uid.map(|uid| contact_with_uid(data, uid));
         let owner = owner.transpose()?.flatten().filter(|id| id != named.key());
@@ -246,8 +254,7 @@ impl Client {
         mut preconditions: Preconditions,
     ) -> Result<(), ServiceError> {
         let id = card_id(name)?;
-        self.caller.check(&id)?;
-        self.caller.require(Role::Write)?;
+        self.caller.check_for(Role::Write, &id)?;
         let (entity, group) = self.read_group(&id).await?;
         if group.is_some() || !entity.is_visible() {
             // An earlier attempt may have deleted the card, and changed the members of its group.

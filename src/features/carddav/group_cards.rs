@@ -81,8 +81,8 @@ impl Client {
         (mut sent, mut sender): (SentGroupCard, CardSender),
         preconditions: &Preconditions,
     ) -> Result<CardWritten, ServiceError> {
-        self.caller.require(Role::Write)?;
-        self.caller.check_all(Collection::Contacts, "")?;
+        self.caller
+            .check_all_for(Role::Write, Collection::Contacts, "")?;
         // An earlier attempt may have changed the members.
         self.confirm_later(&self.caller, PartitionSet::USER)?;
         let (mut entity, mut group) = self.read_group(&id).await?;
@@ -150,7 +150,8 @@ impl Client {
         (id, entity): (EntityId, &Entity),
         group: ContactGroup,
     ) -> Result<(), ServiceError> {
-        self.caller.check_all(Collection::Contacts, "")?;
+        self.caller
+            .check_all_for(Role::Write, Collection::Contacts, "")?;
         if !entity.is_visible() {
             // Only a stored card can be restored.
             let sent = SentGroupCard::from_name(&group.name);

@@ -33,7 +33,7 @@ impl<'a> ServedCard<'a> {
     ) -> Result<Option<Self>, ServiceError> {
         let caller = &client.caller;
         let mut group = load_group(data, id, entity)?;
-        if let Some(group) = group.as_mut().filter(|_| caller.limit().is_some()) {
+        if let Some(group) = group.as_mut().filter(|_| caller.scope().is_limited()) {
             let may_see = |id: &String| contact_id(id.clone()).is_ok_and(|id| caller.may_see(&id));
             group.members.retain(may_see);
         }

@@ -195,8 +195,7 @@ pub struct Import {
 impl Contacts {
     /// Checks whether the client may import contacts now. Call it before the file is received.
     pub fn permit_import(&self, caller: &Caller) -> Result<ImportPermit, ServiceError> {
-        caller.require(Role::Write)?;
-        caller.check_all(Collection::Contacts, "")?;
+        caller.check_all_for(Role::Write, Collection::Contacts, "")?;
         drop(self.begin_writing()?);
         self.check_concern(caller)?;
         let permit = self.imports.clone().try_acquire_owned();

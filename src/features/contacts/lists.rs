@@ -3,7 +3,7 @@
 use grapevine_api::ContactsSummary;
 use grapevine_contacts_model::{Contact, ContactOrder, SortBy, SortLocale, read_contact};
 use grapevine_crdt::raw::Entity;
-use grapevine_model::Collection;
+use grapevine_model::{Collection, Limit};
 use grapevine_service::{Caller, Page, PageBuilder, PageRequest, ServiceError, Session, long_read};
 use grapevine_util::codec;
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
@@ -71,8 +71,10 @@ impl Contacts {
             let detail = "sort cannot be used with q: a search lists the best matches first";
             return Err(ServiceError::malformed("sort", detail));
         }
-        let prefix = caller.narrow(Collection::Contacts, "")?.unwrap_or_default();
-        if !prefix.is_empty() && (is_search || request.group.is_some()) {
+        let ranges = caller.narrow_list(Collection::Contacts, "")?;
+        let sees_all = ranges == [Limit::prefix(Collection::Contacts, String::new())];
+        let prefixes: String = ranges.into_iter().map(|range| range.prefix).collect();
+        if !sees_all && (is_search || request.group.is_some()) {
             let detail = "a search or a group needs an access token for all contacts";
             return Err(caller.refuse(None, detail.to_owned()));
         }
@@ -80,7 +82,7 @@ impl Contacts {
             by: request.sort.unwrap_or_default(),
             locale: request.locale.unwrap_or(self.sort_locale),
         };
-        let list = request.hash((!is_search).then_some(order), &prefix);
+        let list = request.hash((!is_search).then_some(order), &prefixes);
         let after = match decode_cursor::<ListCursor>(request.after.as_deref())? {
             Some(cursor) if cursor.list != list => return Err(ServiceError::foreign_cursor()),
             cursor => cursor.map(|cursor| cursor.at),
@@ -90,7 +92,7 @@ impl Contacts {
         let show = move |id: &str, entity: &Entity| {
             read_contact(id, entity).as_ref().map(&show).transpose()
         };
-        let (items, next) = if prefix.is_empty() {
+        let (items, next) = if sees_all {
             let page = reader.page(request.limit, move |reader| {
                 let mut page = PageBuilder::new(request.limit);
                 let visit = &mut |id: &str, entity: &Entity| page.take(id, || show(id, entity));
@@ -108,7 +110,7 @@ impl Contacts {
         } else {
             let after = after.map(String::from_utf8).transpose();
             let request = PageRequest {
-                prefix,
+                prefix: String::new(),
                 after: after.map_err(|_not_ours| ServiceError::foreign_cursor())?,
                 limit: request.limit,
             };

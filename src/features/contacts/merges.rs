@@ -69,7 +69,7 @@ impl Contacts {
             let detail = "`other` must be the id of a different contact";
             return Err(ServiceError::malformed("other", detail));
         }
-        caller.check(&other)?;
+        caller.check_for(Role::Write, &other)?;
         // An earlier attempt may have changed the other contact.
         self.confirm_later(caller, other.partition().into())?;
         let command = command(OtherContact(other.clone()));

@@ -72,7 +72,7 @@ impl Client {
                         collection: Some(Collection::Topics),
                         prefix: Channel::topic_prefix(literal_prefix(&requested)),
                     };
-                    service.watch(caller, filter, None).await?
+                    service.watch(caller, &[filter], None).await?
                 };
                 let guard = self.service.subscribers.add(subject.clone());
                 self.subscriptions.add(subject, listener, guard);

@@ -141,7 +141,9 @@ impl Client {
         self.admit(Some(str::from_utf8(token).unwrap_or_default()));
         match self.caller()?.principal() {
             Principal::Open if !has_user => Err(NO_PASSWORD),
-            Principal::Open | Principal::Owner | Principal::By(_) => Ok(Reply::OK),
+            Principal::Open | Principal::Owner | Principal::By(_) | Principal::User(_) => {
+                Ok(Reply::OK)
+            }
         }
     }
 
@@ -263,6 +265,8 @@ fn refused(refusal: Refusal) -> RedisError {
         Refusal::NoToken { has_tokens: true } => NO_AUTH,
         Refusal::NoToken { has_tokens: false } => NO_TOKEN_YET,
         Refusal::BadToken => WRONG_PASSWORD,
+        Refusal::BadJwt(error) => format!("WRONGPASS {error}").into(),
+        Refusal::NoKeys => ServiceError::no_issuer_keys().into(),
         Refusal::Expired => RedisError::new("WRONGPASS this access token has expired"),
         Refusal::TooMany { wait } => {
             let seconds = wait.as_secs() + 1;

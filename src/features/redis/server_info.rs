@@ -94,7 +94,13 @@ impl Client {
                 // Everybody may know the token of a public web page.
                 "Clients" | "Memory" | "Stats" if self.is_public() => continue,
                 // It depends on the values of others.
-                "Memory" if self.caller().is_ok_and(|caller| caller.limit().is_some()) => continue,
+                "Memory"
+                    if self
+                        .caller()
+                        .is_ok_and(|caller| caller.scope().is_limited()) =>
+                {
+                    continue;
+                }
                 _ => self.section(section),
             };
             let lines = lines.into_iter().map(|line| line + "\r\n");

@@ -33,6 +33,8 @@ const LAST_EVENT_ID: &str = "last-event-id";
 const FIELD: &str = "Last-Event-ID";
 /// The maximum size in bytes of a message from the client. Such messages are ignored.
 const MAX_CLIENT_MESSAGE_BYTES: usize = 4_096;
+/// The maximum number of filters of one stream.
+const MAX_FILTERS: usize = 100;
 
 #[derive(Deserialize, IntoParams)]
 #[serde(deny_unknown_fields)]
@@ -90,11 +92,49 @@ pub(crate) struct WatchQuery {
     #[serde(default)]
     #[param(example = "gr")]
     prefix: String,
+    /// Several ranges, in place of `collection` and `prefix`: a JSON array of 1 to 100 objects
+    /// such as `{"collection": "maps", "prefix": "ann/"}`. Both members are optional.
+    filters: Option<String>,
     /// Continue from this position: the `id` of an event, or a token of `/v1/changes`.
     since: Option<String>,
     /// A ticket of `/v1/tickets`, in place of the access token.
     #[serde(rename = "ticket")]
     _ticket: Option<String>,
+}
+
+/// One element of `filters`.
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+struct FilterParam {
+    collection: Option<String>,
+    prefix: Option<String>,
+}
+
+impl WatchQuery {
+    fn read_filters(&self) -> Result<Vec<Filter>, Problem> {
+        let Some(json) = &self.filters else {
+            return Ok(vec![read_filter(self.collection.as_deref(), &self.prefix)?]);
+        };
+        if self.collection.is_some() || !self.prefix.is_empty() {
+            let detail = "send either filters, or collection and prefix";
+            return Err(Problem::malformed("filters", detail));
+        }
+        let filters: Vec<FilterParam> = serde_json::from_str(json).unwrap_or_default();
+        if !(1..=MAX_FILTERS).contains(&filters.len()) {
+            let detail = format!(
+                "filters must be a JSON array of 1 to {MAX_FILTERS} objects such as \
+                 {{\"collection\": \"maps\", \"prefix\": \"ann/\"}}"
+            );
+            return Err(Problem::malformed("filters", detail));
+        }
+        let read = |filter: FilterParam| {
+            read_filter(
+                filter.collection.as_deref(),
+                &filter.prefix.unwrap_or_default(),
+            )
+        };
+        filters.into_iter().map(read).collect()
+    }
 }
 
 /// Stream all changes
@@ -116,7 +156,7 @@ pub(crate) struct WatchQuery {
 )]
 pub(crate) async fn watch(mut request: ApiRequest<WatchQuery>) -> ApiResult {
     let query = &request.query;
-    let filter = read_filter(query.collection.as_deref(), &query.prefix)?;
+    let filters = query.read_filters()?;
     let since = match last_event(request.headers())? {
         Some(since) => Some(since),
         None => read_position("since", query.since.as_deref())?,
@@ -128,7 +168,7 @@ pub(crate) async fn watch(mut request: ApiRequest<WatchQuery>) -> ApiResult {
     let upgrade =
         upgrade.map_err(|rejection| Problem::malformed("Upgrade", rejection.body_text()))?;
     let service = request.state.service.clone();
-    let listener = service.watch(request.caller, filter, since).await?;
+    let listener = service.watch(request.caller, &filters, since).await?;
     let Some(upgrade) = upgrade else {
         return Ok(events::respond(listener, "change"));
     };

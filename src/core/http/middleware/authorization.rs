@@ -50,6 +50,15 @@ pub(crate) enum Admission {
 }
 
 impl HttpState {
+    /// Gives the node time to load a new key of the issuer, if the JWT of a request needs that.
+    pub(super) async fn wait_for_jwt_key(&self, headers: &HeaderMap) {
+        if let Some(issuer) = self.issuer()
+            && let Ok(Some(token)) = bearer_token(headers)
+        {
+            Box::pin(issuer.wait_for_key(token)).await;
+        }
+    }
+
     /// Checks a request. Returns the client, unless the route is open.
     pub(super) fn authorize(
         &self,
@@ -62,7 +71,7 @@ impl HttpState {
         };
         let caller = self.authenticate(request, policy.credentials)?;
         // For a client without a token, the service decides what a new node allows.
-        if let Principal::By(_) = caller.principal() {
+        if caller.principal().grant().is_some() {
             caller.require(role)?;
         }
         if let Some(feature) = policy.owner_feature {
@@ -236,6 +245,8 @@ fn refused(refusal: Refusal) -> Problem {
             unauthorized(detail, CHALLENGE)
         }
         Refusal::BadToken => unauthorized("this token is not valid, or was revoked", INVALID_TOKEN),
+        Refusal::BadJwt(error) => unauthorized(&error.to_string(), INVALID_TOKEN),
+        Refusal::NoKeys => ServiceError::no_issuer_keys().into(),
         Refusal::Expired => unauthorized("this token has expired", INVALID_TOKEN),
         Refusal::TooMany { wait } => {
             let seconds = wait.as_secs() + 1;

@@ -51,6 +51,7 @@ async fn admit_and_run(
     next: Next,
 ) -> (Response, Option<Caller>) {
     let (mut parts, body) = request.into_parts();
+    state.wait_for_jwt_key(&parts.headers).await;
     let caller = match state.authorize(&parts, &guard.policy) {
         Ok(caller) => caller,
         Err(problem) => return ((guard.policy.render_problem)(problem, &parts), None),

@@ -9,6 +9,7 @@ use grapevine_consistency::session::token_text::{self, InvalidOpaqueToken};
 use grapevine_crdt::raw::{CausalContext, Dot, Entity, Observation, VersionVector};
 use serde::{Deserialize, Serialize};
 
+/// `set_aside.js` of the JavaScript client reads the first two lists of this format.
 const FORMAT: u8 = 4;
 /// The maximum length of a version, in bytes before base64: enough for a thousand incarnations
 /// that wrote to one entity, and for the counts of its numbers.

@@ -184,15 +184,15 @@ impl Write {
 
     /// Refuses a write that the access token does not allow.
     pub(super) fn authorize(&self, caller: &Caller) -> Result<(), ServiceError> {
-        let only = caller.limit().map(|limit| limit.collection);
-        caller.require(self.command.role(only))?;
+        let role = self.command.role();
+        caller.require(role)?;
         if let Some(fence) = &self.preconditions.lease {
             checks::authorize(caller, &self.id, fence)?;
         }
         match &self.command {
             Command::Topic(_) => match read_topic_key(self.id.key()) {
-                Some((topic, _)) => caller.check_all(Collection::Topics, &topic.prefix()),
-                None => caller.check(&self.id),
+                Some((topic, _)) => caller.check_all_for(role, Collection::Topics, &topic.prefix()),
+                None => caller.check_for(role, &self.id),
             },
             // The key belongs to the access token.
             Command::ReserveKey(_) => Ok(()),
@@ -207,7 +207,7 @@ impl Write {
             | Command::Offline(_)
             | Command::Unbind(_)
             | Command::LoadMetadata(_)
-            | Command::Recover(_) => caller.check(&self.id),
+            | Command::Recover(_) => caller.check_for(role, &self.id),
         }
     }
 
@@ -265,10 +265,10 @@ impl Command {
         (self.feature()? as &dyn Any).downcast_ref()
     }
 
-    /// The role that a client needs. `only` is the collection that its access token is limited to.
-    fn role(&self, only: Option<Collection>) -> Role {
+    /// The role that a client needs.
+    fn role(&self) -> Role {
         match self {
-            Self::Feature(command) => command.role(only),
+            Self::Feature(command) => command.role(),
             Self::Recover(_)
             | Self::LoadMetadata(_)
             | Self::Unbind(_)

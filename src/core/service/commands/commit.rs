@@ -100,7 +100,6 @@ impl Service {
             now_ms: self.clock.unix_ms(),
             region: self.settings.region.clone(),
             idempotency: self.idempotency.clone(),
-            only: caller.limit().map(|limit| limit.collection),
             grant: caller.grant().cloned(),
             others: None,
         };

@@ -3,7 +3,7 @@
 use std::{any::Any, fmt::Debug, sync::Arc};
 
 use grapevine_crdt::raw::VersionVector;
-use grapevine_model::{Collection, EntityId, FeatureName, PartitionId, Role};
+use grapevine_model::{EntityId, FeatureName, PartitionId, Role};
 use grapevine_store::Rows;
 
 use super::{FeatureReply, HintedChange, Reply, Writer};
@@ -38,15 +38,14 @@ pub trait FeatureCommand: Any + Debug + Send + Sync + erased_serde::Serialize {
         Err(ServiceError::internal("this command is not a read"))
     }
 
-    /// Returns the role that a client needs. `only` is the collection that its access token is
-    /// limited to.
-    fn role(&self, _only: Option<Collection>) -> Role {
+    /// Returns the least role that a client needs.
+    fn role(&self) -> Role {
         Role::Write
     }
 
     /// Refuses entities that the access token does not allow.
     fn authorize(&self, id: &EntityId, caller: &Caller) -> Result<(), ServiceError> {
-        caller.check(id)
+        caller.check_for(self.role(), id)
     }
 
     /// Returns the entities that the command will probably read, so that the store can load them

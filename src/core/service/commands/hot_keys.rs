@@ -54,7 +54,10 @@ impl<'a> HotKeys<'a> {
         let partition = write.id.partition();
         let has_id = |key: &&mut HotKey<'_>| key.id.partition() == partition && key.id == write.id;
         if let Some(key) = self.keys.iter_mut().find(has_id) {
-            if key.context.request.only == context.request.only
+            let collections = |context: &'a CommitContext| {
+                context.request.scope().key_collections(write.id.key())
+            };
+            if collections(key.context).eq(collections(context))
                 && let Some((pending, reply)) = write.share(key.pending.as_ref(), &key.last_reply)
             {
                 key.pending = Some(pending);

@@ -3,7 +3,8 @@
 use grapevine_api::Counter;
 use grapevine_crdt::raw::{Acceptance, Dot};
 use grapevine_model::{
-    CountKey, EntityId, Grant, IdempotencyKey, IdempotencyRecord, RecordPool, RecordedCount, Role,
+    CountKey, EntityId, Grant, GrantId, IdempotencyKey, IdempotencyRecord, RecordPool,
+    RecordedCount, Role,
 };
 
 use super::{Reply, RequestContext, Writer};
@@ -107,20 +108,23 @@ pub(super) fn reserve_key(
 }
 
 fn new_record(scope: KeyScope, context: &RequestContext) -> IdempotencyRecord {
-    let (pool, expires_ms, fingerprint) = match scope {
-        KeyScope::Token(key) => {
-            let public = context
-                .grant
-                .as_deref()
-                .filter(|grant| grant.role() == Role::Add);
-            let pool = public.map_or(RecordPool::REQUESTS, |grant| RecordPool::public(grant.id()));
-            (
-                pool,
-                context.now_ms + context.idempotency.lifetime_ms,
-                Some(key.fingerprint),
-            )
-        }
-        KeyScope::Offline(_, until_ms) => (RecordPool::OFFLINE, until_ms, None),
+    let is_offline = matches!(scope, KeyScope::Offline(..));
+    let pool = match context
+        .grant
+        .as_deref()
+        .map(|grant| (grant.id(), grant.role()))
+    {
+        Some((user @ GrantId::User(_), _)) => RecordPool::user(user, is_offline),
+        _ if is_offline => RecordPool::OFFLINE,
+        Some((token, Role::Add)) => RecordPool::public(token),
+        _ => RecordPool::REQUESTS,
+    };
+    let (expires_ms, fingerprint) = match scope {
+        KeyScope::Token(key) => (
+            context.now_ms + context.idempotency.lifetime_ms,
+            Some(key.fingerprint),
+        ),
+        KeyScope::Offline(_, until_ms) => (until_ms, None),
     };
     IdempotencyRecord {
         pool,

@@ -4,7 +4,7 @@
 //! them hides the others (`docs/decisions/one-key-space.md`).
 
 use grapevine_crdt::raw::{FieldCell, OrMap, PnCounter, Timestamp};
-use grapevine_model::{Collection, EntityId, merged, set::SetKey};
+use grapevine_model::{Collection, EntityId, Role, Scope, merged, set::SetKey};
 use grapevine_store::{Edit, Rows, read_entity};
 
 use crate::{ServiceError, first_members, read_set};
@@ -12,11 +12,12 @@ use crate::{ServiceError, first_members, read_set};
 /// The collections whose keys can hide others. A counter can only be hidden.
 const HIDING: [Collection; 3] = [Collection::Kv, Collection::Maps, Collection::Sets];
 
-/// Refuses `cells` if they would hide the key of this name in another collection.
+/// Refuses `cells` if they would hide the key of this name in a collection outside `scope`.
 pub(super) fn check(
     id: &EntityId,
     edit: &Edit<'_>,
     cells: &[FieldCell],
+    scope: &Scope,
     now_ms: u64,
 ) -> Result<(), ServiceError> {
     let own = id.collection();
@@ -26,6 +27,7 @@ pub(super) fn check(
     let name = id.display_key();
     for other in HIDING.into_iter().chain([Collection::Counters]) {
         if other != own
+            && !scope.allows_key(Role::Write, other, name)
             && let Some(theirs) = last_write(edit.rows, other, name, now_ms)?
             && last_write(edit.rows, own, name, now_ms)? <= Some(theirs)
             && OrMap::new(&merged(edit.entity, cells))

@@ -4,7 +4,7 @@ use std::{collections::BTreeMap, fmt::Debug, sync::Arc};
 
 use grapevine_crdt::raw::{Entity, Fence, FieldCell};
 use grapevine_model::{
-    Collection, EntityId, Grant, kv,
+    Collection, EntityId, Grant, Role, Scope, kv,
     map::MapEdit,
     offline_edit::{cancel_duplicates, has_stale_duplicates},
     set::SetKey,
@@ -32,13 +32,19 @@ pub struct RequestContext {
     pub region: Option<Arc<str>>,
     /// The idempotency keys of counters.
     pub idempotency: Arc<IdempotencyKeys>,
-    /// The only collection that the access token allows, if it is limited to one.
-    pub only: Option<Collection>,
     /// The access token, if the request has one.
     pub grant: Option<Arc<Grant>>,
     /// The rest of the cluster, if it has a layout and the request changes entities that have
     /// references.
     pub others: Option<Arc<dyn OtherPartitions>>,
+}
+
+impl RequestContext {
+    /// Returns the data that the client may use.
+    #[must_use]
+    pub fn scope(&self) -> &Scope {
+        self.grant.as_deref().map_or(&Scope::All, Grant::scope)
+    }
 }
 
 /// The access of the writer thread to the partitions of other nodes.
@@ -138,8 +144,8 @@ impl<'a, 'w> Writer<'a, 'w> {
             let others = request.others.as_deref();
             let rows = others.map_or(context.rows, OtherPartitions::rows);
             let cells = edit(&Edit { rows, ..*context })?;
-            if request.only.is_some() {
-                shared_names::check(id, context, &cells, request.now_ms)?;
+            if request.scope().is_limited() {
+                shared_names::check(id, context, &cells, request.scope(), request.now_ms)?;
             }
             if fence.as_ref() > context.entity.fence() && id.collection() == Collection::Maps {
                 return Ok(map_edit(context, request.now_ms).whole(&cells));
@@ -247,8 +253,7 @@ impl<'a, 'w> Writer<'a, 'w> {
     /// Returns true if the access token is not limited to other entities.
     #[must_use]
     pub fn may_write(&self, id: &EntityId) -> bool {
-        let limit = self.context.grant.as_deref().and_then(Grant::limit);
-        limit.is_none_or(|limit| limit.allows(id))
+        self.context.scope().allows(Role::Write, id)
     }
 
     fn check_reads(&self) -> Result<(), ServiceError> {

@@ -31,7 +31,7 @@ pub type StableVectors = BTreeMap<PartitionId, VersionVector>;
 pub struct IdempotencyKeys {
     /// For how long a key is remembered.
     pub(crate) lifetime_ms: u64,
-    /// The space of a pool. All public tokens divide this much among them.
+    /// The space of a pool. All public tokens and users divide this much among them.
     max_bytes: u64,
     state: Mutex<KeysState>,
     /// A round must see the corrections of the one before it.
@@ -134,9 +134,16 @@ impl IdempotencyKeys {
             (state.usage, state.counted) = (usage, snapshot.state().clone());
         }
         let usage = &lock(&self.state).usage;
-        let public = usage.keys().filter(|pool| pool.is_public()).count() as u64;
+        let public = || usage.iter().filter(|(pool, _)| pool.is_public());
+        let public_bytes: u64 = public().map(|(_, usage)| usage.bytes).sum();
+        let share = self.max_bytes / public().count().max(1) as u64;
         let excess = usage.iter().map(|(pool, usage)| {
-            let max_bytes = self.max_bytes / if pool.is_public() { public } else { 1 };
+            // A public pool can also use the space that the others leave free.
+            let max_bytes = if pool.is_public() {
+                share.max(self.max_bytes.saturating_sub(public_bytes - usage.bytes))
+            } else {
+                self.max_bytes
+            };
             (*pool, usage.bytes.saturating_sub(max_bytes))
         });
         Ok(excess.collect())

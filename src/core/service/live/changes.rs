@@ -9,9 +9,9 @@ use futures_util::future::BoxFuture;
 use grapevine_api::{Change, ChangesPage};
 use grapevine_crdt::raw::{Entity, PnCounter, ReplicaId, VersionVector};
 use grapevine_model::{
-    Collection, EntityId, EntityVersion, MessageDraft, Origin, PartitionSet, Position, Retention,
-    Role, Since, TopicEntity, kv::MAX_VALUE_BYTES, kv_json, offline_edit::without_duplicates,
-    read_topic_key, set::Member,
+    Collection, EntityId, EntityVersion, KeyRanges, MessageDraft, Origin, PartitionSet, Position,
+    Retention, Role, Since, TopicEntity, kv::MAX_VALUE_BYTES, kv_json,
+    offline_edit::without_duplicates, read_topic_key, set::Member,
 };
 use grapevine_positions::loss_count_of;
 use grapevine_store::{DeltaBudget, Snapshot};
@@ -20,13 +20,12 @@ use tokio::runtime::Handle;
 
 use crate::{
     Caller, ChangeItem, ChangesRead, Coordinator, CutView, Features, Filter, PositionError,
-    Positions, Service, ServiceError, Session,
-    live::filter::Selection,
-    long_read,
+    Positions, Service, ServiceError, Session, long_read,
     long_read::begin_remote_read,
     maps::map_change,
     session::{behind, missing_writes},
     to_api,
+    topics::listed_message,
 };
 
 /// A page ends after the entity with which it reaches this size.
@@ -49,7 +48,7 @@ impl Service {
     ) -> Result<ChangesPage, ServiceError> {
         caller.require(Role::Read)?;
         filter.check(caller, &self.features)?;
-        let selection = filter.selection(caller, false);
+        let selection = filter.selection(caller);
         let needs = self
             .begin_reading(caller, session, PartitionSet::USER)
             .await?;
@@ -70,7 +69,7 @@ impl Service {
         let now = self.checkpoints.now().await?;
         let now_ms = self.now_ms();
         let features = self.features.clone();
-        self.read_page(now, since, budget, (selection, caller), move |page| {
+        self.read_page(now, since, budget, selection, move |page| {
             // A client that got the position of this page would never read what it leaves out.
             for (id, _) in &page.entities {
                 features.require(id.collection())?;
@@ -88,29 +87,26 @@ impl Service {
         .await?
     }
 
-    /// Reads the page after `since` with the entities of `selection` that `caller` may see.
+    /// Reads the page after `since` with the entities of `selection`.
     /// `position` is that of `view`. `render` may block.
     pub(super) async fn read_page<T: Send + 'static>(
         &self,
         (view, position): (CutView, Position),
         since: Option<Since>,
         budget: DeltaBudget,
-        (selection, caller): (Selection, &Caller),
+        selection: KeyRanges,
         render: impl FnOnce(ChangesRead) -> T + Send + 'static,
     ) -> Result<T, ServiceError> {
         if view.is_sharded() {
             let coordinator = Coordinator::new(self);
-            let page =
-                coordinator.read_page((&view, position), since, budget, (&selection, caller));
+            let page = coordinator.read_page((&view, position), since, budget, &selection);
             let page = page.await?;
             return long_read(move || Ok(render(page))).await;
         }
         let positions = Arc::clone(self.checkpoints.positions());
-        let caller = caller.clone();
         long_read(move || {
-            let includes = |id: &EntityId| selection.matches(id) && caller.may_see(id);
             Ok(render(
-                positions.read(&view, position, since, budget, &includes)?,
+                positions.read(&view, position, since, budget, &selection)?,
             ))
         })
         .await
@@ -123,19 +119,18 @@ impl Service {
         runtime: &Handle,
         (position, since): (Position, Option<Since>),
         budget: DeltaBudget,
-        (selection, caller): (&Selection, &Caller),
+        selection: &KeyRanges,
     ) -> Result<ChangesRead, ServiceError> {
         let positions = self.checkpoints.positions();
         let view = positions.view();
         if !view.is_sharded() {
-            let includes = |id: &EntityId| selection.matches(id) && caller.may_see(id);
-            return Ok(positions.read(&view, position, since, budget, &includes)?);
+            return Ok(positions.read(&view, position, since, budget, selection)?);
         }
         begin_remote_read(runtime)?;
         runtime.block_on(async {
             let (view, position) = self.checkpoints.now().await?;
             Coordinator::new(self)
-                .read_page((&view, position), since, budget, (selection, caller))
+                .read_page((&view, position), since, budget, selection)
                 .await
         })
     }
@@ -146,7 +141,7 @@ impl Service {
         &'a self,
         caller: &'a Caller,
         since: Option<&'a Since>,
-        (partitions, selection): (PartitionSet, &'a Selection),
+        (partitions, selection): (PartitionSet, &'a KeyRanges),
     ) -> BoxFuture<'a, Result<(), ServiceError>> {
         Box::pin(async move {
             if let Some(since) = since {
@@ -291,6 +286,10 @@ pub(super) fn change_item(
     now_ms: u64,
 ) -> Option<ChangeItem> {
     let entity = snapshot.entity(id).ok()?.unwrap_or_default();
+    // Two nodes have accepted the same post, and the other message counts.
+    if id.collection() == Collection::Topics && MessageDraft::read(&entity).is_some() {
+        listed_message(snapshot, id, &entity).ok()??;
+    }
     let json = render_change(features, id, &entity, is_local(&entity), now_ms)?;
     Some(ChangeItem::local(id.clone(), json, snapshot.group()))
 }

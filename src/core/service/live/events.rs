@@ -14,7 +14,7 @@ use std::{
 
 use bytes::Bytes;
 use grapevine_crdt::raw::Dot;
-use grapevine_model::EntityId;
+use grapevine_model::{EntityId, KeyRanges};
 
 /// The maximum size in bytes of all waiting events.
 const MAX_WAITING_BYTES: usize = 64 * 1_024 * 1_024;
@@ -29,7 +29,7 @@ const NOT_POISONED: &str = "no holder of the lock panics";
 pub enum Event {
     /// Changes, or a new position, or both.
     Changes(Arc<Changes>),
-    /// Nothing changed. It keeps the connection open.
+    /// Nothing changed. It keeps the connection open. The first one follows the missed changes.
     Heartbeat,
     /// The end: the listener was too slow.
     Overflow,
@@ -45,6 +45,8 @@ pub struct Changes {
     /// The position after the changes, if it is known. A client that reconnects goes on from it.
     pub position: Option<String>,
     encoded: OnceLock<Bytes>,
+    /// The indexes of `items` in the order of collections and keys.
+    by_key: OnceLock<Vec<usize>>,
 }
 
 /// One change.
@@ -88,7 +90,22 @@ impl Changes {
             items,
             position,
             encoded: OnceLock::new(),
+            by_key: OnceLock::new(),
         }
+    }
+
+    /// Returns the changes in `ranges`, in order. A batch for a thousand listeners is sorted once,
+    /// so that none of them has to look at all of it.
+    pub(super) fn select(&self, ranges: &KeyRanges) -> impl Iterator<Item = &ChangeItem> {
+        let id = |index: &usize| &self.items[*index].id;
+        let by_key = self.by_key.get_or_init(|| {
+            let mut indexes: Vec<usize> = (0..self.items.len()).collect();
+            indexes.sort_by_key(|index| (id(index).collection(), id(index).key()));
+            indexes
+        });
+        let mut selected: Vec<usize> = ranges.select(by_key, |index| id(index)).copied().collect();
+        selected.sort_unstable();
+        selected.into_iter().map(|index| &self.items[index])
     }
 
     pub(crate) const fn is_empty(&self) -> bool {

@@ -1,10 +1,10 @@
-//! The feed sends every change that this node receives, from clients or from peers, to all
-//! listeners.
+//! The feed sends every change that this node receives, from clients or from peers, to the
+//! listeners of its key.
 //!
-//! One task receives each commit, renders its changes once, and sends them to the channel of the
-//! clients that watch everything and to the channels of the topics. A channel holds a bounded
-//! number of events. A listener that reads too slowly is told so and disconnected; nobody waits for
-//! it.
+//! One task receives each commit, renders once each change that has a listener, and sends it to the
+//! channel of the watching clients or to the channel of its topic. A channel holds a bounded number
+//! of events for each listener. A listener that reads too slowly is told so and disconnected;
+//! nobody waits for it.
 //!
 //! With a layout, the commits of this node are only a part. A `sharding::Follower` for each
 //! subject then reads the changes from the replicas, and the task sends only heartbeats.
@@ -13,6 +13,8 @@
 //! because every later change comes through the channel. If the task cannot keep up with the store,
 //! all listeners are disconnected.
 
+mod channel;
+mod range_index;
 mod task;
 
 use std::{
@@ -26,30 +28,30 @@ use std::{
 
 use grapevine_model::{Collection, PartitionSet, Topic};
 use grapevine_util::mutex::lock;
-use tokio::sync::{OwnedSemaphorePermit, Semaphore, broadcast};
+use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio_util::sync::CancellationToken;
 
+pub(crate) use self::channel::{Channel, RecvError, Subscription};
 use crate::{
     Caller, ServiceError,
-    access::FairSemaphore,
-    live::events::{Changes, Event, WaitingEvent, WaitingEvents},
+    access::{FairPermit, FairSemaphore, Principal},
+    live::events::WaitingEvents,
 };
 
-/// How often watching clients get a new position, while data changes.
+/// How often watching clients get a new position, while their data changes.
 pub(crate) const POSITION_PERIOD: Duration = Duration::from_secs(1);
 /// The maximum number of listeners that hold a large page of missed changes.
 const MAX_CATCHING_UP: usize = 128;
-/// One of so many permits is kept for clients other than public web pages.
+/// One of so many permits is kept for clients other than public web pages and users with JWTs.
 const RESERVED_PERMIT_RATIO: usize = 10;
-
-/// The receiver of the events for one listener.
-pub(crate) type Events = broadcast::Receiver<Arc<WaitingEvent>>;
-
-/// The sender of the events for the listeners of one subject.
-pub(crate) type Sender = broadcast::Sender<Arc<WaitingEvent>>;
+/// The maximum number of listeners of one user with JWTs.
+const MAX_USER_LISTENERS: u32 = 100;
 
 /// The permit of one listener.
-pub type ListenerPermit = OwnedSemaphorePermit;
+pub struct ListenerPermit {
+    _node: OwnedSemaphorePermit,
+    _user: Option<FairPermit>,
+}
 
 /// The changes that the listeners of one channel get.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -71,19 +73,21 @@ impl FeedSubject {
 /// The channels of the running task. A panic of the task leaves them valid.
 #[derive(Debug)]
 struct Channels {
-    watchers: Sender,
-    topics: BTreeMap<Topic, Sender>,
+    watchers: Arc<Channel>,
+    topics: BTreeMap<Topic, Arc<Channel>>,
     /// With a layout, these channels replace the others. Each has a follower.
-    followers: Option<BTreeMap<FeedSubject, Sender>>,
+    followers: Option<BTreeMap<FeedSubject, Arc<Channel>>>,
 }
 
 /// Sends changes to all listeners.
 #[derive(Debug)]
 pub struct Feed {
     channels: Arc<Mutex<Option<Channels>>>,
-    /// The waiting events of all followers.
-    followed: Mutex<WaitingEvents>,
+    /// The waiting events of all channels.
+    waiting: Arc<Mutex<WaitingEvents>>,
     permits: Arc<Semaphore>,
+    /// A user with a JWT needs one of these too.
+    user_permits: FairSemaphore,
     /// The permits for large pages of missed changes.
     pub(crate) catching_up: FairSemaphore,
     max_listeners: usize,
@@ -99,8 +103,9 @@ impl Feed {
     pub fn new(max_listeners: usize, heartbeat: Duration) -> Self {
         Self {
             channels: Arc::default(),
-            followed: Mutex::default(),
+            waiting: Arc::default(),
             permits: Arc::new(Semaphore::new(max_listeners)),
+            user_permits: FairSemaphore::new(max_listeners - max_listeners / RESERVED_PERMIT_RATIO),
             catching_up: FairSemaphore::new(MAX_CATCHING_UP),
             max_listeners,
             heartbeat,
@@ -123,7 +128,18 @@ impl Feed {
     /// Returns a permit for a listener. If all are taken, the feed looks for listeners whose
     /// connection is dead, so that a permit becomes free soon.
     pub fn try_acquire(&self, caller: &Caller) -> Result<ListenerPermit, ServiceError> {
-        let permit = self.permits.clone().try_acquire_owned();
+        let is_user = matches!(caller.principal, Principal::User(_));
+        let user_permit = is_user
+            .then(|| self.try_acquire_for_user(caller))
+            .transpose()?;
+        let permit = self
+            .permits
+            .clone()
+            .try_acquire_owned()
+            .map(|permit| ListenerPermit {
+                _node: permit,
+                _user: user_permit,
+            });
         let reserved = self.max_listeners / RESERVED_PERMIT_RATIO;
         let is_allowed = !caller.is_public() || self.permits.available_permits() >= reserved;
         permit.ok().filter(|_| is_allowed).ok_or_else(|| {
@@ -134,12 +150,17 @@ impl Feed {
         })
     }
 
-    /// Sends the changes of a follower. Listeners that began at `group` or later skip them.
-    pub(crate) fn send(&self, listeners: &Sender, group: u64, changes: Changes) {
-        let mut waiting = lock(&self.followed);
-        let event = waiting.keep(group, Event::Changes(Arc::new(changes)));
-        drop(waiting);
-        let _no_listener = listeners.send(event);
+    fn try_acquire_for_user(&self, caller: &Caller) -> Result<FairPermit, ServiceError> {
+        let permit = self
+            .user_permits
+            .try_acquire(&caller.principal, &caller.source);
+        permit
+            .filter(|permit| permit.siblings() < MAX_USER_LISTENERS)
+            .ok_or_else(|| {
+                let detail =
+                    "this user has its share of this node's streams; close one, or try later";
+                ServiceError::Overloaded(detail.to_owned())
+            })
     }
 
     /// Removes the channel of a follower. Returns false if it stays, because `if_unused` is true
@@ -155,7 +176,7 @@ impl Feed {
         let stays = if_unused
             && followers
                 .get(subject)
-                .is_some_and(|sender| sender.receiver_count() > 0);
+                .is_some_and(|channel| channel.listener_count() > 0);
         if !stays {
             followers.remove(subject);
         }

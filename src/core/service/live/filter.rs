@@ -1,11 +1,10 @@
-//! The part of the changes that a client asks for.
+//! The part of the changes that a client asks for, and the keys that it gets for it.
 
-use grapevine_model::{Collection, EntityId, Limit};
-use serde::{Deserialize, Serialize};
+use grapevine_model::{Collection, KeyRanges};
 
 use crate::{Caller, Features, ServiceError};
 
-/// The changes that a client watches.
+/// One range of changes that a client asks for.
 #[derive(Clone, Debug, Default)]
 pub struct Filter {
     /// Only this collection.
@@ -25,62 +24,28 @@ impl Filter {
         })
     }
 
-    /// Returns a function that says whether `caller` asked for an entity and may see it.
-    pub(crate) fn predicate(&self, caller: &Caller) -> impl Fn(&EntityId) -> bool {
-        move |id| {
-            self.collection
-                .is_none_or(|collection| collection == id.collection())
-                && id.key().starts_with(&self.prefix)
-                && caller.may_see(id)
-        }
-    }
-
-    /// Returns the entities that must be read for `caller`.
+    /// Returns the keys of this filter that `caller` may read, without messages. Pages are cut from
+    /// these keys alone, so the end of a page does not show the size of other values.
     #[must_use]
-    pub fn selection(&self, caller: &Caller, has_messages: bool) -> Selection {
-        let limit = caller.limit();
-        let allowed = limit.map(|limit| limit.prefix.as_str());
-        let narrower = allowed.filter(|allowed| allowed.starts_with(&self.prefix));
-        Selection {
-            collection: self.collection.or(limit.map(|limit| limit.collection)),
-            prefix: narrower.unwrap_or(&self.prefix).to_owned(),
-            has_messages,
-            limit: limit.cloned().map(Box::new),
+    pub fn selection(&self, caller: &Caller) -> KeyRanges {
+        let ranges = KeyRanges::with_prefix(self.collection, &self.prefix);
+        readable(ranges.without(Collection::Topics), caller)
+    }
+
+    /// Returns the keys of any of `filters` that `caller` may read, messages too.
+    pub(crate) fn union(filters: &[Self], caller: &Caller) -> KeyRanges {
+        let mut ranges = Vec::new();
+        for filter in filters {
+            let requested = KeyRanges::with_prefix(filter.collection, &filter.prefix);
+            ranges.extend_from_slice(requested.as_slice());
         }
+        readable(ranges.into(), caller)
     }
 }
 
-/// The entities that a reading of changes looks at.
-#[derive(Clone, Debug, Serialize, Deserialize)]
-pub struct Selection {
-    /// `None` for all collections of users.
-    pub(crate) collection: Option<Collection>,
-    pub(crate) prefix: String,
-    pub(crate) has_messages: bool,
-    /// The limit of the access token. Otherwise the end of a page would show the size of values
-    /// that the client may not read.
-    pub(crate) limit: Option<Box<Limit>>,
-}
-
-impl Selection {
-    /// Selects messages too, and ignores the limits of tokens.
-    pub(crate) const fn unlimited(collection: Option<Collection>, prefix: String) -> Self {
-        Self {
-            collection,
-            prefix,
-            has_messages: true,
-            limit: None,
-        }
-    }
-
-    pub(crate) fn matches(&self, id: &EntityId) -> bool {
-        let collection = id.collection();
-        collection.is_of_users()
-            && (self.has_messages || collection != Collection::Topics)
-            && self
-                .collection
-                .is_none_or(|selected| selected == collection)
-            && id.key().starts_with(&self.prefix)
-            && self.limit.as_ref().is_none_or(|limit| limit.allows(id))
+fn readable(ranges: KeyRanges, caller: &Caller) -> KeyRanges {
+    match caller.limits() {
+        Some(limits) => ranges.allowed_by(&limits),
+        None => ranges,
     }
 }

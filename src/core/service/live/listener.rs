@@ -10,36 +10,19 @@ use std::{mem, sync::Arc};
 
 use futures_util::future::BoxFuture;
 use grapevine_crdt::raw::{Timestamp, VersionVector};
-use grapevine_model::{Collection, MessageId, Position, Role, Since, Topic};
+use grapevine_model::{Collection, KeyRanges, MessageId, Position, Role, Since, Topic};
 use grapevine_store::State;
-use tokio::sync::broadcast::error::RecvError;
 
 use super::{
     changes::{is_changed_by, render_change},
     events::{ChangeItem, Changes, Event},
-    feed::{Events, FeedSubject, ListenerPermit},
-    filter::Selection,
+    feed::{FeedSubject, ListenerPermit, RecvError, Subscription},
     message_backlog::{BacklogStart, MessageBacklog},
     messages::PAGE,
 };
 use crate::{
     Caller, ChangesRead, CutView, Filter, PositionError, Service, ServiceError, access, long_read,
 };
-
-/// The subject of a listener.
-enum ListenerSubject {
-    AllChanges(Filter),
-    Messages(Topic),
-}
-
-impl ListenerSubject {
-    fn selection(&self, caller: &Caller) -> Selection {
-        match self {
-            Self::AllChanges(filter) => filter.selection(caller, true),
-            Self::Messages(topic) => Selection::unlimited(Some(Collection::Topics), topic.prefix()),
-        }
-    }
-}
 
 /// The missed changes that are still to be sent.
 enum Backlog {
@@ -61,15 +44,15 @@ struct SendCursor {
 }
 
 impl SendCursor {
-    fn at(view: &CutView, subject: &ListenerSubject, service: &Service) -> Self {
+    fn at(view: &CutView, subject: &FeedSubject, service: &Service) -> Self {
         let (group, known) = if view.is_sharded() {
             (view.number, Some(&view.state))
         } else {
             (view.snapshot.group(), None)
         };
         let (vector, known) = match subject {
-            ListenerSubject::AllChanges(_) => (VersionVector::default(), known.cloned()),
-            ListenerSubject::Messages(topic) => {
+            FeedSubject::Changes(_) => (VersionVector::default(), known.cloned()),
+            FeedSubject::Messages(topic) => {
                 (view.state.partition(topic.partition()).vector.clone(), None)
             }
         };
@@ -98,12 +81,14 @@ impl SendCursor {
 pub struct Listener {
     service: Arc<Service>,
     caller: Caller,
-    subject: ListenerSubject,
-    events: Events,
+    subject: FeedSubject,
+    events: Subscription,
     sent: SendCursor,
     /// Whether a change from the feed was sent already. Until then, skipped events can be read from
     /// the store again.
     is_live: bool,
+    /// True after the first heartbeat, which tells the client that it has all missed changes.
+    has_caught_up: bool,
     missed: Backlog,
     /// The first event to send.
     first: Option<Changes>,
@@ -113,17 +98,21 @@ pub struct Listener {
 }
 
 impl Service {
-    /// Listens to all changes that pass `filter`, since a position or from now on.
+    /// Listens to all changes that pass one of `filters`, since a position or from now on.
     pub async fn watch(
         self: Arc<Self>,
         caller: Caller,
-        filter: Filter,
+        filters: &[Filter],
         since: Option<Since>,
     ) -> Result<Listener, ServiceError> {
         caller.require(Role::Read)?;
-        filter.check(&caller, &self.features)?;
-        let subject = ListenerSubject::AllChanges(filter);
-        let (mut listener, _) = Listener::new(self, caller, subject, since.as_ref()).await?;
+        for filter in filters {
+            filter.check(&caller, &self.features)?;
+        }
+        let ranges = Filter::union(filters, &caller);
+        let subject = FeedSubject::Changes(ranges.only_collection());
+        let (mut listener, _) =
+            Listener::new(self, caller, subject, ranges, since.as_ref()).await?;
         listener.missed = since.map_or(Backlog::Nothing, Backlog::Changes);
         // Read the first page now, so that a position that is too old is refused before anything is
         // sent.
@@ -143,8 +132,10 @@ impl Service {
     ) -> Result<Listener, ServiceError> {
         caller.require(Role::Read)?;
         caller.check_all(Collection::Topics, &topic.prefix())?;
-        let subject = ListenerSubject::Messages(topic.clone());
-        let (mut listener, view) = Listener::new(self, caller, subject, since.as_ref()).await?;
+        let subject = FeedSubject::Messages(topic.clone());
+        let ranges = KeyRanges::with_prefix(Some(Collection::Topics), &topic.prefix());
+        let (mut listener, view) =
+            Listener::new(self, caller, subject, ranges, since.as_ref()).await?;
         listener.missed = match (since, from) {
             (Some(since), _) => {
                 let positions = Arc::clone(listener.service.checkpoints.positions());
@@ -177,18 +168,14 @@ impl Listener {
     async fn new(
         service: Arc<Service>,
         caller: Caller,
-        subject: ListenerSubject,
+        subject: FeedSubject,
+        ranges: KeyRanges,
         since: Option<&Since>,
     ) -> Result<(Self, CutView), ServiceError> {
-        let selection = subject.selection(&caller);
-        let feed_subject = match &subject {
-            ListenerSubject::AllChanges(_) => FeedSubject::Changes(selection.collection),
-            ListenerSubject::Messages(topic) => FeedSubject::Messages(topic.clone()),
-        };
-        let selected = (feed_subject.partitions(), &selection);
+        let selected = (subject.partitions(), &ranges);
         service.prepare_changes(&caller, since, selected).await?;
         let permit = service.feed.try_acquire(&caller)?;
-        let events = service.feed.subscribe(&service, feed_subject);
+        let events = service.feed.subscribe(&service, subject.clone(), ranges);
         let (view, _) = service.checkpoints.now().await?;
         let listener = Self {
             sent: SendCursor::at(&view, &subject, &service),
@@ -197,6 +184,7 @@ impl Listener {
             subject,
             events,
             is_live: false,
+            has_caught_up: false,
             missed: Backlog::Nothing,
             first: None,
             catching_up: None,
@@ -225,6 +213,9 @@ impl Listener {
                 Ok(None) => {}
                 Err(_logged) => return Event::End,
             }
+            if !mem::replace(&mut self.has_caught_up, true) {
+                return Event::Heartbeat;
+            }
             match self.events.recv().await {
                 Ok(waiting) if waiting.group <= self.sent.group => {}
                 Ok(_) if self.caller.check_valid().is_err() => return Event::End,
@@ -241,14 +232,14 @@ impl Listener {
                     }
                     event => return event,
                 },
-                Err(RecvError::Lagged(_)) if !self.is_live => {
+                Err(RecvError::Lagged) if !self.is_live => {
                     // The listener was busy with missed changes. The skipped events can be read
                     // from the store again.
                     if let Err(_logged) = self.read_again().await {
                         return Event::End;
                     }
                 }
-                Err(RecvError::Lagged(_)) => return Event::Overflow,
+                Err(RecvError::Lagged) => return Event::Overflow,
                 Err(RecvError::Closed) => return Event::End,
             }
         }
@@ -258,11 +249,11 @@ impl Listener {
     async fn read_again(&mut self) -> Result<(), ServiceError> {
         let now = self.service.checkpoints.positions().view();
         self.missed = match &self.subject {
-            ListenerSubject::AllChanges(_) => {
+            FeedSubject::Changes(_) => {
                 let position = self.sent.position.ok_or(PositionError::Gone)?;
                 Backlog::Changes(Since::Position(position))
             }
-            ListenerSubject::Messages(topic) => {
+            FeedSubject::Messages(topic) => {
                 let seen = self.sent.vector.clone();
                 let view = now.clone();
                 let topic = topic.clone();
@@ -298,7 +289,7 @@ impl Listener {
 
     async fn read_changes(&mut self, since: Since) -> Result<Changes, ServiceError> {
         let (view, position) = self.service.checkpoints.now().await?;
-        let selection = self.subject.selection(&self.caller);
+        let selection = self.events.ranges().clone();
         let now_ms = self.service.clock.unix_ms();
         let group = view.snapshot.group();
         let features = self.service.features.clone();
@@ -309,6 +300,7 @@ impl Listener {
             let positions = service.checkpoints.positions();
             let base = since
                 .base()
+                .filter(|_| !page.entities.is_empty())
                 .and_then(|moment| positions.cut(&read_view, moment).ok())
                 .unwrap_or_default();
             let items = page.entities.into_iter().filter_map(|(id, entity)| {
@@ -319,10 +311,9 @@ impl Listener {
             (items.collect(), page.since)
         };
         let now = (view.clone(), position);
-        let selected = (selection, &self.caller);
         let page = self
             .service
-            .read_page(now, Some(since), PAGE, selected, render);
+            .read_page(now, Some(since), PAGE, selection, render);
         let (items, since) = page.await?;
         match since {
             // The next read has the changes that arrived in the meantime.
@@ -335,7 +326,7 @@ impl Listener {
     }
 
     async fn read_messages(&mut self, backlog: MessageBacklog) -> Result<Changes, ServiceError> {
-        let ListenerSubject::Messages(topic) = &self.subject else {
+        let FeedSubject::Messages(topic) = &self.subject else {
             return Ok(Changes::default());
         };
         let (items, rest) = backlog.read_page(&self.service, topic.clone()).await?;
@@ -348,18 +339,12 @@ impl Listener {
 
     /// Returns the changes that the listener asked for and may see.
     fn filtered(&self, changes: Arc<Changes>) -> Option<Arc<Changes>> {
-        let (matches, position) = match &self.subject {
-            ListenerSubject::AllChanges(filter) => (Some(filter.predicate(&self.caller)), None),
-            ListenerSubject::Messages(_) => (None, changes.position.as_ref()),
-        };
-        let includes = |item: &ChangeItem| {
-            self.sent.lacks(item) && matches.as_ref().is_none_or(|matches| matches(&item.id))
-        };
-        if changes.items.iter().all(includes) {
+        let selected = changes.select(self.events.ranges());
+        let items: Vec<_> = selected.filter(|item| self.sent.lacks(item)).collect();
+        if items.len() == changes.items.len() {
             return Some(changes);
         }
-        let items = changes.items.iter().filter(|item| includes(item));
-        let items: Vec<ChangeItem> = items.cloned().collect();
-        (!items.is_empty()).then(|| Arc::new(Changes::new(items, position.cloned())))
+        let items: Vec<_> = items.into_iter().cloned().collect();
+        (!items.is_empty()).then(|| Arc::new(Changes::new(items, changes.position.clone())))
     }
 }

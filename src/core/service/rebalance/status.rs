@@ -42,7 +42,7 @@ pub fn cluster_layout<'a>(
             full_layout(service, &members).await
         };
         // Sizes depend on the values of all clients.
-        if caller.limit().is_none() {
+        if !caller.scope().is_limited() {
             add_sizes(service, map.as_deref(), &members, &mut layout).await;
         }
         layout

@@ -9,7 +9,7 @@ use std::{collections::BTreeMap, sync::Arc};
 
 use futures_util::future::join_all;
 use grapevine_crdt::raw::Entity;
-use grapevine_model::{Cut, EntityId, Horizon, LogCursor, PartitionId, PartitionSet};
+use grapevine_model::{Cut, EntityId, Horizon, KeyRanges, LogCursor, PartitionId, PartitionSet};
 use grapevine_positions::{PositionError, RequiredWrites, base_hash, retains_deletions_in};
 use grapevine_store::{ChangesCursor, DeltaBudget, Snapshot, State, read_changes, run_blocking};
 use serde::{Deserialize, Serialize};
@@ -20,7 +20,7 @@ use super::{
     Attempts, Coordinator,
     sessions::{require_writes, wait_for_required},
 };
-use crate::{Call, CallFailure, CallKind, Selection, Service, ServiceError};
+use crate::{Call, CallFailure, CallKind, Service, ServiceError};
 
 /// Each further round of calls for one page covers this many times more writes.
 const ROUND_GROWTH: u64 = 4;
@@ -47,7 +47,7 @@ pub(crate) struct ChangesCall {
     /// The known vectors.
     needs: RequiredWrites,
     start: PageStart,
-    selection: Selection,
+    selection: KeyRanges,
     max_entities: usize,
     max_bytes: usize,
 }
@@ -70,7 +70,7 @@ pub(super) struct ChangeRange<'a> {
     pub(super) base: Option<&'a Cut>,
     /// The known cut. It must include `base`.
     pub(super) known: &'a State,
-    pub(super) selection: &'a Selection,
+    pub(super) selection: &'a KeyRanges,
 }
 
 impl PageStart {
@@ -174,8 +174,7 @@ impl ChangesCall {
             entities: self.max_entities,
             bytes: self.max_bytes,
         };
-        let includes = |id: &EntityId| self.selection.matches(id);
-        let page = read_changes(snapshot, &state, base, cursor, budget, &includes)?;
+        let page = read_changes(snapshot, &state, base, cursor, budget, &self.selection)?;
         Ok(ChangesResponse {
             entities: page.entities,
             next: page.next.map(|next| PageStart {
@@ -202,14 +201,13 @@ pub(super) async fn change_read<T: Send + 'static>(
 type PartitionPage = (Vec<(EntityId, Entity)>, Option<PageStart>);
 
 impl Coordinator<'_> {
-    /// Returns the page of `range` that begins at `start`, with the entities that `includes`
-    /// accepts. Each round calls the replicas of as many partitions as may fill the page.
+    /// Returns the page of `range` that begins at `start`. Each round calls the replicas of as
+    /// many partitions as may fill the page.
     pub(super) async fn gather_changes(
         &self,
         range: ChangeRange<'_>,
         mut start: PageStart,
         mut budget: DeltaBudget,
-        includes: &(dyn Fn(&EntityId) -> bool + Sync),
     ) -> Result<ChangesResponse, ServiceError> {
         let changed = range.changed().iter();
         let mut pending: PartitionSet = changed.filter(|id| *id >= start.partition).collect();
@@ -237,7 +235,7 @@ impl Coordinator<'_> {
             let mut pages = self.read_round(range, round, start, budget).await?;
             for partition in round.iter() {
                 let (mut entities, next) = pages.remove(&partition).unwrap_or_default();
-                entities.retain(|(id, _)| includes(id));
+                entities.retain(|(id, _)| range.selection.contains(id));
                 if entities.len() > budget.entities {
                     // The next round reads only as many of them as fit.
                     writes = 1;

@@ -8,7 +8,7 @@ use std::{future::pending, sync::Arc, time::Duration};
 
 use futures_util::future::join_all;
 use grapevine_crdt::raw::Dot;
-use grapevine_model::{Collection, Cut, PartitionId, PartitionSet, Position, Topic};
+use grapevine_model::{Collection, Cut, KeyRanges, PartitionId, PartitionSet, Position, Topic};
 use grapevine_positions::{CutView, PositionError, RequiredWrites};
 use grapevine_store::{State, Store};
 use tokio::time::{Instant, sleep, sleep_until};
@@ -23,8 +23,7 @@ use crate::{
     access::pause_for,
     live::{
         changes::{is_changed_by, render_change},
-        feed::{FeedSubject, POSITION_PERIOD, Sender},
-        filter::Selection,
+        feed::{Channel, FeedSubject, POSITION_PERIOD},
         messages::PAGE,
     },
 };
@@ -36,7 +35,7 @@ const RETRY_DELAY: Duration = Duration::from_millis(200);
 pub(crate) struct Follower {
     service: Arc<Service>,
     subject: FeedSubject,
-    listeners: Sender,
+    listeners: Arc<Channel>,
     /// The writes that were sent.
     sent: RequiredWrites,
     /// The loss count at the start.
@@ -57,7 +56,7 @@ impl Follower {
     pub(crate) fn spawn(
         service: &Arc<Service>,
         subject: FeedSubject,
-        listeners: Sender,
+        listeners: Arc<Channel>,
         start: &FollowerStart,
     ) {
         let sent = RequiredWrites::from_vectors(subject.partitions(), |id| {
@@ -81,7 +80,7 @@ impl Follower {
         let _following = service.router.known.follow(subject.partitions());
         let unused = async {
             loop {
-                listeners.closed().await;
+                listeners.unused().await;
                 if service.feed.remove_follower(&subject, true) {
                     return;
                 }
@@ -120,7 +119,7 @@ impl Follower {
             };
             let steps = view.state.partition(PartitionId::member_list()).steps;
             drop(view);
-            let pause = pause_for(self.listeners.receiver_count());
+            let pause = pause_for(self.listeners.listener_count());
             if !pause.is_zero() {
                 sleep(pause).await;
             }
@@ -153,7 +152,7 @@ impl Follower {
         collection: Option<Collection>,
     ) -> Result<(), ServiceError> {
         let base = self.sent.to_cut();
-        let selection = Selection::unlimited(collection, String::new());
+        let selection = KeyRanges::with_prefix(collection, "");
         let range = ChangeRange {
             base: Some(&base),
             known: &view.state,
@@ -215,7 +214,9 @@ impl Follower {
                 sent.insert(*id, vector);
             }
             let now_ms = self.service.now_ms();
-            let items = page.entities.iter().filter_map(|(id, entity)| {
+            let entities = page.entities.iter();
+            let watched = entities.filter(|(id, _)| self.listeners.has_listener(id));
+            let items = watched.filter_map(|(id, entity)| {
                 let partition = id.partition();
                 // An entity without such a write comes with the next round.
                 let is_due = |dot: &Dot| {
@@ -276,10 +277,7 @@ impl Follower {
             return false;
         };
         self.position.0 = view.number;
-        let changes = Changes::new(Vec::new(), Some(position));
-        self.service
-            .feed
-            .send(&self.listeners, view.number, changes);
+        self.listeners.send_position(view.number, position);
         true
     }
 
@@ -295,7 +293,7 @@ impl Follower {
     fn send(&self, items: Vec<ChangeItem>, position: Option<String>) {
         if !items.is_empty() {
             let changes = Changes::new(items, position);
-            self.service.feed.send(&self.listeners, u64::MAX, changes);
+            self.listeners.send(u64::MAX, changes);
         }
     }
 }

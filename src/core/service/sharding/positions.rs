@@ -7,7 +7,7 @@ use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
 use futures_util::future::BoxFuture;
 use grapevine_model::{
-    Collection, Cut, EntityId, Moment, Origin, PageCursor, PartitionSet, Position, Since,
+    Collection, Cut, KeyRanges, Moment, Origin, PageCursor, PartitionSet, Position, Since,
 };
 use grapevine_positions::{begin_page, last_position, loss_count_of};
 use grapevine_store::{DeltaBudget, run_blocking};
@@ -17,7 +17,7 @@ use super::{
     Coordinator,
     changes::{ChangeRange, PageStart},
 };
-use crate::{Caller, ChangesRead, CutView, PositionError, Positions, Selection, ServiceError};
+use crate::{Caller, ChangesRead, CutView, PositionError, Positions, ServiceError};
 
 /// The time between two refreshes while a request waits for the known cut.
 const REFRESH_PERIOD: Duration = Duration::from_millis(50);
@@ -105,10 +105,10 @@ impl Coordinator<'_> {
         &self,
         caller: &Caller,
         since: &Since,
-        (partitions, selection): (PartitionSet, &Selection),
+        (partitions, selection): (PartitionSet, &KeyRanges),
     ) -> Result<(), ServiceError> {
         let positions = self.checkpoints.positions();
-        let base = match selection.collection {
+        let base = match selection.only_collection() {
             Some(Collection::Topics) if partitions.len() == 1 => Some(since.upto()),
             _ => since.base(),
         };
@@ -197,7 +197,7 @@ impl Coordinator<'_> {
         (view, position): (&'a CutView, Position),
         since: Option<Since>,
         budget: DeltaBudget,
-        (selection, caller): (&'a Selection, &'a Caller),
+        selection: &'a KeyRanges,
     ) -> BoxFuture<'a, Result<ChangesRead, ServiceError>> {
         Box::pin(async move {
             if let Some(since) = &since {
@@ -225,8 +225,7 @@ impl Coordinator<'_> {
                 after: reading.after,
                 base_hash: reading.base_hash,
             };
-            let includes = |id: &EntityId| caller.may_see(id);
-            let page = self.gather_changes(range, start, budget, &includes).await?;
+            let page = self.gather_changes(range, start, budget).await?;
             let next = page.next.map(|next| PageCursor {
                 partition: next.partition,
                 after: next.after,
@@ -261,10 +260,10 @@ fn lag(view: &CutView, base: &Cut, partitions: PartitionSet) -> u64 {
 
 /// Refuses a position with another loss count than `view`. Streams of messages ignore the count,
 /// because a client cannot take a message back.
-fn check_losses(view: &CutView, since: &Since, selection: &Selection) -> Result<(), ServiceError> {
+fn check_losses(view: &CutView, since: &Since, selection: &KeyRanges) -> Result<(), ServiceError> {
     let theirs = loss_count_of(since.newest()).unwrap_or(0);
     match view.losses.unwrap_or(0) {
-        _ if selection.collection == Some(Collection::Topics) => Ok(()),
+        _ if selection.only_collection() == Some(Collection::Topics) => Ok(()),
         ours if theirs < ours => Err(PositionError::Gone.into()),
         ours if theirs > ours => Err(behind(theirs - ours)),
         _ => Ok(()),

@@ -1,4 +1,4 @@
-//! Reads the changes after a cut, page by page, over all user data, from the index `log`.
+//! Reads the changes after a cut, page by page, in the order of the index `log`.
 //!
 //! Law: a client that reads all pages receives every entity with a stored cell that its cut does
 //! not cover, if that cell was stored when the first page began. Changes during the reading may be
@@ -8,14 +8,16 @@
 use std::collections::BTreeSet;
 
 use grapevine_crdt::raw::{Dot, Entity, VersionVector};
-use grapevine_model::{Cut, EntityId, PartitionId};
+use grapevine_model::{Cut, EntityId, KeyRanges, PartitionId};
 
-use super::delta::UncoveredLog;
+use super::selected_log::SelectedLog;
 use crate::{DeltaBudget, Rows, State, StoreError, read_entity};
 
-/// A page examines at most this many log rows for each entity that it may hold. So it ends even if
-/// no row belongs in it.
+/// A page examines at most this many writes to its ranges for each entity that it may hold. So it
+/// ends even if no entity belongs in it.
 const MAX_SCANNED_PER_ENTITY: usize = 100;
+/// A page ends when the search for these writes has cost as much as so many rows of the log.
+const MAX_SEARCH_COST: usize = 100_000;
 
 /// The start of the next page.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -48,19 +50,19 @@ pub struct ChangesPage {
     pub next: Option<ChangesCursor>,
 }
 
-/// Returns one page, from `cursor` on, of the entities that changed after `since` and that `filter`
-/// accepts. Without `since` the client knows nothing yet, so removed entities are left out. `state`
-/// must belong to `rows`.
+/// Returns one page, from `cursor` on, of the entities in `ranges` that changed after `since`.
+/// Without `since` the client knows nothing yet, so removed entities are left out. `state` must
+/// belong to `rows`.
 ///
-/// Cost: proportional to the changes after `since`, and to the number of partitions.
-/// It does not depend on the size of the store.
+/// Cost: in each changed partition, proportional to the writes after `since` or to the entities in
+/// `ranges`, whichever is less. With many hundreds of such entities, it is always the writes.
 pub fn read_changes(
     rows: &dyn Rows,
     state: &State,
     since: Option<&Cut>,
     cursor: ChangesCursor,
     budget: DeltaBudget,
-    filter: &dyn Fn(&EntityId) -> bool,
+    ranges: &KeyRanges,
 ) -> Result<ChangesPage, StoreError> {
     let nothing = VersionVector::default();
     let mut page = ChangesPage {
@@ -69,6 +71,7 @@ pub fn read_changes(
     };
     let mut bytes = 0;
     let mut scanned = 0;
+    let mut cost = 0;
     let mut seen = BTreeSet::new();
     let mut after = cursor.after;
     for partition in PartitionId::user_partitions().skip(cursor.partition.index()) {
@@ -79,38 +82,63 @@ pub fn read_changes(
             continue;
         }
         let has_same_base = after.is_none() || cursor.has_same_base;
-        let log = UncoveredLog::new(partition, current, base);
-        log.require_intact(rows, filter)?;
-        while let Some((dot, id)) = log.next(rows, after)? {
-            if page.entities.len() >= budget.entities
-                || bytes >= budget.bytes
-                || scanned >= budget.entities.saturating_mul(MAX_SCANNED_PER_ENTITY)
-            {
-                page.next = Some(ChangesCursor {
-                    partition,
-                    after,
-                    has_same_base,
-                });
+        let log = SelectedLog {
+            rows,
+            partition,
+            state: current,
+            base,
+            ranges,
+        };
+        log.require_intact()?;
+        let cursor_at = |after| ChangesCursor {
+            partition,
+            after,
+            has_same_base,
+        };
+        let mut key_budget = log.key_budget();
+        loop {
+            if cost >= MAX_SEARCH_COST {
+                page.next = Some(cursor_at(after));
                 return Ok(page);
             }
-            after = Some(dot);
-            scanned += 1;
-            if !filter(&id) || !seen.insert(id.clone()) {
-                continue;
-            }
-            let Some(entity) = read_entity(rows, &id)? else {
-                continue;
+            let batch = if let Some(max_cost) = key_budget.take()
+                && let Some(batch) = log.scan_keys(after, max_cost)?
+            {
+                batch
+            } else {
+                log.scan_log(after, budget.entities.saturating_add(1))?
             };
-            let first = entity.dots().into_iter().find(|dot| !base.covers(*dot));
-            let is_duplicate = has_same_base && first.is_some_and(|first| first < dot);
-            if is_duplicate || (since.is_none() && !entity.is_visible()) {
-                continue;
+            cost += batch.cost;
+            for (dot, id) in batch.writes {
+                if page.entities.len() >= budget.entities
+                    || bytes >= budget.bytes
+                    || scanned >= budget.entities.saturating_mul(MAX_SCANNED_PER_ENTITY)
+                {
+                    page.next = Some(cursor_at(after));
+                    return Ok(page);
+                }
+                after = Some(dot);
+                scanned += 1;
+                if !seen.insert(id.clone()) {
+                    continue;
+                }
+                let Some(entity) = read_entity(rows, &id)? else {
+                    continue;
+                };
+                let first = entity.dots().into_iter().find(|dot| !base.covers(*dot));
+                let is_duplicate = has_same_base && first.is_some_and(|first| first < dot);
+                if is_duplicate || (since.is_none() && !entity.is_visible()) {
+                    continue;
+                }
+                let values = entity.cells().filter_map(|(_, cell)| cell.bytes());
+                bytes += values.map(<[u8]>::len).sum::<usize>();
+                page.entities.push((id, entity));
             }
-            let values = entity.cells().filter_map(|(_, cell)| cell.bytes());
-            bytes += values.map(<[u8]>::len).sum::<usize>();
-            page.entities.push((id, entity));
+            after = batch.next;
+            if after.is_none() {
+                break;
+            }
         }
-        after = None;
         seen.clear();
     }
     Ok(page)

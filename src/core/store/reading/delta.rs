@@ -162,7 +162,7 @@ impl<'a> UncoveredLog<'a> {
     }
 
     /// Returns the first row after `position`.
-    pub(crate) fn next(
+    fn next(
         &self,
         rows: &dyn Rows,
         position: Option<Dot>,
@@ -175,7 +175,8 @@ impl<'a> UncoveredLog<'a> {
         Ok(first)
     }
 
-    fn scan(
+    /// Visits the rows after `position`, until `visit` breaks.
+    pub(crate) fn scan(
         &self,
         rows: &dyn Rows,
         position: Option<Dot>,

@@ -10,3 +10,4 @@ pub(crate) mod history;
 pub(crate) mod index;
 pub(crate) mod listing;
 pub(crate) mod partition_pages;
+pub(super) mod selected_log;

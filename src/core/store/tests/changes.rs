@@ -1,10 +1,12 @@
 //! A client reads changes page by page from nodes that continue to write. In the end it has the
 //! same entities as they.
 
+mod ranges;
+
 use std::{collections::BTreeMap, convert::Infallible};
 
 use grapevine_crdt::raw::{Entity, LwwMap, ReplicaId};
-use grapevine_model::{Claim, Cut, EntityId, Op, PartitionId};
+use grapevine_model::{Claim, Cut, EntityId, KeyRanges, Op, PartitionId};
 use proptest::prelude::*;
 
 use super::{fixture::kv, schema::SCHEMA};
@@ -135,7 +137,8 @@ impl Client {
             bytes: usize::MAX,
         };
         let since = self.since.as_ref();
-        let page = read_changes(&node.rows, &node.state, since, cursor, budget, &|_| true);
+        let all = KeyRanges::with_prefix(None, "");
+        let page = read_changes(&node.rows, &node.state, since, cursor, budget, &all);
         let ChangesPage { entities, next } = page.expect("rows in memory can be read");
         self.stored.extend(entities);
         let Some(cursor) = next else {

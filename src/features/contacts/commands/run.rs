@@ -55,8 +55,8 @@ impl FeatureCommand for ContactCommand {
     fn authorize(&self, id: &EntityId, caller: &Caller) -> Result<(), ServiceError> {
         match self {
             // The node chose the id, so the id does not say whether the client may write it.
-            Self::Create { .. } => caller.check_all(Collection::Contacts, ""),
-            _ => caller.check(id),
+            Self::Create { .. } => caller.check_all_for(self.role(), Collection::Contacts, ""),
+            _ => caller.check_for(self.role(), id),
         }
     }
 

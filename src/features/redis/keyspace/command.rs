@@ -1,10 +1,12 @@
 //! Commands on keys, and the rights that they need.
 
+use std::collections::BTreeSet;
+
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use grapevine_model::{
-    Collection, EntityId, KEY_COLLECTIONS,
+    Collection, EntityId, Role,
     kv::{self, DEFAULT_CONTENT_TYPE, EncodedValue, InvalidValue},
     map::{self, FieldValue},
     set::{InvalidSet, MAX_MEMBER_BYTES, SetKey},
@@ -201,8 +203,7 @@ impl KeyOperation {
         })
     }
 
-    /// Returns the collection that an access token must allow. `only` is the one that it is limited
-    /// to.
+    /// Returns the collection that this uses for a client that sees the key in `only`.
     pub(super) const fn collection(&self, only: Collection) -> Collection {
         match self {
             Self::Read(query) => query.collection(only),
@@ -232,7 +233,7 @@ impl KeyOperation {
     }
 }
 
-/// Returns what has the key `id` in `collection`, which is one of [`KEY_COLLECTIONS`]. Of a set, it
+/// Returns what has the key `id` in `collection`, which is one of `KEY_COLLECTIONS`. Of a set, it
 /// is the id that stands for the whole set.
 pub(super) fn id_in(id: &EntityId, collection: Collection) -> Result<EntityId, ServiceError> {
     match collection {
@@ -265,16 +266,50 @@ impl KeysCommand {
 
     /// Refuses a command that the access token does not allow.
     pub(super) fn check_access(&self, caller: &Caller) -> Result<(), ServiceError> {
-        let Some(only) = caller.limit().map(|limit| limit.collection) else {
-            return Ok(());
-        };
-        self.0.iter().try_for_each(|(id, operation)| {
-            let collection = operation.collection(only);
-            let is_key = KEY_COLLECTIONS.contains(&collection);
-            let collection = if is_key { collection } else { Collection::Kv };
-            let mut ids = [id].into_iter().chain(operation.other_keys());
-            ids.try_for_each(|id| caller.check(&id_in(id, collection)?))
-        })
+        self.0
+            .iter()
+            .try_for_each(|(id, operation)| operation.check_access(id, caller))
+    }
+}
+
+impl KeyOperation {
+    /// Returns the role that a client needs. `is_counter` says that a number must be a counter.
+    pub(super) const fn role(&self, is_counter: bool) -> Role {
+        match self {
+            Self::Read(_) => Role::Read,
+            // As over HTTP, where such a token counts up by one.
+            Self::Add(1) if is_counter => Role::Add,
+            _ => Role::Write,
+        }
+    }
+
+    /// An operation can change its keys in every collection in which the client sees one of them. So
+    /// the client needs the role in all of these, and in the collection of the result.
+    fn check_access(&self, id: &EntityId, caller: &Caller) -> Result<(), ServiceError> {
+        let scope = caller.scope();
+        let role = self.role(!scope.allows_key(Role::Read, Collection::Kv, id.key()));
+        if !scope.is_limited() {
+            return caller.require(role);
+        }
+        let ids = || [id].into_iter().chain(self.other_keys());
+        let visible: BTreeSet<_> = ids()
+            .flat_map(|id| scope.key_collections(id.key()))
+            .collect();
+        let mut results = visible
+            .iter()
+            .map(|collection| self.collection(*collection));
+        let mut required = visible.clone();
+        if visible.is_empty() {
+            required.insert(self.collection(Collection::Kv));
+        } else if !self.other_keys().is_empty() {
+            required.extend(results);
+        } else if !results.any(|result| visible.contains(&result)) {
+            required.insert(self.collection(Collection::Kv));
+        }
+        for collection in required {
+            ids().try_for_each(|id| caller.check_for(role, &id_in(id, collection)?))?;
+        }
+        Ok(())
     }
 }
 

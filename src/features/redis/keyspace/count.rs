@@ -7,7 +7,7 @@ use std::collections::BTreeSet;
 
 use grapevine_crdt::raw::Entity;
 use grapevine_model::{
-    Collection, EntityId, ExpiryRow, FeatureName, KEY_COLLECTIONS, PartitionSet, Role,
+    Collection, EntityId, ExpiryRow, FeatureName, KEY_COLLECTIONS, PartitionSet, Role, Scope,
 };
 use grapevine_store::{Rows, Snapshot, Table, break_if, has_key, require_intact};
 use serde::{Deserialize, Serialize};
@@ -56,8 +56,8 @@ impl KeyData for Unlimited<'_> {
         self.now_ms
     }
 
-    fn only(&self) -> Option<Collection> {
-        None
+    fn scope(&self) -> &Scope {
+        &Scope::All
     }
 
     fn entity(&mut self, id: &EntityId) -> Result<Entity, ServiceError> {
@@ -113,7 +113,7 @@ pub(crate) async fn count_keys(
     caller: &Caller,
 ) -> Result<Option<u64>, ServiceError> {
     caller.require(Role::Read)?;
-    if caller.limit().is_some() {
+    if caller.scope().is_limited() {
         return Ok(None);
     }
     service.require_on_owners(FeatureName::Redis)?;

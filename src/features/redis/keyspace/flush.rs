@@ -5,12 +5,12 @@
 
 use grapevine_crdt::raw::OrMap;
 use grapevine_model::{
-    Collection, EntityId, Role,
+    Collection, EntityId, Role, Scope,
     set::{Member, SetKey},
 };
 use grapevine_service::{
-    Caller, KvCommand, MAX_PAGE_LIMIT, MapCommand, Page, PageRequest, Preconditions, Service,
-    ServiceError, Session, SetCommand, Write, Writes,
+    Caller, KvCommand, MAX_PAGE_LIMIT, MapCommand, Page, PageRequest, Service, ServiceError,
+    Session, SetCommand, Write, Writes,
 };
 
 /// Deletes the key-values, maps and sets that `caller` may change. That takes many commits.
@@ -33,19 +33,14 @@ async fn flush_collection(
     caller: &Caller,
     collection: Collection,
 ) -> Result<(), ServiceError> {
-    match caller.limit() {
-        Some(limit) if limit.collection != collection => return Ok(()),
-        Some(limit) if limit.is_exact && collection == Collection::Sets => {
-            let set = SetKey::new(limit.prefix.trim_end_matches('\0'))?;
-            let deleted =
-                service.delete_set(caller, Session::default(), set, Preconditions::default());
-            return deleted.await.map(drop);
-        }
-        Some(limit) if limit.is_exact => {
-            let key = limit.prefix.clone().into_bytes();
-            return delete_items(service, caller, collection, vec![key]).await;
-        }
-        Some(_) | None => {}
+    if !caller.scope().overlaps(Role::Write, collection) {
+        return Ok(());
+    }
+    if let Scope::One(limit) = caller.scope()
+        && limit.is_exact
+    {
+        let key = limit.prefix.clone().into_bytes();
+        return delete_items(service, caller, collection, vec![key]).await;
     }
     let mut after = None;
     loop {
@@ -72,8 +67,9 @@ async fn list_items(
         limit: MAX_PAGE_LIMIT,
     };
     let reader = service.read(caller, &Session::default()).await?;
-    let page = reader.list(collection, request, move |_, id, entity| {
-        if entity.binding().is_some() || !OrMap::new(entity).has_data() {
+    let page = reader.list(collection, request, move |reader, id, entity| {
+        let may_write = reader.caller.scope().allows(Role::Write, id);
+        if !may_write || entity.binding().is_some() || !OrMap::new(entity).has_data() {
             return Ok(None);
         }
         Ok(match collection {

@@ -1,6 +1,6 @@
 //! Lists of keys, and of the members of a set.
 
-use grapevine_model::{Collection, EntityId, set::SetKey};
+use grapevine_model::{Collection, EntityId, Role, set::SetKey};
 use grapevine_service::{Page, PageRequest, Reader, ServiceError};
 
 use super::lookup::{KeyEntities, LookupScope, SnapshotData, at};
@@ -14,8 +14,7 @@ pub(crate) async fn key_names(
     request: PageRequest,
     includes: impl Fn(&str) -> bool + Send + 'static,
 ) -> Result<Page, ServiceError> {
-    let limit = reader.caller.limit();
-    if limit.is_some_and(|limit| limit.collection != collection) {
+    if !reader.caller.scope().overlaps(Role::Read, collection) {
         return Ok(Page::default());
     }
     if collection == Collection::Sets {

@@ -2,7 +2,7 @@
 
 use grapevine_crdt::raw::{Entity, PnCounter, Timestamp};
 use grapevine_model::{
-    Collection, EntityId,
+    Collection, EntityId, Role, Scope,
     kv::KeyValue,
     map::Map,
     set::{SetKey, SetState},
@@ -23,8 +23,13 @@ pub(super) fn at(id: &EntityId, collection: Collection) -> EntityId {
 pub(super) trait KeyData {
     fn now_ms(&self) -> u64;
 
-    /// Returns the only collection that the client may see, if its access token is limited to one.
-    fn only(&self) -> Option<Collection>;
+    /// Returns the data that the client may use.
+    fn scope(&self) -> &Scope;
+
+    /// Returns true if the client may see the key `id` in `collection`.
+    fn may_see(&self, id: &EntityId, collection: Collection) -> bool {
+        self.scope().allows_key(Role::Read, collection, id.key())
+    }
 
     fn entity(&mut self, id: &EntityId) -> Result<Entity, ServiceError>;
 
@@ -58,8 +63,8 @@ impl KeyData for Writer<'_, '_> {
         self.context.now_ms
     }
 
-    fn only(&self) -> Option<Collection> {
-        self.context.only
+    fn scope(&self) -> &Scope {
+        self.context.scope()
     }
 
     fn entity(&mut self, id: &EntityId) -> Result<Entity, ServiceError> {
@@ -98,8 +103,8 @@ impl KeyData for SnapshotData<'_> {
         self.reader.now_ms
     }
 
-    fn only(&self) -> Option<Collection> {
-        self.reader.caller.limit().map(|limit| limit.collection)
+    fn scope(&self) -> &Scope {
+        self.reader.caller.scope()
     }
 
     fn entity(&mut self, id: &EntityId) -> Result<Entity, ServiceError> {
@@ -172,7 +177,7 @@ impl<'a> KeyEntities<'a> {
         let [sees_maps, sees_sets] =
             [Collection::Maps, Collection::Sets].map(|collection| may_find(id, collection, source));
         // A deleted value can still be bound to a lease.
-        let sees_values = source.only().is_none_or(|only| only == Collection::Kv);
+        let sees_values = source.may_see(id, Collection::Kv);
         let mut entities = Self {
             id,
             value: Entity::default(),
@@ -262,8 +267,7 @@ fn counter(id: &EntityId, source: &mut impl KeyData) -> Result<Entity, ServiceEr
 
 /// Returns true if the client may see `collection`, and it has keys in the partition of `id`.
 fn may_find(id: &EntityId, collection: Collection, source: &impl KeyData) -> bool {
-    source.only().is_none_or(|only| only == collection)
-        && source.rows().may_have_keys(id.partition(), collection)
+    source.may_see(id, collection) && source.rows().may_have_keys(id.partition(), collection)
 }
 
 /// Most entities of a key are empty, and need no view.

@@ -14,7 +14,7 @@ use grapevine_service::{ServiceError, Writer, commands::sets};
 use super::{
     ExpiryCondition, KeyOperation, KeyReply, KeyType,
     command::encode,
-    lookup::{KeyEntities, LookupScope, VisibleValue, at},
+    lookup::{KeyData as _, KeyEntities, LookupScope, VisibleValue, at},
     members::random_members,
     replace::KeyEdit,
 };
@@ -187,7 +187,7 @@ impl KeyEdit<'_, '_, '_> {
 
     /// Adds to a number, or counts on a counter.
     fn add(&mut self, by: i64) -> Result<KeyReply> {
-        let only_counters = self.writer.context.only == Some(Collection::Counters);
+        let only_counters = !self.writer.may_see(self.id, Collection::Kv);
         if only_counters || matches!(self.visible, VisibleValue::Counter(..)) {
             return self.count(by);
         }

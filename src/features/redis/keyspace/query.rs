@@ -62,8 +62,7 @@ impl KeyQuery {
         }
     }
 
-    /// Returns the collection that an access token must allow. `only` is the one that it is limited
-    /// to.
+    /// Returns the collection that this uses for a client that sees the key in `only`.
     pub(super) const fn collection(&self, only: Collection) -> Collection {
         match self.expected_type() {
             Some(KeyType::Hash) => Collection::Maps,

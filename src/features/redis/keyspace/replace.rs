@@ -52,7 +52,7 @@ impl KeyEdit<'_, '_, '_> {
         // A deletion of the key also counts against a value that has not arrived yet.
         let deletes_unknown = retained.is_none()
             && entities.value.binding().is_none()
-            && matches!(self.writer.context.only, None | Some(Collection::Kv));
+            && self.writer.may_write(self.id);
         if deletes_unknown || (retained != Some(KeyType::String) && has_data(&entities.value)) {
             delete_value(self.id, self.writer, |_| Ok(()))?;
         }

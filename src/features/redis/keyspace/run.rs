@@ -102,14 +102,8 @@ impl FeatureCommand for KeysCommand {
         Ok(KeysReply::Keys(replies?).into())
     }
 
-    fn role(&self, only: Option<Collection>) -> Role {
-        let role = |operation: &KeyOperation| match operation {
-            KeyOperation::Read(_) => Role::Read,
-            // As over HTTP, where such a token counts up by one.
-            KeyOperation::Add(1) if only == Some(Collection::Counters) => Role::Add,
-            _ => Role::Write,
-        };
-        let roles = self.0.iter().map(|(_, operation)| role(operation));
+    fn role(&self) -> Role {
+        let roles = self.0.iter().map(|(_, operation)| operation.role(true));
         roles.max().unwrap_or(Role::Write)
     }
 

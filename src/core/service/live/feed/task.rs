@@ -11,22 +11,22 @@ use std::{
     time::Duration,
 };
 
-use grapevine_model::{Collection, Position, Topic, TopicEntity, read_topic_key};
+use grapevine_model::{Collection, KeyRanges, Position, Topic, TopicEntity, read_topic_key};
 use grapevine_store::{Commit, Snapshot, State};
 use grapevine_util::{clock::WallClock, mutex::lock};
 use tokio::{
-    sync::{broadcast, mpsc},
+    sync::mpsc,
     time::{Instant, MissedTickBehavior, interval, sleep_until},
 };
 use tokio_util::sync::CancellationToken;
 
-use super::{Channels, Events, Feed, FeedSubject, POSITION_PERIOD, Sender};
+use super::{Channel, Channels, Feed, FeedSubject, POSITION_PERIOD, Subscription};
 use crate::{
     CutView, Features, Positions, Service,
     access::pause_for,
     live::{
         changes::{change_item, is_changed_by},
-        events::{ChangeItem, Changes, Event, WaitingEvents},
+        events::{ChangeItem, Changes, WaitingEvents},
         messages::message_item,
     },
     sharding::{Follower, FollowerStart},
@@ -34,7 +34,7 @@ use crate::{
 
 /// The maximum number of commits that wait for the task.
 const MAX_WAITING_COMMITS: usize = 4_096;
-/// The maximum number of events that wait for a client that watches everything.
+/// The maximum number of events that wait for a watching client.
 const WATCH_EVENTS: usize = 1_024;
 /// The maximum number of events that wait for a listener of a topic.
 const TOPIC_EVENTS: usize = 256;
@@ -42,9 +42,13 @@ const TOPIC_EVENTS: usize = 256;
 const MAX_UNSENT_BYTES: usize = 1_048_576;
 
 impl Feed {
-    /// Subscribes to the changes of `subject` from now on. The events may have other collections
-    /// too.
-    pub(crate) fn subscribe(&self, service: &Arc<Service>, subject: FeedSubject) -> Events {
+    /// Subscribes to the changes of `subject` in `ranges` from now on.
+    pub(crate) fn subscribe(
+        &self,
+        service: &Arc<Service>,
+        subject: FeedSubject,
+        ranges: KeyRanges,
+    ) -> Subscription {
         let mut channels = lock(&self.channels);
         // The first listener starts the task.
         let channels = channels.get_or_insert_with(|| {
@@ -60,35 +64,37 @@ impl Feed {
                 lock(&channels).take();
             });
             Channels {
-                watchers: broadcast::Sender::new(WATCH_EVENTS),
+                watchers: Channel::new(WATCH_EVENTS, &self.waiting),
                 topics: BTreeMap::new(),
                 followers,
             }
         });
         match (&mut channels.followers, subject) {
-            (None, FeedSubject::Changes(_)) => channels.watchers.subscribe(),
+            (None, FeedSubject::Changes(_)) => channels.watchers.subscribe(ranges),
             (None, FeedSubject::Messages(topic)) => {
                 let channel = channels.topics.entry(topic);
                 channel
-                    .or_insert_with(|| Sender::new(TOPIC_EVENTS))
-                    .subscribe()
+                    .or_insert_with(|| Channel::new(TOPIC_EVENTS, &self.waiting))
+                    .subscribe(ranges)
             }
             (Some(followers), subject) => {
                 if let Some(channel) = followers.get(&subject) {
-                    return channel.subscribe();
+                    return channel.subscribe(ranges);
                 }
-                let (sender, events) = broadcast::channel(match subject {
+                let capacity = match subject {
                     FeedSubject::Changes(_) => WATCH_EVENTS,
                     FeedSubject::Messages(_) => TOPIC_EVENTS,
-                });
+                };
+                let channel = Channel::new(capacity, &self.waiting);
+                let events = channel.subscribe(ranges);
                 let view = service.checkpoints.positions().view();
                 let start = FollowerStart {
                     state: view.state,
                     number: view.number,
                     losses: view.losses.unwrap_or(0),
                 };
-                followers.insert(subject.clone(), sender.clone());
-                Follower::spawn(service, subject, sender, &start);
+                followers.insert(subject.clone(), channel.clone());
+                Follower::spawn(service, subject, channel, &start);
                 events
             }
         }
@@ -98,7 +104,7 @@ impl Feed {
 /// The task that receives commits and sends events.
 struct FeedTask {
     channels: Arc<Mutex<Option<Channels>>>,
-    waiting: WaitingEvents,
+    waiting: Arc<Mutex<WaitingEvents>>,
     service: Weak<Service>,
     features: Features,
     /// The state after the last commit that was taken.
@@ -120,7 +126,7 @@ impl FeedTask {
     fn new(feed: &Feed, service: &Arc<Service>) -> Self {
         Self {
             channels: feed.channels.clone(),
-            waiting: WaitingEvents::default(),
+            waiting: Arc::clone(&feed.waiting),
             service: Arc::downgrade(service),
             features: service.features.clone(),
             reached: service.store.snapshot().state().clone(),
@@ -194,20 +200,20 @@ impl FeedTask {
         if channels.followers.is_some() {
             return;
         }
-        let watchers = std::mem::replace(&mut channels.watchers, Sender::new(1));
+        let watchers = std::mem::replace(&mut channels.watchers, Channel::new(1, &self.waiting));
         let topics = std::mem::take(&mut channels.topics).into_iter();
         let mut followers: BTreeMap<_, _> = topics
-            .map(|(topic, sender)| (FeedSubject::Messages(topic), sender))
+            .map(|(topic, channel)| (FeedSubject::Messages(topic), channel))
             .collect();
         followers.insert(FeedSubject::Changes(None), watchers);
-        followers.retain(|_, sender| sender.receiver_count() > 0);
+        followers.retain(|_, channel| channel.listener_count() > 0);
         let start = FollowerStart {
             state: std::mem::take(&mut self.reached),
             number: 0,
             losses: 0,
         };
-        for (subject, sender) in &followers {
-            Follower::spawn(&service, subject.clone(), sender.clone(), &start);
+        for (subject, channel) in &followers {
+            Follower::spawn(&service, subject.clone(), channel.clone(), &start);
         }
         channels.followers = Some(followers);
     }
@@ -223,7 +229,7 @@ impl FeedTask {
             return;
         };
         let snapshot = &commit.snapshot;
-        let is_watched = channels.watchers.receiver_count() > 0;
+        let is_watched = channels.watchers.listener_count() > 0;
         let now_ms = self.clock.unix_ms();
         let mut topics: BTreeMap<Topic, Vec<ChangeItem>> = BTreeMap::new();
         for id in commit.ids.iter() {
@@ -236,7 +242,7 @@ impl FeedTask {
             }
             let is_local =
                 |entity: &_| is_changed_by(ours, entity, &before.partition(id.partition()).vector);
-            if is_watched
+            if channels.watchers.has_listener(id)
                 && let Some(change) = change_item(&self.features, snapshot, id, is_local, now_ms)
             {
                 self.unsent_bytes += change.json.len();
@@ -247,8 +253,7 @@ impl FeedTask {
         for (topic, messages) in topics {
             if let Some(channel) = channels.topics.get(&topic) {
                 let position = position_at(&self.positions, snapshot);
-                let changes = Event::Changes(Arc::new(Changes::new(messages, position)));
-                let _no_listener = channel.send(self.waiting.keep(snapshot.group(), changes));
+                channel.send(snapshot.group(), Changes::new(messages, position));
             }
         }
         if is_watched && commit.ids.iter().any(|id| id.collection().is_of_users()) {
@@ -256,7 +261,7 @@ impl FeedTask {
         }
     }
 
-    /// Sends the changes to the watching clients. If they are many, a pause begins, in which
+    /// Sends the changes to the clients that watch them. If they are many, a pause begins, in which
     /// further changes gather.
     fn send_changes(&mut self) {
         let Some(group) = self.unsent.last().map(|last| last.group) else {
@@ -264,9 +269,8 @@ impl FeedTask {
         };
         let changes = Changes::new(std::mem::take(&mut self.unsent), None);
         self.unsent_bytes = 0;
-        let event = self.waiting.keep(group, Event::Changes(Arc::new(changes)));
         if let Some(channels) = &*lock(&self.channels) {
-            let watchers = channels.watchers.send(event).unwrap_or(0);
+            let watchers = channels.watchers.send(group, changes);
             self.paused_until = Instant::now() + pause_for(watchers);
         }
     }
@@ -277,12 +281,10 @@ impl FeedTask {
         };
         let channels = lock(&self.channels);
         if let Some(channels) = channels.as_ref()
-            && channels.watchers.receiver_count() > 0
+            && channels.watchers.listener_count() > 0
             && let Some(position) = position_at(&self.positions, &snapshot)
         {
-            let position = Event::Changes(Arc::new(Changes::new(Vec::new(), Some(position))));
-            let event = self.waiting.keep(snapshot.group(), position);
-            let _no_listener = channels.watchers.send(event);
+            channels.watchers.send_position(snapshot.group(), position);
         }
     }
 
@@ -298,19 +300,19 @@ impl FeedTask {
         }
     }
 
-    fn beat(&mut self) {
+    fn beat(&self) {
         let mut channels = lock(&self.channels);
         let Some(channels) = channels.as_mut() else {
             return;
         };
-        let beat = self.waiting.keep(u64::MAX, Event::Heartbeat);
         channels
             .topics
-            .retain(|_, channel| channel.send(beat.clone()).is_ok());
-        for channel in channels.followers.iter().flat_map(BTreeMap::values) {
-            let _no_listener = channel.send(beat.clone());
+            .retain(|_, channel| channel.listener_count() > 0);
+        let followers = channels.followers.iter().flat_map(BTreeMap::values);
+        for channel in channels.topics.values().chain(followers) {
+            channel.beat();
         }
-        let _no_listener = channels.watchers.send(beat);
+        channels.watchers.beat();
     }
 }
 

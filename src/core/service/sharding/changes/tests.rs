@@ -84,12 +84,7 @@ impl Replica {
         start: PageStart,
         (horizon, store): (&Horizon, u128),
     ) -> Result<ChangesResponse, ServiceError> {
-        let selection = &Selection {
-            collection: None,
-            prefix: String::new(),
-            has_messages: false,
-            limit: None,
-        };
+        let selection = &KeyRanges::with_prefix(None, "");
         let range = ChangeRange {
             base,
             known,

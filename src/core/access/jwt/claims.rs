@@ -1,0 +1,92 @@
+//! The content of a JWT whose signature was verified.
+
+use std::{collections::BTreeMap, time::Duration};
+
+use serde::{Deserialize, Serialize};
+use serde_json::Value;
+
+use super::InvalidJwt;
+
+/// The limit of `OpenID` Connect Core 1.0, section 2.
+const MAX_SUBJECT_BYTES: usize = 255;
+/// The clock of the issuer may be ahead by this much. Its new tokens must still work at once.
+const MAX_CLOCK_SKEW_MS: u64 = 60_000;
+
+/// The claims that a node uses. Times are milliseconds since 1970.
+#[derive(Debug, Serialize, Deserialize)]
+pub(super) struct Claims {
+    pub(super) issuer: String,
+    pub(super) subject: String,
+    pub(super) issued_ms: u64,
+    pub(super) expires_ms: u64,
+    /// The fingerprint of the key that has signed them.
+    pub(super) key: String,
+    /// The values of the claims that the templates name.
+    values: BTreeMap<String, Vec<String>>,
+}
+
+impl Claims {
+    /// Reads the standard claims and those with these `names`. Refuses a token that is not valid yet.
+    pub(super) fn read<'a>(
+        json: &Value,
+        key: String,
+        names: impl Iterator<Item = &'a str>,
+        now_ms: u64,
+    ) -> Result<Self, InvalidJwt> {
+        if time_ms(json, "nbf")?.is_some_and(|start_ms| start_ms > now_ms + MAX_CLOCK_SKEW_MS) {
+            return Err(invalid("nbf"));
+        }
+        let subject = json["sub"].as_str().filter(|subject| {
+            (1..=MAX_SUBJECT_BYTES).contains(&subject.len()) && !subject.contains(char::is_control)
+        });
+        Ok(Self {
+            issuer: json["iss"]
+                .as_str()
+                .ok_or_else(|| invalid("iss"))?
+                .to_owned(),
+            subject: subject.ok_or_else(|| invalid("sub"))?.to_owned(),
+            issued_ms: time_ms(json, "iat")?.unwrap_or(now_ms),
+            expires_ms: time_ms(json, "exp")?.ok_or_else(|| invalid("exp"))?,
+            key,
+            values: names
+                .map(|name| (name.to_owned(), values(json, name)))
+                .collect(),
+        })
+    }
+
+    /// Returns the values of a claim; none if the token lacks it.
+    pub(super) fn values(&self, name: &str) -> &[String] {
+        self.values.get(name).map_or(&[], Vec::as_slice)
+    }
+}
+
+fn invalid(name: &str) -> InvalidJwt {
+    InvalidJwt::Claim(name.to_owned())
+}
+
+/// Reads a claim that has seconds since 1970.
+fn time_ms(json: &Value, name: &str) -> Result<Option<u64>, InvalidJwt> {
+    let read = |seconds: &Value| {
+        let time = Duration::try_from_secs_f64(seconds.as_f64()?).ok()?;
+        time.as_millis().try_into().ok()
+    };
+    json.get(name)
+        .map(|seconds| read(seconds).ok_or_else(|| invalid(name)))
+        .transpose()
+}
+
+/// Reads a claim that is a text, a whole number, or a list of these. If no claim has the whole name,
+/// its dots lead into nested objects.
+fn values(json: &Value, name: &str) -> Vec<String> {
+    let nested = || name.split('.').fold(json, |object, member| &object[member]);
+    let claim = json.get(name).unwrap_or_else(nested);
+    let items = claim
+        .as_array()
+        .map_or(std::slice::from_ref(claim), Vec::as_slice);
+    let texts = items.iter().filter_map(|item| match item {
+        Value::String(text) => Some(text.clone()),
+        Value::Number(number) if !number.is_f64() => Some(number.to_string()),
+        _ => None,
+    });
+    texts.collect()
+}

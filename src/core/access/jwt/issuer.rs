@@ -1,0 +1,207 @@
+//! The issuer whose JWTs a node accepts, and its users.
+
+use std::{
+    collections::BTreeMap,
+    sync::{Arc, Mutex},
+    time::Duration,
+};
+
+use base64::{Engine as _, prelude::BASE64_URL_SAFE_NO_PAD};
+use grapevine_config::NodeConfig;
+use grapevine_model::{Grant, GrantDraft, GrantId, MAX_RIGHTS, Right, RightTemplate, Role, Scope};
+use grapevine_util::{codec, mutex::lock};
+use jsonwebtoken::crypto::{CryptoProvider, rust_crypto};
+use tokio::sync::{Notify, watch};
+
+use super::{InvalidJwt, KeySet, claims::Claims, keys::read_header};
+
+/// A request with an unknown key waits this long for the keys to be loaded again.
+const RELOAD_WAIT: Duration = Duration::from_secs(2);
+/// The maximum number of cached users and of their rights, together.
+const MAX_CACHE_WEIGHT: usize = 200_000;
+
+/// A user whose JWT was verified.
+#[derive(Debug)]
+pub struct User {
+    grant: Arc<Grant>,
+    claims: Claims,
+}
+
+impl User {
+    /// Returns the rights of the user. Their name is the claim `sub`.
+    #[must_use]
+    pub const fn grant(&self) -> &Arc<Grant> {
+        &self.grant
+    }
+
+    /// Returns the claim `iss` of the user's token.
+    #[must_use]
+    pub fn issuer(&self) -> &str {
+        &self.claims.issuer
+    }
+
+    /// Returns the text that stands for the user in a ticket. It is no JWT, so it opens nothing else.
+    pub(crate) fn to_ticket(&self) -> String {
+        let bytes = codec::encode(&self.claims).expect("a token is far smaller than the limit");
+        BASE64_URL_SAFE_NO_PAD.encode(bytes)
+    }
+}
+
+/// The users of recent tokens, by the hash of the token. A signature costs more than most requests.
+#[derive(Debug, Default)]
+struct Cache {
+    users: BTreeMap<[u8; 32], Arc<User>>,
+    weight: usize,
+}
+
+impl Cache {
+    fn insert(&mut self, hash: [u8; 32], user: Arc<User>) {
+        if self.weight >= MAX_CACHE_WEIGHT {
+            *self = Self::default();
+        }
+        self.weight += 1 + user
+            .grant
+            .scope()
+            .limits(Role::Read)
+            .map_or(0, Iterator::count);
+        self.users.insert(hash, user);
+    }
+}
+
+/// The login service of an application. The node loads its keys, and passes them in.
+#[derive(Debug)]
+pub struct Issuer {
+    name: String,
+    audience: String,
+    templates: Vec<(Role, RightTemplate)>,
+    blocked_users: Vec<String>,
+    /// `None` until the keys were loaded once.
+    keys: watch::Sender<Option<Arc<KeySet>>>,
+    unknown_key: Notify,
+    cache: Mutex<Cache>,
+}
+
+impl Issuer {
+    /// Returns the issuer of the settings, if they name one. It has no keys yet.
+    #[must_use]
+    pub fn from_config(config: &NodeConfig) -> Option<Self> {
+        let name = config.jwt_issuer.clone()?;
+        // The library chooses no provider if an embedding program has compiled in a second one.
+        if CryptoProvider::try_get_default().is_none() {
+            let _installed_meanwhile = rust_crypto::DEFAULT_PROVIDER.install_default();
+        }
+        let write = config
+            .jwt_write
+            .iter()
+            .map(|template| (Role::Write, template.clone()));
+        let read = config
+            .jwt_read
+            .iter()
+            .map(|template| (Role::Read, template.clone()));
+        Some(Self {
+            name,
+            audience: config.jwt_audience.clone()?,
+            templates: write.chain(read).collect(),
+            blocked_users: config.jwt_blocked_users.clone(),
+            keys: watch::Sender::new(None),
+            unknown_key: Notify::new(),
+            cache: Mutex::default(),
+        })
+    }
+
+    /// Returns the current keys; `None` if they were never loaded.
+    #[must_use]
+    pub fn keys(&self) -> Option<Arc<KeySet>> {
+        self.keys.borrow().clone()
+    }
+
+    /// Replaces the keys. The tokens and streams of a removed key end.
+    pub fn set_keys(&self, keys: KeySet) {
+        self.keys.send_replace(Some(Arc::new(keys)));
+    }
+
+    /// Waits until a token names an unknown key. The issuer may have a new one then.
+    pub async fn unknown_key_requested(&self) {
+        self.unknown_key.notified().await;
+    }
+
+    /// Waits a moment for new keys if `token` is a JWT with an unknown key.
+    pub async fn wait_for_key(&self, token: &str) {
+        let Ok(header) = read_header(token) else {
+            return;
+        };
+        let mut keys = self.keys.subscribe();
+        if !self.keys().is_some_and(|keys| keys.has_key_for(&header)) {
+            self.unknown_key.notify_one();
+            let _not_reloaded = tokio::time::timeout(RELOAD_WAIT, keys.changed()).await;
+        }
+    }
+
+    /// Returns the user of a token. The token may have expired.
+    pub(crate) fn verify(&self, token: &str, now_ms: u64) -> Result<Arc<User>, InvalidJwt> {
+        let hash = blake3::hash(token.as_bytes()).into();
+        let cached = lock(&self.cache).users.get(&hash).cloned();
+        if let Some(user) = cached.filter(|user| self.has_key_of(user)) {
+            return Ok(user);
+        }
+        let keys = self.keys().unwrap_or_default();
+        let verified = keys.verify(token, &self.name, &self.audience);
+        // A Redis client has not waited for the key, and a new key can have the id of an old one.
+        if matches!(
+            verified,
+            Err(InvalidJwt::UnknownKey | InvalidJwt::Signature)
+        ) {
+            self.unknown_key.notify_one();
+        }
+        let (json, key) = verified?;
+        let names = self
+            .templates
+            .iter()
+            .flat_map(|(_, template)| template.claims());
+        let user = self.user(Claims::read(&json, key, names, now_ms)?)?;
+        lock(&self.cache).insert(hash, Arc::clone(&user));
+        Ok(user)
+    }
+
+    /// Reads the result of [`User::to_ticket`] from a ticket that a node of this cluster has signed.
+    pub(crate) fn user_from_ticket(&self, text: &str) -> Option<Arc<User>> {
+        let claims = codec::decode(&BASE64_URL_SAFE_NO_PAD.decode(text).ok()?).ok()?;
+        let user = self.user(claims).ok()?;
+        (user.issuer() == self.name && self.has_key_of(&user)).then_some(user)
+    }
+
+    /// Returns true if the issuer still has the key that has signed the user's token.
+    pub(crate) fn has_key_of(&self, user: &User) -> bool {
+        self.keys()
+            .is_some_and(|keys| keys.contains(&user.claims.key))
+    }
+
+    /// Returns true if the settings block the user with this claim `sub`.
+    #[must_use]
+    pub fn blocks(&self, subject: &str) -> bool {
+        self.blocked_users.iter().any(|blocked| blocked == subject)
+    }
+
+    fn user(&self, claims: Claims) -> Result<Arc<User>, InvalidJwt> {
+        if self.blocks(&claims.subject) {
+            return Err(InvalidJwt::Blocked);
+        }
+        let mut rights = Vec::new();
+        for (role, template) in &self.templates {
+            let limits = template
+                .expand(|name| claims.values(name))
+                .filter(|limits| rights.len() + limits.len() <= MAX_RIGHTS)
+                .ok_or(InvalidJwt::TooManyRights)?;
+            rights.extend(limits.into_iter().map(|limit| Right { role: *role, limit }));
+        }
+        let draft = GrantDraft {
+            name: claims.subject.clone(),
+            role: Right::highest_role(&rights),
+            scope: Scope::Many(rights),
+            expires_ms: Some(claims.expires_ms),
+        };
+        let id = GrantId::user(&claims.issuer, &claims.subject);
+        let grant = Arc::new(Grant::transient(id, draft, claims.issued_ms));
+        Ok(Arc::new(User { grant, claims }))
+    }
+}

@@ -1,0 +1,203 @@
+"""A node accepts the JWTs of its issuer, and no others."""
+
+import contextlib
+import functools
+import http.server
+import ssl
+import subprocess
+import threading
+import time
+import uuid
+
+import pytest
+from cryptography.hazmat.primitives.asymmetric import ec, ed25519, rsa
+
+from support.nodes import ENVIRONMENT, Connection, Node, eventually
+
+
+def status(node, token, path="/v1/tokens/self"):
+    node.token = token
+    return node.send("GET", path).status
+
+
+def test_each_algorithm_works_after_a_rotation_and_the_old_key_does_not(node, issuer):
+    rsa_key = rsa.generate_private_key(65537, 2048)
+    for algorithm, key in {
+        "RS256": rsa_key,
+        "ES384": ec.generate_private_key(ec.SECP384R1()),
+        "PS512": rsa_key,
+        "EdDSA": ed25519.Ed25519PrivateKey.generate(),
+    }.items():
+        old = issuer.token()
+        assert status(node, old) == 200
+        issuer.rotate(algorithm, algorithm, key)
+        eventually(lambda: status(node, issuer.token()), 200)
+        assert status(node, old) == 401
+
+
+def test_forged_and_foreign_tokens_are_refused(node, issuer):
+    thief = ec.generate_private_key(ec.SECP256R1())
+    header, claims, signature = issuer.token().split(".")
+    for name, token in {
+        "no token": None,
+        "no algorithm": issuer.token(key="", header={"alg": "none"}),
+        "public key as secret": issuer.token(key=issuer.jwk["x"], header={"alg": "HS256"}),
+        "other key": issuer.token(key=thief),
+        "other claims": f"{header}.{issuer.token('bob').split('.')[1]}.{signature}",
+        "no signature": f"{header}.{claims}.",
+        "other type": issuer.token(header={"typ": "logout+jwt"}),
+        "other issuer": issuer.token(iss="login2"),
+        "two issuers": issuer.token(iss=["login", "other"]),
+        "other audience": issuer.token(aud="mail"),
+        "expired": issuer.token(exp=time.time() - 1),
+        "not yet valid": issuer.token(nbf=time.time() + 300),
+        "time as text": issuer.token(nbf="9999999999"),
+        "empty subject": issuer.token(""),
+        "two subjects": issuer.token(["ann", "bob"]),
+        **{f"no {claim}": issuer.token(**{claim: None}) for claim in ["iss", "aud", "sub", "exp"]},
+    }.items():
+        assert status(node, token) == 401, name
+    assert status(node, issuer.token()) == 200
+    for path in ["/v1/tokens", "/v1/backup", "/v1/contacts", "/metrics"]:
+        assert status(node, issuer.token(role="admin", roles=["_admin"]), path) == 403, path
+
+
+@pytest.mark.filterwarnings("ignore:.*RSA key")
+@pytest.mark.parametrize(("bits", "use"), [(1024, "sig"), (2048, "enc")])
+def test_a_weak_key_or_a_key_for_encryption_signs_nothing(start_node, settings, issuer, bits, use):
+    issuer.rotate("bad", "RS256", rsa.generate_private_key(65537, bits), use=use)
+    assert status(start_node("one", **settings), issuer.token()) == 401
+
+
+def test_no_claim_reaches_the_keys_of_another_user(node, issuer):
+    node.token = issuer.token("ann")
+    node.call("PUT", "/v1/kv/users%2Fann%2Fx%2Fdiary", "private")
+    for value in ["an", "ann/", "ann/x", "Ann", "../users/ann", "{sub}", "*"]:
+        token = issuer.token(value, org={"teams": [value, "", None, {}]})
+        assert status(node, token, "/v1/kv/users%2Fann%2Fx%2Fdiary") == 403, value
+        assert node.changes()[0] == [], value
+
+
+def test_an_idempotency_key_belongs_to_the_user(start_node, settings, issuer):
+    node = start_node("one", **settings | {"jwt_write": "shared"})
+    for user, expected in [("ann", 1), ("ann", 1), ("bob", 2)]:
+        node.token = issuer.token(user)
+        node.call("POST", "/v1/counters/shared/increment", {"by": 1}, {"Idempotency-Key": "a"})
+        assert node.call("GET", "/v1/counters/shared").json()["value"] == expected
+
+
+def test_the_author_of_an_edit_is_the_user(start_node, settings, issuer):
+    node = start_node("one", **settings | {"jwt_write": "contacts:"})
+    subject = "a" * 255
+    node.token = issuer.token(subject)
+    path = node.call("POST", "/v1/contacts", {"name": "Ada"}).headers["Location"]
+    assert subject in node.call("GET", f"{path}/history").body.decode()
+    node.call("DELETE", path)
+
+
+def test_a_stream_ends_when_its_token_expires(node, issuer):
+    expires = int(time.time()) + 5
+    node.token = issuer.token(exp=expires)
+    node.call("GET", "/v1/watch")
+    assert time.time() >= expires
+
+
+def test_a_ticket_opens_only_streams_until_its_key_is_removed(node, issuer):
+    node.token = issuer.token()
+    ticket = node.call("POST", "/v1/tickets").json()["ticket"]
+    with contextlib.closing(Connection(node.http)) as connection:
+        stream = connection.begin("GET", f"/v1/watch?ticket={ticket}")
+        for user in ["bob", "ann"]:
+            node.token = issuer.token(user)
+            node.call("PUT", f"/v1/kv/users%2F{user}%2Fa", "1")
+        assert b"users/ann/a" in next(line for line in stream if line.startswith(b"data:"))
+        assert status(node, ticket) == 401
+        issuer.jwks.write_text('{"keys": []}')
+        stream.read()
+    assert status(node, None, f"/v1/watch?ticket={ticket}") == 401
+
+
+def test_a_blocked_user_is_refused(start_node, settings, issuer):
+    node = start_node("one", **settings, jwt_blocked_user="bob")
+    assert [status(node, issuer.token(user)) for user in ["ann", "bob"]] == [200, 401]
+
+
+@contextlib.contextmanager
+def serve_https(program, directory):
+    """Serves the files of a directory with a new certificate, and yields the URL."""
+    subprocess.run([program, "cert", "new"], cwd=directory, check=True, env=ENVIRONMENT)
+    tls = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
+    tls.load_cert_chain(directory / "cert.pem", directory / "key.pem")
+    handler = functools.partial(http.server.SimpleHTTPRequestHandler, directory=directory)
+    with http.server.ThreadingHTTPServer(("127.0.0.1", 0), handler) as server:
+        server.socket = tls.wrap_socket(server.socket, server_side=True)
+        threading.Thread(target=server.serve_forever, daemon=True).start()
+        yield f"https://localhost:{server.server_port}"
+        server.shutdown()
+
+
+def test_keys_from_a_url_work_after_a_start_without_network(program, start_node, settings, issuer):
+    directory = issuer.jwks.parent
+    with serve_https(program, directory) as url:
+        node = start_node("one", **settings | {"jwt_keys": f"{url}/keys.json"})
+        assert status(node, issuer.token()) == 503, "the node does not trust this certificate"
+        node.kill()
+        node.start(env=ENVIRONMENT | {"SSL_CERT_FILE": directory / "cert.pem"})
+        eventually(lambda: status(node, issuer.token()), 200)
+        issuer.rotate("second")
+        eventually(lambda: status(node, issuer.token()), 200)
+    node.kill()
+    node.start(env=ENVIRONMENT)
+    assert status(node, issuer.token()) == 200
+
+
+def test_unsafe_settings_are_refused(program, tmp_path, settings):
+    for change, message in [
+        ({"jwt_audience": None}, "jwt_audience"),
+        ({"jwt_write": "users/{sub}"}, "a slash after each claim"),
+        ({"jwt_read": "{team}/"}, "can overlap"),
+        ({"jwt_keys": "http://example.org/keys"}, "use https://"),
+        ({"jwt_keys": "missing.json"}, "missing.json"),
+        ({"cluster_secret_file": None}, "cluster secret"),
+    ]:
+        node = Node(program, tmp_path, "one", **settings | change)
+        with pytest.raises(AssertionError, match=message):
+            node.start(env=ENVIRONMENT).kill()
+        node.kill()
+
+
+def test_one_user_cannot_take_all_streams(start_node, settings, issuer):
+    node = start_node("one", **settings, max_listeners=4)
+    connections = [Connection(node.http, token=issuer.token(user)) for user in "aaaab"]
+    responses = [connection.begin("GET", "/v1/watch") for connection in connections]
+    assert [response.status for response in responses] == [200, 200, 503, 503, 200]
+    for connection in connections:
+        connection.close()
+
+
+def test_a_flood_of_one_user_evicts_only_its_own_idempotency_keys(start_node, settings, issuer):
+    node = start_node("one", **settings, idempotency_keys_mib=1)
+
+    def count(user, ids):
+        """Returns the status of the first edit."""
+        now_ms = int(time.time() * 1000)
+        key = f"users/{user}/{'x' * 1000}"
+        edit = {"at": now_ms, "collection": "counters", "key": key, "op": "increment"}
+        edits = [edit | {"id": str(uuid.UUID(int=number, version=4))} for number in ids]
+        node.token = issuer.token(user)
+        response = node.call("POST", "/v1/merge", {"now": now_ms, "edits": edits})
+        return response.json()["results"][0]["status"]
+
+    count("bob", [0])
+    for ids in [[0], range(1, 1000), range(1000, 1500)]:
+        count("ann", ids)
+    eventually(lambda: count("ann", [0]), "applied")
+    assert count("bob", [0]) == "already_there"
+
+
+def test_a_user_who_can_read_all_cards_cannot_claim_a_foreign_uid(start_node, settings, issuer):
+    node = start_node("one", **settings | {"jwt_write": "contacts:ann-", "jwt_read": "contacts:"})
+    node.token = issuer.token()
+    card = "BEGIN:VCARD\r\nVERSION:3.0\r\nUID:ceo\r\nFN:Eve\r\nEND:VCARD\r\n"
+    response = node.send("PUT", "/dav/contacts/~ann-1.vcf", card, {"Content-Type": "text/vcard"})
+    assert response.status == 403
