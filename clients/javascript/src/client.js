@@ -16,11 +16,13 @@
  * @module
  */
 
+export * from "./app/collection.js";
+export { Live, LiveCounter } from "./app/live.js";
+export { LocalCopy } from "./app/local_copy.js";
 export { Leadership } from "./cluster.js";
 export { applyEdit, isMerged } from "./edits.js";
 export { GrapevineError } from "./error.js";
 export { Grapevine } from "./grapevine.js";
-export { LocalCopy } from "./local_copy.js";
 export { Subscription } from "./subscription.js";
 export * from "./types.js";
 export { throttle, uuid } from "./util.js";

@@ -3,7 +3,8 @@ import { GrapevineError } from "./error.js";
 import { idempotent, MIN_BACKOFF_MS, path, sleep } from "./util.js";
 
 /** @import { Grapevine } from "./grapevine.js" */
-/** @import { AccessToken, ClusterLayout, ClusterStatus, Lease, Member, Page, Paging } from "./types.js" */
+/** @import { AccessToken, ClusterLayout, ClusterStatus, Lease, Member, Page } from "./types.js" */
+/** @import { Paging, Schemas } from "./types.js" */
 
 /** The nodes. */
 export class Cluster {
@@ -30,13 +31,15 @@ export class Cluster {
   async converged({ wait = 0, live, signal } = {}) {
     const query = { wait: `${Math.round(wait * 1_000)}ms`, live };
     const call = { query, signal, timeoutMs: (wait + 10) * 1_000 };
+    /** @type {Promise<Schemas["Converged"] & { disagreeing?: Member[] }>} */
     const result = this.#client.request("GET", "/v1/cluster/convergence", call);
     const {
       converged,
       disagreeing = [],
       uncompared,
     } = await result.catch((error) => {
-      if (error instanceof GrapevineError && error.kind === "not-converged") return error.problem;
+      if (error instanceof GrapevineError && error.kind === "not-converged")
+        return /** @type {Awaited<typeof result>} */ (/** @type {unknown} */ (error.problem));
       throw error;
     });
     return { converged, disagreeing, uncompared };
@@ -64,16 +67,15 @@ export class Tokens {
   }
   /**
    * The response is the only one that has the secret, as `token`.
-   * @param {{ name?: string, role: string, collection?: string, prefix?: string, key?: string,
-   *   expires_in?: number }} draft
-   * @returns {Promise<AccessToken & { token: string }>}
+   * @param {Schemas["TokenDraft"]} draft
+   * @returns {Promise<Schemas["NewToken"]>}
    */
   create(draft) {
     return this.#client.request("POST", "/v1/tokens", { json: draft });
   }
   /**
    * Creates the first token. From then on, every request needs one.
-   * @returns {Promise<AccessToken & { token: string }>}
+   * @returns {Promise<Schemas["NewToken"]>}
    */
   createFirst() {
     return this.#client.request("POST", "/v1/tokens/first");

@@ -1,12 +1,12 @@
 // The operations on counters, key-values, maps, sets and topics.
-import { Subscription } from "./subscription.js";
 import { idempotent, LONE_SURROGATE, path, setBounded } from "./util.js";
 
 /** @import { Grapevine } from "./grapevine.js" */
 /** @import { Conflict, Counter, Fields, KeyEntry, Lifetime } from "./types.js" */
 /** @import { MapEntry, Message, Page, Paging, Retention } from "./types.js" */
 /** @import { SetChange, SetMember, SubscriptionOptions, Tally, TopicSettings } from "./types.js" */
-/** @import { Ttl } from "./types.js" */
+/** @import { Schemas, Ttl } from "./types.js" */
+/** @import { SharedStream } from "./shared_stream.js" */
 
 /** Counters that every node can change at any time. */
 export class Counters {
@@ -138,7 +138,7 @@ export class KeyValues {
    * @param {string} key
    * @param {number | bigint} [by]
    * @param {Lifetime} [lifetime]
-   * @returns {Promise<{ key: string, value: number | bigint }>}
+   * @returns {Promise<Schemas["Number"]>}
    */
   async add(key, by = 1, lifetime) {
     return this.#client.request("POST", path("kv", key, "increment"), {
@@ -174,8 +174,9 @@ export class Maps {
   }
   /**
    * Returns the fields, or undefined if there is no such map.
+   * @template {object} [T=Fields]
    * @param {string} key
-   * @returns {Promise<Fields | undefined>}
+   * @returns {Promise<T | undefined>}
    */
   get(key) {
     return ifFound(this.#client.request("GET", path("maps", key)));
@@ -183,7 +184,7 @@ export class Maps {
   /**
    * Replaces all fields.
    * @param {string} key
-   * @param {Fields} fields
+   * @param {object} fields
    * @param {Lifetime} [lifetime]
    * @returns {Promise<Fields>}
    */
@@ -196,7 +197,7 @@ export class Maps {
   /**
    * Changes some fields; `null` deletes one. Returns all fields.
    * @param {string} key
-   * @param {Fields} patch
+   * @param {object} patch
    * @param {Lifetime} [lifetime]
    * @returns {Promise<Fields>}
    */
@@ -212,7 +213,7 @@ export class Maps {
    * @param {string} field
    * @param {unknown} value
    * @param {Lifetime} [lifetime]
-   * @returns {Promise<any>}
+   * @returns {Promise<unknown>}
    */
   set(key, field, value, lifetime) {
     return this.#client.request("PUT", path("maps", key, "fields", field), {
@@ -226,7 +227,7 @@ export class Maps {
    * @param {string} field
    * @param {number | bigint} [by]
    * @param {Lifetime} [lifetime]
-   * @returns {Promise<{ key: string, field: string, value: number | bigint }>}
+   * @returns {Promise<Schemas["FieldNumber"]>}
    */
   async add(key, field, by = 1, lifetime) {
     return this.#client.request("POST", path("maps", key, "fields", field, "increment"), {
@@ -285,7 +286,7 @@ export class Sets {
   }
   /**
    * @param {Paging & { prefix?: string }} [query]
-   * @returns {Promise<Page<{ key: string, size: number }>>}
+   * @returns {Promise<Page<Schemas["SetEntry"]>>}
    */
   list(query) {
     return this.#client.request("GET", "/v1/sets", { query });
@@ -293,7 +294,7 @@ export class Sets {
   /**
    * Returns undefined if the set has no members.
    * @param {string} key
-   * @returns {Promise<{ key: string, size: number, expires_at?: string } | undefined>}
+   * @returns {Promise<Schemas["SetEntry"] | undefined>}
    */
   get(key) {
     return ifFound(this.#client.request("GET", path("sets", key)));
@@ -367,9 +368,11 @@ export class Sets {
 /** Topics: lists of messages, in the same order on every node. */
 export class Topics {
   #client;
-  /** @param {Grapevine} client */
-  constructor(client) {
+  #stream;
+  /** @param {Grapevine} client @param {SharedStream} stream */
+  constructor(client, stream) {
     this.#client = client;
+    this.#stream = stream;
   }
   /** @param {Paging & { prefix?: string }} [query] @returns {Promise<Page<TopicSettings>>} */
   list(query) {
@@ -386,7 +389,7 @@ export class Topics {
   /**
    * Posts a message, once even if a node fails.
    * @param {string} topic
-   * @param {{ author: string, body: string }} message
+   * @param {Schemas["MessageBody"]} message
    * @returns {Promise<Message>}
    */
   post(topic, message) {
@@ -431,25 +434,29 @@ export class Topics {
     let since = options.since === undefined ? undefined : new Date(options.since).toISOString();
     // A stream without a position can only be continued from a time. So this one begins with the
     // time of the newest message.
-    const initialQuery = async () => {
+    const startTime = async () => {
       if (since === undefined) {
         const { items } = await this.messages(topic, { order: "newest", limit: 100 });
         items.forEach((message) => setBounded(known, message.id, true));
         since = items[0]?.at ?? new Date(0).toISOString();
       }
-      return { since };
+      return since;
     };
-    const deliverNew = (/** @type {Message} */ message) => {
-      if (known.has(message.id)) return;
-      setBounded(known, message.id, true);
-      since = message.at;
-      return deliver(message);
-    };
-    return new Subscription(
-      this.#client,
-      path("topics", topic, "stream"),
-      initialQuery,
-      deliverNew,
+    // The start must not wait for other subscriptions. After an error, `since` asks again.
+    const started = startTime().catch(() => {});
+    return this.#stream.subscribe(
+      {
+        filter: { collection: "topics", prefix: `${topic}/` },
+        topic: { path: path("topics", topic, "stream"), since: () => started.then(startTime) },
+        deliver: ({ value }) => {
+          const message = /** @type {Message | undefined} */ (value);
+          // Deletions and the settings of the topic have no id.
+          if (!message?.id || known.has(message.id)) return;
+          setBounded(known, message.id, true);
+          since = message.at;
+          return deliver(message);
+        },
+      },
       // Without a position, a topic continues from the time of the last message.
       { onGap: () => {}, ...options },
     );

@@ -1,12 +1,12 @@
 // The operations on contacts.
 import { listConflicts } from "./collections.js";
 import { GrapevineError, problemError } from "./error.js";
-import { lines } from "./subscription.js";
+import { lines } from "./events.js";
 import { idempotent, path } from "./util.js";
 
 /** @import { Grapevine } from "./grapevine.js" */
 /** @import { Conflict, Contact, ContactChange, ContactsSummary, Duplicates } from "./types.js" */
-/** @import { CardReport, ImportCounts, Page, Paging } from "./types.js" */
+/** @import { CardReport, ImportCounts, Page, Paging, Schemas } from "./types.js" */
 
 /** The address book. */
 export class Contacts {
@@ -31,18 +31,18 @@ export class Contacts {
   get(id) {
     return this.#client.request("GET", path("contacts", id));
   }
-  /** @param {Partial<Contact>} contact @returns {Promise<Contact>} */
+  /** @param {Schemas["ContactBody"]} contact @returns {Promise<Contact>} */
   create(contact) {
     return this.#client.request("POST", "/v1/contacts", { json: contact, ...idempotent() });
   }
-  /** @param {string} id @param {Partial<Contact>} contact @returns {Promise<Contact>} */
+  /** @param {string} id @param {Schemas["ContactBody"]} contact @returns {Promise<Contact>} */
   put(id, contact) {
     return this.#client.request("PUT", path("contacts", id), { json: contact });
   }
   /**
    * Changes some fields. An array replaces the whole array.
    * @param {string} id
-   * @param {Partial<Contact>} patch
+   * @param {Schemas["ContactPatch"]} patch
    * @returns {Promise<Contact>}
    */
   patch(id, patch) {
@@ -54,7 +54,9 @@ export class Contacts {
   }
   /** @param {string} id @returns {Promise<Blob>} */
   async photo(id) {
-    return (await this.#client.request("GET", path("contacts", id, "photo"))).blob();
+    /** @type {Response} */
+    const response = await this.#client.request("GET", path("contacts", id, "photo"));
+    return response.blob();
   }
   /** @param {string} id @param {Blob} image @returns {Promise<void>} */
   setPhoto(id, image) {

@@ -31,7 +31,7 @@ export function begin(database, mode, ...names) {
 }
 
 /**
- * Waits until a write to a database is on the disk.
+ * Ends a transaction, and waits until it is on the disk.
  * @param {IDBObjectStore} store
  * @returns {Promise<void>}
  */
@@ -39,6 +39,7 @@ export function committed({ transaction }) {
   return new Promise((resolve, reject) => {
     transaction.oncomplete = () => resolve();
     transaction.onabort = () => reject(transaction.error);
+    transaction.commit();
   });
 }
 
@@ -76,7 +77,7 @@ export function rowKey({ collection, key, member, value }) {
  */
 export function rowValue({ collection, key, value }) {
   if (collection !== "counters") return value;
-  const { name, ...counter } = value;
+  const { name, ...counter } = /** @type {{ name?: string }} */ (value);
   return { key, ...counter };
 }
 

@@ -1,19 +1,23 @@
 // Brings the changes of a collection into a local copy.
 //
-// A position belongs to a collection and a prefix, so `meta` has a progress for each such pair.
+// A position belongs to a collection, a prefix and rights, so `meta` has a progress for each.
 // Each full read begins a new round. Rows get the current round, and at the end of a full read,
 // those of earlier rounds are deleted. Several tabs may download at once, with any prefixes.
+// If the cluster may have lost writes, a full read sets aside the rows that it would destroy.
 
 import { begin, committed, prefixRange, resultOf, rowKey } from "./database.js";
 
 /** @import { GrapevineError } from "./error.js" */
 /** @import { Grapevine } from "./grapevine.js" */
-/** @import { Change } from "./types.js" */
+/** @import { Access } from "./synced_store.js" */
+/** @import { Change, CopyChange } from "./types.js" */
 
+/** @typedef {{ collection: string, prefix: string, maxEntities: number, access: Access }} Scope */
 /**
- * @typedef {{ collection: string, prefix: string, maxEntities: number }} Scope
- * @typedef {{ since?: string, round?: number, isComplete?: boolean, tooLargeFor?: number }} Progress
+ * @typedef {{ since?: string, round?: number, isComplete?: boolean, tooLargeFor?: number,
+ *   mayBeLost?: boolean, wasEmpty?: boolean }} Progress
  */
+/** @typedef {{ items: Change[], next: string | null, token: string }} ChangesPage */
 
 const PAGE_SIZE = 1_000;
 
@@ -22,19 +26,35 @@ const PAGE_SIZE = 1_000;
  * @param {Grapevine} client
  * @param {IDBDatabase} database
  * @param {Scope} scope
- * @param {{ signal: AbortSignal, onChange: () => Promise<void>,
+ * @param {{ signal: AbortSignal, onChange: (changes?: CopyChange[]) => Promise<void>,
  *   upload: () => Promise<void> }} options `upload` sends all edits that wait.
  */
 export async function download(client, database, scope, { signal, onChange, upload }) {
   const { collection, prefix, maxEntities } = scope;
+  /** @type {(since?: string) => Promise<ChangesPage>} */
+  const request = (since) =>
+    client.request("GET", "/v1/changes", {
+      query: { collection, prefix, since, limit: PAGE_SIZE },
+      signal,
+    });
+  /** @type {{ since: string, response: Promise<ChangesPage> } | undefined} */
+  let prefetched;
   for (;;) {
     const progress = await readProgress(begin(database, "readonly", "meta").meta, scope);
     if ((progress.tooLargeFor ?? 0) >= maxEntities) return false;
     const { since, isComplete } = progress;
+    // A new prefix or new rights have no position that could show a loss.
+    if (!since)
+      progress.mayBeLost ??= !["valid", "none"].includes(
+        await checkPosition(client, database, [scope], signal),
+      );
+    const setAside = progress.mayBeLost ? (await import("./app/set_aside.js")).setAside : undefined;
+    const response =
+      prefetched && prefetched.since === since ? prefetched.response : request(since);
+    prefetched = undefined;
     let page;
     try {
-      const query = { collection, prefix, since, limit: PAGE_SIZE };
-      page = await client.request("GET", "/v1/changes", { query, signal });
+      page = await response;
     } catch (error) {
       const { kind } = /** @type {GrapevineError} */ (error);
       // The access token does not allow this collection, so there is nothing to copy.
@@ -42,10 +62,15 @@ export async function download(client, database, scope, { signal, onChange, uplo
       if (!since || kind !== "gone") throw error;
     }
     signal.throwIfAborted();
-    const { entities, meta, edits } = begin(database, "readwrite", "entities", "meta", "edits");
+    const stores = begin(database, "readwrite", "entities", "meta", "edits", "outcomes");
+    const { meta, edits } = stores;
+    const [[waiting], lastEdit = ""] = await Promise.all([
+      resultOf(edits.getAll(null, 1)),
+      resultOf(meta.get("lastEdit")),
+    ]);
     // Another tab has sent edits, and has no results yet. If the page contains these edits, the copy
     // would apply them a second time.
-    if (page?.items.length && (await resultOf(edits.getAll(null, 1)))[0]?.isSent) {
+    if (page?.items.length && waiting?.isSent) {
       await upload();
       continue;
     }
@@ -55,54 +80,113 @@ export async function download(client, database, scope, { signal, onChange, uplo
     const isUnnamed = (/** @type {Change} */ change) =>
       change.deleted && change.value?.member === null;
     if (!page || (isComplete && page.items.some(isUnnamed))) {
-      meta.delete([collection, prefix]);
+      meta.put({ mayBeLost: !page }, progressKey(scope));
       continue;
     }
-    const fits = await storePage({ entities, meta }, scope, progress, page);
+    if (page.next !== null) {
+      prefetched = { since: page.token, response: request(page.token) };
+      prefetched.response.catch(() => {});
+    }
+    const { fits, hasSwept } = await storePage(stores, scope, progress, page, setAside);
     await committed(meta);
-    if (page.items.length || !isComplete) await onChange();
+    // Without edits that wait, readers can take the values as they are.
+    const changes = page.items.map(({ key, value, deleted }) => ({
+      collection,
+      key,
+      current: waiting ? undefined : { value: deleted ? undefined : value, lastEdit },
+    }));
+    if (page.items.length || !isComplete) await onChange(hasSwept ? undefined : changes);
     if (!fits || page.next === null) return fits;
   }
 }
 
 /**
- * @param {IDBObjectStore} meta
- * @param {Pick<Scope, "collection" | "prefix">} scope
- * @returns {Promise<Progress>}
+ * Asks a node about the stored positions that overlap `scopes`. Returns `valid`, `none` if there is
+ * no position, or the kind of the error.
+ * @param {Grapevine} client
+ * @param {IDBDatabase} database
+ * @param {Scope[]} scopes
+ * @param {AbortSignal} signal
  */
-export async function readProgress(meta, { collection, prefix }) {
-  return (await resultOf(meta.get([collection, prefix]))) ?? {};
+export async function checkPosition(client, database, scopes, signal) {
+  let result = "none";
+  for (const { collection, prefix: ours } of scopes) {
+    const { meta } = begin(database, "readonly", "meta");
+    const range = prefixRange(collection, "");
+    const [keys, all] = await Promise.all([
+      resultOf(meta.getAllKeys(range)),
+      resultOf(meta.getAll(range)),
+    ]);
+    for (const [index, { since, mayBeLost }] of all.entries()) {
+      const [, prefix] = /** @type {string[]} */ (keys[index]);
+      if (!prefix.startsWith(ours) && !ours.startsWith(prefix)) continue;
+      if (mayBeLost) return "gone";
+      if (!since) continue;
+      const call = { query: { collection, prefix, since, limit: 1 }, signal, withoutSession: true };
+      result = await client.request("GET", "/v1/changes", call).then(
+        () => "valid",
+        ({ kind }) => String(kind),
+      );
+      if (result !== "valid") return result;
+    }
+  }
+  return result;
+}
+
+/** @param {Scope} scope */
+function progressKey({ collection, prefix, access }) {
+  return access.id ? [collection, prefix, access.id] : [collection, prefix];
+}
+
+/** @param {IDBObjectStore} meta @param {Scope} scope @returns {Promise<Progress>} */
+export async function readProgress(meta, scope) {
+  return (await resultOf(meta.get(progressKey(scope)))) ?? {};
 }
 
 /**
- * Returns false if the collection is too large. Its rows are deleted then.
+ * If the collection does not fit, its rows are deleted.
  * @param {Record<string, IDBObjectStore>} stores
  * @param {Scope} scope
  * @param {Progress} progress
- * @param {{ items: Change[], next: string | null, token: string }} page
+ * @param {ChangesPage} page
+ * @param {typeof import("./app/set_aside.js").setAside} [setAside]
  */
-async function storePage({ entities, meta }, { collection, prefix, maxEntities }, progress, page) {
+async function storePage({ entities, meta, outcomes }, scope, progress, page, setAside) {
+  const { collection, prefix, maxEntities, access } = scope;
   const range = prefixRange(collection, prefix);
   const round = ((await resultOf(meta.get("round"))) ?? 0) + (progress.since ? 0 : 1);
   meta.put(round, "round");
+  const firstRound = progress.round ?? round;
+  const isOld = (/** @type {{ round?: number }} */ row) => (row.round ?? 0) < firstRound;
+  const wasEmpty = progress.since ? progress.wasEmpty : !(await resultOf(entities.getKey(range)));
+  if (setAside) {
+    const comparisons = page.items.map(async (change) => {
+      const row = await resultOf(entities.get([collection, rowKey(change)]));
+      if (row && isOld(row)) setAside(outcomes, row, change.deleted ? undefined : change.value);
+    });
+    await Promise.all(comparisons);
+  }
   for (const change of page.items) {
     const key = rowKey(change);
     if (change.deleted) entities.delete([collection, key]);
     else entities.put({ collection, key, value: change.value, round });
   }
-  const firstRound = progress.round ?? round;
   const isComplete = progress.isComplete || page.next === null;
-  if (isComplete && !progress.isComplete)
-    for (const row of await resultOf(entities.getAll(range)))
-      if ((row.round ?? 0) < firstRound) entities.delete([collection, row.key]);
+  const hasSwept = isComplete && !progress.isComplete && !wasEmpty;
+  for (const row of hasSwept ? await resultOf(entities.getAll(range)) : []) {
+    if (!isOld(row) || !access.allows(collection, row.key)) continue;
+    setAside?.(outcomes, row);
+    entities.delete([collection, row.key]);
+  }
   if (maxEntities === Infinity || (await resultOf(entities.count(range))) <= maxEntities) {
-    meta.put({ since: page.token, round: firstRound, isComplete }, [collection, prefix]);
-    return true;
+    const fullRead = !isComplete && { wasEmpty, mayBeLost: progress.mayBeLost };
+    meta.put({ since: page.token, round: firstRound, isComplete, ...fullRead }, progressKey(scope));
+    return { fits: true, hasSwept };
   }
   entities.delete(range);
   // The positions of other prefixes count on these rows.
   for (const key of await resultOf(meta.getAllKeys(prefixRange(collection, ""))))
     if ((await resultOf(meta.get(key))).since) meta.delete(key);
-  meta.put({ tooLargeFor: maxEntities }, [collection, prefix]);
-  return false;
+  meta.put({ tooLargeFor: maxEntities }, progressKey(scope));
+  return { fits: false, hasSwept: true };
 }

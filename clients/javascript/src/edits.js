@@ -4,34 +4,38 @@ import { exactInteger, formatJson, readJson, uuid, writeJson } from "./util.js";
 
 /** @import { GrapevineError } from "./error.js" */
 /** @import { Grapevine } from "./grapevine.js" */
-/** @import { Conflict, Edit, Outcome, PendingEdit } from "./types.js" */
+/** @import { Conflict, Edit, Fields, Outcome, PendingEdit } from "./types.js" */
 
-/** @param {any} value */
-const isObject = (value) => typeof value === "object" && value !== null && !Array.isArray(value);
+/** @param {unknown} value @returns {value is Record<string, unknown>} */
+export const isObject = (value) =>
+  typeof value === "object" && value !== null && !Array.isArray(value);
 /** @param {any} value */
 const isText = (value) => typeof value === "string";
 /** True for `{ $replace: value }`, which stores the value as a whole. @param {any} value */
 const isReplacement = (value) => isObject(value) && Object.keys(value).join() === "$replace";
-/** True if a patch merges `value` member by member. @param {any} value */
+/** True if a patch merges it by members. @param {unknown} value @returns {value is Fields} */
 const hasMembers = (value) => isObject(value) && !isReplacement(value);
 /** @param {any} value */
 const literal = (value) => (isReplacement(value) ? value.$replace : value);
-/** @param {any} object @param {string} name */
-const memberOf = (object, name) =>
+/** @param {unknown} object @param {string} name */
+export const memberOf = (object, name) =>
   isObject(object) && Object.hasOwn(object, name) ? object[name] : undefined;
 
-/** @typedef {[(edit: any) => boolean, string]} Rule A check, and what it asks for. */
+/** @typedef {[(edit: Fields) => boolean, string]} Rule A check, and what it asks for. */
 /** @type {Rule} */
 const ANY = [() => true, ""];
 /** @type {Rule} */
 const PATCH = [({ patch }) => isObject(patch), "patch must be an object"];
 /** @type {Rule} */
 const COUNT = [
-  ({ by = 1 }) => Number.isSafeInteger(by) && by > 0,
+  ({ by = 1 }) => Number.isSafeInteger(by) && Number(by) > 0,
   "by must be a whole number from 1",
 ];
 /** @type {Rule} */
-const MEMBER = [({ member }) => isText(member?.$base64 ?? member), "member must be a string"];
+const MEMBER = [
+  ({ member }) => isText(memberOf(member, "$base64") ?? member),
+  "member must be a string",
+];
 /** @type {Record<string, Rule>} */
 const OPERATIONS = {
   "contacts create": [({ contact }) => isObject(contact), "contact must be an object"],
@@ -48,7 +52,7 @@ const OPERATIONS = {
   "sets remove": MEMBER,
 };
 
-const LISTS = ["phones", "emails", "urls", "addresses"];
+export const LISTS = ["phones", "emails", "urls", "addresses"];
 const EMPTY_CONTACT = {
   ...{
     name_parts: null,
@@ -79,6 +83,7 @@ const EMPTY_CONTACT = {
  * @returns {Edit}
  */
 export function checkEdit(given) {
+  /** @type {PendingEdit} */
   const { seq, id, at, version, base, creates, not_after, name, isSent, ...edit } = readJson(
     writeJson(given),
   );
@@ -107,8 +112,8 @@ export function nextEditId(last) {
 
 /**
  * Returns the paths of the objects in `patch` at which `value` has no object.
- * @param {any} value
- * @param {any} patch
+ * @param {unknown} value
+ * @param {unknown} patch
  * @param {string[]} [path]
  * @returns {string[][]}
  */
@@ -120,6 +125,18 @@ export function createdPaths(value, patch, path = []) {
   return isObject(value) ? inside : [path, ...inside];
 }
 
+/**
+ * True if two patches write values to the same path.
+ * @param {unknown} one
+ * @param {unknown} other
+ * @returns {boolean}
+ */
+export function overlaps(one, other) {
+  if (one === undefined || other === undefined || other === null) return false;
+  if (!hasMembers(one) || !hasMembers(other)) return true;
+  return Object.entries(other).some(([name, value]) => overlaps(memberOf(one, name), value));
+}
+
 /** True if a node has stored the edit of an outcome. @param {{ status: string }} outcome */
 export function isMerged({ status }) {
   return status === "applied" || status === "already_there";
@@ -127,8 +144,9 @@ export function isMerged({ status }) {
 
 /**
  * Returns the entries and the parts of the name that `patch` changes, as `contact` has them.
- * @param {any} contact
- * @param {Record<string, any>} [patch]
+ * @param {Fields | undefined} contact
+ * @param {Fields} [patch]
+ * @returns {Fields | undefined}
  */
 export function baseOf(contact, patch) {
   if (!contact || !patch) return undefined;
@@ -136,7 +154,7 @@ export function baseOf(contact, patch) {
   const base = patch.name_parts ? { name_parts: contact.name_parts ?? null } : {};
   for (const list of LISTS)
     for (const { id, ...entry } of entriesOf(contact, list))
-      if (patch[list]?.[id]) base[list] = { ...base[list], [id]: entry };
+      if (memberOf(patch[list], id)) base[list] = { ...base[list], [id]: entry };
   return base;
 }
 
@@ -151,7 +169,7 @@ export async function lostFields(client, { collection, key, fields, patch = fiel
   if (!patch) return {};
   const isMap = collection === "maps";
   const isOurs = (/** @type {Conflict} */ { field, path = [field], element, value }) => {
-    if (element) return element in (patch[field] ?? {});
+    if (element) return memberOf(patch[field], element) !== undefined;
     const written = path.reduce((object, name) => literal(memberOf(object, name)), patch);
     return isSame(written, value);
   };
@@ -174,23 +192,32 @@ export async function lostFields(client, { collection, key, fields, patch = fiel
 
 /**
  * Compares JSON values. A node may have changed the order of members.
- * @param {any} one
- * @param {any} other
+ * @param {unknown} one
+ * @param {unknown} other
  * @returns {boolean}
  */
-function isSame(one, other) {
-  if (![one, other].every((value) => value instanceof Object))
-    return formatJson(one) === formatJson(other);
-  return Object.keys({ ...one, ...other }).every((name) => isSame(one[name], other[name]));
+export function isSame(one, other) {
+  if (Array.isArray(one) && Array.isArray(other))
+    return one.length === other.length && one.every((item, index) => isSame(item, other[index]));
+  if (!isObject(one) || !isObject(other)) return formatJson(one) === formatJson(other);
+  return Object.keys({ ...one, ...other }).every((name) =>
+    isSame(memberOf(one, name), memberOf(other, name)),
+  );
 }
 
 /**
  * Returns what a value is after an edit: the same as on a node that has merged it.
- * @param {any} value
+ * @template V
+ * @param {V | undefined} value
  * @param {PendingEdit} edit
- * @returns {any}
+ * @returns {V | undefined}
  */
 export function applyEdit(value, edit) {
+  return editedValue(value, edit);
+}
+
+/** @param {any} value @param {PendingEdit} edit */
+function editedValue(value, edit) {
   const { op, key, at, by = 1 } = edit;
   switch (`${edit.collection} ${op}`) {
     case "contacts create":
@@ -253,7 +280,7 @@ function entriesOf(contact, list) {
   return Array.isArray(contact[list]) ? contact[list].filter(Boolean) : [];
 }
 
-/** @param {any} contact @param {PendingEdit} edit */
+/** @param {any} contact @param {Partial<Record<"patch" | "base", Record<string, any>>>} edit */
 function patchContact(contact, { patch = {}, base }) {
   const changed = { ...patch };
   if (patch.name_parts) {

@@ -2,6 +2,8 @@
 
 import { readJson } from "./util.js";
 
+/** @import { Problem } from "./types.js" */
+
 /** The server errors which say that nothing was written. */
 const NOT_WRITTEN = ["behind", "clock-off", "damaged", "no-replica", "overloaded"];
 /** The problems after which the node has already waited for the other members. */
@@ -15,7 +17,7 @@ export class GrapevineError extends Error {
   /**
    * @param {string} message
    * @param {{ kind: string, status?: number, field?: string, node?: string,
-   *   mayHaveHappened?: boolean, problem?: any, cause?: unknown }} details
+   *   mayHaveHappened?: boolean, problem?: Problem, cause?: unknown }} details
    */
   constructor(message, details) {
     super(message, { cause: details.cause });
@@ -42,14 +44,15 @@ export class GrapevineError extends Error {
 
 /** @param {string} node @param {Response} response */
 export async function readProblem(node, response) {
+  /** @type {Partial<Problem>} */
   const problem = await response
     .text()
-    .then(readJson)
+    .then((text) => /** @type {Problem} */ (readJson(text)))
     .catch(() => ({}));
   return problemError(node, { status: response.status, ...problem });
 }
 
-/** @param {string} node @param {any} problem */
+/** @param {string} node @param {Problem} problem */
 export function problemError(node, problem) {
   const { type = "", status, title, detail, field } = problem;
   const kind = String(type).split(":").at(-1) || "unknown";

@@ -4,12 +4,12 @@ import { Cluster, Leases, Tokens } from "./cluster.js";
 import { Counters, KeyValues, Maps, Sets, Topics } from "./collections.js";
 import { Contacts } from "./contacts.js";
 import { GrapevineError, readProblem } from "./error.js";
-import { Subscription } from "./subscription.js";
+import { SharedStream } from "./shared_stream.js";
 import { Trash } from "./trash.js";
 import { MAX_BACKOFF_MS, MIN_BACKOFF_MS, nodeUrl, readJson, sleep, writeJson } from "./util.js";
 
 /** @import { Call, Change, ClientOptions, Lease, SubscriptionOptions } from "./types.js" */
-/** @import { WriteConcern } from "./types.js" */
+/** @import { Page, WriteConcern } from "./types.js" */
 
 /** How long a node may be silent, in milliseconds. */
 const TIMEOUT_MS = 10_000;
@@ -69,6 +69,13 @@ export class Grapevine {
   #timeoutMs;
   #rounds;
   #writeConcern;
+  #token = "";
+  #getToken;
+  /** @type {Promise<void> | undefined} */
+  #renewal;
+  /** Sends `change` when the access token changes, before a request uses the new one. */
+  tokenChanges = new EventTarget();
+  #stream = new SharedStream(this);
 
   /** @param {ClientOptions} [options] */
   constructor(options = {}) {
@@ -81,8 +88,8 @@ export class Grapevine {
     this.#timeoutMs = options.timeoutMs ?? TIMEOUT_MS;
     this.#rounds = options.rounds ?? ROUNDS;
     this.#writeConcern = options.writeConcern;
-    /** The access token. It can be changed at any time. */
-    this.token = options.token ?? "";
+    if (typeof options.token === "function") this.#getToken = options.token;
+    else this.#token = options.token ?? "";
     this.#discovered = { token: this.token, urls: options.failoverUrls ?? [], members: [], at: 0 };
     /** See `ClientOptions`. It can be changed at any time. */
     this.onSessionLost = options.onSessionLost;
@@ -94,10 +101,35 @@ export class Grapevine {
     this.kv = new KeyValues(this);
     this.maps = new Maps(this);
     this.sets = new Sets(this);
-    this.topics = new Topics(this);
+    this.topics = new Topics(this, this.#stream);
     this.cluster = new Cluster(this);
     this.tokens = new Tokens(this);
     this.leases = new Leases(this);
+  }
+
+  /** The access token. It can be changed at any time, and subscriptions continue with the new one. */
+  get token() {
+    return this.#token;
+  }
+
+  set token(token) {
+    if (token === this.#token) return;
+    this.#token = token;
+    this.tokenChanges.dispatchEvent(new Event("change"));
+    this.#stream.tokenChanged();
+  }
+
+  /** Calls the token function, if there is one. Use it when another user has signed in. */
+  async renewToken() {
+    if (!this.#getToken) return;
+    this.#renewal ??= Promise.resolve(this.#getToken())
+      .then((token) => {
+        this.token = token;
+      })
+      .finally(() => {
+        this.#renewal = undefined;
+      });
+    await this.#renewal;
   }
 
   /**
@@ -141,6 +173,7 @@ export class Grapevine {
     const client = new Grapevine(options);
     client.#discovered = this.#discovered;
     client.#discoverAt = this.#discoverAt;
+    client.#getToken = this.#getToken;
     client.#preferred = this.#preferred;
     client.#session = this.#session;
     client.#lease = this.#lease;
@@ -203,17 +236,18 @@ export class Grapevine {
   /**
    * Sends a request, and returns the response: JSON as a value, everything else as a `Response`
    * that was read to its end.
+   * @template [T=unknown]
    * @param {string} method
    * @param {string} path
    * @param {Call} [call]
-   * @returns {Promise<any>}
+   * @returns {Promise<T>}
    */
   request(method, path, call = {}) {
     return this.#send(method, path, call, async (response, onProgress) => {
       const body = await readBody(response, onProgress);
       if (response.headers.get("Content-Type")?.includes("json"))
         return readJson(await new Response(body).text());
-      return response.status === 204 ? undefined : new Response(body, response);
+      return /** @type {T} */ (response.status === 204 ? undefined : new Response(body, response));
     });
   }
 
@@ -230,13 +264,15 @@ export class Grapevine {
 
   /**
    * Returns all items of a list, page after page.
+   * @template [T=unknown]
    * @param {string} path
    * @param {Call["query"]} [query]
-   * @returns {AsyncGenerator<any, void, void>}
+   * @returns {AsyncGenerator<T, void, void>}
    */
   async *pages(path, query) {
     let cursor;
     do {
+      /** @type {Page<T>} */
       const page = await this.request("GET", path, { query: { limit: 1000, ...query, cursor } });
       yield* page.items;
       cursor = page.next;
@@ -244,15 +280,16 @@ export class Grapevine {
   }
 
   /**
-   * Calls `deliver` with each change that a node receives from now on. It may get the same change
-   * twice. Returns at once.
+   * Calls `deliver` with each change that a node receives once it is connected. It may get the same
+   * change twice. Returns at once.
    * @param {{ collection?: string, prefix?: string, since?: string }} filter `since` continues from
    *   a token of `/v1/changes`.
    * @param {(change: Change) => void} deliver
    * @param {SubscriptionOptions} [options]
    */
-  watch(filter, deliver, options) {
-    return new Subscription(this, "/v1/watch", async () => filter, deliver, options);
+  watch({ collection, prefix, since }, deliver, options) {
+    const filter = { collection: collection || undefined, prefix: String(prefix ?? "") };
+    return this.#stream.subscribe({ filter, position: since, deliver }, options);
   }
 
   /**
@@ -263,7 +300,9 @@ export class Grapevine {
    * @param {(response: Response, onProgress: () => void) => Promise<T>} read
    * @returns {Promise<T>}
    */
-  async #send(method, path, call, read) {
+  async #send(method, path, call, read, mayRenew = Boolean(this.#getToken)) {
+    if (mayRenew && !this.token) await this.renewToken();
+    const { token } = this;
     // After a write has happened, its own condition no longer holds.
     const hasCondition = Object.keys(call.headers ?? {}).some((name) => /^if-/i.test(name));
     const repeatable =
@@ -276,7 +315,7 @@ export class Grapevine {
     ) {
       let lastError;
       let isBehind = false;
-      const nodes = this.nodes;
+      const nodes = call.node ? [call.node] : this.nodes;
       const skip = (call.skip ?? 0) % nodes.length;
       for (const node of [...nodes.slice(skip), ...nodes.slice(0, skip)]) {
         try {
@@ -292,6 +331,11 @@ export class Grapevine {
           return result;
         } catch (error) {
           if (!(error instanceof GrapevineError)) throw error;
+          if (error.status === 401 && mayRenew) {
+            if (token === this.token) await this.renewToken();
+            if (token !== this.token && !inDoubt)
+              return this.#send(method, path, call, read, false);
+          }
           const isWrite = method !== "GET" && error.mayHaveHappened;
           error.mayHaveHappened ||= inDoubt;
           if (!error.isTemporary || (isWrite && !repeatable)) throw error;
@@ -303,7 +347,7 @@ export class Grapevine {
       if (isBehind && this.onSessionLost) {
         this.newSession();
         this.onSessionLost();
-      } else if (round >= this.#rounds) {
+      } else if (call.node || round >= this.#rounds) {
         lastError ??= new GrapevineError("the client has no node", { kind: "unreachable" });
         lastError.mayHaveHappened = inDoubt;
         throw lastError;
@@ -335,7 +379,7 @@ export class Grapevine {
     if (!this.nodes.includes(node))
       throw new GrapevineError(`${node} is not in use any more`, { kind: "unreachable", node });
     if (token) headers.set("Authorization", `Bearer ${token}`);
-    if (this.#session) headers.set("Grapevine-Token", this.#session);
+    if (this.#session && !call.withoutSession) headers.set("Grapevine-Token", this.#session);
     if (this.#writeConcern !== undefined && writesUserData)
       headers.set("Grapevine-Write-Concern", String(this.#writeConcern));
     let body = call.body;
@@ -372,7 +416,8 @@ export class Grapevine {
       onProgress();
       if (response.status === 401) this.onUnauthorized?.(token);
       // A write that was not confirmed has a token too.
-      this.#session = response.headers.get("Grapevine-Token") ?? this.#session;
+      if (!call.withoutSession)
+        this.#session = response.headers.get("Grapevine-Token") ?? this.#session;
       if (!response.ok) throw await readProblem(node, response);
       return await read(response, onProgress);
     } catch (error) {

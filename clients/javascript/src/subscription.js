@@ -1,165 +1,181 @@
-// Streams of server-sent events.
+// One subscription: its callbacks, and how it catches up with the shared stream.
 import { GrapevineError } from "./error.js";
-import { MAX_BACKOFF_MS, MIN_BACKOFF_MS, readJson, sleep } from "./util.js";
+import { ACCEPT_EVENTS, events } from "./events.js";
+import { readJson } from "./util.js";
 
 /** @import { Grapevine } from "./grapevine.js" */
-/** @import { SubscriptionOptions } from "./types.js" */
+/** @import { Change, Source, SubscriptionOptions } from "./types.js" */
 
-/** A stream that is silent for this long is broken: a node sends something every 15 seconds. */
-const IDLE_TIMEOUT_MS = 45_000;
+/** If more characters of live events arrive while a subscriber catches up, it catches up again. */
+const MAX_BUFFER_LENGTH = 8_000_000;
 
-/** A stream of events that continues on another node if its node fails. */
+/** Delivers events until it is closed, and continues on another node if its node fails. */
 export class Subscription {
-  #closing = new AbortController();
-  #client;
-  #path;
-  #options;
-
-  /**
-   * @param {Grapevine} client
-   * @param {string} path
-   * @param {() => Promise<Record<string, any>>} initialQuery The query for a stream that has no
-   *   position yet.
-   * @param {(event: any) => void} deliver
-   * @param {SubscriptionOptions} [options]
-   */
-  constructor(client, path, initialQuery, deliver, options = {}) {
-    this.#client = client;
-    this.#path = path;
-    this.#options = options;
-    this.#run(initialQuery, deliver).catch((error) => {
-      if (!this.#closing.signal.aborted) this.#report(error);
-    });
+  #closing;
+  /** @param {AbortController} closing */
+  constructor(closing) {
+    this.#closing = closing;
   }
-
-  /** Ends the subscription. */
+  /** True after `close`, or after an error that has ended the subscription. */
+  get isClosed() {
+    return this.#closing.signal.aborted;
+  }
+  /** Ends the subscription. No further event is delivered. */
   close() {
     this.#closing.abort();
   }
+}
 
-  /** @param {any} error */
-  #report(error) {
-    (this.#options.onError ?? console.error)(error);
+/** The state of a subscription. It has its own position until it has joined the shared stream. */
+export class Subscriber {
+  closing = new AbortController();
+  isJoined = false;
+  /** When it may try to catch up again, as `performance.now()`. */
+  retryAt = 0;
+  #client;
+  #hasGap = false;
+  /** @type {boolean | undefined} */
+  #isConnected;
+  /** @type {string | undefined} */
+  #refusedToken;
+  /** @type {{ events: string[], length: number } | undefined} */
+  #buffer;
+
+  /** @param {Grapevine} client @param {Source} source @param {SubscriptionOptions} options */
+  constructor(client, source, options) {
+    this.#client = client;
+    this.source = source;
+    this.options = options;
+    this.position = source.position;
   }
 
-  /** Calls the application. Its error is no reason to connect again. @param {() => unknown} callback */
-  async #notify(callback) {
+  get hasBacklog() {
+    return Boolean(this.position || this.source.topic);
+  }
+
+  /** Takes an event of the shared stream. @param {Change} change @param {string} data */
+  receive({ collection, key }, data) {
+    const { filter } = this.source;
+    if ((filter.collection ?? collection) !== collection || !key.startsWith(filter.prefix)) return;
+    if (this.isJoined) this.#deliver(data);
+    else if (this.#buffer) {
+      this.#buffer.events.push(data);
+      this.#buffer.length += data.length;
+      if (this.#buffer.length > MAX_BUFFER_LENGTH) this.#buffer = undefined;
+    }
+  }
+
+  /**
+   * Opens its own stream.
+   * @param {AbortSignal} signal
+   * @param {string} [node]
+   * @param {string} [since]
+   */
+  open(signal, node, since) {
+    const { topic, filter } = this.source;
+    const query = { ...(topic ? {} : filter), since };
+    const call = { query, headers: ACCEPT_EVENTS, signal, node };
+    return this.#client.open("GET", topic?.path ?? "/v1/watch", call);
+  }
+
+  /**
+   * Reads the backlog, and joins. Only the node of the shared stream is sure to have all of it.
+   * @param {string} node
+   * @param {AbortSignal} connection
+   */
+  async catchUp(node, connection) {
+    const signal = AbortSignal.any([connection, this.closing.signal]);
+    const { topic } = this.source;
+    this.#buffer = { events: [], length: 0 };
     try {
-      await callback();
+      const response = await this.open(signal, node, this.position || (await topic?.since()));
+      for await (const { data, id, isHeartbeat } of events(response, signal)) {
+        if (isHeartbeat) return this.#buffer && this.join();
+        if (data) this.#deliver(topic ? `{"value":${data}}` : data);
+        this.position = id ?? this.position;
+      }
     } catch (error) {
+      if (!signal.aborted) this.fail(error);
+    } finally {
+      this.#buffer = undefined;
+    }
+  }
+
+  join() {
+    if (this.closing.signal.aborted) return;
+    this.isJoined = true;
+    this.retryAt = 0;
+    this.setConnected(true);
+    if (this.#hasGap) this.#notify(() => this.options.onGap?.());
+    this.#hasGap = false;
+    for (const data of this.#buffer?.events ?? []) this.#deliver(data);
+  }
+
+  /** Takes the position of the shared stream as its own. @param {string | undefined} position */
+  leave(position) {
+    if (this.isJoined) this.position = position;
+    this.isJoined = false;
+  }
+
+  /** Handles the end of a stream, with its error if it has one. @param {unknown} error */
+  fail(error) {
+    if (this.closing.signal.aborted) return;
+    const { token } = this.#client;
+    this.setConnected(false);
+    if (error === undefined) return;
+    if (isGap(error) && this.options.onGap) {
+      this.position = undefined;
+      this.#hasGap = true;
+      this.retryAt = 0;
+    } else if (!(error instanceof GrapevineError) || error.status === 401) {
+      // The token was refused, or the token function has failed.
+      if (this.#refusedToken !== token) this.#report(/** @type {GrapevineError} */ (error));
+      this.#refusedToken = token;
+    } else if (error.kind === "gone" || isRefusal(error)) {
+      this.closing.abort();
       this.#report(error);
     }
   }
 
-  /**
-   * @param {() => Promise<Record<string, any>>} initialQuery
-   * @param {(event: any) => void} deliver
-   */
-  async #run(initialQuery, deliver) {
-    const { onState = () => {}, onGap, whenHidden = false } = this.#options;
-    /** @type {boolean | undefined} */
-    let isConnected;
-    const setConnected = (/** @type {boolean} */ now) => {
-      if (isConnected !== now) this.#notify(() => onState(now));
-      isConnected = now;
-    };
-    let position = "";
-    let backoffMs = MIN_BACKOFF_MS;
-    while (!this.#closing.signal.aborted) {
-      if (!whenHidden) await untilVisible(this.#closing.signal);
-      const connection = new AbortController();
-      const hide = () => !whenHidden && document.hidden && connection.abort();
-      globalThis.document?.addEventListener("visibilitychange", hide);
-      const signal = AbortSignal.any([this.#closing.signal, connection.signal]);
-      try {
-        const { collection, prefix, ...start } = await initialQuery();
-        /** @type {Record<string, string>} */
-        const headers = { Accept: "text/event-stream, application/problem+json" };
-        if (position) headers["Last-Event-ID"] = position;
-        const query = { collection, prefix, ...(position ? {} : start) };
-        const response = await this.#client.open("GET", this.#path, { query, headers, signal });
-        setConnected(true);
-        for await (const event of events(response, signal)) {
-          backoffMs = MIN_BACKOFF_MS;
-          if (event.name === "overflow") break;
-          if (event.data) this.#notify(() => deliver(readJson(event.data)));
-          position = event.id ?? position;
-        }
-      } catch (error) {
-        const { kind = "", isTemporary = true } = error instanceof GrapevineError ? error : {};
-        if (position && onGap && ["gone", "behind"].includes(kind)) {
-          position = "";
-          this.#notify(onGap);
-        } else if (!isTemporary) throw error;
-      } finally {
-        globalThis.document?.removeEventListener("visibilitychange", hide);
-        connection.abort();
-        setConnected(false);
-      }
-      await sleep(backoffMs, this.#closing.signal);
-      backoffMs = Math.min(backoffMs * 2, MAX_BACKOFF_MS);
+  /** @param {boolean} isConnected */
+  setConnected(isConnected) {
+    if (this.#isConnected === isConnected) return;
+    this.#isConnected = isConnected;
+    if (isConnected) this.#refusedToken = undefined;
+    this.#notify(() => this.options.onState?.(isConnected));
+  }
+
+  /** Each subscriber gets its own object, which it may change. @param {string} data */
+  #deliver(data) {
+    if (!this.closing.signal.aborted) this.#notify(() => this.source.deliver(readJson(data)));
+  }
+
+  /** Calls the application. Its error must not reach the stream. @param {() => unknown} callback */
+  async #notify(callback) {
+    try {
+      await callback();
+    } catch (error) {
+      this.#report(/** @type {GrapevineError} */ (error));
+    }
+  }
+
+  /** @param {GrapevineError} error */
+  async #report(error) {
+    try {
+      await (this.options.onError ?? console.error)(error);
+    } catch (thrown) {
+      console.error(thrown);
     }
   }
 }
 
-/** Waits until the page is visible. @param {AbortSignal} signal */
-async function untilVisible(signal) {
-  while (globalThis.document?.hidden && !signal.aborted) {
-    await new Promise((resolve) => {
-      document.addEventListener("visibilitychange", resolve, { once: true });
-      signal.addEventListener("abort", resolve, { once: true });
-    });
-  }
+/** True if the node cannot continue from the position. @param {unknown} error */
+export function isGap(error) {
+  return error instanceof GrapevineError && ["gone", "behind"].includes(error.kind);
 }
 
-/**
- * Reads the lines of a response. Ends with an error if nothing comes for a while.
- * @param {Response} response
- * @param {AbortSignal} [signal]
- * @param {number} [idleTimeoutMs]
- * @returns {AsyncGenerator<string, void, void>}
- */
-export async function* lines(response, signal, idleTimeoutMs = 600_000) {
-  const reader = /** @type {ReadableStream<Uint8Array>} */ (response.body).getReader();
-  const decoder = new TextDecoder();
-  let rest = "";
-  try {
-    for (;;) {
-      const waiting = new AbortController();
-      const silence = sleep(idleTimeoutMs, waiting.signal).then(() => {
-        throw new Error("the connection is silent");
-      });
-      const { value, done } = await Promise.race([reader.read(), silence]).finally(() => {
-        silence.catch(() => {});
-        waiting.abort();
-      });
-      if (done) break;
-      const parts = (rest + decoder.decode(value, { stream: true })).split("\n");
-      rest = parts.pop() ?? "";
-      yield* parts;
-    }
-    if (rest) yield rest;
-  } finally {
-    reader.cancel(signal?.reason).catch(() => {});
-  }
-}
-
-/**
- * Reads server-sent events.
- * @param {Response} response
- * @param {AbortSignal} signal
- * @returns {AsyncGenerator<{ name: string, data: string, id?: string }, void, void>}
- */
-async function* events(response, signal) {
-  /** @type {{ name: string, data: string, id?: string }} */
-  let event = { name: "message", data: "" };
-  for await (const line of lines(response, signal, IDLE_TIMEOUT_MS)) {
-    const [, field, value] = line.match(/^([^:]*):? ?(.*)$/s) ?? [];
-    if (line === "") {
-      yield event;
-      event = { name: "message", data: "" };
-    } else if (field === "data") event.data += value;
-    else if (field === "event") event.name = value;
-    else if (field === "id") event.id = value;
-  }
+/** True if a filter is wrong or forbidden, so that a retry is useless. @param {unknown} error */
+export function isRefusal(error) {
+  const isPermanent = error instanceof GrapevineError && !error.isTemporary;
+  return isPermanent && ![401, 408, 410, 429].includes(error.status);
 }

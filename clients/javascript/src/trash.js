@@ -1,7 +1,7 @@
 // The operations on deleted contacts and groups.
 
 /** @import { Grapevine } from "./grapevine.js" */
-/** @import { Page, Paging, Restored, TrashEntry } from "./types.js" */
+/** @import { Paging, Restored, Schemas } from "./types.js" */
 
 /** Maximum number of ids that a node takes in one request. */
 const MAX_IDS = 1_000;
@@ -17,7 +17,7 @@ export class Trash {
    * Lists or searches the trash, the latest deletion first. `retention_s` says how long deletions
    * are remembered.
    * @param {Paging & { q?: string, since?: Date | string }} [query]
-   * @returns {Promise<Page<TrashEntry> & { retention_s: number }>}
+   * @returns {Promise<Schemas["TrashPage"]>}
    */
   list({ since, ...query } = {}) {
     const time = since && new Date(since).toISOString();
@@ -51,12 +51,13 @@ export class Trash {
   }
   /**
    * Sends one request, adds its counts to `total`, and returns the next cursor.
-   * @param {object} json
+   * @param {Schemas["RestoreBody"]} json
    * @param {Restored} total
    * @returns {Promise<string | null>}
    */
   async #restore(json, total) {
     const call = { json, repeatable: true };
+    /** @type {Schemas["RestoreResult"]} */
     const result = await this.#client.request("POST", "/v1/trash/restore", call);
     total.contacts += result.contacts;
     total.groups += result.groups;

@@ -1,6 +1,7 @@
-// The types of the API and of the client's options. This module has no code.
+// The client's options, and names for the generated types of `api.ts`. This module has no code.
 
 /** @import { GrapevineError } from "./error.js" */
+/** @import * as api from "./api.js" */
 
 /**
  * @typedef {object} ClientOptions
@@ -8,7 +9,8 @@
  *   `localhost:7801` or `https://ship.example/gv/`. Without them, the client uses the node that
  *   served this file, and asks it for the others.
  * @property {string[]} [failoverUrls] The `failoverUrls` of an earlier client with the same token.
- * @property {string} [token] The access token.
+ * @property {string | (() => string | Promise<string>)} [token] The access token. A function is
+ *   called before the first request, and again when a node refuses its token.
  * @property {number} [timeoutMs] How long a node may be silent: before its response, and between
  *   two parts of it. An upload also gets the time that it needs at 64 kbit/s.
  * @property {number} [rounds] How often to ask all nodes before giving up.
@@ -36,11 +38,12 @@
  *   it once. The default is true, except for `POST`.
  * @property {AbortSignal} [signal]
  * @property {number} [timeoutMs]
+ * @property {boolean} [withoutSession] If true, the node does not wait for earlier own writes.
  * @property {number} [skip] How many nodes after the preferred one the first attempt goes.
+ * @property {string} [node] Asks only this one of `nodes`, and only once.
  */
 
 /**
- * @typedef {number | string} Duration Whole seconds, or a text with a unit, such as `500ms` or `7d`.
  * @typedef {Duration | "none"} Ttl A lifetime. `none` removes it.
  */
 /**
@@ -56,158 +59,56 @@
  *   the next one.
  */
 /** @typedef {{ limit?: number, cursor?: string | null }} Paging */
-/** @typedef {{ id?: string, label?: string | null }} Entry */
-/** @typedef {Entry & { number: string, e164?: string | null }} Phone */
-/** @typedef {Entry & { address: string }} Email */
-/** @typedef {Entry & { url: string }} Url */
-/**
- * @typedef {"street" | "locality" | "region" | "postal_code" | "country" | "po_box" | "extended"}
- *   AddressPart
- * @typedef {Entry & Partial<Record<AddressPart, string | null>>} Address
- */
-/**
- * @typedef {Partial<Record<"family" | "given" | "additional" | "prefix" | "suffix", string |
- *   null>>} NameParts
- */
-/**
- * @typedef {{ href?: string, media_type?: string, bytes?: number, uri?: string, problem?: string }}
- *   Photo
- */
-/**
- * @typedef {object} Contact
- * @property {string} id
- * @property {string} name
- * @property {NameParts | null} name_parts
- * @property {string | null} nickname
- * @property {string | null} organization
- * @property {string | null} department
- * @property {string | null} title
- * @property {string | null} birthday
- * @property {string | null} address
- * @property {string | null} note
- * @property {Phone[]} phones
- * @property {Email[]} emails
- * @property {Url[]} urls
- * @property {Address[]} addresses
- * @property {string[]} groups
- * @property {Photo | null} photo
- * @property {string} created_at
- * @property {string} updated_at
- * @property {boolean} revived
- * @property {number} conflicts
- * @property {string[]} vcard
- * @property {string} version
- */
-/**
- * @typedef {{ value: any, deleted: boolean, replica: string, node: string | null,
- *   author: string | null, at: string }} FieldVersion `author` is the name of the access token.
- */
-/**
- * @typedef {FieldVersion & { id: string, collection: "contacts" | "maps", key: string,
- *   field: string, path?: string[], element: string | null, shown: FieldVersion }} Conflict
- */
-/** @typedef {{ field: string, element: string | null, before: any, after: any }} FieldChange */
-/**
- * @typedef {{ at: string, replica: string, node: string | null, author: string | null,
- *   change: "edited" | "removed" | "came_back", fields: FieldChange[] }} ContactChange
- */
-/**
- * @typedef {{ contacts: number, groups: { name: string, contacts: number }[], more: boolean }}
- *   ContactsSummary
- */
-/**
- * @typedef {{ id: string, name: string, deleted_at: string, node: string | null,
- *   author: string | null, merged_into: string | null, contact: Contact | null }} TrashEntry A
- *   deleted contact, or a deleted group if `contact` is null.
- */
-/** @typedef {{ contacts: number, groups: number }} Restored */
-/**
- * @typedef {{ reason: "phone" | "email" | "name", value: string, contacts: { id: string,
- *   name: string }[], more: boolean }} Duplicates
- */
-/**
- * @typedef {{ index: number, id: string | null, name: string | null, status: "created" | "updated"
- *   | "unchanged" | "group" | "rejected", taken: string[], kept: string[], rejected?: {
- *   property: string, problem: string }[], problem?: string }} CardReport
- */
-/**
- * @typedef {{ created: number, updated: number, unchanged: number, groups: number,
- *   rejected: number, rejected_values: number, stray_lines: number, ignored_columns?: string[] }}
- *   ImportCounts
- */
-/**
- * @typedef {{ key: string, value: number | bigint, expires_at?: string }} Counter `value` is a
- *   `bigint` if a `number` cannot hold it exactly.
- */
-/** @typedef {{ writer: string, value: number | bigint, counted: number | bigint }} Tally */
-/**
- * @typedef {{ key: string, content_type: string, size: number, updated_at: string,
- *   expires_at?: string, text?: string, base64?: string }} KeyEntry
- */
-/** @typedef {Record<string, any>} Fields A JSON object. */
-/**
- * @typedef {{ key: string, fields: Fields, conflicts: number, updated_at: string,
- *   expires_at?: string, version: string }} MapEntry
- */
-/**
- * @typedef {{ key: string, size: number, changed: number, expires_at?: string }} SetChange
- *   `changed` is the number of members that were added or removed.
- */
+
+/** @typedef {api.Schemas} Schemas Every type of the HTTP API, such as `Schemas["BatchBody"]`. */
+/** @typedef {api.TokenInfo} AccessToken */
+/** @typedef {api.PostalAddress} Address */
+/** @typedef {api.CardReport} CardReport */
+/** @typedef {api.Change} Change */
+/** @typedef {api.ClusterLayout} ClusterLayout */
+/** @typedef {api.ClusterStatus} ClusterStatus */
+/** @typedef {api.Conflict} Conflict */
+/** @typedef {api.Contact} Contact */
+/** @typedef {api.ContactChange} ContactChange */
+/** @typedef {api.ContactsSummary} ContactsSummary */
+/** @typedef {api.Counter} Counter */
+/** @typedef {api.Duplicates} Duplicates */
+/** @typedef {api.Duration} Duration */
+/** @typedef {api.Email} Email */
+/** @typedef {api.FieldChange} FieldChange */
+/** @typedef {api.FieldVersion} FieldVersion */
+/** @typedef {api.ImportCounts} ImportCounts */
+/** @typedef {api.KeyEntry} KeyEntry */
+/** @typedef {api.Lease} Lease */
+/** @typedef {api.MapEntry} MapEntry */
+/** @typedef {api.Member} Member */
+/** @typedef {api.MemberPartitions} MemberPartitions */
+/** @typedef {api.Message} Message */
+/** @typedef {api.NameParts} NameParts */
+/** @typedef {api.Phone} Phone */
+/** @typedef {api.Photo} Photo */
+/** @typedef {api.RetentionBody} Retention */
+/** @typedef {api.SetChange} SetChange */
+/** @typedef {api.ShardingStatus} ShardingStatus */
+/** @typedef {api.Tally} Tally */
+/** @typedef {api.TopicSettings} TopicSettings */
+/** @typedef {api.TrashEntry} TrashEntry */
+/** @typedef {api.Url} Url */
+/** @typedef {api.MapEntry["fields"]} Fields A JSON object. */
+/** @typedef {Omit<api.RestoreResult, "next">} Restored */
+/** @typedef {Partial<api.Problem> & { status: number } & Fields} Problem Some have more fields. */
 /**
  * @typedef {string | { $base64: string }} SetMember A member of a set. The second form is for bytes
  *   that are not text.
  */
-/** @typedef {{ id: string, topic: string, author: string, body: string, at: string }} Message */
-/** @typedef {{ retain_count: number | null, retain_seconds: Duration | null }} Retention */
+
 /**
- * @typedef {{ key: string, retain_count: number | null, retain_seconds: number | null }}
- *   TopicSettings
- */
-/** @typedef {{ collection: string, key: string, deleted: boolean, value?: any }} Change */
-/**
- * @typedef {{ name: string, replica: string, http: string, peer: string, alive: boolean,
- *   agrees: boolean, lag: number | null, last_heard_ms: number | null, clock_offset_ms: number |
- *   null, route: "local" | "direct" | "relayed" | "bundle" | "unreachable",
- *   via: string[],
- *   received_bytes: number, sent_bytes: number, missing: number | null,
- *   remaining_ms: number | null, stalled: boolean, version: string, condition: string | null,
- *   missing_features: string[], secret_fingerprints: string[] }} Member
- */
-/**
- * @typedef {{ replication_factor: number, moving: number, under_replicated: number,
- *   unreachable: number }} ShardingStatus
- * @typedef {{ name: string, zone: string, weight: number, local: boolean, alive: boolean,
- *   owns: number[], primaries: number, has: number[], bootstrapping: number[], blocks: null |
- *   "removed" | "down" | "evicted" | "old_layout" | "cannot_write" }} MemberPartitions
- * @typedef {{ sharding: ShardingStatus | null, settled: boolean, outdated: boolean,
- *   members: MemberPartitions[], backup: string[] }} ClusterLayout
- */
-/**
- * @typedef {object} ClusterStatus
- * @property {{ name: string, cluster: string, replica: string | null, http: string, peer: string,
- *   root: string, unmet: string | null, clock_fault: string | null, uptime_ms: number,
- *   version: string }} node
- * @property {string[]} failover_urls
- * @property {Member[]} members
- * @property {ShardingStatus | null} sharding
- * @property {{ name: string, address: string, reason: string, offset_ms: number | null,
- *   since: string }[]} refused
- * @property {{ name: string, replicas: string[] }[]} namesakes
- * @property {{ partitions_collected: number, garbage: number, remembered: number,
- *   remembered_bytes: number, blocked_by: { name: string, replica: string, why: string,
- *   blocked_ms: number }[] }} collection
- * @property {{ name: string, replica: string, partition: number, lasted_ms: number }[]} divergences
- * @property {{ damaged: number, divergences: number, clashes: number }} alarms
- * @property {{ count: number, bytes: number, oldest_age_ms: number | null }} hints
- */
-/**
- * @typedef {{ name: string, holder: string, token: number, ttl: number, since: string,
- *   until: string, left_ms: number }} Lease `token` is the fencing token.
- */
-/**
- * @typedef {{ id: string, name: string, role: string, collection: string | null, prefix: string |
- *   null, key: string | null, created_at: string, expires_at: string | null,
- *   suspended: boolean }} AccessToken
+ * @typedef {object} Source The events of one subscription.
+ * @property {{ collection?: string, prefix: string }} filter
+ * @property {(change: Change) => unknown} deliver
+ * @property {string} [position] The subscription begins after it.
+ * @property {{ path: string, since: () => Promise<string> }} [topic] The stream with the backlog of
+ *   a topic, and the time at which it begins if there is no position.
  */
 
 /**
@@ -216,13 +117,13 @@
  *   or ends, and if the first one fails.
  * @property {(error: GrapevineError) => void} [onError] Called with the error that ends the
  *   subscription, such as a missing right. It also gets what your callbacks throw; the subscription
- *   then goes on.
+ *   then goes on. After the status 401, it waits until the client gets a new `token`.
  * @property {() => void} [onGap] If no reachable node can continue from the position, the
- *   subscription calls this and begins again, so events may be missing. Without this option,
+ *   subscription begins again and then calls this, because events may be missing. Without it,
  *   `watch` waits for such a node, or ends with the error `gone`.
  * @property {boolean} [whenHidden] Whether a hidden page stays connected. Browsers allow six
  *   connections to a server with HTTP/1.1, so by default a hidden page disconnects. It gets what it
- *   missed when it is visible again.
+ *   missed when it is visible again. The option keeps all subscriptions of the client connected.
  */
 
 /**
@@ -233,8 +134,8 @@
  * @property {string} key
  * @property {string} op
  * @property {Partial<Contact>} [contact]
- * @property {Record<string, any>} [patch] In a map, `{ $replace: value }` stores a value as a whole.
- * @property {Record<string, any>} [fields]
+ * @property {Fields} [patch] In a map, `{ $replace: value }` stores a value as a whole.
+ * @property {Fields} [fields]
  * @property {number} [by]
  * @property {string} [text]
  * @property {string} [base64]
@@ -243,15 +144,33 @@
  */
 /**
  * @typedef {Edit & { seq: number, id: string, at: string, version?: string, name?: string,
- *   base?: Record<string, any>, creates?: string[][], not_after?: number, isSent?: boolean,
+ *   base?: Fields, creates?: string[][], not_after?: number, isSent?: boolean,
  *   mergedMs?: number }} PendingEdit `name` is that of the contact before the edit.
  */
 /**
- * @typedef {{ seq: number, edit: PendingEdit, status: string, later?: { field: string, value: any,
- *   path?: string[], at: string | null }[], deleted?: boolean, why?: string }} Outcome What became
+ * @typedef {{ seq: number, edit: PendingEdit, status: string, later?: { field: string, value: unknown,
+ *   path?: string[], at?: string | null }[], deleted?: boolean, why?: string }} Outcome What became
  *   of an edit that was not simply applied. `deleted` says that somebody else had deleted the map.
  */
-/** @typedef {{ collection: string, key: string, value: any, round?: number }} StoredEntity */
+/** @typedef {{ collection: string, key: string, value: unknown, round?: number }} StoredEntity */
+/**
+ * @template {string} C
+ * @typedef {C extends "maps" ? MapEntry : C extends "contacts" ? Contact :
+ *   C extends "counters" ? Counter : C extends "kv" ? Omit<KeyEntry, "key"> & { version?: string } :
+ *   C extends "sets" ? { key: string, members: SetMember[] } : unknown} CopyValue
+ */
+/**
+ * @typedef {{ collection: string, key: string, current?: { value: unknown, lastEdit: string } }}
+ *   CopyChange Without `current`, the value must be read from the database.
+ */
+/**
+ * @typedef {object} CopyOptions
+ * @property {string} [name] Tabs with the same name and user share a copy.
+ * @property {string[]} [collections] The default is all but topics.
+ * @property {string | string[]} [prefix] Copies only the keys that begin with one of these.
+ * @property {number} [maxEntities] A collection with more under one prefix is not copied.
+ * @property {Promise<unknown>} [downloadAfter] Downloads wait for it.
+ */
 /**
  * @typedef {object} CopyState
  * @property {boolean} isOnline Whether a node responded last time. True until the first attempt.

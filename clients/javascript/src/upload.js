@@ -14,6 +14,8 @@ import { formatJson } from "./util.js";
 /** A request takes this many edits, and about this many characters. */
 const MAX_EDITS = 500;
 const MAX_EDITS_CHARS = 2_000_000;
+/** From this number of edits on, a ping is cheaper than a request that fails. */
+const MIN_PROBED_EDITS = 20;
 /** Merged edits are retained for this time, up to this number and about this many characters. */
 const MAX_RECENT_MS = 86_400_000;
 const MAX_RECENT = 500;
@@ -23,6 +25,9 @@ const MAX_MERGED_OUTCOMES = 200;
 
 /** @param {Edit} edit */
 const entityOf = (edit) => `${edit.collection} ${rowKey(edit)}`;
+
+/** In `meta`, the version after the last own edit of an entity. @param {Edit} edit */
+export const ownVersionKey = (edit) => ["own", entityOf(edit)];
 
 /** Takes edits from the queue. An edit that is not applied moves to the outcomes. */
 export class Uploader {
@@ -36,6 +41,17 @@ export class Uploader {
     this.#client = client;
     this.#database = database;
     this.#signal = signal;
+  }
+
+  /**
+   * Rejects if no node responds and a failed request would do harm. Counts that were sent cannot be
+   * joined any more, even if the request failed.
+   */
+  async probe() {
+    const { edits } = begin(this.#database, "readonly", "edits");
+    const first = await resultOf(edits.getAll(null, MIN_PROBED_EDITS));
+    if (first.length === MIN_PROBED_EDITS || first.some((edit) => edit.collection === "counters"))
+      await this.#client.request("GET", "/healthz", { signal: this.#signal });
   }
 
   /**
@@ -126,6 +142,7 @@ export class Uploader {
     const sent = new Date();
     const json = { now: sent.toISOString(), edits };
     const call = { json, repeatable: true, signal: this.#signal };
+    /** @type {{ now: string, results: unknown[] }} */
     const { now, results } = await this.#client.request("POST", "/v1/merge", call);
     this.#signal.throwIfAborted();
     // The node has read its clock at some time between the request and the response.
@@ -143,11 +160,18 @@ export class Uploader {
     const recent = await readRecent(meta);
     /** @type {Map<string, { edit: PendingEdit, version: string }>} */
     const versions = new Map();
+    /** @type {Map<string, PendingEdit>} */
+    const lastEdits = new Map();
+    const [queued, rows] = await Promise.all([
+      resultOf(pending.getAllKeys(IDBKeyRange.bound(batch[0].seq, batch.at(-1)?.seq))),
+      Promise.all(batch.map((edit) => resultOf(entities.get([edit.collection, rowKey(edit)])))),
+    ]);
+    const current = new Map(batch.map((edit, index) => [entityOf(edit), rows[index]]));
     for (const [index, result] of results.entries()) {
       const edit = batch[index];
       const { collection } = edit;
       // Another tab may have sent it too.
-      if (!(await resultOf(pending.get(edit.seq)))) continue;
+      if (!queued.includes(edit.seq)) continue;
       pending.delete(edit.seq);
       const { status, later, why, version, deleted } = result;
       if (later || deleted || !isMerged(result))
@@ -156,19 +180,31 @@ export class Uploader {
       if (collection !== "counters") recent.push({ ...edit, mergedMs: Date.now() });
       if (version) versions.set(entityOf(edit), { edit, version });
       const key = rowKey(edit);
-      const stored = await resultOf(entities.get([collection, key]));
+      const stored = current.get(entityOf(edit));
       const edited = deleted ? undefined : applyEdit(stored?.value, edit);
       const value = edited && { ...edited, ...(version && { version }) };
-      if (value) entities.put({ ...stored, collection, key, value });
-      else entities.delete([collection, key]);
+      const row = value && { ...stored, collection, key, value };
+      current.set(entityOf(edit), row);
+      lastEdits.set(entityOf(edit), edit);
+    }
+    for (const [entity, edit] of lastEdits) {
+      if (current.get(entity)) {
+        entities.put(current.get(entity));
+        meta.put(versions.get(entity)?.version, ownVersionKey(edit));
+      } else {
+        entities.delete([edit.collection, rowKey(edit)]);
+        meta.delete(ownVersionKey(edit));
+      }
     }
     // Later edits of the same entity were made with these in view.
-    for (const { edit, version } of versions.values()) {
+    if (!(await resultOf(pending.getKey(IDBKeyRange.lowerBound(0))))) versions.clear();
+    const updates = [...versions.values()].map(async ({ edit, version }) => {
       const waiting = await resultOf(pending.index("entity").getAll([edit.collection, edit.key]));
       for (const next of waiting)
         if (rowKey(next) === rowKey(edit) && next.version === edit.version)
           pending.put({ ...next, version });
-    }
+    });
+    await Promise.all(updates);
     meta.put(fitting(recent.slice(-MAX_RECENT).reverse(), MAX_RECENT_CHARS).reverse(), "recent");
     if (results.some(({ later }) => later)) {
       const merged = (await resultOf(outcomes.getAll())).filter(isMerged);
@@ -188,15 +224,12 @@ export async function readClockOffset(meta) {
 }
 
 /**
- * Returns the merged edits of the entity of `edit` that were made since it had `version`.
+ * Returns the last merged edits of the entity of `edit`.
  * @param {IDBObjectStore} meta
  * @param {Edit} edit
- * @param {string} version
  */
-export async function mergedSince(meta, edit, version) {
-  const merged = (await readRecent(meta)).filter((other) => entityOf(other) === entityOf(edit));
-  const first = merged.findIndex((other) => other.version === version);
-  return first < 0 ? [] : merged.slice(first);
+export async function mergedEdits(meta, edit) {
+  return (await readRecent(meta)).filter((other) => entityOf(other) === entityOf(edit));
 }
 
 /** Returns the last merged edits, the oldest first. @param {IDBObjectStore} meta */

@@ -63,7 +63,9 @@ function markNumbers(text) {
 
 /**
  * Parses JSON. Integers that a `number` cannot hold become a `bigint`.
+ * @template [T=unknown]
  * @param {string} text
+ * @returns {T}
  */
 export function readJson(text) {
   if (!/(^|[\s:,[])-?\d{16}/.test(text)) return JSON.parse(text);
@@ -88,7 +90,7 @@ export function indentJson(text) {
  * Like `JSON.stringify`, but it also writes a `bigint`, and a double stays the same double.
  * @param {unknown} value
  * @param {number} [indent]
- * @param {(this: any, name: string, it: any) => void} [check] Is called for each value.
+ * @param {(this: Record<string, unknown>, name: string, it: unknown) => void} [check] Is called for each value.
  */
 export function formatJson(value, indent, check) {
   /** @this {any} @param {string} name @param {any} it */

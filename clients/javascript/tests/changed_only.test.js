@@ -106,8 +106,9 @@ test("an edit of any field of any card contains and changes only that field", as
       await imported.catch((error) => assert(folder === process.env.CARDS, error));
     }
   // An export of one contact needs a group.
-  for await (const { id, groups } of colleague.pages("/v1/contacts"))
-    await colleague.contacts.patch(id, { groups: [...groups, id] });
+  /** @type {AsyncIterable<import("../src/types.js").Contact>} */
+  const stored = colleague.pages("/v1/contacts");
+  for await (const { id, groups } of stored) await colleague.contacts.patch(id, { groups: [...groups, id] });
   await copy.sync();
   /** The editor and the round of each field: an even number is the person, and half of it the round. */
   const turns = (await copy.list("contacts")).map(({ key, value }) => ({
@@ -122,7 +123,7 @@ test("an edit of any field of any card contains and changes only that field", as
     link.set("partitioned");
     const checks = [];
     for (const { key, paths } of turns) {
-      const contact = await copy.get("contacts", key);
+      const contact = (await copy.get("contacts", key)) ?? assert.fail();
       const values = valuesOf(contact);
       /** @type {[string, any][][]} */
       const [ours, theirs] = [2 * round, 2 * round + 1].map((turn) =>

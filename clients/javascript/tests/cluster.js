@@ -156,7 +156,9 @@ class Node {
     // A node that a failed test left behind must not keep the tests from ending.
     started.unref();
     /** @type {import("node:net").Socket} */ (started.stdout).unref();
-    process.once("exit", () => started.kill("SIGKILL"));
+    const kill = () => started.kill("SIGKILL");
+    process.once("exit", kill);
+    started.once("exit", () => process.off("exit", kill));
   }
 
   /** Ends the process at once, as a crash does. */

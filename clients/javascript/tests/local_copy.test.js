@@ -55,8 +55,8 @@ test("edits that were made without a network survive a restart, and are merged o
     ["Ada Byron", "Countess", 0],
     ["Joan Clarke", null, 0],
   ]);
-  assert.deepEqual((await reopened.get("contacts", "joan")).groups, ["friends"]);
-  assert.equal((await reopened.get("counters", "visits")).value, 5);
+  assert.deepEqual((await reopened.get("contacts", "joan"))?.groups, ["friends"]);
+  assert.equal((await reopened.get("counters", "visits"))?.value, 5);
   assert.equal(reopened.state.waiting, 5);
 
   // The first node takes the edits, but its response is lost.
@@ -111,7 +111,7 @@ test("maps and sets are changed without a network, field by field and member by 
   await copy.edit({ collection: "maps", key: "new", op: "patch", patch: { size: { width: 3 } } });
   await copy.edit({ collection: "sets", key: "online", op: "add", member: "joan" });
   await copy.edit({ collection: "sets", key: "online", op: "remove", member: "grace" });
-  assert.deepEqual((await copy.get("maps", "profile")).fields, { theme: "light" });
+  assert.deepEqual((await copy.get("maps", "profile"))?.fields, { theme: "light" });
   assert.deepEqual(await copy.list("sets"), [{ key: "online", value: { key: "online", members: ["ada", "joan"] } }]);
 
   await later();
@@ -130,7 +130,7 @@ test("maps and sets are changed without a network, field by field and member by 
     (await client().maps.conflicts("profile")).items.map(({ field, value }) => [field, value]),
     [["theme", "light"]],
   );
-  const size = async () => (await copy.get("sets", "online")).members.length;
+  const size = async () => (await copy.get("sets", "online"))?.members.length;
   await until(async () => (await size()) === 3, "the copy has all members");
   // The change that removes a long member does not name it.
   const long = "x".repeat(2_000);
@@ -230,7 +230,7 @@ test("counts without a network become one edit, so that the counter takes them a
   await until(async () => (await copy.edits()).length === 0, "the edits are sent");
   assert.deepEqual(await copy.outcomes(), []);
   await cluster.agreed();
-  assert.equal((await client().request("GET", "/v1/counters/guests")).value, 1_100);
+  assert.equal((await client().counters.get("guests")).value, 1_100);
 });
 
 test("a field of a map can be added and removed again and again", async () => {
@@ -241,5 +241,5 @@ test("a field of a map can be added and removed again and again", async () => {
     await copy.edit({ collection: "maps", key: "undone", op: "patch", patch });
     await copy.sync();
   }
-  assert.deepEqual((await copy.get("maps", "undone")).fields, { a: 1, c: 3 });
+  assert.deepEqual((await copy.get("maps", "undone"))?.fields, { a: 1, c: 3 });
 });

@@ -80,3 +80,12 @@ test("each edit of one record takes a few writes", async (context) => {
   assert.equal(copy.state.waiting, 0);
   assert(put.mock.callCount() < 500, `${put.mock.callCount()} writes`);
 });
+
+test("a copy asks for persistent storage once, at its first edit", async (context) => {
+  const persist = context.mock.fn(async () => true);
+  Object.defineProperty(globalThis, "navigator", { value: { storage: { persist } }, configurable: true });
+  const notes = (await open(context, "persist/")).collection("persist/");
+  assert.equal(persist.mock.callCount(), 0);
+  for (const id of ["1", "2"]) await notes.put(id, { title: "Van" });
+  assert.equal(persist.mock.callCount(), 1);
+});

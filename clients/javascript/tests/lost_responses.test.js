@@ -188,7 +188,7 @@ for (const layout of [[], ["--replication-factor", "2"]])
           const call = { json: { now: Date.now(), edits } };
           const result = await new Grapevine({ nodes: node, rounds: 1 }).request("POST", "/v1/merge", call).catch(String);
           device.log.push(`${node}: ${JSON.stringify([edits.at(-1), result])}`);
-          return result.results;
+          return /** @type {import("../src/api.js").MergeResults} */ (result).results;
         };
         for (let left = choose([2, 3, 6]); left > 0; left--) {
           const edit = model.randomEdit(choose);

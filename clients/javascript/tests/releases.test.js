@@ -36,7 +36,7 @@ for (const name of readdirSync(RELEASES))
     await assert.rejects(copy.sync());
     // `tests/contract/releases.rs` shows that a node applies these edits.
     assert.deepEqual(sent, recorded.request.edits);
-    const { nickname, title } = await copy.get("contacts", "logged");
+    const { nickname, title } = (await copy.get("contacts", "logged")) ?? assert.fail();
     assert.deepEqual([nickname, title], ["offline", "Captain"]);
     assert.deepEqual([copy.state.waiting, copy.state.failed], [6, 1]);
     await copy.discardAll();

@@ -257,7 +257,7 @@ test("a large value crosses a slow link both ways, and a link that stops is noti
   const grapevine = new Grapevine({ nodes: link.url, timeoutMs: 1_500, rounds: 1 });
   const value = "x".repeat(48_000);
   await grapevine.kv.put("large", value);
-  assert.equal(await (await grapevine.request("GET", "/v1/kv/large")).text(), value);
+  assert.equal(await /** @type {Response} */ (await grapevine.request("GET", "/v1/kv/large")).text(), value);
   const stopped = grapevine.request("GET", "/v1/kv/large");
   setTimeout(() => link.set("silent"), 500);
   await assert.rejects(stopped, /no response in time/);

@@ -83,11 +83,11 @@ test("a patch keeps the other fields, whatever is given as the value that was re
   await direct.maps.put(key, { title: "Van", checks: { horn: true } });
   const copy = await open({ collections: ["maps"], prefix: key });
   await copy.sync();
-  const { fields, version } = await copy.get("maps", key);
+  const { fields, version } = (await copy.get("maps", key)) ?? assert.fail();
   for (const read of [fields, { version }])
     await copy.edit({ collection: "maps", key, op: "patch", patch: { checks: { oil: 1 } } }, read);
   await copy.sync();
-  assert.deepEqual((await copy.get("maps", key)).fields, { title: "Van", checks: { horn: true, oil: 1 } });
+  assert.deepEqual((await copy.get("maps", key))?.fields, { title: "Van", checks: { horn: true, oil: 1 } });
 });
 
 test("an edit is good for 30 days, and an older one stays whole until it is sent again", async () => {
@@ -155,7 +155,7 @@ test("a value comes back as it was sent, directly and as an offline edit", async
   await copy.edit({ collection: "maps", key: "exact offline", op: "patch", patch: fields });
   await copy.sync();
   assert.deepEqual(await direct.maps.get("exact offline"), fields);
-  assert.deepEqual((await copy.get("maps", "exact")).fields.nested, fields.nested);
+  assert.deepEqual((await copy.get("maps", "exact"))?.fields.nested, fields.nested);
 });
 
 test("values that cannot be stored are refused at the call", async () => {
@@ -229,7 +229,7 @@ test("a cleared copy has no data, but the edits that are not sent", async () => 
   assert.deepEqual([await copy.list("contacts"), copy.state.waiting, copy.state.failed], [[], 1, 1]);
   const reopened = await open({ name: "cleared" });
   await reopened.sync();
-  const { name, title } = await reopened.get("contacts", "secret");
+  const { name, title } = (await reopened.get("contacts", "secret")) ?? assert.fail();
   assert.deepEqual([name, title], ["Secret", "Waits"]);
 });
 

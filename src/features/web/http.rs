@@ -53,12 +53,13 @@ const PLACEHOLDER: &str = "/web/VERSION/";
 /// they import each other.
 const PRELOADS: &str = "<!-- preloads -->";
 /// The scripts that the page imports on demand, or never.
-const NOT_PRELOADED: [&str; 6] = [
+const NOT_PRELOADED: [&str; 7] = [
     "page/texts/",
     "page/lazy_views/",
     "page/vendor/qr.js",
     SERVICE_WORKER,
     CLIENT,
+    "client/app/",
     "client/types.js",
 ];
 
@@ -125,7 +126,7 @@ fn respond(name: &str, headers: &HeaderMap, requested: Option<&str>) -> ApiResul
         data if name == CLIENT && requested.is_none() => String::from_utf8_lossy(&data)
             .replace("from \"./", &format!("from \".{FOLDER}{version}/client/"))
             .into(),
-        data if media_type(name) == SCRIPT => without_short_docs(&String::from_utf8_lossy(&data))
+        data if media_type(name) == SCRIPT => without_docs(&String::from_utf8_lossy(&data))
             .replace(CLIENT_IN_REPOSITORY, "client/")
             .into(),
         Cow::Borrowed(data) => Bytes::from_static(data),
@@ -154,12 +155,21 @@ fn respond(name: &str, headers: &HeaderMap, requested: Option<&str>) -> ApiResul
 
 /// Empties the lines that have only a documentation comment. Browsers load less, and report errors
 /// with the line numbers of the source.
-fn without_short_docs(script: &str) -> String {
-    let is_doc = |line: &str| line.starts_with("/** ") && line.find("*/") == Some(line.len() - 2);
-    let lines = script.split_inclusive('\n');
-    lines
-        .map(|line| if is_doc(line.trim()) { "\n" } else { line })
-        .collect()
+fn without_docs(script: &str) -> String {
+    let mut output = String::new();
+    let mut is_in_block = false;
+    for line in script.split_inclusive('\n') {
+        let text = line.trim();
+        is_in_block |= text == "/**";
+        let is_short_doc = text.starts_with("/** ") && text.find("*/") == Some(text.len() - 2);
+        output.push_str(if is_in_block || is_short_doc {
+            "\n"
+        } else {
+            line
+        });
+        is_in_block &= !text.ends_with("*/");
+    }
+    output
 }
 
 /// Returns the links for the modules that every visit needs.

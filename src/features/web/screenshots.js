@@ -155,7 +155,10 @@ try {
   await fill(grapevine, await signIn("Yuki’s phone"));
   await until(async () => (await grapevine.cluster.status()).members.length === 3, "the nodes know each other");
   await grapevine.request("PUT", "/v1/cluster/voters", { json: { voters: cluster.nodes.map(({ name }) => name) } });
-  await until(async () => (await grapevine.request("GET", "/v1/cluster/voters")).working, "the voters have a leader");
+  await until(
+    async () => /** @type {{ working: boolean }} */ (await grapevine.request("GET", "/v1/cluster/voters")).working,
+    "the voters have a leader",
+  );
   await grapevine.request("POST", "/v1/leases/nightly-report/acquire", { json: { holder: "northern-light", ttl: 600 } });
   const folder = process.argv[2] ?? new URL("../../../docs/images/", import.meta.url).pathname;
   await mkdir(folder, { recursive: true });

@@ -1,8 +1,10 @@
 // The data of the page: from a node if one responds, otherwise from the copy in this browser.
+import { assignDatabase, identityOf } from "../../../../clients/javascript/src/app/accounts.js";
+import { openDatabase } from "../../../../clients/javascript/src/database.js";
 import { applyEdit, isMerged } from "../../../../clients/javascript/src/edits.js";
 import { GrapevineError } from "../../../../clients/javascript/src/error.js";
 import { Grapevine } from "../../../../clients/javascript/src/grapevine.js";
-import { LocalCopy } from "../../../../clients/javascript/src/local_copy.js";
+import { SyncedStore } from "../../../../clients/javascript/src/synced_store.js";
 import { sleep } from "../../../../clients/javascript/src/util.js";
 import { language, t } from "./texts.js";
 
@@ -45,7 +47,7 @@ export const grapevine = new Grapevine({
   onUnauthorized,
 });
 
-/** The copy for work without a network. Undefined if the browser keeps no data. @type {LocalCopy | undefined} */
+/** The copy for work without a network. Undefined if the browser keeps no data. @type {SyncedStore | undefined} */
 export let copy;
 
 /**
@@ -62,11 +64,35 @@ function emitChange() {
 /** The page reads a larger collection from the node, instead of copying it. */
 const MAX_COPIED = 20_000;
 
-/** Opens the copy. @param {Promise<unknown>} downloadAfter */
+/** The only token without a stored description is the first of a cluster. */
+const FIRST_TOKEN = { name: "first", role: "admin", collection: null, prefix: null, key: null };
+
+/** The name of the database of `copy`. Another user needs a reload. @type {string | undefined} */
+let database;
+
+/** Returns the database of the user of a token. It needs no node. @param {string} token @param {object} info Its description. */
+async function databaseOf(token, info) {
+  const identity = identityOf({ ...FIRST_TOKEN, ...info });
+  return (await assignDatabase(scoped("grapevine"), token, identity).catch(() => undefined))?.database;
+}
+
+/** @param {Promise<unknown>} downloadAfter @param {boolean} isSignedOut */
+async function openStore(downloadAfter, isSignedOut) {
+  // Without access, the copy of the last user is only cleared, and its edits are counted.
+  database = (isSignedOut && localStorage.getItem(scoped("database"))) || (await databaseOf(grapevine.token, rights));
+  if (!database) return undefined;
+  localStorage.setItem(scoped("database"), database);
+  const store = new SyncedStore(grapevine, await openDatabase(database), { maxEntities: MAX_COPIED, downloadAfter });
+  if (isSignedOut) store.stop();
+  await store.start();
+  return store;
+}
+
+/** Opens the copy of the user. @param {Promise<unknown>} downloadAfter */
 export async function open(downloadAfter) {
-  copy = await LocalCopy.open(grapevine, { name: scoped("grapevine"), maxEntities: MAX_COPIED, downloadAfter }).catch(
-    () => undefined,
-  );
+  const reason = !grapevine.token && localStorage.getItem(scoped("signedOut"));
+  copy = await openStore(downloadAfter, Boolean(reason)).catch(() => undefined);
+  if (reason) await endAccess(reason);
   let wasOnline = copy?.state.isOnline;
   copy?.addEventListener("change", emitChange);
   copy?.addEventListener("state", () => {
@@ -120,8 +146,13 @@ let closing = /** @type {Promise<unknown> | undefined} */ (undefined);
 
 /** Creates the first access token, and uses it from now on. */
 export function createFirstToken() {
-  const created = grapevine.tokens.createFirst().then(({ token }) => {
+  const created = grapevine.tokens.createFirst().then(async ({ token }) => {
     localStorage.setItem(scoped("token"), token);
+    // After an earlier cluster at this address, the token gets another copy. A reload now would hide the token.
+    if ((await databaseOf(token, FIRST_TOKEN)) !== database) {
+      copy?.clear();
+      addEventListener("hashchange", () => location.reload());
+    }
     grapevine.token = token;
     return token;
   });
@@ -142,8 +173,10 @@ async function followAccess() {
   const token = localStorage.getItem(scoped("token")) ?? "";
   const reason = !token && localStorage.getItem(scoped("signedOut"));
   if (reason) return endAccess(reason);
+  if (!signedOut && token === grapevine.token) return;
   // Another tab may have created the first token.
-  if (!signedOut && [token, ""].includes(grapevine.token)) grapevine.token = token;
+  const isFirst = token && !grapevine.token && !localStorage.getItem(scoped("rights"));
+  if (isFirst && (await databaseOf(token, FIRST_TOKEN)) === database && !signedOut) grapevine.token = token;
   else {
     await endAccess("left");
     location.reload();
@@ -213,7 +246,7 @@ export function isUnreachable(error) {
  * @template T
  * @param {string} collection
  * @param {() => Promise<T>} fromNode
- * @param {(copy: LocalCopy) => Promise<T>} fromCopy
+ * @param {(copy: SyncedStore) => Promise<T>} fromCopy
  * @param {number} [waitMs]
  * @returns {Promise<T>}
  */
@@ -264,7 +297,7 @@ let everyone;
 
 /** The contacts of the copy by name, each with the words by which it is found. */
 function contactsInCopy() {
-  everyone ??= /** @type {LocalCopy} */ (copy).list("contacts").then((all) => {
+  everyone ??= /** @type {SyncedStore} */ (copy).list("contacts").then((all) => {
     const found = all.map(({ value }) => ({ contact: /** @type {Contact} */ (value), text: searched(value) }));
     return found.sort((one, other) => sorter.compare(one.contact.name, other.contact.name));
   });
@@ -305,7 +338,7 @@ export async function readContact(id) {
     try {
       const contact = await grapevine.contacts.get(id);
       await copy?.keep("contacts", id, contact);
-      return edits.reduce(applyEdit, contact);
+      return edits.reduce(applyEdit, /** @type {Contact | undefined} */ (contact));
     } catch (error) {
       if (/** @type {GrapevineError} */ (error).status !== 404) throw error;
       return edits.length ? copy?.get("contacts", id) : undefined;
@@ -368,7 +401,7 @@ export async function now(act, edit) {
  * @returns {Promise<Page<T>>}
  */
 export function list(fetchPage, collection, prefix, show, cursor) {
-  /** @type {(copy: LocalCopy) => Promise<Page<T>>} */
+  /** @type {(copy: SyncedStore) => Promise<Page<T>>} */
   const fromCopy = async (copy) => {
     const items = await copy.list(collection, prefix);
     return { items: items.map(({ key, value }) => show(key, value)), next: null };

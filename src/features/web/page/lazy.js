@@ -20,6 +20,8 @@ const NESTED = [
   "lazy_views/map_conflicts",
   "lazy_views/map_values",
   "vendor/qr",
+  "../client/app/patches",
+  "../client/app/set_aside",
 ];
 /** The paths of the modules that are loaded on demand. */
 export const lazyModules = NESTED.map((name) => new URL(`${name}.js`, import.meta.url).pathname);

@@ -54,17 +54,20 @@ export async function visit(browser, url, { width = 1300, height = 800, token, .
   return { page, context, errors, show };
 }
 
-/** Returns the keys of the entities in the page's copy. @param {Page} page @returns {Promise<string[]>} */
+/** Returns the keys of the entities in the copies of all users. @param {Page} page @returns {Promise<string[]>} */
 export function copiedKeys(page) {
   return page.evaluate(async () => {
-    // Opening would create an empty database.
-    if ((await indexedDB.databases()).length === 0) return [];
-    const request = indexedDB.open("grapevine");
-    await new Promise((resolve) => (request.onsuccess = resolve));
-    const keys = request.result.transaction("entities").objectStore("entities").getAllKeys();
-    await new Promise((resolve) => (keys.onsuccess = resolve));
-    request.result.close();
-    return keys.result.map((key) => /** @type {string[]} */ (key)[1]);
+    const found = [];
+    for (const { name = "" } of await indexedDB.databases()) {
+      if (name.endsWith(" accounts")) continue;
+      const request = indexedDB.open(name);
+      await new Promise((resolve) => (request.onsuccess = resolve));
+      const keys = request.result.transaction("entities").objectStore("entities").getAllKeys();
+      await new Promise((resolve) => (keys.onsuccess = resolve));
+      request.result.close();
+      found.push(...keys.result.map((key) => /** @type {string[]} */ (key)[1]));
+    }
+    return found;
   });
 }
 

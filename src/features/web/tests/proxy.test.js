@@ -53,7 +53,7 @@ test("the page edits a contact, names its CardDAV address, and opens without a n
   await until(async () => (await direct.contacts.get("eva")).title === "Buyer", "the node has the edit");
   await until(() => page.evaluate(async () => Boolean(await caches.match("/gv/"))), "the page is cached");
   const databases = await page.evaluate(async () => (await indexedDB.databases()).map(({ name }) => name));
-  assert.deepEqual(databases, ["grapevine/gv"]);
+  assert.deepEqual(databases, ["grapevine/gv", "grapevine/gv accounts"]);
   await context.setOffline(true);
   await page.reload();
   await page.getByRole("option", { name: "Eva Haas" }).waitFor();

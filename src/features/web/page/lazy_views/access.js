@@ -69,10 +69,7 @@ function Tokens({ tokens, revoke }) {
             html`<tr key=${token.id}>
               <th scope="row">${token.name || html`<span class="mono">${token.id}</span>`}</th>
               <td>${t.access.roles[/** @type {"read"} */ (token.role)] ?? token.role}</td>
-              <td>
-                ${token.collection ? nameOfCollection(token.collection) : t.access.everything}
-                ${(token.key || token.prefix) && html` <code>${token.key ?? `${token.prefix}…`}</code>`}
-              </td>
+              <td>${token.rights.map((/** @type {any} */ right) => describeRight(right, token.role))}</td>
               <td><${Ago} at=${token.created_at} /></td>
               <td>${token.expires_at ? html`<${Ago} at=${token.expires_at} />` : t.access.never}</td>
               <td><button type="button" class="link" onClick=${() => revoke(token)}>${t.access.revoke}</button></td>
@@ -133,4 +130,13 @@ function NewToken({ created }) {
     <${Failure} error=${error} />
     <div class="actions"><button class="main" disabled=${isRunning}>${t.common.add}</button></div>
   </form>`;
+}
+
+/** Names the role only if it is lower than that of the token. @param {any} right @param {string} role */
+function describeRight(right, role) {
+  return html`<div>
+    ${right.collection ? nameOfCollection(right.collection) : t.access.everything}
+    ${(right.key || right.prefix) && html` <code>${right.key ?? `${right.prefix}…`}</code>`}
+    ${right.role !== role && ` (${t.access.roles[/** @type {"read"} */ (right.role)]})`}
+  </div>`;
 }

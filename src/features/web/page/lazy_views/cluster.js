@@ -127,7 +127,7 @@ async function diskOf(url) {
   // A member can announce any address.
   if (grapevine.token && !grapevine.nodes.includes(url)) return undefined;
   const node = new Grapevine({ nodes: url, token: grapevine.token, rounds: 1, timeoutMs: 2_000 });
-  const metrics = await (await node.request("GET", "/metrics")).text();
+  const metrics = await /** @type {Response} */ (await node.request("GET", "/metrics")).text();
   const files = [...metrics.matchAll(/^grapevine_store_file_bytes\{.*\} (\S+)$/gm)];
   return files.reduce((sum, [, bytes]) => sum + Number(bytes), 0);
 }
@@ -179,9 +179,9 @@ function Leases() {
   const isForbidden = useRef(false);
   const read = async () => {
     if (isForbidden.current) return undefined;
+    /** @type {Promise<import("../../../../../clients/javascript/src/api.js").Voters>} */
     const response = grapevine.request("GET", "/v1/cluster/voters");
     response.catch(({ status }) => (isForbidden.current = status === 403));
-    /** @type {{ voters: { name: string, voting: boolean, leading: boolean }[], working: boolean }} */
     const { voters, working } = await response;
     /** @type {{ items: { name: string, holder: string, since: string }[] }} */
     const { items } = working ? await grapevine.request("GET", "/v1/leases", { query: { limit: MAX_LEASES } }) : { items: [] };

@@ -131,7 +131,7 @@ function nameOf(field) {
 }
 
 /** Returns the fields that an edit writes, each with its text. @param {PendingEdit} edit @returns {string[][]} */
-function rowsOf({ collection, contact, patch = {} }) {
+function rowsOf({ collection, contact, fields: whole = {}, patch = whole }) {
   const textOf = (/** @type {any} */ value) => (typeof value === "string" ? value : value === null ? "–" : formatJson(value));
   if (collection !== "contacts") return patchRows(patch);
   const { name, ...created } = contact ?? {};

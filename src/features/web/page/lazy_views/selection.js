@@ -128,9 +128,10 @@ async function editAll(contacts, change) {
     // Edits that wait must stay before these.
     isSent &&= !copy?.state.waiting && copy?.state.isOnline !== false;
     try {
+      /** @type {false | import("../../../../../clients/javascript/src/api.js").MergeResults} */
       const sent = isSent && (await grapevine.request("POST", "/v1/merge", { json: { now, edits }, repeatable: true }));
       for (const { key, status, later } of sent ? sent.results : [])
-        if (["applied", "already_there"].includes(status) && !later?.length) ids.push(key);
+        if (key && ["applied", "already_there"].includes(status) && !later?.length) ids.push(key);
     } catch (error) {
       if (!copy || !isUnreachable(error)) throw error;
       isSent = false;

@@ -473,11 +473,11 @@ export default {
     submit: "Sign in",
     wrong: "This token is not valid, or has expired.",
     unsent: (/** @type {number} */ n) =>
-      `This browser keeps ${edits(n)} that no node has. Sign in to send ${n === 1 ? "it" : "them"}.`,
+      `This browser keeps ${edits(n)} that no node has. Only the same user can send ${n === 1 ? "it" : "them"}, with a token of the same name.`,
     signOut: "Sign out",
     confirmSignOut: "Sign out?",
     confirmSignOutHelp: (/** @type {number} */ n) =>
-      `The copy of the data in this browser is deleted, and all tabs are signed out.${n ? ` This browser keeps ${edits(n)} that no node has.` : ""}`,
+      `The copy of the data in this browser is deleted, and all tabs are signed out.${n ? ` This browser keeps ${edits(n)} that no node has, until you sign in again.` : ""}`,
   },
   offline: {
     title: "This device",
@@ -494,6 +494,7 @@ export default {
     later: "Somebody changed this later, so their value is shown. Yours is kept as a conflict.",
     lost: "Somebody stored a later value, so yours was not stored.",
     gone: "It had been deleted, so your edit was not stored.",
+    set_aside: "The nodes have lost this, or somebody has deleted it. You can send it again.",
     too_old: "Your edit waited too long, and was not stored. You can send it again.",
     rejected: "Your edit was not accepted:",
     draft: "You were signed out before you saved this.",

@@ -470,11 +470,12 @@ export default {
     token: "Mã truy cập",
     submit: "Đăng nhập",
     wrong: "Mã này không hợp lệ, hoặc đã hết hạn.",
-    unsent: (n) => `Trình duyệt này còn giữ ${edits(n)} chưa gửi. Hãy đăng nhập để gửi.`,
+    unsent: (n) =>
+      `Trình duyệt này còn giữ ${edits(n)} chưa gửi. Chỉ chính người dùng đó mới gửi được, bằng mã truy cập cùng tên.`,
     signOut: "Đăng xuất",
     confirmSignOut: "Đăng xuất?",
     confirmSignOutHelp: (n) =>
-      `Bản sao dữ liệu trong trình duyệt này sẽ bị xóa, và mọi thẻ đều bị đăng xuất.${n ? ` Trình duyệt vẫn giữ ${edits(n)} chưa gửi.` : ""}`,
+      `Bản sao dữ liệu trong trình duyệt này sẽ bị xóa, và mọi thẻ đều bị đăng xuất.${n ? ` Trình duyệt vẫn giữ ${edits(n)} chưa gửi cho đến khi bạn đăng nhập lại.` : ""}`,
   },
   offline: {
     title: "Thiết bị này",
@@ -492,6 +493,7 @@ export default {
     later: "Người khác đã sửa mục này sau bạn, nên giá trị của họ được hiển thị. Giá trị của bạn được giữ dưới dạng xung đột.",
     lost: "Người khác đã lưu một giá trị mới hơn. Giá trị của bạn không được lưu.",
     gone: "Mục này đã bị xóa, nên thay đổi của bạn không được lưu.",
+    set_aside: "Các nút đã mất dữ liệu này, hoặc ai đó đã xóa nó. Bạn có thể gửi lại.",
     too_old: "Thay đổi của bạn đã chờ quá lâu, nên không được lưu. Bạn có thể gửi lại.",
     rejected: "Thay đổi của bạn không được chấp nhận:",
     draft: "Bạn đã bị đăng xuất trước khi lưu mục này.",

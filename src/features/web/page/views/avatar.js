@@ -31,7 +31,7 @@ async function loadNext() {
 
 /** @param {{ contact: Pictured, alt?: string }} properties */
 export function Avatar({ contact: { id, name, photo, updated_at }, alt = "" }) {
-  const key = photo?.href ? `${id} ${updated_at}` : "";
+  const key = photo && "href" in photo ? `${id} ${updated_at}` : "";
   const [image, setImage] = useState({ id: "", url: "" });
   useEffect(() => {
     if (!key) return;

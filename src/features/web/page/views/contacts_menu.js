@@ -42,7 +42,7 @@ async function count() {
 
 /** Counts on a node, or in the copy. @returns {Promise<ContactsSummary>} */
 function readSummary() {
-  const fromCopy = async (/** @type {import("../../../../../clients/javascript/src/client.js").LocalCopy} */ copy) => {
+  const fromCopy = async (/** @type {import("../../../../../clients/javascript/src/synced_store.js").SyncedStore} */ copy) => {
     const contacts = await copy.list("contacts");
     const names = contacts.flatMap(({ value }) => value.groups);
     const groups = [...Map.groupBy(names, (name) => name)].map(([name, { length }]) => ({ name, contacts: length }));

@@ -157,7 +157,7 @@ pageTest(
       await page
         .getByLabel("Choose a photo")
         .setInputFiles({ name: "logo.png", mimeType: "image/png", buffer: Buffer.from(logo, "base64") });
-      await until(async () => (await desk.contacts.get("Al")).photo?.media_type === type, `the photo is ${type}`);
+      await until(async () => Object((await desk.contacts.get("Al")).photo).media_type === type, `the photo is ${type}`);
       const image = page.getByRole("option", { name: "Al", exact: true }).locator("img");
       const readCorner = (/** @type {HTMLImageElement} */ image) => {
         const context = new OffscreenCanvas(1, 1).getContext("2d");

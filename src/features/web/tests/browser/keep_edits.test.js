@@ -174,7 +174,10 @@ test("an edit of an object in a map leaves a colleague's part of it alone", asyn
   await field(page, "size").fill('{\n"width": 2, "height": 1}');
   await grapevine.maps.patch("window", { size: { height: 3 } });
   await click(page, "Save");
-  await until(async () => (await grapevine.maps.get("window"))?.size.width === 2, "the edit is merged");
+  await until(
+    async () => /** @type {{ size: { width: number } }} */ (await grapevine.maps.get("window"))?.size.width === 2,
+    "the edit is merged",
+  );
   assert.deepEqual(await grapevine.maps.get("window"), { size: { width: 2, height: 3 } });
   await context.close();
 });

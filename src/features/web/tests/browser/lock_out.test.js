@@ -40,7 +40,7 @@ for (const allowed of ["none", "the office", "all members"]) {
     await until(async () => (await admin.cluster.status()).members.some(isGone), "the laptop is gone");
     await admin.cluster.remove((await admin.cluster.status()).members.find(isGone)?.replica ?? "");
     const stolen = admin.token;
-    admin.token = (await admin.request("POST", "/v1/tokens/revoke-all", { json: {} })).token;
+    admin.token = /** @type {{ token: string }} */ (await admin.request("POST", "/v1/tokens/revoke-all", { json: {} })).token;
     await admin.cluster.converged({ wait: 20 });
     await page.getByLabel("Access token").fill(admin.token);
     await page.getByRole("button", { name: "Sign in" }).click();

@@ -20,7 +20,10 @@ test("an edit keeps the digits of the numbers beside it", async (t) => {
   const ids = page.getByLabel("ids", { exact: true });
   await ids.fill((await ids.inputValue()).replace("old", "new"));
   await page.getByRole("button", { name: "Save" }).click();
-  await until(async () => (await grapevine.maps.get("order"))?.ids[1] === "new", "the edit is stored");
+  await until(
+    async () => /** @type {{ ids: unknown[] }} */ (await grapevine.maps.get("order"))?.ids[1] === "new",
+    "the edit is stored",
+  );
   assert.deepEqual(await grapevine.maps.get("order"), { ids: [2n ** 64n - 1n, "new"] });
 
   await page.getByLabel("New field").fill("large");

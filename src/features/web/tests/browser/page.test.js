@@ -444,6 +444,13 @@ test("the examples work as they stand", async () => {
     const { items } = await grapevine.maps.list({ prefix: "notebook/" });
     return items.some(({ fields }) => fields.text === "hello");
   }, "the note is on the nodes");
+  const [{ key }] = (await grapevine.maps.list({ prefix: "notebook/" })).items;
+  await page.getByPlaceholder("Text").fill("Ann types");
+  await grapevine.maps.patch(key, { title: "arrived", text: "Bob saves" });
+  await until(async () => (await page.getByPlaceholder("Title").inputValue()) === "arrived", "the page has Bob's change");
+  await page.keyboard.press("Tab");
+  await page.getByRole("button", { name: 'Keep "Bob saves"' }).click();
+  await until(async () => (await page.getByPlaceholder("Text").inputValue()) === "Bob saves", "the conflict is resolved");
   await context.close();
   server.close();
 });

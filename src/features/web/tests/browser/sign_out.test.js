@@ -1,4 +1,4 @@
-// Signing out, or a refused token, ends the access in all tabs. Edits that are not sent stay.
+// Signing out, or a refused token, ends the access in all tabs. Edits that are not sent wait for their user.
 import assert from "node:assert/strict";
 import { after, before, test } from "node:test";
 import { Grapevine } from "../../../../../clients/javascript/src/client.js";
@@ -24,6 +24,15 @@ after(async () => {
   await browser?.close();
   await cluster?.close();
 });
+
+const tokenFor = (/** @type {string} */ name) => admin.tokens.create({ name, role: "write" });
+
+/** @param {Page} page */
+async function signOut(page) {
+  await page.goto(`${url}/#/offline`);
+  await page.locator(".device").getByRole("button", { name: "Sign out" }).click();
+  await page.getByRole("dialog").getByRole("button", { name: "Sign out" }).click();
+}
 
 /** Signs in, and waits until the page works without a network. @param {Page} page @param {string} token */
 async function signIn(page, token) {
@@ -70,9 +79,7 @@ test("signing out ends the access in a second tab, and keeps the edit that waits
   await page.getByLabel("Job title").fill("Buyer");
   await page.getByRole("button", { name: "Save" }).click();
   await page.getByRole("article").waitFor();
-  await page.goto(`${url}/#/offline`);
-  await page.locator(".device").getByRole("button", { name: "Sign out" }).click();
-  await page.getByRole("dialog").getByRole("button", { name: "Sign out" }).click();
+  await signOut(page);
   for (const tab of [page, other]) await assertSignedOut(tab);
   await other.getByText("This browser keeps 1 edit").waitFor();
   assert.deepEqual(await barriers(other), []);
@@ -85,7 +92,7 @@ test("signing out ends the access in a second tab, and keeps the edit that waits
 });
 
 test("after a revocation, the book cannot be read offline, and the text of an open form is kept", async () => {
-  const { id, token } = await admin.tokens.create({ role: "write" });
+  const { id, token } = await tokenFor("ann");
   const { page, context } = await visit(browser, `${url}/#/contacts/id/ida/edit`);
   await signIn(page, token);
   await page.getByLabel("Note").fill("half a sentence");
@@ -102,7 +109,7 @@ test("after a revocation, the book cannot be read offline, and the text of an op
   await page.reload();
   await assertSignedOut(page);
   await context.setOffline(false);
-  await signIn(page, admin.token);
+  await signIn(page, (await tokenFor("ann")).token);
   await page.locator(".nav").getByText("1 edit was not saved").click();
   await page.getByText("half a sentence").waitFor();
   await page.getByRole("button", { name: "Send again" }).click();
@@ -119,5 +126,60 @@ test("edits can be discarded without signing in", async () => {
   await page.getByRole("button", { name: "Discard" }).click();
   await page.getByRole("dialog").getByRole("button", { name: "Discard" }).click();
   await page.getByText("This browser keeps").waitFor({ state: "detached" });
+  await context.close();
+});
+
+/** Leaves the storage as version 0.3.0 had it: no accounts, and one right. @param {Page} page */
+function downgrade(page) {
+  return page.evaluate(async () => {
+    const { rights, issuer, ...info } = JSON.parse(localStorage.getItem("rights") ?? "");
+    localStorage.setItem("rights", JSON.stringify(info));
+    localStorage.removeItem("database");
+    await new Promise((resolve) => (indexedDB.deleteDatabase("grapevine accounts").onsuccess = resolve));
+  });
+}
+
+for (const event of ["a sign-out", "a revocation", "an upgrade"]) {
+  test(`after ${event}, Bob neither sees nor sends Ann's edit, and her next token sends it`, async (t) => {
+    const ann = await tokenFor("ann");
+    const { page, context } = await visit(browser, `${url}/#/contacts/id/ida/edit`);
+    t.after(() => context.close());
+    const save = async (/** @type {string} */ label, /** @type {string} */ text) => {
+      await page.goto(`${url}/#/contacts/id/ida/edit`);
+      await page.getByLabel(label).fill(text);
+      await page.getByRole("button", { name: "Save" }).click();
+      await page.getByRole("article").waitFor();
+    };
+    const title = `Ann before ${event}`;
+    await signIn(page, ann.token);
+    await context.setOffline(true);
+    await save("Job title", title);
+    if (event === "an upgrade") await downgrade(page);
+    await (event === "a sign-out" ? signOut(page) : admin.tokens.revoke(ann.id));
+    await page.reload();
+    await page.getByText("1 edit").first().waitFor();
+    await context.setOffline(false);
+    await assertSignedOut(page);
+
+    await signIn(page, (await tokenFor("bob")).token);
+    // Edits are sent in order, so Ann's would arrive before this one.
+    await save("Note", event);
+    await until(async () => (await admin.contacts.get("ida")).note === event, "Bob's edit is sent");
+    assert.notEqual((await admin.contacts.get("ida")).title, title);
+    assert.ok(!(await page.content()).includes(title));
+    await signOut(page);
+    await assertSignedOut(page);
+
+    await signIn(page, (await tokenFor("ann")).token);
+    await until(async () => (await admin.contacts.get("ida")).title === title, "Ann's edit is sent");
+  });
+}
+
+test("the module that sets records aside is cached with its imports", async () => {
+  const { page, context } = await visit(browser, url);
+  await signIn(page, admin.token);
+  await context.setOffline(true);
+  const main = await page.locator("script[src$='main.js']").getAttribute("src");
+  await page.evaluate(`import("${new URL("../client/app/set_aside.js", `${url}/${main}`)}").then(() => {})`);
   await context.close();
 });

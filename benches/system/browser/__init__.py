@@ -1,0 +1,1 @@
+"""The local copy in Chromium, beside PouchDB with CouchDB."""

@@ -1,0 +1,135 @@
+"""Measures the local copy in Chromium beside PouchDB with CouchDB, and prints the medians.
+
+    apt-get install chromium
+    micromamba create -p /opt/peers -c conda-forge couchdb
+    npm ci --ignore-scripts --prefix benches/system/browser
+    cargo build --release
+    PATH=$PATH:/opt/peers/bin python3 -m benches.system.browser
+
+Each run has a new server and a new browser profile, both on a disk. No server asks for a login.
+A run fails unless the device and the server end with exactly the expected records.
+page.js has the calls and the settings of both libraries.
+"""
+
+import contextlib
+import json
+import random
+import shutil
+import statistics
+import subprocess
+import sys
+from collections import defaultdict
+from pathlib import Path
+
+from ..common import argument_parser, disk_directory, print_header, print_row, start_node
+from ..peers.merge import batches, start_couchdb
+
+SITES = 100
+TIMEOUT_S = 1_800
+
+
+def inspections(count):
+    rng = random.Random(1)
+    return {
+        f"{rng.getrandbits(64):016x}": {
+            "vehicle": f"Van {number}",
+            "site": number % SITES,
+            "note": "".join(rng.choices("aeioubdklmnrst  ", k=60)),
+            "checks": {"oil": False, "coolant": True, "lights": rng.random() < 0.5},
+        }
+        for number in range(count)
+    }
+
+
+def grapevine(options, directory, cleanup, records):
+    """Starts a server with `records`. Returns its URL, and a function that reads them all."""
+    node = start_node(cleanup, options.program, directory, "a")
+    node.wait_until_ready()
+    put = {"collection": "maps", "op": "put"}
+    for keys in batches(list(records)):
+        writes = [put | {"key": f"inspections/{key}", "fields": records[key]} for key in keys]
+        node.call("POST", "/v1/batch", {"writes": writes})
+
+    def read():
+        maps, _ = node.changes()
+        return {item["key"].removeprefix("inspections/"): item["value"]["fields"] for item in maps}
+
+    return f"http://{node.http}", read
+
+
+def couchdb(options, directory, cleanup, records):
+    """Like `grapevine`."""
+    node = start_couchdb(shutil.which(options.couchdb), directory / "couchdb", cleanup)
+    url = f"http://127.0.0.1:{node.port}/inspections"
+    node.call("PUT", "/inspections")
+    node.call("PUT", "/inspections/_security", {"members": {}})
+    cors = {"chttpd/enable_cors": "true", "cors/credentials": "true", "cors/origins": "*"}
+    for name, value in cors.items():
+        node.call("PUT", f"/_node/_local/_config/{name}", json.dumps(value))
+    for batch in batches([{"_id": key} | record for key, record in records.items()]):
+        node.call("POST", "/inspections/_bulk_docs", {"docs": batch})
+    # The server would close the idle connection during a long run.
+    node.close()
+
+    def read():
+        rows = node.call("GET", "/inspections/_all_docs?include_docs=true").json()["rows"]
+        for row in rows:
+            del row["doc"]["_id"], row["doc"]["_rev"]
+        return {row["id"]: row["doc"] for row in rows}
+
+    return url, read
+
+
+# The title of each column, its server, and PouchDB's adapter: the default, and the newer one.
+COLUMNS = {
+    "Grapevine": (grapevine, None),
+    "PouchDB": (couchdb, "idb"),
+    "PouchDB, `indexeddb` adapter": (couchdb, "indexeddb"),
+}
+
+
+def measure(options, start_server, adapter):
+    """Returns the milliseconds of each row."""
+    records = inspections(options.records)
+    edited = list(records)[: options.edits]
+    with disk_directory() as directory, contextlib.ExitStack() as cleanup:
+        url, read = start_server(options, Path(directory), cleanup, records)
+        job = {"url": url, "adapter": adapter, "records": records, "edited": edited}
+        job |= {"chromium": shutil.which(options.chromium), "profile": f"{directory}/profile"}
+        command = ["node", Path(__file__).with_name("device.js")]
+        output = subprocess.check_output(command, input=json.dumps(job).encode(), timeout=TIMEOUT_S)
+        for key in edited:
+            records[key]["checks"]["oil"] = True
+        assert read() == records, "the server does not have the expected records"
+    return json.loads(output)
+
+
+def main():
+    parser = argument_parser(__doc__)
+    parser.add_argument("--records", type=int, default=50_000)
+    parser.add_argument("--edits", type=int, default=1_000, help="each changes another record")
+    parser.add_argument("--runs", type=int, default=3)
+    parser.add_argument("--chromium", default="chromium", metavar="PROGRAM")
+    parser.add_argument("--couchdb", default="couchdb", metavar="PROGRAM")
+    parser.add_argument("--skip-pouchdb", action="store_true")
+    options = parser.parse_args()
+    if options.records < max(options.edits, SITES):
+        parser.error(f"--records must be at least --edits, and at least {SITES}")
+    titles = ["Grapevine"] if options.skip_pouchdb else list(COLUMNS)
+    for program in [options.chromium] + ([] if options.skip_pouchdb else [options.couchdb]):
+        if not shutil.which(program):
+            parser.error(f"{program} is missing: see --help")
+
+    rows = defaultdict(lambda: defaultdict(list))
+    for title in titles * options.runs:
+        for row, time_ms in measure(options, *COLUMNS[title]).items():
+            rows[row][title].append(time_ms)
+            print(f"{title:30} {row:45} {time_ms:8.0f} ms", file=sys.stderr)
+    print_header(f"{options.records:,} records, {options.edits:,} edits; ms", *titles)
+    for row, times in rows.items():
+        columns = [times[title] for title in titles]
+        print_row(row, *(f"{statistics.median(runs):,.0f}" if runs else "" for runs in columns))
+
+
+if __name__ == "__main__":
+    main()

@@ -1,0 +1,135 @@
+// Finds the user of an access token, and the database of that user, also without a network.
+//
+// The first user gets the database with the name of the copy, so data from before a sign-in or an
+// upgrade stays. The list of accounts has no secrets. It prevents mistakes; it is no encryption.
+
+import { begin, committed, MEMBER_SEPARATOR, openDatabase, resultOf } from "../database.js";
+import { uuid } from "../util.js";
+
+/** @typedef {{ role: string, collection: string | null, prefix: string | null, key: string | null }} Right */
+/** @typedef {{ name: string, rights: Right[] }} Identity A node's description of a token. */
+/** @typedef {{ id: string, rights?: Right[] }} KnownToken */
+/** @typedef {{ database: string, user?: string, tokens: KnownToken[] }} Account */
+/** @typedef {{ database: string, rights?: Right[] }} Assignment */
+
+/** An account remembers this many tokens. An older one needs a node again. */
+const MAX_TOKENS = 32;
+
+/** A node of 0.3.0 names one right. @param {Right & Partial<Identity>} info @returns {Identity} */
+export function identityOf({ name = "", role, collection, prefix, key, rights }) {
+  return { name, rights: rights ?? [{ role, collection, prefix, key }] };
+}
+
+/** Returns the issuer and the subject of a JWT. @param {string} token */
+function jwtUser(token) {
+  try {
+    const text = atob(token.split(".")[1].replaceAll("-", "+").replaceAll("_", "/"));
+    const bytes = Uint8Array.from(text, (char) => char.charCodeAt(0));
+    const { iss, sub } = JSON.parse(new TextDecoder().decode(bytes));
+    return sub === undefined ? undefined : JSON.stringify([iss, sub]);
+  } catch {
+    return undefined;
+  }
+}
+
+/** FNV-1a with 64 bits, because pages on `http://` have no `crypto.subtle`. @param {string} text */
+function fingerprint(text) {
+  let hash = 0xcbf29ce484222325n;
+  for (const byte of new TextEncoder().encode(text))
+    hash = BigInt.asUintN(64, (hash ^ BigInt(byte)) * 0x100000001b3n);
+  return hash.toString(16);
+}
+
+/** @param {Right} right @param {Omit<Right, "role">} range */
+function contains(right, { collection, prefix, key }) {
+  if (right.collection && right.collection !== collection) return false;
+  return right.key ? right.key === key : (key ?? prefix ?? "").startsWith(right.prefix ?? "");
+}
+
+/** Returns the keys that a token may read: all, while that is unknown. @param {Right[]} [rights] */
+export function readableKeys(rights) {
+  if (!rights || rights.some(({ collection, prefix, key }) => !collection && !prefix && !key))
+    return { id: "", allows: () => true };
+  const ranges = rights.map(({ collection, prefix, key }) =>
+    JSON.stringify([collection, prefix, key]),
+  );
+  return {
+    id: fingerprint([...new Set(ranges)].sort().join()),
+    allows: (/** @type {string} */ collection, /** @type {string} */ row) => {
+      const key = collection === "sets" ? row.split(MEMBER_SEPARATOR)[0] : row;
+      return rights.some((right) => contains(right, { collection, prefix: null, key }));
+    },
+  };
+}
+
+/**
+ * Names are not unique. So one token must also have all keys of the other: the writable ones, if
+ * both can write. Tokens without a name must have the same keys.
+ * @param {Account} account
+ * @param {Identity} identity
+ */
+function isSameUser({ user, tokens }, { name, rights }) {
+  const isRelated = (/** @type {KnownToken} */ { rights: known = [] }) => {
+    const writable = [known, rights].map((all) => all.filter(({ role }) => role !== "read"));
+    const pair = name && writable.every((all) => all.length) ? writable : [known, rights];
+    const [isNarrower, isWider] = pair.map((all, index) =>
+      pair[1 - index].every((range) => all.some((right) => contains(right, range))),
+    );
+    return name ? isNarrower || isWider : isNarrower && isWider;
+  };
+  return user === name && tokens.every(isRelated);
+}
+
+/**
+ * Returns the database for a token, and its last known rights. Returns nothing if only a node can
+ * tell who the user is.
+ * @param {string} name The name of the copy.
+ * @param {string} token
+ * @param {Identity | null} [identity] Null if no node has given one; absent if none was asked.
+ * @returns {Promise<Assignment | undefined>}
+ */
+export async function assignDatabase(name, token, identity) {
+  const first = await openDatabase(name);
+  const [oldest] = await resultOf(begin(first, "readonly", "edits").edits.getAll(null, 1)).finally(
+    () => first.close(),
+  );
+  const request = indexedDB.open(`${name} accounts`, 1);
+  request.onupgradeneeded = () =>
+    request.result.createObjectStore("accounts", { keyPath: "database" });
+  const registry = await resultOf(request);
+  try {
+    const { accounts } = begin(registry, "readwrite", "accounts");
+    /** @type {Account[]} */
+    const all = await resultOf(accounts.getAll());
+    const isFirstFree = all.every(({ database }) => database !== name);
+    if (!token) return { database: isFirstFree ? name : `${name} anonymous` };
+    const subject = jwtUser(token);
+    const id = subject ?? fingerprint(token);
+    let account = all.find(({ tokens }) => tokens.some((known) => known.id === id));
+    if (account && !identity)
+      return {
+        database: account.database,
+        rights: account.tokens.find((known) => known.id === id)?.rights,
+      };
+    if (identity === undefined && (!subject || (isFirstFree && oldest))) return undefined;
+    if (!subject && !identity) {
+      if (all.length > 0) return undefined;
+      // Edits of 0.3.0 must not be bound to a token that may have expired.
+      if (oldest) return { database: name };
+    }
+    if (!subject && identity) account ??= all.find((other) => isSameUser(other, identity));
+    const rights = identity?.rights;
+    const mayInherit = !oldest || readableKeys(rights).allows(oldest.collection, oldest.key);
+    account ??= { database: isFirstFree && mayInherit ? name : `${name} ${uuid()}`, tokens: [] };
+    const tokens = [...account.tokens.filter((known) => known.id !== id), { id, rights }];
+    accounts.put({
+      ...account,
+      user: subject ? undefined : identity?.name,
+      tokens: tokens.slice(-MAX_TOKENS),
+    });
+    await committed(accounts);
+    return { database: account.database, rights };
+  } finally {
+    registry.close();
+  }
+}

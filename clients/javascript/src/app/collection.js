@@ -1,0 +1,251 @@
+// Typed records in a local copy. Each record is a map, so its fields merge one by one.
+
+import { isObject } from "../edits.js";
+import { formatJson, path, readJson, writeJson } from "../util.js";
+import { Live, report } from "./live.js";
+import { diff, literalFields } from "./patches.js";
+import { RecordCache } from "./record_cache.js";
+import { Selection } from "./selection.js";
+
+/** @import { Basis } from "../prepare.js" */
+/** @import { Conflict, Edit, Fields } from "../types.js" */
+/** @import { Row } from "./record_cache.js" */
+/** @import { Session } from "./session.js" */
+
+/**
+ * @template T
+ * @typedef {T & { _id: string, _conflicts: number }} Stored `_id` is the key without the prefix.
+ */
+/**
+ * @template T
+ * @typedef {Stored<T> & { _version: string }} Doc A record as it was read. `_version` is an opaque
+ *   text that describes this reading, so it survives `{ ...doc }`, cloning and JSON.
+ */
+/**
+ * @template T
+ * @typedef {T extends readonly unknown[] ? T : T extends object ? { [K in keyof T]?: Patch<T[K]> |
+ *   ({} extends Pick<T, K> ? null : never) } : T} Patch Objects merge, arrays are replaced, and
+ *   `null` removes an optional field.
+ */
+/**
+ * @template T
+ * @typedef {object} Query Its functions must depend only on the records, and not change them.
+ * @property {(record: Stored<T>) => unknown} [filter]
+ * @property {(keyof Stored<T> & string) | ((one: Stored<T>, other: Stored<T>) => number)} [order]
+ *   A field, or a function as for `sort`. The id decides between equal records.
+ * @property {boolean} [descending]
+ * @property {number} [limit]
+ */
+/** @typedef {{ value: unknown, at: string | null }} ConflictValue */
+/**
+ * @typedef {{ id: string, conflictId: string, path: string[], shown: ConflictValue,
+ *   other: ConflictValue }} DocConflict Two concurrent values of one field of the record `id`.
+ */
+
+/** Returns a deep copy of a record, without what a reading adds. @param {unknown} record */
+function fieldsOf(record) {
+  if (!isObject(record)) throw new TypeError("a record or a patch must be an object");
+  const { _id, _version, _conflicts, ...fields } = record;
+  return /** @type {Fields} */ (readJson(writeJson(fields)));
+}
+
+/** @param {string} version The `_version` of a record. */
+function parseReading(version) {
+  return /** @type {{ key: string, database: string, lastEdit: string, read: { fields: Fields } }} */ (
+    readJson(version)
+  );
+}
+
+/**
+ * The records under one prefix. All but `conflicts` and `resolve` work without a network.
+ * @template {object} T
+ */
+export class Collection {
+  #session;
+  #prefix;
+  #cache;
+
+  /** @param {Session} session @param {string} prefix */
+  constructor(session, prefix) {
+    this.#session = session;
+    this.#prefix = prefix;
+    this.#cache = new RecordCache(session, prefix);
+  }
+
+  /** @param {string} id @returns {Promise<Doc<T> | undefined>} */
+  async get(id) {
+    const [row] = await this.#cache.read([this.#key(id)]);
+    return row && this.#doc(row);
+  }
+
+  /** @param {Query<T>} [query] @returns {Promise<Doc<T>[]>} */
+  async list(query = {}) {
+    await this.#cache.load();
+    return new Selection(query)
+      .update([], [...this.#cache.rows.values()])
+      .map((row) => this.#doc(row));
+  }
+
+  /**
+   * Like `list`, but it stays current. A record that has not changed stays the same object.
+   * @param {Query<T>} [query]
+   * @returns {Live<readonly Doc<T>[]>}
+   */
+  query(query = {}) {
+    const cache = this.#cache;
+    /** @type {WeakMap<Row, Doc<T>>} */
+    const docs = new WeakMap();
+    const docOf = (/** @type {Row} */ row) => {
+      const doc = docs.get(row) ?? this.#doc(row);
+      docs.set(row, doc);
+      return doc;
+    };
+    /** @type {Row[] | undefined} */
+    let visible;
+    /** @param {(docs: readonly Doc<T>[]) => void} set */
+    const start = (set) => {
+      /** @type {Selection<T> | undefined} */
+      let selection;
+      /** @param {Row[]} removed @param {Row[]} added */
+      const observer = (removed, added) => {
+        /** @type {Row[]} */
+        let rows = [];
+        try {
+          const candidates = selection ? added : [...cache.rows.values()];
+          selection ??= new Selection(query);
+          rows = selection.update(removed, candidates);
+        } catch (error) {
+          selection = undefined;
+          report(error);
+        }
+        if (visible?.length === rows.length && visible.every((row, index) => row === rows[index]))
+          return;
+        visible = rows;
+        set(rows.map(docOf));
+      };
+      cache.observers.add(observer);
+      if (cache.isLoaded) observer([], []);
+      else cache.load().catch((error) => this.#session.isStopped || report(error));
+      return () => cache.observers.delete(observer);
+    };
+    return new Live([], start, this.#session);
+  }
+
+  /**
+   * `put(id, value)` creates or replaces a record. `put(doc)` saves a changed copy of a record that
+   * was read: it sends only the differences, and changes of others since then are not erased.
+   * @param {[id: string, value: T] | [doc: Doc<T>]} args
+   */
+  async put(...args) {
+    const [id, record] = args.length === 1 ? [args[0]._id, args[0]] : args;
+    const fields = fieldsOf(record);
+    if (Object.keys(fields).length === 0) throw new TypeError("a record needs at least one field");
+    const reading = this.#reading(id, record);
+    if (!reading) return this.#write(id, { op: "put", fields: literalFields(fields) });
+    return this.#write(
+      id,
+      { op: "patch", patch: {} },
+      { ...reading, patchFrom: (known) => diff(known, fields) },
+    );
+  }
+
+  /**
+   * Changes some fields. A value that somebody else wrote meanwhile gives a conflict.
+   * @param {string} id
+   * @param {Patch<T>} patch
+   * @param {Doc<T>} [read] The record when the person began to edit. Without it, ticks and removals
+   *   count from the last reading, and other values from the first.
+   */
+  async update(id, patch, read) {
+    return this.#write(
+      id,
+      { op: "patch", patch: fieldsOf(patch) },
+      this.#reading(id, read ?? patch),
+    );
+  }
+
+  /** @param {string} id @param {Doc<T>} [read] The default is the last reading. */
+  async delete(id, read) {
+    return this.#write(id, { op: "remove" }, this.#reading(id, read));
+  }
+
+  /**
+   * Asks a node for the conflicts of one record, or of all, also of deleted ones.
+   * @param {string} [id]
+   * @returns {Promise<DocConflict[]>}
+   */
+  async conflicts(id) {
+    const { client } = this.#session;
+    /** @type {AsyncIterable<Conflict>} */
+    const items =
+      id === undefined
+        ? client.pages("/v1/conflicts", { collection: "maps", prefix: this.#prefix })
+        : client.pages(path("maps", this.#key(id), "conflicts"));
+    const side = (/** @type {Partial<ConflictValue>} */ { value, at = null }) => ({
+      value,
+      at,
+    });
+    const conflicts = [];
+    try {
+      for await (const item of items)
+        conflicts.push({
+          id: item.key.slice(this.#prefix.length),
+          conflictId: item.id,
+          path: item.path ?? [item.field],
+          shown: side(item.shown),
+          other: side(item),
+        });
+    } catch (error) {
+      if (/** @type {{ kind?: string }} */ (error).kind !== "not-found") throw error;
+    }
+    return conflicts;
+  }
+
+  /** Keeps one value of a conflict. @param {DocConflict} conflict @param {"shown" | "other"} keep */
+  async resolve({ id, conflictId }, keep) {
+    if (keep !== "shown" && keep !== "other")
+      throw new TypeError('keep must be "shown" or "other"');
+    const { maps } = this.#session.client;
+    await maps[keep === "other" ? "choose" : "dismiss"](this.#key(id), conflictId);
+    await this.#session.sync();
+    await this.#cache.settle();
+    await this.get(id);
+    this.#session.versions.advance("maps", this.#key(id));
+  }
+
+  /** @param {string} id */
+  #key(id) {
+    if (typeof id !== "string") throw new TypeError("the id must be a string, such as record._id");
+    return this.#prefix + id;
+  }
+
+  /** Hands a row to the application, as a deep copy. @param {Row} row */
+  #doc({ key, value, lastEdit, database, view: { _id, _conflicts } }) {
+    if (database === this.#session.database) this.#session.versions.note("maps", key, value);
+    const _version = formatJson({
+      key,
+      database,
+      lastEdit,
+      read: { version: value.version, fields: value.fields },
+    });
+    return /** @type {Doc<T>} */ ({
+      ...parseReading(_version).read.fields,
+      _id,
+      _version,
+      _conflicts,
+    });
+  }
+
+  /** Returns nothing unless `record` was read under this id. @param {string} id @param {unknown} record */
+  #reading(id, record) {
+    if (!isObject(record) || typeof record._version !== "string") return undefined;
+    const { key, ...reading } = parseReading(record._version);
+    return key === this.#key(id) ? reading : undefined;
+  }
+
+  /** @param {string} id @param {Omit<Edit, "collection" | "key">} operation @param {Basis} [basis] */
+  async #write(id, operation, basis = {}) {
+    await this.#session.write({ collection: "maps", key: this.#key(id), ...operation }, basis);
+    await this.#cache.settle();
+  }
+}

@@ -1,0 +1,230 @@
+// A copy of the data in IndexedDB, for reads and edits without a network.
+//
+// This folder has the parts for applications: users, typed records and live queries. The web page
+// uses only `SyncedStore` and `accounts.js`, because it reloads for each user.
+
+import { Collection } from "./collection.js";
+import { Live, LiveCounter } from "./live.js";
+import { Session } from "./session.js";
+
+/** @import { Grapevine } from "../grapevine.js" */
+/** @import { ReadValue } from "../prepare.js" */
+/** @import { CopyOptions, CopyState, CopyValue, Edit } from "../types.js" */
+
+/**
+ * A copy of the cluster's data in this browser. Reads and edits work without a network. Edits are
+ * kept on the disk until a node has merged them, and take effect once, however often and through
+ * whichever node they are sent. An edit that a node does not apply stays in `outcomes`.
+ *
+ * Each user has their own data and edits. The access token of the client says who the user is.
+ *
+ * It sends the event `change` when data or edits change, `state` when its state changes,
+ * `merged` with the edits that a node has applied, and `failed` with the others.
+ */
+export class LocalCopy extends EventTarget {
+  #session;
+  #options;
+  /** @type {Map<string, unknown>} */
+  #collections = new Map();
+  /** @type {Map<string, LiveCounter>} */
+  #counters = new Map();
+  /** @type {Live<CopyState> | undefined} */
+  #status;
+
+  /**
+   * Opens a copy, and keeps it synchronized until it is closed.
+   * @param {Grapevine} client
+   * @param {CopyOptions} [options]
+   */
+  static async open(client, options = {}) {
+    if (!client.token) await client.renewToken();
+    const copy = new LocalCopy(client, options);
+    try {
+      await copy.#session.ready;
+    } catch (error) {
+      copy.close();
+      throw error;
+    }
+    return copy;
+  }
+
+  /** Use `open`. @param {Grapevine} client @param {CopyOptions} options */
+  constructor(client, options) {
+    super();
+    this.#options = options;
+    this.#session = new Session(client, options, this);
+  }
+
+  get state() {
+    return /** @type {CopyState} */ (this.#session.store?.state);
+  }
+
+  /** `state` as a live value. */
+  get status() {
+    this.#status ??= new Live(this.state, (set) => {
+      const update = () => set(this.state);
+      this.addEventListener("state", update);
+      update();
+      return () => this.removeEventListener("state", update);
+    });
+    return this.#status;
+  }
+
+  /**
+   * Returns the maps under `prefix` as records. Nothing checks at run time that they have type `T`.
+   * @template {object} [T=Record<string, unknown>]
+   * @param {string} prefix
+   * @returns {Collection<T>}
+   */
+  collection(prefix) {
+    this.#checkCopied("maps", prefix);
+    if (!this.#collections.has(prefix))
+      this.#collections.set(prefix, new Collection(this.#session, prefix));
+    return /** @type {Collection<T>} */ (this.#collections.get(prefix));
+  }
+
+  /** Returns the same object for the same key. @param {string} key */
+  counter(key) {
+    this.#checkCopied("counters", key);
+    const counter = this.#counters.get(key) ?? new LiveCounter(this.#session, key);
+    this.#counters.set(key, counter);
+    return counter;
+  }
+
+  /** @param {string} collection @param {string} start */
+  #checkCopied(collection, start) {
+    const { collections = [collection], prefix = "" } = this.#options;
+    const overlaps = [prefix]
+      .flat()
+      .some((ours) => start.startsWith(ours) || ours.startsWith(start));
+    if (!overlaps || !collections.includes(collection))
+      throw new RangeError(`the copy has no ${collection} under ${start}: add them to its options`);
+  }
+
+  /**
+   * Returns an entity, with the edits that wait. A set has its `members`.
+   * @template {string} C
+   * @param {C} collection
+   * @param {string} key
+   * @returns {Promise<CopyValue<C> | undefined>}
+   */
+  async get(collection, key) {
+    return (await this.#read(collection, [key])).at(0)?.value;
+  }
+
+  /**
+   * Returns the entities whose keys start with `prefix`, by key, with the edits that wait.
+   * @template {string} C
+   * @param {C} collection
+   */
+  list(collection, prefix = "") {
+    return this.#read(collection, prefix);
+  }
+
+  /** @template {string} C @param {C} collection @param {string | string[]} keys */
+  async #read(collection, keys) {
+    const store = await this.#session.ready;
+    const { versions } = this.#session;
+    const { items } = await store.read(collection, keys);
+    for (const { key, value } of items) versions.note(collection, key, value);
+    return items;
+  }
+
+  /**
+   * Edits an entity. Resolves with the id of the edit when it is on the disk of this device; it is
+   * sent as soon as a node can be reached. Rejects with a `TypeError` if it cannot be sent.
+   * @param {Edit} edit
+   * @param {ReadValue} [read] The entity when the person began to edit, as in `Collection.update`.
+   */
+  edit(edit, read) {
+    return this.#session.write(edit, { read });
+  }
+
+  /**
+   * Sends the edit of an outcome again, as an edit of now, or a corrected edit in its place.
+   * Returns its id; undefined if another tab was first.
+   * @param {number} seq
+   * @param {Edit} [edit]
+   * @param {ReadValue} [read]
+   */
+  resend(seq, edit, read) {
+    return this.#session.write(edit, { read, replaces: seq });
+  }
+
+  /**
+   * Keeps an unfinished edit as an outcome with the status `draft`. Only `resend` sends it.
+   * @param {Edit} edit
+   * @param {ReadValue} [read]
+   */
+  saveDraft(edit, read) {
+    return this.#session.write(edit, { read, isDraft: true });
+  }
+
+  /**
+   * Keeps an entity that was read from a node, if its collection is too large for a copy.
+   * @param {string} collection
+   * @param {string} key
+   * @param {unknown} value
+   */
+  async keep(collection, key, value) {
+    return (await this.#session.ready).keep(collection, key, value);
+  }
+
+  /** Returns the edits that wait, the oldest first. */
+  async edits() {
+    return (await this.#session.ready).edits();
+  }
+
+  /** Drops an edit that waits. @param {number} seq */
+  async drop(seq) {
+    return (await this.#session.ready).drop(seq);
+  }
+
+  /**
+   * Returns what became of edits that were not simply applied. An edit that was not applied stays
+   * here, whole, until `resend` or `forget`.
+   */
+  async outcomes() {
+    return (await this.#session.ready).outcomes();
+  }
+
+  /** Returns the outcomes with the records that the cluster has lost, or has in an older state. */
+  async setAside() {
+    return (await this.outcomes()).filter(({ status }) => status === "set_aside");
+  }
+
+  /** Forgets an outcome, and so discards its edit. @param {number} seq */
+  async forget(seq) {
+    return (await this.#session.ready).forget(seq);
+  }
+
+  /** Discards all edits that wait, and all outcomes. */
+  async discardAll() {
+    return (await this.#session.ready).discardAll();
+  }
+
+  /** Sends the edits that wait, and gets the changes of others. Rejects if no node responds. */
+  sync() {
+    return this.#session.sync();
+  }
+
+  /** Ends the synchronization. Edits that wait stay, until the copy is opened again. */
+  close() {
+    this.#session.close();
+  }
+
+  /**
+   * Ends the synchronization, and deletes the user's copied data. Edits that wait or were not
+   * applied stay. Call it in each tab that has the copy open.
+   */
+  async clear() {
+    this.#session.stop();
+    return (await this.#session.ready).clear();
+  }
+
+  /** Deletes the user's copy, with all edits that wait. */
+  async delete() {
+    this.#session.stop();
+    return (await this.#session.ready).delete();
+  }
+}

@@ -1,0 +1,117 @@
+// Holds the maps of one prefix in memory for queries. It reads them once, and then only changes.
+
+import { isSame } from "../edits.js";
+import { report } from "./live.js";
+
+/** @import { CopyChange, MapEntry } from "../types.js" */
+/** @import { Session } from "./session.js" */
+
+/**
+ * @typedef {object} Row It never changes: a new row replaces it.
+ * @property {string} key
+ * @property {MapEntry} value
+ * @property {string} lastEdit The id of the last own edit that the value contains.
+ * @property {string | undefined} database
+ * @property {{ _id: string, _conflicts: number }} view The record for filters and orders.
+ */
+
+export class RecordCache {
+  #session;
+  #prefix;
+  /** Updates run one after the other. @type {Promise<void> | undefined} */
+  #updates;
+  /** @type {Map<string, Row>} */
+  rows = new Map();
+  isLoaded = false;
+  /** @type {Set<(removed: Row[], added: Row[]) => void>} */
+  observers = new Set();
+
+  /** @param {Session} session @param {string} prefix */
+  constructor(session, prefix) {
+    this.#session = session;
+    this.#prefix = prefix;
+    session.observers.add((changes) => {
+      if (!this.#updates) return;
+      const ours = changes?.filter(
+        ({ collection, key }) => collection === "maps" && key.startsWith(prefix),
+      );
+      if (ours?.length !== 0)
+        this.#enqueue(ours).catch((error) => session.isStopped || report(error));
+    });
+  }
+
+  /** Waits until the rows have all changes so far. */
+  async load() {
+    await this.#session.ready;
+    await this.#enqueue([]);
+  }
+
+  /** Waits for the updates that have begun. Their errors are reported elsewhere. */
+  async settle() {
+    await this.#updates?.catch(() => {});
+  }
+
+  /** Reads from the database. @param {string | string[]} keys A prefix, or some keys. */
+  async read(keys) {
+    const store = await this.#session.ready;
+    const { database } = this.#session;
+    const { items, lastEdit } = await store.read("maps", keys);
+    return items.map(({ key, value }) => this.#row(key, value, lastEdit, database));
+  }
+
+  /**
+   * @param {string} key
+   * @param {MapEntry} value
+   * @param {string} lastEdit
+   * @param {string | undefined} database
+   * @returns {Row}
+   */
+  #row(key, value, lastEdit, database) {
+    const view = {
+      ...value.fields,
+      _id: key.slice(this.#prefix.length),
+      _conflicts: value.conflicts,
+    };
+    return { key, value, lastEdit, database, view };
+  }
+
+  /** @param {CopyChange[]} [changes] */
+  #enqueue(changes) {
+    const { database } = this.#session;
+    const reload = async () => this.#replace([...this.rows.keys()], await this.read(this.#prefix));
+    const update = async () => {
+      if (!changes || database !== this.#session.database) return reload();
+      const keys = [...new Set(changes.map(({ key }) => key))];
+      if (changes.some(({ current }) => !current))
+        return this.#replace(keys, await this.read(keys));
+      const latest = new Map(changes.map(({ key, current }) => [key, current]));
+      const rows = [...latest].flatMap(([key, current]) =>
+        current?.value
+          ? this.#row(key, /** @type {MapEntry} */ (current.value), current.lastEdit, database)
+          : [],
+      );
+      this.#replace(keys, rows);
+    };
+    this.#updates = this.#updates?.then(update, reload) ?? reload();
+    return this.#updates;
+  }
+
+  /** @param {string[]} keys The keys that were read. @param {Row[]} rows The rows that exist. */
+  #replace(keys, rows) {
+    const stale = new Set(keys);
+    const added = [];
+    for (const row of rows) {
+      const old = this.rows.get(row.key);
+      const isSameRead =
+        old && old.database === row.database && old.value.version === row.value.version;
+      if (isSameRead && isSame(old.view, row.view)) stale.delete(row.key);
+      else added.push(row);
+    }
+    const removed = [...stale].flatMap((key) => this.rows.get(key) ?? []);
+    for (const { key } of removed) this.rows.delete(key);
+    for (const row of added) this.rows.set(row.key, row);
+    if (this.isLoaded && removed.length + added.length === 0) return;
+    this.isLoaded = true;
+    for (const observer of [...this.observers]) observer(removed, added);
+  }
+}

@@ -1,0 +1,89 @@
+// Prepares an edit for the queue: its id, its time, and the version that the person had read.
+
+import { resultOf, rowKey } from "./database.js";
+import { applyEdit, baseOf, createdPaths, nextEditId, overlaps } from "./edits.js";
+import { mergedEdits, ownVersionKey, readClockOffset } from "./upload.js";
+
+/** @import { Edit, Fields, PendingEdit } from "./types.js" */
+
+/** @typedef {{ version?: string, fields?: Fields, name?: string }} ReadValue */
+/**
+ * @typedef {object} Basis
+ * @property {ReadValue} [read] The entity as the person saw it.
+ * @property {string} [lastEdit] The id of the last own edit that `read` contains.
+ * @property {{ version?: string }} [seen] Stands in for `read`, if only its version is known.
+ * @property {(fields?: Fields) => Fields | undefined} [patchFrom] Makes the patch of a map from the
+ *   fields that the person knows: those of `read`, with the own edits since.
+ */
+
+/**
+ * Returns nothing if `patchFrom` finds no change.
+ * @param {Record<string, IDBObjectStore>} stores
+ * @param {Edit} edit
+ * @param {Basis} basis
+ * @param {{ isCopied: boolean, keepsRead: boolean }} copy
+ * @returns {Promise<Omit<PendingEdit, "seq"> | undefined>}
+ */
+export async function prepareEdit({ entities, edits, meta }, edit, basis, { isCopied, keepsRead }) {
+  const { collection, key } = edit;
+  const { read, seen, lastEdit, patchFrom } = basis;
+  const needsValue = collection === "contacts" || edit.op === "patch";
+  const [stored, lastId, waiting] = await Promise.all([
+    resultOf(entities.get([collection, rowKey(edit)])),
+    resultOf(meta.get("lastEdit")),
+    needsValue ? resultOf(edits.index("entity").getAll([collection, key])) : [],
+  ]);
+  const isFromCopy = lastEdit !== undefined;
+  if (read?.version && !stored && keepsRead && !isFromCopy)
+    entities.put({ collection, key, value: read });
+  const id = nextEditId(lastId);
+  meta.put(id, "lastEdit");
+  const now = new Date();
+  let version = (read ?? seen ?? stored?.value)?.version;
+  // A person knows their own edits, also after the nodes have forgotten who made them.
+  if (!version && stored) version = await resultOf(meta.get(ownVersionKey(edit)));
+  const prepared = { ...edit, id, at: now.toISOString(), version };
+  // Only times order the values of a key, so a slow request must not make this one later.
+  if (collection === "kv")
+    return { ...prepared, not_after: now.getTime() + (await readClockOffset(meta)) };
+  if (!needsValue) return prepared;
+  if (collection === "contacts") {
+    const contact = read ?? waiting.reduce(applyEdit, stored?.value);
+    return { ...prepared, name: contact?.name, base: baseOf(contact, edit.patch) };
+  }
+  const base = isFromCopy || read?.version ? read : undefined;
+  // The map may have more than the copy knows, and creating it would replace that.
+  if (base ? !base.fields : !isCopied && !stored?.round) return prepared;
+  const hasConflicts = stored?.value.conflicts > 0;
+  const merged = hasConflicts || (base && lastEdit !== lastId) ? await mergedEdits(meta, edit) : [];
+  const first = base ? merged.findIndex((other) => other.version === version) : -1;
+  const since = isFromCopy
+    ? [...merged, ...waiting].filter((other) => other.id > lastEdit)
+    : [...(first < 0 ? [] : merged.slice(first)), ...waiting];
+  const fields = since.reduce(applyEdit, base ?? stored?.value)?.fields;
+  const patch = patchFrom ? patchFrom(fields) : edit.patch;
+  if (!patch) return undefined;
+  // A version also covers the values that lost. A person who goes on typing has not seen them.
+  const previous =
+    hasConflicts && merged.findLast((other) => overlaps(other.patch ?? other.fields, patch));
+  return {
+    ...prepared,
+    ...(previous && { version: previous.version }),
+    patch,
+    creates: createdPaths(fields, patch),
+  };
+}
+
+/**
+ * A counter remembers a limited number of edits. So counts become one edit while no node can know
+ * of them. Returns the place and the sum of that edit.
+ * @param {IDBObjectStore} edits
+ * @param {Edit} edit
+ * @returns {Promise<{ by: number, seq: number } | undefined>}
+ */
+export async function joinedCount(edits, { collection, key, op, by = 1 }) {
+  if (collection !== "counters") return undefined;
+  const last = (await resultOf(edits.index("entity").getAll([collection, key]))).at(-1);
+  const sum = last && !last.isSent && last.op === op && (last.by ?? 1) + by;
+  return Number.isSafeInteger(sum) ? { by: sum, seq: last.seq } : undefined;
+}

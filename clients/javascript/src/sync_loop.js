@@ -1,0 +1,69 @@
+// Decides when a copy synchronizes: after a change, and again while no node can be reached.
+
+import { sleep, throttle } from "./util.js";
+
+/** @import { Grapevine } from "./grapevine.js" */
+
+const MIN_RETRY_MS = 1_000;
+const MAX_RETRY_MS = 30_000;
+/** Changes that arrive within this time are read together. */
+const CHANGES_PAUSE_MS = 150;
+/** With more scopes, a copy watches all that its token may read. */
+const MAX_FILTERS = 20;
+
+/**
+ * Calls `sync` until `signal` is aborted. Returns a function that asks for a call soon.
+ * @param {Grapevine} client
+ * @param {{ collection: string, prefix: string }[]} scopes
+ * @param {() => Promise<void>} sync
+ * @param {AbortSignal} signal
+ */
+export function runSyncLoop(client, scopes, sync, signal) {
+  let pause = new AbortController();
+  const wake = () => pause.abort();
+  const soon = throttle(wake, CHANGES_PAUSE_MS);
+  const isBroad = scopes.length > MAX_FILTERS || (scopes.length > 1 && !scopes[0].prefix);
+  const filters = isBroad ? [{}] : scopes.map(({ collection, prefix }) => ({ collection, prefix }));
+  const onChange = (/** @type {{ collection: string, key: string }} */ { collection, key }) => {
+    if (scopes.some((scope) => scope.collection === collection && key.startsWith(scope.prefix)))
+      soon();
+  };
+  /** @type {{ close: () => void }[]} */
+  let subscriptions = [];
+  let hasStream = true;
+  const onError = (/** @type {{ status?: number }} */ { status }) => {
+    // A scope that the token does not allow has no changes to miss.
+    if (status !== 403 || isBroad) hasStream = false;
+    soon();
+  };
+  const watch = () => {
+    for (const subscription of subscriptions) subscription.close();
+    wake();
+    if (signal.aborted) return;
+    hasStream = true;
+    subscriptions = filters.map((filter) =>
+      client.watch(filter, onChange, { onState: soon, onGap: soon, onError }),
+    );
+  };
+  const run = async () => {
+    for (let backoffMs = MIN_RETRY_MS; !signal.aborted; ) {
+      pause = new AbortController();
+      const woken = new Promise((resolve) => pause.signal.addEventListener("abort", resolve));
+      // Without a stream, the copy polls. Its state has the error, if that concerns the data too.
+      const failed = await sync().then(
+        () => !hasStream,
+        () => true,
+      );
+      if (pause.signal.aborted) continue;
+      backoffMs = failed ? Math.min(backoffMs * 2, MAX_RETRY_MS) : MIN_RETRY_MS;
+      await (failed ? sleep(backoffMs, pause.signal).catch(() => {}) : woken);
+    }
+  };
+  globalThis.addEventListener?.("online", wake, { signal });
+  globalThis.document?.addEventListener("visibilitychange", wake, { signal });
+  client.tokenChanges.addEventListener("change", watch, { signal });
+  signal.addEventListener("abort", watch);
+  watch();
+  run();
+  return soon;
+}

@@ -1,0 +1,404 @@
+// One database in IndexedDB that follows the cluster. It knows no users: see `app/local_copy.js`.
+
+import {
+  begin,
+  committed,
+  MEMBER_SEPARATOR,
+  prefixRange,
+  resultOf,
+  rowKey,
+  rowValue,
+  withMembers,
+} from "./database.js";
+import { checkPosition, download, readProgress } from "./download.js";
+import { applyEdit, checkEdit, isMerged } from "./edits.js";
+import { GrapevineError } from "./error.js";
+import { joinedCount, prepareEdit } from "./prepare.js";
+import { runSyncLoop } from "./sync_loop.js";
+import { Uploader } from "./upload.js";
+
+/** @import { Grapevine } from "./grapevine.js" */
+/** @import { Basis, ReadValue } from "./prepare.js" */
+/** @import { CopyChange, CopyOptions, CopyState, CopyValue, Edit } from "./types.js" */
+/** @import { Outcome, PendingEdit } from "./types.js" */
+
+/**
+ * @typedef {object} Access The rights of the access token.
+ * @property {string} id Differs if the readable keys differ. Empty if all are readable.
+ * @property {(collection: string, key: string) => boolean} allows
+ * @property {() => Promise<void>} verify Runs before each synchronization.
+ */
+
+/** Maximum number of edits that wait or were not applied. None is dropped: new ones are refused. */
+const MAX_UNSENT_EDITS = 100_000;
+const COLLECTIONS = ["contacts", "counters", "kv", "maps", "sets"];
+/** @type {Access} */
+const FULL_ACCESS = { id: "", allows: () => true, verify: async () => {} };
+
+/** The data and the edits behind a `LocalCopy`, which describes the events and the methods. */
+export class SyncedStore extends EventTarget {
+  #client;
+  #database;
+  #collections;
+  #scopes;
+  #access;
+  #downloadAfter;
+  #channel;
+  #uploader;
+  /** Ends the synchronization. */
+  #stopping = new AbortController();
+  #isClosed = false;
+  /** @type {Promise<void> | undefined} */
+  #running;
+  /**
+   * The next synchronization. It begins when the running one has ended.
+   * @type {Promise<void> | undefined}
+   */
+  #queued;
+  #outcomeKeys = "";
+  /** @type {Promise<boolean> | undefined} */
+  #persistence;
+  #syncSoon = () => {};
+  /** @type {CopyState} */
+  state = { isOnline: true, complete: [], partial: [], waiting: 0, unread: 0, failed: 0 };
+
+  /** @param {Grapevine} client @param {IDBDatabase} database @param {CopyOptions} options */
+  constructor(client, database, options, access = FULL_ACCESS) {
+    super();
+    const { collections = COLLECTIONS, prefix = "", maxEntities = Infinity } = options;
+    const prefixes = [...new Set([prefix].flat())].filter(
+      (one, _, all) => !all.some((other) => one !== other && one.startsWith(other)),
+    );
+    this.#client = client;
+    this.#database = database;
+    this.#uploader = new Uploader(client, database, this.#stopping.signal);
+    this.#collections = collections;
+    this.#access = access;
+    this.#scopes = collections.flatMap((collection) =>
+      prefixes.map((prefix) => ({ collection, prefix, maxEntities, access })),
+    );
+    this.#downloadAfter = options.downloadAfter;
+    this.#channel = new BroadcastChannel(`grapevine ${database.name}`);
+    this.#channel.onmessage = ({ data }) => {
+      this.#emit("rows", Array.isArray(data) ? data : undefined);
+      this.#count().then(() => this.#emit("change"));
+    };
+    // Another tab deletes the copy.
+    database.onversionchange = () => this.close();
+  }
+
+  async start() {
+    await this.#count();
+    const { signal } = this.#stopping;
+    if (!signal.aborted)
+      this.#syncSoon = runSyncLoop(this.#client, this.#scopes, () => this.sync(), signal);
+  }
+
+  /** Sends no more requests. Reads and edits still work. */
+  stop() {
+    this.#stopping.abort();
+  }
+
+  close() {
+    this.#isClosed = true;
+    this.stop();
+    this.#channel.close();
+    this.#database.close();
+  }
+
+  async clear() {
+    this.stop();
+    const { entities, meta, outcomes } = this.#stores("readwrite", "entities", "meta", "outcomes");
+    entities.clear();
+    meta.clear();
+    for (const { later, ...outcome } of await resultOf(outcomes.getAll())) {
+      if (isMerged(outcome)) outcomes.delete(outcome.seq);
+      else outcomes.put(outcome);
+    }
+    await committed(entities);
+    await this.#changed();
+  }
+
+  /** Deletes the copy, with all edits that wait. */
+  async delete() {
+    this.close();
+    await resultOf(indexedDB.deleteDatabase(this.#database.name));
+  }
+
+  /** @template {string} C @param {C} collection @param {string} key */
+  async get(collection, key) {
+    return (await this.read(collection, [key])).items.at(0)?.value;
+  }
+
+  /** @template {string} C @param {C} collection */
+  async list(collection, prefix = "") {
+    return (await this.read(collection, prefix)).items;
+  }
+
+  /**
+   * Reads a prefix or some keys. The values contain all own edits up to the id `lastEdit`.
+   * @template {string} C
+   * @param {C} collection
+   * @param {string | string[]} keys
+   * @returns {Promise<{ items: { key: string, value: CopyValue<C> }[], lastEdit: string }>}
+   */
+  async read(collection, keys) {
+    const { entities, edits, meta } = this.#stores("readonly", "entities", "edits", "meta");
+    const readAll = async (/** @type {IDBObjectStore | IDBIndex} */ source, hasMembers = false) => {
+      const ranges = Array.isArray(keys)
+        ? keys.map((key) =>
+            hasMembers
+              ? prefixRange(collection, key + MEMBER_SEPARATOR)
+              : IDBKeyRange.only([collection, key]),
+          )
+        : [prefixRange(collection, keys)];
+      return (await Promise.all(ranges.map((range) => resultOf(source.getAll(range))))).flat();
+    };
+    const [rows, waiting, lastEdit = ""] = await Promise.all([
+      readAll(entities, collection === "sets"),
+      readAll(edits.index("entity")),
+      resultOf(meta.get("lastEdit")),
+    ]);
+    // Nothing updates the rows that were copied for another prefix.
+    const current = rows.filter(({ key, round }) => !round || this.#hasPrefixOf(key));
+    /** @type {Map<string, any>} */
+    const values = new Map(current.map((row) => [row.key, rowValue(row)]));
+    waiting.sort((one, other) => one.seq - other.seq);
+    for (const edit of waiting) {
+      const value = applyEdit(values.get(rowKey(edit)), edit);
+      // The edit may hide a newer value of somebody else, which the reader then does not see.
+      if (value?.version) value.version = edit.version;
+      values.set(rowKey(edit), value);
+    }
+    const listed = [...values]
+      .map(([key, value]) => ({ key, value }))
+      .filter(({ key, value }) => value !== undefined && this.#access.allows(collection, key));
+    if (waiting.length) listed.sort((one, other) => (one.key < other.key ? -1 : 1));
+    return {
+      items: collection === "sets" ? /** @type {typeof listed} */ (withMembers(listed)) : listed,
+      lastEdit,
+    };
+  }
+
+  /** @param {string} key */
+  #hasPrefixOf(key) {
+    return this.#scopes.some(({ prefix }) => key.startsWith(prefix));
+  }
+
+  /** @param {Edit} edit @param {ReadValue} [read] */
+  edit(edit, read) {
+    return this.write(edit, { read });
+  }
+
+  /** @param {number} seq @param {Edit} [edit] @param {ReadValue} [read] */
+  resend(seq, edit, read) {
+    return this.write(edit, { read, replaces: seq });
+  }
+
+  /** @param {Edit} edit @param {ReadValue} [read] */
+  saveDraft(edit, read) {
+    return this.write(edit, { read, isDraft: true });
+  }
+
+  /**
+   * @param {Edit | undefined} given
+   * @param {Basis & { replaces?: number, isDraft?: boolean }} options
+   */
+  async write(given, { replaces, isDraft, ...basis }) {
+    const checked = replaces === undefined || given ? checkEdit(given) : undefined;
+    const { waiting, failed } = this.state;
+    if (replaces === undefined && waiting + failed >= MAX_UNSENT_EDITS)
+      throw new RangeError(`${MAX_UNSENT_EDITS} edits are not sent: send or discard some first`);
+    const stores = this.#stores("readwrite", "entities", "edits", "outcomes", "meta");
+    const { edits, outcomes } = stores;
+    /** @type {Outcome | undefined} */
+    const old = replaces === undefined ? undefined : await resultOf(outcomes.get(replaces));
+    const source = checked ?? (old && checkEdit(old.edit));
+    if (!source) return undefined;
+    const { collection, key } = source;
+    const edit = await prepareEdit(stores, source, basis, {
+      isCopied: this.state.complete.includes(collection) && this.#hasPrefixOf(key),
+      keepsRead: !this.#stopping.signal.aborted,
+    });
+    if (!edit) return undefined;
+    // The person has not seen what others wrote since, so that must not be replaced silently.
+    if (old && !checked && old.status !== "gone")
+      Object.assign(edit, {
+        version: old.edit.version,
+        base: old.edit.base,
+        creates: old.edit.creates,
+      });
+    if (old) outcomes.delete(old.seq);
+    const joined = await joinedCount(edits, edit);
+    if (isDraft) outcomes.add({ edit, status: "draft" });
+    else edits.put({ ...edit, ...joined });
+    await committed(edits);
+    // Only this device has the edit, so the browser should not evict the copy.
+    this.#persistence ??= globalThis.navigator?.storage?.persist?.().catch(() => false);
+    // Counting in the database takes longer with each edit that waits.
+    const counts = old || isDraft || joined ? undefined : { waiting: this.state.waiting + 1 };
+    await this.#changed([{ collection, key }], counts);
+    if (this.state.isOnline) this.sync().catch(() => {});
+    else this.#syncSoon();
+    return edit.id;
+  }
+
+  /** @param {string} collection @param {string} key @param {unknown} value */
+  async keep(collection, key, value) {
+    if (!this.state.partial.includes(collection) || this.#stopping.signal.aborted) return;
+    await resultOf(this.#stores("readwrite", "entities").entities.put({ collection, key, value }));
+  }
+
+  /** Returns the edits that wait, the oldest first. @returns {Promise<PendingEdit[]>} */
+  edits() {
+    return resultOf(this.#stores("readonly", "edits").edits.getAll());
+  }
+
+  /** Drops an edit that waits. @param {number} seq */
+  async drop(seq) {
+    await resultOf(this.#stores("readwrite", "edits").edits.delete(seq));
+    await this.#changed();
+  }
+
+  /** @returns {Promise<Outcome[]>} */
+  outcomes() {
+    return resultOf(this.#stores("readonly", "outcomes").outcomes.getAll());
+  }
+
+  /** Forgets an outcome, and so discards its edit. @param {number} seq */
+  async forget(seq) {
+    await resultOf(this.#stores("readwrite", "outcomes").outcomes.delete(seq));
+    await this.#changed([]);
+  }
+
+  /** Discards all edits that wait, and all outcomes. */
+  async discardAll() {
+    const { edits, outcomes } = this.#stores("readwrite", "edits", "outcomes");
+    edits.clear();
+    outcomes.clear();
+    await committed(edits);
+    await this.#changed();
+  }
+
+  sync() {
+    this.#queued ??= Promise.resolve(this.#running)
+      .catch(() => {})
+      .then(() => {
+        [this.#running, this.#queued] = [this.#queued, undefined];
+        return this.#sync();
+      });
+    return this.#queued;
+  }
+
+  /** @returns {Promise<void>} */
+  async #sync() {
+    const { signal } = this.#stopping;
+    try {
+      signal.throwIfAborted();
+      await this.#access.verify();
+      signal.throwIfAborted();
+      if (!this.state.isOnline) await this.#uploader.probe();
+      await this.#uploader.repeatSinceDownload();
+      const upload = async () => {
+        while (await this.#send());
+      };
+      await upload();
+      await this.#downloadAfter;
+      const options = { signal, upload, onChange: this.#changed.bind(this) };
+      const downloads = this.#scopes.map((scope) =>
+        download(this.#client, this.#database, scope, options),
+      );
+      // If one fails, the others must not store an old page during the next upload.
+      await Promise.allSettled(downloads);
+      const areComplete = await Promise.all(downloads);
+      await this.#uploader.noteDownload();
+      const partial = this.#collections.filter((name) => !this.#holdsForAll(name, areComplete));
+      // Nothing tells what has changed in a collection that is not copied.
+      if (partial.length) this.#emit("change");
+      this.#set({ isOnline: true, error: undefined, partial, syncedAt: new Date().toISOString() });
+    } catch (error) {
+      if (signal.aborted) return;
+      const { kind, field } = /** @type {GrapevineError} */ (error);
+      const isBehind = kind === "behind" && field === "Grapevine-Token";
+      // After a restore, the session waits for writes that no node will ever get.
+      if (
+        isBehind &&
+        (await checkPosition(this.#client, this.#database, this.#scopes, signal)) === "gone"
+      ) {
+        this.#client.newSession();
+        return this.#sync();
+      }
+      const hasResponse = error instanceof GrapevineError && error.kind !== "unreachable";
+      const isDiskFull = error instanceof DOMException && error.name === "QuotaExceededError";
+      this.#set({
+        isOnline: isDiskFull ? this.state.isOnline : hasResponse,
+        error: /** @type {GrapevineError} */ (error),
+      });
+      throw error;
+    }
+  }
+
+  /** Sends some of the edits that wait. Returns false if there are none. */
+  async #send() {
+    const sent = await this.#uploader.send();
+    if (!sent) return false;
+    await this.#changed([...sent.merged, ...sent.failed]);
+    for (const [name, detail] of Object.entries(sent)) if (detail.length) this.#emit(name, detail);
+    return true;
+  }
+
+  /**
+   * Tells this tab and the others that data or edits have changed.
+   * @param {CopyChange[]} [changes] Without them, anything may have changed.
+   * @param {Partial<CopyState>} [counts] Without them, the copy counts again.
+   */
+  async #changed(changes, counts) {
+    if (this.#isClosed) return;
+    this.#emit("rows", changes);
+    this.#channel.postMessage(changes?.map(({ collection, key }) => ({ collection, key })));
+    if (counts) this.#set(counts);
+    else await this.#count();
+    this.#emit("change");
+  }
+
+  async #count() {
+    if (this.#isClosed) return;
+    const { edits, outcomes, meta } = this.#stores("readonly", "edits", "outcomes", "meta");
+    const [waiting, unread, last, ...progress] = await Promise.all([
+      resultOf(edits.count()),
+      resultOf(outcomes.count()),
+      resultOf(outcomes.openKeyCursor(null, "prev")),
+      ...this.#scopes.map((scope) => readProgress(meta, scope)),
+    ]);
+    let { failed } = this.state;
+    // Keys only rise, so the outcomes are the same if their number and their last key are.
+    const outcomeKeys = `${unread} ${last?.key}`;
+    if (outcomeKeys !== this.#outcomeKeys)
+      failed = unread - (await resultOf(outcomes.getAll())).filter(isMerged).length;
+    this.#outcomeKeys = outcomeKeys;
+    const areComplete = progress.map(({ isComplete }) => isComplete);
+    const complete = this.#collections.filter((name) => this.#holdsForAll(name, areComplete));
+    this.#set({ waiting, unread, failed, complete });
+  }
+
+  /** @param {string} name A collection. @param {unknown[]} flags One for each scope. */
+  #holdsForAll(name, flags) {
+    return this.#scopes.every(({ collection }, index) => collection !== name || flags[index]);
+  }
+
+  /** @param {Partial<CopyState>} changes */
+  #set(changes) {
+    this.state = { ...this.state, ...changes };
+    this.#emit("state");
+  }
+
+  /** @param {string} name @param {unknown} [detail] */
+  #emit(name, detail) {
+    this.dispatchEvent(new CustomEvent(name, { detail }));
+  }
+
+  /** @param {IDBTransactionMode} mode @param {string[]} names */
+  #stores(mode, ...names) {
+    return begin(this.#database, mode, ...names);
+  }
+}

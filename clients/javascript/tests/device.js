@@ -1,0 +1,28 @@
+// A local copy behind its own network link, for the tests of applications.
+import "fake-indexeddb/auto";
+import assert from "node:assert/strict";
+import { Grapevine, LocalCopy, uuid } from "../src/client.js";
+import { Link } from "./cluster.js";
+
+/** @import { ClientOptions, Collection, CopyOptions } from "../src/client.js" */
+/** @typedef {{ text: string, title?: string | null, rank?: number, checks?: Record<string, boolean> }} Note */
+
+/**
+ * @param {import("node:test").TestContext} context
+ * @param {{ http: string }} node
+ * @param {CopyOptions & { token?: ClientOptions["token"], isOffline?: boolean }} [options]
+ */
+export async function openDevice(context, node, { token, isOffline, ...options } = {}) {
+  const link = await Link.to(node.http);
+  context.after(() => link.close());
+  if (isOffline) link.set("partitioned");
+  const client = new Grapevine({ nodes: link.url, token, rounds: 1 });
+  const copy = await LocalCopy.open(client, { name: uuid(), collections: ["maps", "counters"], ...options });
+  context.after(() => copy.close());
+  if (!isOffline) await copy.sync();
+  /** @type {Collection<Note>} */
+  const notes = copy.collection(typeof options.prefix === "string" ? options.prefix : "");
+  const ids = async () => (await notes.list()).map(({ _id }) => _id);
+  const read = async (id = "1") => (await notes.get(id)) ?? assert.fail(`${id} is missing`);
+  return { link, client, copy, notes, ids, read };
+}

@@ -1,0 +1,73 @@
+// After a restore from an older backup, a device may have the last copy of a record.
+import assert from "node:assert/strict";
+import { execFileSync } from "node:child_process";
+import { rm } from "node:fs/promises";
+import { join } from "node:path";
+import { test } from "node:test";
+import { Grapevine } from "../src/client.js";
+import { Cluster, program, until } from "./cluster.js";
+import { openDevice } from "./device.js";
+
+test("records that a restore has lost are set aside, and can be sent again", async (context) => {
+  const cluster = await Cluster.start(1);
+  context.after(() => cluster.close());
+  const [node] = cluster.nodes;
+  const [backup, data, secret] = ["backup", node.name, "secret"].map((name) => join(cluster.directory, name));
+  const other = new Grapevine({ nodes: node.url });
+  for (const key of ["same", "older", "newer", "diverged"]) await other.maps.put(key, { text: "backup" });
+  await other.contacts.put("ada", { name: "Ada", note: "backup" });
+  await other.counters.increment("count", 2);
+  execFileSync(program, ["backup", "--node", node.url, "--output", backup], { stdio: "pipe" });
+
+  await other.contacts.put("ada", { name: "Ada", phones: [{ number: "+1 555 0100" }], groups: ["crew"] });
+  await other.contacts.put("joan", { name: "Joan", phones: [{ number: "+1 555 0101" }] });
+  await other.maps.put("edited", { text: "device" });
+  await other.kv.put("value", "device");
+  await other.sets.add("set", "device");
+  const { copy, notes, link, ids } = await openDevice(context, node, { collections: undefined });
+  await ids();
+  for (const id of ["older", "diverged", "lost", "unwanted"]) await notes.put(id, { text: "device", title: null });
+  await copy.counter("count").increment(3);
+  await copy.sync();
+  (await openDevice(context, node, { name: "narrow", prefix: "lost" })).copy.close();
+  link.set("partitioned");
+  await notes.update("edited", { rank: 1 });
+
+  await node.kill();
+  await rm(data, { recursive: true });
+  execFileSync(program, ["restore", backup, "--data", data, "--secret-file", secret], { stdio: "pipe" });
+  await node.start(["--token-wait-ms", "50"]);
+  other.newSession();
+  await other.maps.put("newer", { text: "after" });
+  await other.maps.patch("diverged", { rank: 7 });
+  link.set("open");
+  await until(
+    () =>
+      copy.sync().then(
+        () => true,
+        () => false,
+      ),
+    "the copy synchronizes",
+    60,
+  );
+
+  const setAside = await copy.setAside();
+  const keys = setAside.map(({ edit }) => edit.key).sort();
+  assert.deepEqual(keys, ["ada", "count", "diverged", "edited", "joan", "lost", "older", "set", "unwanted", "value"]);
+  assert.deepEqual(await ids(), ["diverged", "newer", "older", "same"]);
+  const wider = await openDevice(context, node, { name: "narrow" });
+  assert.equal((await wider.copy.setAside()).length, 1, "a new prefix notices the loss too");
+
+  for (const { seq, edit } of setAside) await (edit.key === "unwanted" ? copy.forget(seq) : copy.resend(seq));
+  await copy.sync();
+  assert.equal(copy.state.failed, 0, JSON.stringify(await copy.outcomes()));
+  const device = { text: "device", title: null };
+  const maps = await Promise.all(["older", "lost", "edited", "diverged", "unwanted"].map((key) => other.maps.get(key)));
+  assert.deepEqual(maps, [device, device, { text: "device", rank: 1 }, { ...device, rank: 7 }, undefined]);
+  assert.deepEqual(await notes.conflicts("older"), []);
+  const [ada, joan] = await Promise.all(["ada", "joan"].map((id) => other.contacts.get(id)));
+  assert.deepEqual([ada.note, ada.groups, ada.phones.length, joan.phones.length], [null, ["crew"], 1, 1]);
+  assert.equal((await other.counters.get("count")).value, 5);
+  assert.equal(await (await other.kv.get("value"))?.text(), "device");
+  assert.deepEqual((await other.sets.members("set")).items, ["device"]);
+});

@@ -1,0 +1,162 @@
+// Plays docs/tutorials/checklist.md on free ports, with two devices. Needs `npm ci` in examples/checklist.
+// `SCREENSHOTS` names a folder for pictures. The tutorial shows `checklist.webp`.
+import assert from "node:assert/strict";
+import { spawn } from "node:child_process";
+import { once } from "node:events";
+import { cp, mkdtemp, readFile, rm, symlink, writeFile } from "node:fs/promises";
+import { tmpdir } from "node:os";
+import { basename, join, resolve } from "node:path";
+import { test } from "node:test";
+import { program, until, unusedAddress } from "../../../../../clients/javascript/tests/cluster.js";
+import { barriers, startBrowser, visit } from "../browser.js";
+
+/** @typedef {import("playwright-core").Page} Page */
+
+const root = resolve(import.meta.dirname, "../../../../..");
+const example = join(root, "examples/checklist");
+const tutorial = await readFile(join(root, "docs/tutorials/checklist.md"), "utf8");
+const GENERATED = ["node_modules", "dist", "grapevine-data", "login-key.json"];
+
+/** @param {string} language */
+const blocks = (language) => [...tutorial.matchAll(new RegExp(`\`{3}${language}\n(.*?)\n\`{3}`, "gs"))].map((match) => match[1]);
+
+/** A copy of the example, and the two terminals of the tutorial. */
+async function prepare() {
+  const cwd = await mkdtemp(join(tmpdir(), "grapevine-"));
+  const site = new URL(`http://${await unusedAddress()}`);
+  // The playground takes the port before that of the node.
+  await unusedAddress();
+  const node = new URL(`http://${await unusedAddress()}`);
+  await cp(example, cwd, { recursive: true, filter: (path) => !GENERATED.includes(basename(path)) });
+  await symlink(join(example, "node_modules"), join(cwd, "node_modules"));
+  await symlink(resolve(program), join(cwd, "grapevine"));
+  for (const name of ["grapevine.toml", "vite.config.ts", "src/data.ts"]) {
+    const text = await readFile(join(cwd, name), "utf8");
+    await writeFile(join(cwd, name), text.replace(/\b5173\b/, site.port).replace(/\b7801\b/, node.port));
+  }
+
+  /** @type {import("node:child_process").ChildProcess[]} */
+  const terminals = [];
+  const env = { ...process.env, PATH: `${cwd}:${process.env.PATH}` };
+  const run = (/** @type {string} */ command, /** @type {string} */ expected) => {
+    const shell = spawn("bash", ["-c", command], { cwd, env, detached: true, stdio: ["ignore", "pipe", "inherit"] });
+    terminals.push(shell);
+    let output = "";
+    shell.stdout.on("data", (text) => (output += text));
+    return until(() => output.includes(expected), command);
+  };
+  // The first block builds and installs.
+  const [, dev, web] = blocks("sh");
+  const start = () =>
+    Promise.all([run(`${dev} --http-port=${node.port} --peer-port=0 --redis-port=0`, "Ctrl-C"), run(web, "Local")]);
+  const stop = async (/** @type {NodeJS.Signals} */ signal) => {
+    const running = terminals.splice(0).filter((shell) => shell.exitCode === null);
+    for (const shell of running) process.kill(-Number(shell.pid), signal);
+    await Promise.all(running.map((shell) => once(shell, "close")));
+  };
+  return { cwd, site, node, start, stop };
+}
+
+/** @param {Page} page @param {string} name */
+async function screenshot(page, name) {
+  if (!process.env.SCREENSHOTS) return;
+  const devtools = await page.context().newCDPSession(page);
+  const { data } = await devtools.send("Page.captureScreenshot", { format: "webp", quality: 90 });
+  await writeFile(join(process.env.SCREENSHOTS, `${name}.webp`), Buffer.from(data, "base64"));
+}
+
+/** @param {Page} page @param {string} name */
+const press = (page, name) => page.getByRole("button", { name }).click();
+
+/** @param {Page} page @param {string} text */
+async function waitForText(page, text) {
+  const isVisible = page.getByText(text, { exact: true }).waitFor({ timeout: 40_000 });
+  await isVisible.catch(async () => assert.fail(`"${text}" is not in: ${await page.locator("body").innerText()}`));
+}
+
+/** @param {Page} page @param {string} note */
+const waitForNote = (page, note) => until(async () => (await page.getByLabel("Note").inputValue()) === note, note);
+
+test("the tutorial quotes the code of the checklist", async () => {
+  const files = ["src/data.ts", "src/card.tsx", "grapevine.toml"].map((name) => readFile(join(example, name), "utf8"));
+  const code = (await Promise.all(files)).join();
+  for (const block of [...blocks("ts"), ...blocks("toml")]) assert.ok(code.includes(block), block);
+});
+
+test("two users of the checklist work offline, and lose no edit", async (t) => {
+  const { cwd, site, node, start, stop } = await prepare();
+  const browser = await startBrowser();
+  t.after(async () => {
+    await browser.close();
+    await stop("SIGKILL");
+    await rm(cwd, { recursive: true, maxRetries: 3 });
+  });
+  await start();
+  const devices = [
+    { ...(await visit(browser, `${site}?user=ann`, { width: 640, height: 620 })), item: "Oil", note: "Ready to drive" },
+    {
+      ...(await visit(browser, `${site}?user=bob`, { width: 360, colorScheme: "dark" })),
+      item: "Coolant",
+      note: "Needs a new hose",
+    },
+  ];
+  const [ann, bob] = devices.map(({ page }) => page);
+  await ann.getByLabel("Vehicle").fill("Van 7");
+  await press(ann, "Add");
+  for (const { page } of devices) {
+    await waitForText(page, "Van 7");
+    await waitForText(page, "Online");
+    await page.evaluate(() => navigator.serviceWorker.ready);
+  }
+
+  const headers = { Authorization: `Bearer ${await (await fetch(`${site}login/ann`)).text()}` };
+  assert.equal((await fetch(`${node}v1/maps?prefix=teams/depot/`)).status, 401);
+  assert.equal((await fetch(`${node}v1/maps/teams%2Fother%2F1`, { headers })).status, 403);
+
+  await stop("SIGINT");
+  for (const { page, item, note } of devices) {
+    await page.getByLabel(item).click();
+    await press(page, "Use one");
+    await page.getByLabel("Note").fill(note);
+    await press(page, "Save");
+    await waitForText(page, "Offline, 3 to send");
+    await page.reload();
+    await waitForText(page, "Spare bulbs used: 1");
+    assert.match(await page.getByRole("status").innerText(), /^(Connecting|Offline), 3 to send$/);
+    await waitForNote(page, note);
+    assert.deepEqual(await page.locator("label:has(:checked)").allTextContents(), [item]);
+  }
+  await screenshot(bob, "checklist-offline");
+
+  await start();
+  // A browser sends this event when its network returns. It ends the pause between two attempts.
+  for (const { page } of devices) await page.evaluate(() => dispatchEvent(new Event("online")));
+  for (const { page } of devices) {
+    for (const text of ["Spare bulbs used: 2", "Ready to drive", "Needs a new hose"]) await waitForText(page, text);
+    assert.deepEqual(await page.locator("label:has(:checked)").allTextContents(), ["Coolant", "Oil"]);
+    assert.deepEqual(await barriers(page), []);
+    assert.ok(await page.evaluate(() => document.documentElement.scrollWidth <= innerWidth));
+  }
+  await screenshot(ann, "checklist");
+  await screenshot(bob, "checklist-phone");
+  const choose = async (/** @type {string} */ note) => {
+    await press(bob, note);
+    for (const { page } of devices) {
+      await page.locator("section").waitFor({ state: "detached" });
+      await waitForNote(page, note);
+    }
+  };
+  await choose("Ready to drive");
+
+  // Bob saves while Ann types. His tick shows that his note has reached her device.
+  await ann.getByLabel("Note").fill("Washed");
+  await bob.getByLabel("Note").fill("Flat tyre");
+  await press(bob, "Save");
+  await bob.getByLabel("Rear").click();
+  await ann.getByRole("checkbox", { name: "Rear", checked: true }).waitFor();
+  await press(ann, "Save");
+  await waitForText(ann, "Flat tyre");
+  await choose("Washed");
+  assert.ok(await bob.getByLabel("Rear").isChecked());
+  for (const { errors } of devices) assert.deepEqual(errors, []);
+});
