@@ -305,7 +305,16 @@ fn every_setting_can_be_given_as_flag_variable_and_in_the_file() {
     let secret = directory.path().join("secret");
     fs::write(&secret, &**Secret::random().reveal()).expect("the file can be written");
     let secret = secret.to_str().expect("the path is UTF-8");
-    let needed = ["name", "data", "tls_cert", "tls_key"];
+    let needed = [
+        "name",
+        "data",
+        "tls_cert",
+        "tls_key",
+        "jwt_issuer",
+        "jwt_audience",
+        "jwt_keys",
+        "jwt_write",
+    ];
     let needed = needed.map(|key| (setting(key), "needed".to_owned()));
     let read = |layers: &Layers| {
         let node = layers.node().expect("all values are valid");

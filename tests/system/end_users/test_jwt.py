@@ -91,6 +91,7 @@ def test_the_author_of_an_edit_is_the_user(start_node, settings, issuer):
     subject = "a" * 255
     node.token = issuer.token(subject)
     path = node.call("POST", "/v1/contacts", {"name": "Ada"}).headers["Location"]
+    node.call("PATCH", path, {"title": "Countess"})
     assert subject in node.call("GET", f"{path}/history").body.decode()
     node.call("DELETE", path)
 
