@@ -170,8 +170,8 @@ settings! {
     retain_expired_mib: u64 = 256, "MIB", number(0..=1_048_576, "MiB");
     /// How long the idempotency key of a count is remembered
     idempotency_keys_s: u64 = 3_600, "S", number(1..=31_536_000, "seconds");
-    /// Space for these keys; above this limit, the oldest are forgotten sooner. Offline edits and
-    /// public tokens each have as much again
+    /// Space for these keys; above this limit, the oldest are forgotten sooner. Offline edits,
+    /// public tokens and users with JWTs each have as much again
     idempotency_keys_mib: u64 = 1_024, "MIB", number(1..=1_048_576, "MiB");
 
     ["Clients"]

@@ -48,7 +48,7 @@ impl RecordPool {
     /// Offline edits and recoveries.
     pub const OFFLINE: Self = Self(1);
     /// All results of [`Self::name`].
-    pub const NAMES: [&str; 3] = ["requests", "offline", "public"];
+    pub const NAMES: [&str; 4] = ["requests", "offline", "public", "users"];
 
     /// Returns the pool that a public token has for itself.
     #[must_use]
@@ -70,16 +70,16 @@ impl RecordPool {
         self == Self::OFFLINE || user_index.is_some_and(|index| index % 2 == 1)
     }
 
-    /// Returns true for the pool of a public token, or of users.
-    #[must_use]
-    pub fn is_public(self) -> bool {
-        self > Self::OFFLINE
-    }
-
     /// Returns the name that metrics have for it.
     #[must_use]
     pub fn name(self) -> &'static str {
-        Self::NAMES[self.0.min(2) as usize]
+        let [requests, offline, public, users] = Self::NAMES;
+        match self {
+            Self::REQUESTS => requests,
+            Self::OFFLINE => offline,
+            Self(..FIRST_USER_POOL) => public,
+            Self(FIRST_USER_POOL..) => users,
+        }
     }
 }
 

@@ -31,7 +31,7 @@ pub type StableVectors = BTreeMap<PartitionId, VersionVector>;
 pub struct IdempotencyKeys {
     /// For how long a key is remembered.
     pub(crate) lifetime_ms: u64,
-    /// The space of a pool. All public tokens and users divide this much among them.
+    /// The pools with one name divide this space among them, for example those of public tokens.
     max_bytes: u64,
     state: Mutex<KeysState>,
     /// A round must see the corrections of the one before it.
@@ -134,16 +134,12 @@ impl IdempotencyKeys {
             (state.usage, state.counted) = (usage, snapshot.state().clone());
         }
         let usage = &lock(&self.state).usage;
-        let public = || usage.iter().filter(|(pool, _)| pool.is_public());
-        let public_bytes: u64 = public().map(|(_, usage)| usage.bytes).sum();
-        let share = self.max_bytes / public().count().max(1) as u64;
+        let mut pool_counts = BTreeMap::<&str, u64>::new();
+        for pool in usage.keys() {
+            *pool_counts.entry(pool.name()).or_default() += 1;
+        }
         let excess = usage.iter().map(|(pool, usage)| {
-            // A public pool can also use the space that the others leave free.
-            let max_bytes = if pool.is_public() {
-                share.max(self.max_bytes.saturating_sub(public_bytes - usage.bytes))
-            } else {
-                self.max_bytes
-            };
+            let max_bytes = self.max_bytes / pool_counts[pool.name()];
             (*pool, usage.bytes.saturating_sub(max_bytes))
         });
         Ok(excess.collect())
