@@ -22,7 +22,9 @@ async function openNote(context) {
   const key = `${prefix}1`;
   await bob.maps.put(key, { title: "old", text: "old" });
   const device = await openDevice(context, cluster.nodes[0], { prefix, name: prefix });
-  device.notes.query().subscribe(() => {});
+  const live = device.notes.query();
+  live.subscribe(() => {});
+  await until(() => live.isLoaded, "the query has its records");
   const bobWrites = async (/** @type {Record<string, unknown>} */ patch) => {
     await bob.maps.patch(key, patch);
     await device.copy.sync();
@@ -35,6 +37,13 @@ async function openNote(context) {
   return { ...device, prefix, key, draft: await device.read(), bobWrites, conflicts };
 }
 
+/** @param {Awaited<ReturnType<typeof openNote>>["notes"]} notes */
+function liveRecord(notes) {
+  const { subscribe, getSnapshot } = notes.query();
+  subscribe(() => {})();
+  return getSnapshot()[0];
+}
+
 /** @type {Record<string, (ann: Awaited<ReturnType<typeof openNote>>) => Promise<unknown>>} */
 const SAVES = {
   update: ({ notes }) => notes.update("1", { text: "Ann" }),
@@ -42,6 +51,8 @@ const SAVES = {
   "put of a spread copy": ({ notes, draft }) => notes.put({ ...draft, text: "Ann" }),
   "put of a JSON copy": ({ notes, draft }) => notes.put({ ...JSON.parse(JSON.stringify(draft)), text: "Ann" }),
   "put of the changed record": ({ notes, draft }) => notes.put("1", Object.assign(draft, { text: "Ann" })),
+  "put of the record that a live query shows now": ({ notes }) => notes.put({ ...liveRecord(notes), text: "Ann" }),
+  "update with the record that a live query shows now": ({ notes }) => notes.update("1", { text: "Ann" }, liveRecord(notes)),
   edit: ({ copy, key }) => copy.edit({ collection: "maps", key, op: "patch", patch: { text: "Ann" } }),
   "saving at each key": async ({ notes, copy, draft, read }) => {
     await notes.put({ ...draft, text: "A" });
@@ -83,6 +94,18 @@ test("people who take turns have no conflict", async (context) => {
   assert.deepEqual(await conflicts(), []);
   await notes.delete("1");
   assert.deepEqual([await conflicts(), await bob.maps.get(key)], [[], undefined]);
+});
+
+test("ticks, drafts and own edits of a live record give no conflict", async (context) => {
+  const { notes, bobWrites, conflicts, key } = await openNote(context);
+  for (const text of ["A", "An", "old"]) {
+    await notes.put({ ...liveRecord(notes), text });
+    assert.deepEqual(await conflicts(), []);
+  }
+  await bobWrites({ text: "Bob", checks: { oil: true } });
+  await notes.put({ ...liveRecord(notes), checks: { oil: false } });
+  await notes.put({ ...notes.draft(liveRecord(notes)), text: "Ann" });
+  assert.deepEqual([await conflicts(), await bob.maps.get(key)], [[], { title: "old", text: "Ann", checks: { oil: false } }]);
 });
 
 test("an edit without any reading knows only the own edits", async (context) => {

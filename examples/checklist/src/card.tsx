@@ -31,7 +31,7 @@ export function Card({ inspection }: Props) {
 function Note({ inspection }: Props) {
   // The draft keeps the version at which typing began, so it cannot erase a note that came later.
   const [draft, setDraft] = useState<Doc<Inspection>>();
-  const shown = draft ?? inspection;
+  const shown = draft ?? inspections.draft(inspection);
   async function save() {
     if (draft) await inspections.put(draft);
     setDraft(undefined);

@@ -4,6 +4,7 @@ import { isObject } from "../edits.js";
 import { formatJson, path, readJson, writeJson } from "../util.js";
 import { Live, report } from "./live.js";
 import { diff, literalFields } from "./patches.js";
+import { isClick } from "./read_versions.js";
 import { RecordCache } from "./record_cache.js";
 import { Selection } from "./selection.js";
 
@@ -49,11 +50,13 @@ function fieldsOf(record) {
   return /** @type {Fields} */ (readJson(writeJson(fields)));
 }
 
-/** @param {string} version The `_version` of a record. */
+/**
+ * @param {string} version The `_version` of a record.
+ * @returns {{ key: string, database: string, lastEdit: string, isLive: boolean,
+ *   read: { fields: Fields } }}
+ */
 function parseReading(version) {
-  return /** @type {{ key: string, database: string, lastEdit: string, read: { fields: Fields } }} */ (
-    readJson(version)
-  );
+  return readJson(version);
 }
 
 /**
@@ -96,7 +99,7 @@ export class Collection {
     /** @type {WeakMap<Row, Doc<T>>} */
     const docs = new WeakMap();
     const docOf = (/** @type {Row} */ row) => {
-      const doc = docs.get(row) ?? this.#doc(row);
+      const doc = docs.get(row) ?? this.#doc(row, true);
       docs.set(row, doc);
       return doc;
     };
@@ -132,6 +135,16 @@ export class Collection {
   }
 
   /**
+   * Call it when a person begins to edit a record of a live query. It says that the person has seen
+   * this state, so saving the result gives no needless conflict.
+   * @param {Doc<T>} record
+   * @returns {Doc<T>}
+   */
+  draft(record) {
+    return { ...record, _version: formatJson({ ...parseReading(record._version), isLive: false }) };
+  }
+
+  /**
    * `put(id, value)` creates or replaces a record. `put(doc)` saves a changed copy of a record that
    * was read: it sends only the differences, and changes of others since then are not erased.
    * @param {[id: string, value: T] | [doc: Doc<T>]} args
@@ -140,7 +153,7 @@ export class Collection {
     const [id, record] = args.length === 1 ? [args[0]._id, args[0]] : args;
     const fields = fieldsOf(record);
     if (Object.keys(fields).length === 0) throw new TypeError("a record needs at least one field");
-    const reading = this.#reading(id, record);
+    const reading = this.#reading(id, record, (known) => diff(known, fields));
     if (!reading) return this.#write(id, { op: "put", fields: literalFields(fields) });
     return this.#write(
       id,
@@ -160,7 +173,7 @@ export class Collection {
     return this.#write(
       id,
       { op: "patch", patch: fieldsOf(patch) },
-      this.#reading(id, read ?? patch),
+      this.#reading(id, read ?? patch, () => patch),
     );
   }
 
@@ -220,12 +233,13 @@ export class Collection {
   }
 
   /** Hands a row to the application, as a deep copy. @param {Row} row */
-  #doc({ key, value, lastEdit, database, view: { _id, _conflicts } }) {
+  #doc({ key, value, lastEdit, database, view: { _id, _conflicts } }, isLive = false) {
     if (database === this.#session.database) this.#session.versions.note("maps", key, value);
     const _version = formatJson({
       key,
       database,
       lastEdit,
+      isLive,
       read: { version: value.version, fields: value.fields },
     });
     return /** @type {Doc<T>} */ ({
@@ -236,11 +250,20 @@ export class Collection {
     });
   }
 
-  /** Returns nothing unless `record` was read under this id. @param {string} id @param {unknown} record */
-  #reading(id, record) {
+  /**
+   * Returns nothing unless `record` was read under this id.
+   * @param {string} id
+   * @param {unknown} record
+   * @param {(fields: Fields) => unknown} [patchOf] Returns the changes to the fields that were read.
+   */
+  #reading(id, record, patchOf) {
     if (!isObject(record) || typeof record._version !== "string") return undefined;
-    const { key, ...reading } = parseReading(record._version);
-    return key === this.#key(id) ? reading : undefined;
+    const { key, isLive, ...reading } = parseReading(record._version);
+    if (key !== this.#key(id)) return undefined;
+    if (!isLive || isClick(patchOf?.(reading.read.fields))) return reading;
+    // A live query may have replaced the record while the person typed.
+    const seen = this.#session.versions.seenBy({ collection: "maps", key, op: "put" });
+    return { ...reading, read: { ...reading.read, version: seen?.version } };
   }
 
   /** @param {string} id @param {Omit<Edit, "collection" | "key">} operation @param {Basis} [basis] */

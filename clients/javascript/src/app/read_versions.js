@@ -9,7 +9,7 @@ import { isObject } from "../edits.js";
 /** @import { Edit } from "../types.js" */
 
 /** @param {unknown} patch @returns {boolean} */
-function isClick(patch) {
+export function isClick(patch) {
   if (isObject(patch)) return Object.values(patch).every(isClick);
   return patch === undefined || patch === null || typeof patch === "boolean";
 }
