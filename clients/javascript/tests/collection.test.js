@@ -3,7 +3,7 @@ import assert from "node:assert/strict";
 import { after, before, test } from "node:test";
 import { Grapevine, uuid } from "../src/client.js";
 import { Cluster, until } from "./cluster.js";
-import { openDevice } from "./device.js";
+import { openDevice, untilSynced } from "./device.js";
 import { seededChoice } from "./dictionary.js";
 
 /** @type {Cluster} */
@@ -136,14 +136,7 @@ test("one person who saves old readings gets a plain dictionary", async (context
     assert.deepEqual((await copy.get("maps", key))?.fields, fields);
     if (step % 4) continue;
     link.set("open");
-    await until(
-      () =>
-        copy.sync().then(
-          () => true,
-          () => false,
-        ),
-      "the edits are sent",
-    );
+    await untilSynced(copy);
     assert.deepEqual([await conflicts(), await bob.maps.get(key), await copy.outcomes()], [[], fields, []]);
   }
 });

@@ -2,7 +2,7 @@
 import "fake-indexeddb/auto";
 import assert from "node:assert/strict";
 import { Grapevine, LocalCopy, uuid } from "../src/client.js";
-import { Link } from "./cluster.js";
+import { Link, until } from "./cluster.js";
 
 /** @import { ClientOptions, Collection, CopyOptions } from "../src/client.js" */
 /** @typedef {{ text: string, title?: string | null, rank?: number, checks?: Record<string, boolean> }} Note */
@@ -25,4 +25,14 @@ export async function openDevice(context, node, { token, isOffline, ...options }
   const ids = async () => (await notes.list()).map(({ _id }) => _id);
   const read = async (id = "1") => (await notes.get(id)) ?? assert.fail(`${id} is missing`);
   return { link, client, copy, notes, ids, read };
+}
+
+/** Tries until a synchronization succeeds. @param {LocalCopy} copy @param {number} [seconds] */
+export function untilSynced(copy, seconds) {
+  const attempt = () =>
+    copy.sync().then(
+      () => true,
+      () => false,
+    );
+  return until(attempt, "the copy synchronizes", seconds);
 }

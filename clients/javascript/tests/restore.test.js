@@ -5,8 +5,8 @@ import { rm } from "node:fs/promises";
 import { join } from "node:path";
 import { test } from "node:test";
 import { Grapevine } from "../src/client.js";
-import { Cluster, program, until } from "./cluster.js";
-import { openDevice } from "./device.js";
+import { Cluster, program } from "./cluster.js";
+import { openDevice, untilSynced } from "./device.js";
 
 test("records that a restore has lost are set aside, and can be sent again", async (context) => {
   const cluster = await Cluster.start(1);
@@ -41,15 +41,7 @@ test("records that a restore has lost are set aside, and can be sent again", asy
   await other.maps.put("newer", { text: "after" });
   await other.maps.patch("diverged", { rank: 7 });
   link.set("open");
-  await until(
-    () =>
-      copy.sync().then(
-        () => true,
-        () => false,
-      ),
-    "the copy synchronizes",
-    60,
-  );
+  await untilSynced(copy, 60);
 
   const setAside = await copy.setAside();
   const keys = setAside.map(({ edit }) => edit.key).sort();
