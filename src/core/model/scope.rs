@@ -125,7 +125,7 @@ pub struct Limit {
     pub collection: Collection,
     /// The prefix of the allowed keys. The keys of a topic begin with its name and a slash.
     pub prefix: String,
-    /// Whether the prefix is the only allowed key.
+    /// True if the prefix is the only allowed key.
     pub is_exact: bool,
 }
 
